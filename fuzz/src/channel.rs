@@ -1,9 +1,10 @@
-//! Channels over real connections that stall, overlap and break (`docs/protocol.md` §5.6).
+//! Target `channel`: one-way messages over real connections that stall, overlap and break
+//! (`docs/protocol.md` §5.6).
 //!
-//! One sender has two channels to one receiver, which may run a release without channels. The
-//! input decides every step. No message may begin twice or out of order, none that has not begun
-//! may be settled without a loss, and no loss may lack a cause. After a calm end nothing is left.
-//! In some stories the receiver's bytes are garbled: then the sender only has to survive.
+//! One sender has two channels to one receiver, which may be a release without channels. A message
+//! *begins* when its handler starts. No message may begin twice or out of order. One that never
+//! begins must be reported as lost, and each loss needs a cause. After the faults, all queues must
+//! drain. Some inputs garble the receiver's bytes, and then the sender only has to survive.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -27,10 +28,10 @@ const MAILBOXES: [MailboxId; 2] = [MailboxId::SHARED, MailboxId::of_service("own
 const STEPS_MAX: usize = 600;
 const WIRES_MAX: usize = 12;
 
-/// How often a story has reached the rules.
+/// Counts of the events in one run, so that a test can check that its inputs reach the rules.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reached {
-    /// Messages that began.
+    /// Messages whose handler has started.
     pub begun: u64,
     /// Messages that arrived a second time.
     pub copies: u64,
@@ -50,7 +51,7 @@ struct End {
 struct Wire {
     sender: End,
     receiver: End,
-    /// The mailboxes for which it has brought a message.
+    /// The indices of the mailboxes for which this connection has carried a message.
     mailboxes: BTreeSet<usize>,
 }
 
@@ -78,12 +79,12 @@ struct World {
     outboxes: [Outbox; 2],
     records: Records<Mailbox>,
     begun: [BTreeSet<u64>; 2],
-    /// Whether something has happened that allows a loss.
+    /// Whether a fault has occurred that excuses a lost message.
     may_lose: bool,
     reached: Reached,
 }
 
-/// Plays one story.
+/// Runs the steps that `data` encodes, and panics if a rule is broken.
 pub fn run(data: &[u8]) -> Reached {
     let mut input = Input::new(data);
     let kind = input.below(8);
@@ -134,7 +135,7 @@ impl World {
 
     fn step(&mut self, input: &mut Input<'_>, has_faults: bool) {
         let (step, which) = (input.below(32), input.below(2));
-        // The latest connections are the most likely to move.
+        // Steps prefer the newest connections.
         let wire = self.wires.len().checked_sub(1 + input.one_of(&[0, 0, 0, 0, 1, 2]));
         let len = input.one_of(&[8, 8, 100, 8_000, 9_000, 100_000]);
         match (step, wire) {
@@ -194,7 +195,8 @@ impl World {
         }
     }
 
-    /// Membership gives the receiver up, wrongly. The next channel numbers on.
+    /// Ends a channel as if membership had wrongly declared the receiver gone, and starts a new one
+    /// that continues the message numbers.
     fn give_up(&mut self, which: usize) {
         self.may_lose = true;
         self.outboxes[which].channel.give_up(Loss::Gone);
@@ -208,7 +210,8 @@ impl World {
         outbox.wire = None;
     }
 
-    /// Does what the task of each channel does.
+    /// Does the work of each channel's task in the driver: reads receipts, moves to the newest
+    /// connection, and sends queued messages.
     fn tend(&mut self) {
         let now = self.now;
         for which in 0..MAILBOXES.len() {
@@ -240,14 +243,15 @@ impl World {
         }
     }
 
-    /// Compares what a channel has settled with what has begun.
+    /// Checks that each message that channel `which` has settled has either begun or counts as
+    /// lost.
     fn check(&mut self, which: usize) {
         let Outbox { channel, checked, .. } = &mut self.outboxes[which];
         let lost: u64 = std::iter::from_fn(|| channel.poll_loss()).map(|lost| lost.count).sum();
         let settled = std::mem::replace(checked, channel.settled())..channel.settled();
         assert_eq!(channel.take_finished().len(), settled.clone().count(), "each ends once");
         let missing = settled.filter(|number| !self.begun[which].contains(number)).count() as u64;
-        // The count of a loss is exact, or too high.
+        // The reported number of lost messages may be too high, but never too low.
         assert!(missing <= lost || self.is_garbled, "{missing} have not begun, {lost} are lost");
         assert!(lost == 0 || self.may_lose, "a needless loss");
         self.reached.lost += lost;
@@ -266,7 +270,8 @@ impl World {
         self.wires.push(Wire { sender, receiver, mailboxes: BTreeSet::new() });
     }
 
-    /// The sender replaces a connection, or one end finds it broken.
+    /// Ends connection `at`. By `how`, the sender replaces it (0), or the sender (1) or the
+    /// receiver (2) finds it broken.
     fn end(&mut self, at: usize, how: usize) {
         let Wire { sender, receiver, .. } = &mut self.wires[at];
         match how {
@@ -372,7 +377,8 @@ impl World {
         self.reached.begun += 1;
     }
 
-    /// The receiver loses its connections, and its record of the sender.
+    /// Closes the receiver's connections, and discards its record of the messages that it has
+    /// taken.
     fn forget(&mut self) {
         self.may_lose = true;
         for wire in &mut self.wires {
@@ -382,7 +388,7 @@ impl World {
         self.records = Records::new(&self.config, (self.wires.len() as u64) << 32);
     }
 
-    /// Lets everything arrive, and checks that nothing stays.
+    /// Runs without faults until all channels are idle, and panics if they never are.
     fn calm(&mut self) {
         self.dial();
         for _ in 0..2_000 {

@@ -1,8 +1,8 @@
-//! Claims, accusations and time, to `membership::claims::Claims` itself and to [`model::Model`]:
-//! the merge rules with nothing around them, so that a difference is a difference in a rule.
+//! Compares `membership::claims::Claims` with [`model::Model`] under claims, accusations and time.
+//! A claim is a statement about one member's state.
 //!
-//! `membership_ops` holds a whole node to the same model. Here no payload, ping, timer or exchange
-//! stands between a claim and what it changes.
+//! `membership_ops` compares a whole node with the same model. This module leaves out payloads,
+//! pings and table exchanges, so any difference lies in the merge rules.
 
 use std::time::Duration;
 
@@ -17,25 +17,25 @@ use crate::membership_ops::beliefs;
 use crate::model::{self, Model, ModelOutcome, Own};
 use crate::{log, packet};
 
-/// Steps of one input at most.
+/// The most steps that one input runs.
 const STEPS_MAX: usize = 250;
-/// The node under test.
+/// The id of the node under test.
 const OWN: u64 = 1;
 
-/// What a story has reached, so that a test can see that it was about something.
+/// Counts of the events in one run, so that a test can check that its inputs reach the rules.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reached {
     /// Claims that changed a record.
     pub applied: u64,
     /// Claims that wait for an answer.
     pub waiting: u64,
-    /// Claims that were decided for.
+    /// Claims that were applied as the result of an address check.
     pub decided: u64,
     /// Claims about the node itself that it refuted.
     pub refuted: u64,
 }
 
-/// One input: a configuration and steps.
+/// Runs the configuration and the steps that `data` encodes.
 ///
 /// # Panics
 /// If machine and model disagree.
@@ -104,7 +104,7 @@ fn hear(
         6 => (Origin::MemberTransfer, model::Origin::MemberTransfer),
         _ => (Origin::FirstHand, model::Origin::FirstHand),
     };
-    // What was asked about is decided for now and then: that a run lives.
+    // Some claims that a member is alive arrive as if an address check had confirmed them.
     let (origin, as_model) = match input.u8() % 4 {
         0 if claim.state == 0 => (Origin::Decided, model::Origin::Decided),
         _ => (origin, as_model),

@@ -1,9 +1,9 @@
-//! Target `connection_bytes`: a peer that may say anything, to one
+//! Target `connection_bytes`: a hostile peer sends any bytes to one
 //! [`Connection`](chinwag_core::rpc::Connection).
 //!
-//! It may end the connection and nothing worse: no panic, no timer that spins, every call ended
-//! once, and never more memory than `docs/protocol.md` §5.7.7 says, whatever the application holds
-//! on to.
+//! The connection may close. It must not panic or keep a deadline in the past, and every call must
+//! end once. Its memory must stay within `docs/protocol.md` §5.7.7, whatever the application
+//! retains.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,20 +21,20 @@ use crate::stream::{
     later, pad, start,
 };
 
-/// Steps of one input at most, times that a frame is repeated, and bytes of the stream in all: what
-/// fills every window several times.
+/// Limits of one input: steps, repetitions of a frame, and received bytes. They suffice to fill
+/// every window several times.
 const STEPS_MAX: usize = 200;
 const REPEATS_MAX: usize = 400;
 const STREAM_LEN_MAX: usize = 8 << 20;
-/// What the application of this side asks to be sent, each time, takes at most this much beside its
-/// body: names, and what is kept about a call.
+/// The bytes allowed for names and bookkeeping, beside the body, each time the local application
+/// sends something.
 const ASKED_OVERHEAD: usize = 2_048;
 
 const SHAPES: [Shape; 4] =
     [Shape::UNARY, Shape::CLIENT_STREAMING, Shape::SERVER_STREAMING, Shape::BIDIRECTIONAL];
 
-/// One input: what the peer says and what the application does. `allocated` says how many bytes the
-/// process has allocated.
+/// Runs the peer's frames and the application's actions that `data` encodes. `allocated` returns
+/// the heap usage of the process in bytes.
 ///
 /// # Panics
 /// If an invariant does not hold.
@@ -51,7 +51,7 @@ pub fn run(data: &[u8], allocated: fn() -> usize) {
     story.end();
 }
 
-/// The least of everything, so that a short input can reach it.
+/// Returns a configuration with small limits, so that a short input can reach them.
 fn config() -> Config {
     Config {
         in_flight_max: 4,
@@ -76,7 +76,7 @@ fn config() -> Config {
     }
 }
 
-/// §5.7.7.
+/// Returns the most bytes that a connection may hold (§5.7.7).
 fn holds_max(config: &Config) -> usize {
     config.held_max()
 }
@@ -87,7 +87,7 @@ struct Story {
     chunk: usize,
     received: usize,
     last: Vec<u8>,
-    /// What the application has not released.
+    /// Received messages that the application has not released yet.
     held: Vec<(Held, Bytes, Vec<Bytes>)>,
     inbound: BTreeMap<InboundId, Bytes>,
     open: BTreeSet<CallId>,
@@ -177,7 +177,7 @@ impl Story {
         }
     }
 
-    /// The last frame again and again, the same or of the next calls.
+    /// Sends the last frame many times, either unchanged or with rising call ids.
     fn repeat(&mut self, input: &mut Input<'_>) {
         let (count, moves) = (1 + usize::from(input.u16()) % REPEATS_MAX, input.bit());
         let mut bytes = std::mem::take(&mut self.last);
@@ -205,8 +205,8 @@ impl Story {
         self.asked += body.len() + ASKED_OVERHEAD;
         let result =
             if input.bit() { Err(Status::new(Code::AppError, "no")) } else { Ok(body.into()) };
-        // The machine may have ended the call by its deadline, which is an event that was not taken
-        // yet.
+        // The call may have passed its deadline already, and the event for that may still be
+        // queued.
         let _is_over = self.end.machine.respond(self.now, id, result);
     }
 
@@ -217,7 +217,7 @@ impl Story {
         }
     }
 
-    /// The application of this side asks for something.
+    /// Makes the local application start, continue or cancel a call, or send a message.
     fn ask(&mut self, input: &mut Input<'_>) {
         let (now, what, shape) = (self.now, input.u8() % 8, input.one_of(&SHAPES));
         let body = vec![5; usize::from(input.u8()) * 64];
@@ -278,7 +278,8 @@ impl Story {
                     self.ended += 1;
                     self.hold(held, result.unwrap_or_default(), attachments);
                 }
-                // What is charged to the request budget, whoever holds it.
+                // Large one-way messages count against the request budget for as long as they are
+                // retained.
                 Event::OneWay { body, attachments, .. } if is_charged(&body, &attachments) => {
                     self.held.push((Held::NOTHING, body, attachments));
                 }
@@ -293,7 +294,7 @@ impl Story {
         }
     }
 
-    /// The application keeps what counts against a window; what does not is its own.
+    /// Retains a message if it counts against a window. The memory bound does not cover other ones.
     fn hold(&mut self, held: Held, body: Bytes, attachments: Vec<Bytes>) {
         if !held.is_nothing() {
             self.held.push((held, body, attachments));
@@ -309,7 +310,7 @@ impl Story {
         let calls_max = config.in_flight_max as usize + config.waiting_calls_max;
         assert!(self.end.machine.calls_open() as usize <= calls_max, "§5.12.2: own calls");
         let holds = (self.allocated)().saturating_sub(self.before);
-        // The last bytes of the stream are the peer's, and only kept here to be said again.
+        // `last` is the test's own copy of the peer's latest frame.
         let max = holds_max(&config) + self.asked + self.last.capacity();
         assert!(holds <= max, "§5.7.7: {holds} bytes are held, {max} at most");
     }
@@ -363,7 +364,7 @@ fn any_frame(input: &mut Input<'_>) -> Vec<u8> {
     }
 }
 
-/// A message in fragments, whole or not.
+/// Returns the frames of a fragmented message, which may be incomplete.
 fn fragmented(input: &mut Input<'_>) -> Vec<u8> {
     let (mut first, extension) = (head(input), any_extension(input));
     let lane = (input.u8() % 4) << 5;

@@ -1,12 +1,10 @@
-//! Target `connection_ops`: two real connections that do what their applications may do, over pipes
-//! that are carried a piece at a time.
+//! Target `connection_ops`: two real connections, whose applications make any API calls.
 //!
-//! Each story is run twice: once with every piece handed over whole, once with each split
-//! anywhere. Both sides must hear and send the same to the byte (`docs/protocol.md` §5.2). Every
-//! call ends once, a handler runs at most once for a call, what arrives is what was sent and in the
-//! order in which it was (§5.4.2, §5.10.7, §5.11), and what has been released can be sent again
-//! (§5.12). One-way messages arrive in order or count as lost (§5.6), and a side that is told of
-//! the other's room stays within it (§5.12.11).
+//! Each input runs twice: once with received bytes handed over whole, and once with them split at
+//! random. Both runs must give the same events and bytes (`docs/protocol.md` §5.2). Every call ends
+//! once, and its handler runs at most once. Data arrives unchanged and in order (§5.4.2, §5.10.7,
+//! §5.11), and released capacity can be used again (§5.12). One-way messages arrive in order or
+//! count as lost (§5.6), and a sender stays within the capacity that its peer reports (§5.12.11).
 
 mod ledger;
 
@@ -21,17 +19,17 @@ use crate::input::Input;
 use crate::stream::{End, later, owned, start};
 use ledger::Ledger;
 
-/// Steps of one input at most.
+/// The most steps that one input runs.
 const STEPS_MAX: usize = 200;
-/// Bytes of all bodies of one input at most: enough for every window to be used up.
+/// The most body bytes that one input sends. They suffice to fill every window.
 const BODIES_LEN_MAX: usize = 2 << 20;
-/// Rounds in which two sides that release everything have said all they have to say.
+/// The most rounds that two sides may take to become idle once they release everything.
 const ROUNDS_MAX: usize = 10_000;
 
 const SHAPES: [Shape; 4] =
     [Shape::UNARY, Shape::CLIENT_STREAMING, Shape::SERVER_STREAMING, Shape::BIDIRECTIONAL];
 
-/// One input: configurations, where pieces are split, and steps.
+/// Runs the configurations and steps that `data` encodes, once whole and once split.
 ///
 /// # Panics
 /// If an invariant does not hold.
@@ -58,17 +56,17 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// The first line in which the two differ.
+/// Returns the index of the first line in which the two logs differ.
 fn difference(whole: &Ledger, split: &Ledger) -> Option<usize> {
     let (whole, split) = (&whole.lines, &split.lines);
     let first = whole.iter().zip(split).position(|(whole, split)| whole != split);
     first.or((whole.len() != split.len()).then(|| whole.len().min(split.len())))
 }
 
-/// Whether the two differ in nothing but this: `earlier` was found drained (§5.9.2) between two
-/// pieces, and what came in the second was of no call: gossip, or a ping that is not answered any
-/// more. Of calls both have heard the same until they closed. Either run may be that one: what
-/// still has to leave, such as credit, depends on the pieces, too.
+/// Returns whether the logs differ from line `at` on only because `earlier` closed as drained
+/// (§5.9.2) between two pieces of input, and so missed gossip or a ping. Both must have the same
+/// events of calls until they closed. Either run may drain first, because pending output such as
+/// credit also depends on the splits.
 fn drains_earlier(later: &Ledger, earlier: &Ledger, at: usize) -> bool {
     const CALLS: [&str; 4] = ["heard request", "heard one-way", "heard chunk", "heard response"];
     let has_drained = earlier.lines.iter().any(|line| line == "heard closed Drained");
@@ -91,15 +89,15 @@ struct Side {
 struct Story {
     sides: [Side; 2],
     now: Now,
-    /// Says where pieces are split; `None` if they are not.
+    /// The source of the positions at which received bytes are split; `None` if they are not.
     splits: Option<Rng>,
-    /// Bytes of bodies so far.
+    /// The body bytes created so far.
     bodies: usize,
     next: u32,
 }
 
 impl Story {
-    /// Everything that both sides heard and sent.
+    /// Runs the input, and returns the log of each side.
     fn play(data: &[u8], is_split: bool) -> [Ledger; 2] {
         let mut input = Input::new(data);
         let seed = input.u16();
@@ -107,7 +105,8 @@ impl Story {
         let configs = [config(&mut input), config(&mut input)];
         let sides = [1, 2].map(|id| {
             let mut end = End::new(id, configs[usize::from(id == 2)].clone());
-            // Mostly both report their room; now and then they are on nodes with little memory.
+            // Most inputs let both sides report their capacity. Some give the nodes a small memory
+            // budget.
             if u64::from(seed % 8) != id && seed % 8 != 3 {
                 end.machine.report_room();
             }
@@ -184,7 +183,7 @@ impl Story {
         }
     }
 
-    /// A body that says which it is, of a length that is likely to be near something.
+    /// Returns a body that encodes `number`. Its length is often near a threshold of the protocol.
     fn body(&mut self, input: &mut Input<'_>, number: u32) -> Bytes {
         let len = match input.u8() {
             byte @ ..200 => usize::from(byte),
@@ -296,7 +295,7 @@ impl Story {
         }
     }
 
-    /// At most `len` bytes get from side `at` to the other.
+    /// Delivers at most `len` bytes from side `at` to the other side.
     fn carry(&mut self, at: usize, len: usize) {
         let len = len.min(self.sides[at].pipe.len());
         let bytes: Vec<u8> = self.sides[at].pipe.drain(..len).collect();
@@ -320,8 +319,9 @@ impl Story {
         }
     }
 
-    /// Both sides say all they have to say, and take and release all they hear; then the stream
-    /// ends, or one side goes away first.
+    /// Exchanges bytes and releases all messages until both sides are idle. Then ends the stream,
+    /// and compares the two logs. For some values of `how`, the dialler first begins a graceful
+    /// close.
     fn finish(&mut self, how: u8) {
         let now = self.now;
         if how % 4 == 1 {
@@ -342,7 +342,7 @@ impl Story {
                 self.hear(1 - at);
                 self.release(1 - at, usize::MAX);
             }
-            // What the last round released is reported in the next.
+            // Capacity that one round releases is reported in the next, so two rounds must be idle.
             if std::mem::replace(&mut was_still, moved == 0) && moved == 0 {
                 break;
             }
@@ -385,7 +385,8 @@ fn request<'a>(
     deadline: Option<Duration>,
     said: u8,
 ) -> Request<'a> {
-    // The depth of the call, and its largest chunk: the usual one, little, or more than fits.
+    // `said` chooses the depth of the call, and its largest chunk: the default, small, or too
+    // large.
     let (depth, chunk_len_max) = (said % 4, [0, 20_000, 300_000][usize::from(said / 4 % 3)]);
     let headers = match said {
         byte @ ..16 => Headers::new().with("key", &[byte; 20]).expect("short"),

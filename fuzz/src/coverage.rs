@@ -1,18 +1,17 @@
-//! What a run has reached of the protocol's states, beside the code that it ran: for libFuzzer's
-//! extra counters.
+//! Counters of the protocol states that a run has reached, for libFuzzer's extra counters.
 //!
-//! Code coverage does not see that an ack came from a member that was thought dead. These cells do:
-//! which message came from a member of which state, and which state followed which.
+//! Code coverage cannot see that an ack came from a member that was held dead. These counters
+//! record each message kind by the state of its sender, and each transition between states.
 
-/// What a node believes of another, at first nothing.
+/// The state of a member in a node's view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Doubt {
-    /// It is not known.
+    /// The node has no record of the member.
     #[default]
     Unknown,
     /// The member answers.
     Alive,
-    /// Somebody's probe of it failed.
+    /// A probe of the member has failed.
     Suspect,
     /// The suspicion of the member ran out.
     Dead,
@@ -20,13 +19,14 @@ pub enum Doubt {
     Left,
 }
 
-/// States there are.
+/// The number of variants of `Doubt`.
 const DOUBTS: usize = 5;
-/// Message kinds there are, and one for all others (`docs/protocol.md` §2.4).
+/// The number of message kinds with a counter, including the one for all others (`docs/protocol.md`
+/// §2.4).
 const KINDS: usize = 13;
-/// The kind of a message that has none of the others.
+/// The kind under which messages without a counter of their own are counted.
 pub const UNKNOWN_KIND: u8 = 0;
-/// Cells: a state and a kind, and a state and the one after it.
+/// The number of counters: one for each state and message kind, and one for each pair of states.
 pub const CELLS: usize = DOUBTS * KINDS + DOUBTS * DOUBTS;
 
 /// How often each cell was reached, up to 255.
@@ -40,7 +40,7 @@ impl Default for Reached {
 }
 
 impl Reached {
-    /// A message of `kind` came from a member that is believed to be in this state.
+    /// Counts a message of `kind` from a member in `state`.
     pub fn meet(&mut self, state: Doubt, kind: u8) {
         let kind = usize::from(kind);
         self.count(
@@ -48,7 +48,7 @@ impl Reached {
         );
     }
 
-    /// One state has followed another.
+    /// Counts a change of a member's state.
     pub fn turn(&mut self, from: Doubt, to: Doubt) {
         self.count(DOUBTS * KINDS + from as usize * DOUBTS + to as usize);
     }
@@ -57,12 +57,12 @@ impl Reached {
         self.0[cell] = self.0[cell].saturating_add(1);
     }
 
-    /// The cells in order.
+    /// Returns all counters.
     pub const fn cells(&self) -> &[u8; CELLS] {
         &self.0
     }
 
-    /// Cells that were reached at all.
+    /// Returns the number of counters above zero.
     pub fn len(&self) -> usize {
         self.0.iter().filter(|&&count| count > 0).count()
     }

@@ -1,9 +1,9 @@
-//! Target `datagram`: anything at all on both planes of a running [`Membership`], from members,
-//! strangers and forgers.
+//! Target `datagram`: a running [`Membership`] gets any datagrams and stream payloads, from
+//! members, unknown senders and forgers.
 //!
-//! It must not panic, spin or grow past its limits; a stranger gets no more than it sent; and a
-//! payload that fails a check leaves no trace: a twin that never gets those says, sends and holds
-//! the same for ever after (`docs/protocol.md` §2.3, §4).
+//! It must not panic, keep a deadline in the past, or exceed its limits. An unknown sender gets no
+//! more bytes than it sent. A payload that fails the header checks must have no effect: a twin
+//! machine that never gets such payloads must behave identically (`docs/protocol.md` §2.3, §4).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,16 +23,16 @@ use crate::forge::{self, CLUSTER, WALL_START, home};
 use crate::input::Input;
 use crate::packet::{self, Claim, Details, Message, Run};
 
-/// Steps of one input at most, and payloads of one flood.
+/// The most steps of one input, and the most payloads of one flood.
 const STEPS_MAX: usize = 200;
 const FLOOD_MAX: usize = 600;
-/// Tombstones kept by the node under test: the fewest that can be configured, so that an input can
-/// reach it.
+/// The limit on tombstones: the lowest valid one, so that an input can reach it.
 const TOMBSTONES: usize = 16;
-/// Timers that are due at one instant: as many kinds as there are, and each suspicion.
+/// The most timeouts in a row at one instant. It allows for every kind of timer and every
+/// suspicion.
 const TURNS_MAX: usize = 1_000;
 
-/// One input: steps of payloads, time and verbs.
+/// Runs the payloads, time steps and API calls that `data` encodes.
 ///
 /// # Panics
 /// If an invariant does not hold.
@@ -57,13 +57,13 @@ enum From {
 }
 
 struct Story {
-    /// Hears everything.
+    /// The machine that gets every payload.
     node: Membership,
-    /// Hears what passes the checks of §2.3.
+    /// The machine that gets only the payloads that pass the checks of §2.3.
     twin: Membership,
     mono: Instant,
     wall: u64,
-    /// Nothing is polled: the driver is held up.
+    /// Whether the driver is stalled, so that no output is polled.
     is_lazy: bool,
     folded: BTreeMap<NodeId, Member>,
 }
@@ -134,7 +134,7 @@ impl Story {
             }
             9 => self.pass(Duration::from_millis(u64::from(input.u16()))),
             10 => self.pass(Duration::from_secs(u64::from(input.u16()))),
-            // To the next deadline, or past it.
+            // Advances to the next deadline, or a little past it.
             11 => {
                 let late = Duration::from_millis(u64::from(input.u8()) * u64::from(input.u8() % 4));
                 if let Some(due) = self.node.poll_timeout() {
@@ -190,7 +190,7 @@ impl Story {
         }
     }
 
-    /// The checks of §2.3, as they are written there.
+    /// Returns whether a payload passes the header checks of §2.3.
     fn passes(&self, from: From, bytes: &[u8]) -> bool {
         let Some(head) = packet::head(bytes) else { return false };
         let own = self.node.local();
@@ -199,7 +199,7 @@ impl Story {
         head.version == 1 && head.fence == Fence::of(CLUSTER).get() && !is_own_run && !is_other
     }
 
-    /// Whether it comes from an address that is not known to be its sender's.
+    /// Returns whether a datagram comes from another address than its sender's known one.
     fn is_stranger(&self, from: From, bytes: &[u8]) -> bool {
         let From::Datagram(addr) = from else { return false };
         let sender = packet::head(bytes).map(|head| NodeId::new(head.sender.id));
@@ -270,14 +270,14 @@ impl Story {
             _ => {
                 let name = input.below(100).to_string();
                 let from = forge::addr(input);
-                // An event and a counter, which the twin does without.
+                // This only emits an event and counts, so the twin need not get it.
                 self.node.handle_foreign_hello(self.now(), from, &name);
                 self.settle();
             }
         }
     }
 
-    /// Many payloads that differ in whom they name.
+    /// Sends many payloads of one kind, each with another member id or number.
     fn flood(&mut self, input: &mut Input<'_>) {
         let (kind, count) = (input.u8() % 8, 1 + usize::from(input.u16()) % FLOOD_MAX);
         let (base, head) = (input.u64() >> 16, forge::head(input));
@@ -339,7 +339,7 @@ impl Story {
         }
     }
 
-    /// What a driver does after every input, unless it is held up; then the invariants. Answers the
+    /// Polls all output unless the driver is stalled, and checks the invariants. Returns the
     /// datagrams that were sent.
     fn settle(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
         let mut sent = Vec::new();
@@ -376,7 +376,8 @@ impl Story {
         sent
     }
 
-    /// Events fold to the snapshot, and the twin's are the same.
+    /// Checks that applying the events in order gives the snapshot, and that the twin has the same
+    /// events.
     fn check_events(&mut self) {
         let (own, others) = (events(&mut self.node), events(&mut self.twin));
         let is_common = |event: &&Event| {
@@ -418,7 +419,7 @@ impl Story {
     }
 }
 
-/// Whether a datagram answers something, rather than asks or informs.
+/// Returns whether a datagram contains an ack or a nack.
 fn is_answer(bytes: &[u8]) -> bool {
     let packet = packet::decode(bytes).expect("what is sent can be read");
     packet.messages.iter().any(|message| {
@@ -426,7 +427,8 @@ fn is_answer(bytes: &[u8]) -> bool {
     })
 }
 
-/// Everything that is to be sent, each payload whole and no longer than it may be.
+/// Returns all payloads that `machine` wants to send. Checks that each decodes and is within its
+/// size limit.
 fn drain(machine: &mut Membership, now: Now) -> Vec<(Transmit, Vec<u8>)> {
     let (mut all, mut buf) = (Vec::new(), Vec::new());
     while let Some(transmit) = machine.poll_transmit(now, &mut buf) {
@@ -448,7 +450,7 @@ fn events(machine: &mut Membership) -> Vec<Event> {
     std::iter::from_fn(|| machine.poll_event()).collect()
 }
 
-/// Every limit of `config.rs`.
+/// Checks that each collection of `machine` is within its limit.
 fn within_limits(machine: &Membership) {
     let sizes = machine.sizes();
     let Sizes { members, tombstones, suspicions, rumors, broadcasts, origins, .. } = sizes;

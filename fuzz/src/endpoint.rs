@@ -1,5 +1,5 @@
-//! The `Endpoint` and its table of connections. The first byte chooses between two stories: one
-//! table that gets any inputs in any order, and three whole endpoints on a bad network.
+//! Target `endpoint`: the `Endpoint` and its table of connections. The first byte chooses the test:
+//! one table that gets any inputs in any order, or three whole endpoints on a faulty network.
 
 mod cluster;
 mod table;
@@ -8,20 +8,20 @@ use std::net::SocketAddr;
 
 use crate::input::Input;
 
-/// What a story has come to, so that a test can see that stories reach the rules.
+/// Counts of the events in one run, so that a test can check that its inputs reach the rules.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reached {
-    /// Connections that lost to another one with the same peer.
+    /// Connections that were closed in favour of another one to the same peer.
     pub superseded: u32,
-    /// Strangers that gave way.
+    /// Idle connections of non-members that were closed to make room for a new one.
     pub displaced: u32,
-    /// Dials that reached somebody else.
+    /// Dials that reached another node or run than the intended one.
     pub wrong_peers: u32,
     /// Calls that were answered.
     pub answers: u32,
 }
 
-/// Runs one story.
+/// Runs the steps that `data` encodes.
 ///
 /// # Panics
 /// If a rule is broken.

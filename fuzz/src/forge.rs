@@ -1,5 +1,5 @@
-//! Datagrams as members, strangers and forgers write them, out of a fuzzer's bytes: a small cast
-//! that meets itself often.
+//! Builds membership messages from a fuzzer's bytes. Most ids, epochs and addresses come from small
+//! sets, so that messages often concern the same member.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -14,12 +14,12 @@ use crate::packet::{Claim, Details, EPOCH_END, Head, Message, Run};
 pub const CLUSTER: &str = "fuzz";
 /// The wall clock at the start of every story.
 pub const WALL_START: WallTime = WallTime::from_nanos(1_700_000_000_000_000_000);
-/// Ids of the cast: 1 is the node under test, and nobody has 0.
+/// The number of common ids. Id 1 is the node under test.
 const IDS: usize = 10;
-/// Messages of one payload at most.
+/// The most messages in one payload.
 const MESSAGES_MAX: usize = 8;
 
-/// The epoch that everybody begins with.
+/// Returns the epoch with which all nodes begin.
 pub const fn epoch() -> u64 {
     Epoch::at(WALL_START).get()
 }
@@ -30,7 +30,7 @@ pub const fn home(id: u64) -> SocketAddr {
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(10, 0, high, low)), 7_000)
 }
 
-/// An address of the cast, of a node that nobody knows, or of the other family.
+/// Reads an address: mostly a node's usual one, and sometimes one with another port or IPv6.
 pub fn addr(input: &mut Input<'_>) -> SocketAddr {
     match input.u8() {
         byte @ ..200 => home(u64::from(byte) % 16),
@@ -41,7 +41,7 @@ pub fn addr(input: &mut Input<'_>) -> SocketAddr {
     }
 }
 
-/// An id of the cast, seldom any other.
+/// Reads an id, mostly one of the common ones.
 pub fn id(input: &mut Input<'_>) -> u64 {
     match input.u8() {
         255 => input.uneven(),
@@ -49,7 +49,7 @@ pub fn id(input: &mut Input<'_>) -> u64 {
     }
 }
 
-/// A run of one of the cast.
+/// Reads a run (an id and an epoch), mostly with the initial epoch.
 pub fn run(input: &mut Input<'_>) -> Run {
     let id = id(input);
     let epoch = match input.u8() % 16 {
@@ -64,10 +64,10 @@ pub fn run(input: &mut Input<'_>) -> Run {
     Run { id, epoch }
 }
 
-/// A header: mostly one that is heard.
+/// Reads a payload header, mostly a valid one.
 pub fn head(input: &mut Input<'_>) -> Head {
     let sender = run(input);
-    // The header had an incarnation when the oldest inputs were kept.
+    // The value is unused, but the kept inputs have bytes for it.
     let _ = incarnation(input);
     let odd = input.u8();
     Head {
@@ -78,7 +78,7 @@ pub fn head(input: &mut Input<'_>) -> Head {
     }
 }
 
-/// The peer of a stream as its hello says, which is mostly the sender of what comes over it.
+/// Reads the peer of a stream, mostly the sender that `head` names.
 pub fn stream_peer(input: &mut Input<'_>, head: &Head) -> StreamPeer {
     let is_other = input.u8() % 16 == 1;
     let Run { id, epoch } = if is_other { run(input) } else { head.sender };
@@ -86,7 +86,7 @@ pub fn stream_peer(input: &mut Input<'_>, head: &Head) -> StreamPeer {
     StreamPeer { id: chinwag_core::id::NodeId::new(id), epoch: Epoch::new(epoch), addr }
 }
 
-/// A few, and the last of all.
+/// Reads an incarnation, mostly a small one or one near `u32::MAX`.
 fn incarnation(input: &mut Input<'_>) -> u32 {
     match input.u8() {
         byte @ ..240 => u32::from(byte % 6),
@@ -95,7 +95,7 @@ fn incarnation(input: &mut Input<'_>) -> u32 {
     }
 }
 
-/// A claim about one of the cast.
+/// Reads a claim about a member's state.
 pub fn claim(input: &mut Input<'_>) -> Claim {
     let (about, incarnation) = (run(input), incarnation(input));
     let state = input.u8() % 4;
@@ -129,7 +129,7 @@ fn details(input: &mut Input<'_>, about: u64, incarnation: u32, state: u8) -> De
     Details { incarnation: if is_older { older } else { incarnation }, versions, addr, metadata }
 }
 
-/// A message of any kind.
+/// Reads a message of any kind.
 pub fn message(input: &mut Input<'_>) -> Message {
     match input.u8() % 20 {
         0 => Message::Ping { seq: input.u32(), target: run(input).mark() },
@@ -175,7 +175,7 @@ pub fn message(input: &mut Input<'_>) -> Message {
     }
 }
 
-/// Exchanges and broadcasts are numbered from 1.
+/// Reads the number of an exchange or a broadcast, mostly a small one, as real ones are.
 fn number(input: &mut Input<'_>) -> u32 {
     match input.u8() {
         255 => input.u32(),
@@ -183,7 +183,7 @@ fn number(input: &mut Input<'_>) -> u32 {
     }
 }
 
-/// A few messages.
+/// Reads one to eight messages.
 pub fn messages(input: &mut Input<'_>) -> Vec<Message> {
     (0..=input.below(MESSAGES_MAX)).map(|_| message(input)).collect()
 }

@@ -9,12 +9,12 @@ use chinwag_core::time::WallTime;
 
 use crate::input::Input;
 
-/// Steps of one input at most.
+/// The most steps that one input runs.
 const STEPS_MAX: usize = 256;
-/// The last stamp that a clock gives (§3.6).
+/// The highest timestamp that a clock issues (§3.6).
 const END: u128 = (1 << 64) - 1 - (1 << 48);
 
-/// §3, as it says, in integers that do not end.
+/// The reference clock: §3 in 128-bit integers, which cannot overflow here.
 struct Naive {
     last: u128,
     bound: u128,
@@ -35,13 +35,14 @@ impl Naive {
         }
     }
 
-    /// §3.3, §3.6.
+    /// Returns the next timestamp at `wall` microseconds (§3.3, §3.6).
     fn tick(&mut self, wall: u128) -> u128 {
         self.last = (self.last + 1).max(wall << 12).min(END);
         self.last
     }
 
-    /// §3.4, §3.5, §3.6: how far ahead the stamp is, if it is refused.
+    /// Merges a peer's `stamp`. If it is refused, returns how many microseconds it is ahead (§3.4
+    /// to §3.6).
     fn observe(&mut self, wall: u128, stamp: u128) -> Option<u128> {
         let ahead = (stamp >> 12).saturating_sub(wall.min(END >> 12));
         if ahead > self.drift_max || stamp > END {
@@ -52,7 +53,7 @@ impl Naive {
         None
     }
 
-    /// §3.9.
+    /// Returns a new upper bound of timestamps for the caller to store, if one is due (§3.9).
     fn persist_bound(&mut self, wall: u128) -> Option<u128> {
         let reached = self.last.max((wall << 12).min(END));
         let next = (reached + self.window).min(END);
@@ -64,8 +65,8 @@ impl Naive {
     }
 }
 
-/// One input: `drift_max`, a bound to resume at, and steps of ticks, stamps, bounds and restarts,
-/// with the wall clock anywhere.
+/// Runs the steps that `data` encodes: ticks, received timestamps, stored bounds and restarts, with
+/// any wall clock. The first bytes give `drift_max` and the bound to resume from.
 ///
 /// # Panics
 /// If a clock differs from §3.
@@ -84,7 +85,7 @@ pub fn run(data: &[u8]) {
             2 => clocks.tick(wall),
             3 => clocks.reserve(wall, u32::try_from(input.uneven() & 0xffff_ffff).unwrap_or(1)),
             4 => clocks.observe(wall, input.uneven()),
-            // Near what §3.5 draws the line at.
+            // A timestamp near the limit above which §3.5 refuses it.
             5 => {
                 let line = Timestamp::at(wall).get().wrapping_add(clocks.drift_max_raw());
                 clocks.observe(wall, line.wrapping_add(input.uneven()));
@@ -100,7 +101,7 @@ struct Clocks {
     plain: Hlc,
     shared: SharedHlc,
     naive: Naive,
-    /// The last bound that was asked for, and the greatest stamp that this run gave.
+    /// The last stored bound, from which a restarted clock resumes.
     persisted: u64,
 }
 
@@ -126,7 +127,7 @@ impl Clocks {
         assert_eq!(stamps, [expected; 2], "§3.3");
     }
 
-    /// A range is as many ticks at one moment (§3.3).
+    /// Reserves `count` timestamps, and checks that they equal `count` ticks at one instant (§3.3).
     fn reserve(&mut self, wall: WallTime, count: u32) {
         let count = NonZeroU32::new(count).unwrap_or(NonZeroU32::MIN);
         let (plain, shared) = (self.plain.reserve(wall, count), self.shared.reserve(wall, count));
@@ -136,7 +137,7 @@ impl Clocks {
         self.naive.last = (first + u128::from(count.get()) - 1).min(END);
         let mut stamps = plain.clone();
         assert_eq!(stamps.next().map(|stamp| u128::from(stamp.get())), Some(first), "§3.3");
-        // The rest of a long range would only take time.
+        // Iterating over a long range would be slow, and show nothing new.
         let last = if count.get() <= 1_000 { plain.last() } else { None };
         assert!(
             last.is_none_or(|last| u128::from(last.get()) == self.naive.last),
@@ -167,7 +168,7 @@ impl Clocks {
         }
     }
 
-    /// The process starts again from what it wrote down (§3.8).
+    /// Restarts all clocks from the stored bound (§3.8).
     fn resume(&mut self, drift_max: Duration) {
         *self = Self::new(self.persisted, drift_max);
         let first = self.plain.clone().tick(WallTime::UNIX_EPOCH).get();

@@ -1,19 +1,19 @@
 //! [`Input`]: a fuzzer's bytes, read as numbers.
 
-/// Takes numbers off a fuzzer's bytes. Past their end everything is 0, so that a cut input is the
-/// same story, run less far.
+/// A reader of numbers from a fuzzer's bytes. Past their end it reads zeros, so a truncated input
+/// runs the same steps, only fewer.
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Input<'a> {
-    /// Over all of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 
-    /// Whether all has been taken.
+    /// Returns whether all bytes have been read.
     pub const fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
@@ -52,12 +52,12 @@ impl<'a> Input<'a> {
         u64::from_le_bytes(self.array())
     }
 
-    /// One bit of one byte.
+    /// Reads one byte, and returns whether it is odd.
     pub fn bit(&mut self) -> bool {
         self.u8() & 1 == 1
     }
 
-    /// One byte as a number below `count`, which is 1 to 256.
+    /// Reads one byte as a number below `count`, which must be 1 to 256.
     pub fn below(&mut self, count: usize) -> usize {
         usize::from(self.u8()) % count
     }
@@ -67,7 +67,7 @@ impl<'a> Input<'a> {
         choices[self.below(choices.len())]
     }
 
-    /// A length of two bytes, and as many bytes, or what is left.
+    /// Reads a two-byte length, and returns that many bytes, or all that are left.
     pub fn slice(&mut self) -> &'a [u8] {
         let len = usize::from(self.u16()).min(self.rest.len());
         let (taken, rest) = self.rest.split_at(len);
@@ -75,8 +75,8 @@ impl<'a> Input<'a> {
         taken
     }
 
-    /// A number of any size whose small values, and those near `u64::MAX`, are likely: a byte says
-    /// how many bits are kept.
+    /// Reads a number that is often small or near `u64::MAX`. A first byte chooses how many bits
+    /// are kept, and from which end they count.
     pub fn uneven(&mut self) -> u64 {
         let bits = self.u8();
         let raw = self.u64();
@@ -86,9 +86,9 @@ impl<'a> Input<'a> {
     }
 }
 
-/// What [`Input`] takes, written: for seeds.
+/// Encoders for the formats that [`Input`] reads, for writing seeds.
 pub mod put {
-    /// A length of two bytes, and the bytes; only the first 65,535 of them.
+    /// Appends a two-byte length and `bytes`, cut to 65,535 bytes.
     pub fn slice(out: &mut Vec<u8>, bytes: &[u8]) {
         let len = u16::try_from(bytes.len()).unwrap_or(u16::MAX);
         out.extend_from_slice(&len.to_le_bytes());

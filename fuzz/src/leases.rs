@@ -19,7 +19,7 @@ const SLOTS: u32 = 2;
 const NODES: usize = 3;
 const ALL_LINKS: u16 = u16::MAX;
 
-/// What a story has reached.
+/// Counts of the events in one run, so that a test can check that its inputs reach the rules.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reached {
     /// Leases on vacant slots.

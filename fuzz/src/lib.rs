@@ -1,27 +1,28 @@
-//! What chinwag's fuzz targets do with their bytes: each a library function, so that stable `cargo
-//! test -p chinwag-fuzz` replays what is kept, seeds and past crashes, without a fuzzer.
+//! chinwag's fuzz targets. Each is a library function, so that `cargo test` can run it on the kept
+//! inputs without a fuzzer.
 //!
 //! ```text
-//!   datagram            anything on both planes of a node; a twin gets only what passes the checks
-//!   membership_ops      claims, verbs, timers, against a reference model
-//!   claims              claims alone against that model, in `tests/claims.rs` and not a target
-//!   connection_bytes    a peer that may say anything, to one connection
+//!   datagram            any payloads to one node; invalid ones must have no effect
+//!   membership_ops      claims, API calls and timeouts, against a reference model
+//!   claims              claims alone against that model; a seeded test, and no target
+//!   connection_bytes    any bytes from a hostile peer, to one connection
 //!   connection_ops      two connections, with the stream split anywhere and not split
 //!   channel             one-way messages over connections that stall, overlap and break
 //!   endpoint            a connection table under any inputs; three endpoints on a bad network
-//!   schedule            a fuzzer's bytes as everything that the simulator leaves to chance
+//!   schedule            the input as every random choice of the simulator
 //!   seal                two nodes that seal datagrams, and a network that repeats and changes them
 //!   tls_stream          both ends of an encrypted stream, and an attacker between them
 //!   store_merge         one history of writes and purges, in any order, on replicas of the store
 //!                       and on a naive model
-//!   store_lies          honest replicas of the store, and one whose every word is drawn
+//!   store_lies          honest replicas of the store, and one whose messages come from the input
 //!   leases              voters and holders under late messages, restarts and wrong clocks
 //!   view                any bytes as an archive
-//!   hlc                 both clocks against one in wide integers
+//!   hlc                 both hybrid clocks against a reference in 128-bit integers
 //!   wire_roundtrip      any bytes as a payload, against a second codec
 //!
-//!   input               numbers out of bytes
-//!   packet, forge, stream    payloads and frames by hand
+//!   input               reads numbers from an input
+//!   kept                reads and writes the inputs that the repository keeps
+//!   packet, forge, stream    encode payloads and frames without the code under test
 //! ```
 //!
 //! `docs/testing.md` says how to run the targets, and how to keep what they find.
@@ -56,11 +57,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use peak_alloc::PeakAlloc;
 
-/// The allocator of every program here: it counts, for [`connection_bytes`] and [`tls_stream`].
+/// The global allocator, which counts bytes for [`connection_bytes`] and [`tls_stream`].
 #[global_allocator]
 static ALLOCATED: PeakAlloc = PeakAlloc;
 
-/// A target's name and what it does with an input.
+/// A target's name, and the function that runs one input.
 pub type Target = (&'static str, fn(&[u8]));
 
 /// The list of all fuzz targets.
@@ -82,15 +83,15 @@ pub const TARGETS: [Target; 15] = [
     ("wire_roundtrip", wire_roundtrip::run),
 ];
 
-/// Bytes that this process has allocated at present, on all its threads.
+/// Returns the bytes that are allocated at present, by all threads of this process.
 pub fn allocated() -> usize {
     ALLOCATED.current_usage()
 }
 
-/// Whether stories are printed as they go, for whoever reads a failing one: `replay` sets it.
+/// Whether targets print each step. `replay` sets it.
 pub static IS_VERBOSE: AtomicBool = AtomicBool::new(false);
 
-/// Says one line of a story, if stories are printed.
+/// Prints one line to stderr, if `IS_VERBOSE` is set.
 #[expect(clippy::print_stderr, reason = "only where somebody has asked for it")]
 fn log(line: impl FnOnce() -> String) {
     if IS_VERBOSE.load(Relaxed) {

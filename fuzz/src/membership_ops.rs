@@ -1,10 +1,10 @@
-//! Target `membership_ops`: claims, timers early and late, answers and verbs, to a [`Membership`]
-//! and to [`model::Model`], which shares no code with it. After every step both must believe the
-//! same of everybody.
+//! Target `membership_ops`: gives the same claims, timeouts, acks and API calls to a [`Membership`]
+//! and to [`model::Model`], which shares no code with it. After every step both must have the same
+//! member table.
 //!
-//! The model does not know whom the machine probes or pings: what comes of that (a verdict, a check
-//! that ends) is taken from the machine and passed to the model. Each payload holds one claim, so
-//! that what the text leaves open can be looked up before the next.
+//! The model does not choose whom to probe or ping, so the test reads those choices from the
+//! machine. Each payload holds one claim, so that outcomes which the protocol leaves open can be
+//! read from the machine before the next claim.
 
 pub(crate) mod beliefs;
 mod checks;
@@ -28,16 +28,17 @@ use crate::packet::{self, Head, Mark, Message, Run};
 use checks::Checks;
 use mutated::ClaimPayload;
 
-/// Steps of one input at most.
+/// The most steps that one input runs.
 const STEPS_MAX: usize = 250;
-/// Deadlines that one step goes through at most.
+/// The most deadlines that one step handles.
 const TURNS_MAX: usize = 400;
-/// Pings that can still be answered.
+/// The number of recent pings that an input can answer.
 const PINGS_MAX: usize = 16;
-/// The node under test.
+/// The id of the node under test.
 const OWN: u64 = 1;
 
-/// One input: a configuration and steps. Answers which states met which messages.
+/// Runs the configuration and steps that `data` encodes. Returns the member states and message
+/// kinds that it has covered.
 ///
 /// # Panics
 /// If machine and model disagree.
@@ -69,10 +70,10 @@ struct Story {
     wall: u64,
     pings: Vec<Ping>,
     checks: Checks,
-    /// Payloads with claims that came before.
+    /// Recent payloads with a claim, for replays.
     past: Vec<ClaimPayload>,
     reached: Reached,
-    /// The leave is complete, and the node hears nothing more.
+    /// Whether the node's leave is complete, after which it ignores all input.
     is_over: bool,
     /// The data centre that the user has set.
     data_center: Option<String>,
@@ -89,9 +90,9 @@ impl Story {
             suspicion_max_mult: 1 + u32::from(flags >> 4 & 3) * 2,
             confirmations: usize::from(flags >> 2 & 3),
             second_hand_deaths_doubted: flags & 1 == 0,
-            // `claims` holds its rule to the model (§4.15.5).
+            // The module `claims` tests this rule (§4.15.5).
             refusals: false,
-            // A node that takes itself out refutes nothing, which the model would have it do.
+            // A node in quarantine refutes nothing, and the model lacks that rule.
             quarantine: false,
             pause_guard: flags & 2 == 0,
             tombstone_lifetime: Duration::from_secs(120),
@@ -145,7 +146,7 @@ impl Story {
             9 => self.pass(Duration::from_millis(u64::from(input.u8()))),
             10 => self.pass(Duration::from_millis(u64::from(input.u16()))),
             11 => self.pass(Duration::from_secs(u64::from(input.u8()))),
-            // Late: the process was held up.
+            // A late timeout, as after a pause of the process.
             12 => {
                 self.move_clock(Duration::from_millis(u64::from(input.u16())));
                 self.handle_time();
@@ -164,7 +165,7 @@ impl Story {
                 self.reached.turn(was, state);
             }
         }
-        // §4.11: a node whose leave is complete is silent, and lets its timers go.
+        // §4.11: a node whose leave is complete sends nothing, and its timers stop.
         if self.is_over {
             return;
         }
@@ -173,7 +174,7 @@ impl Story {
         assert_eq!(open, self.checks.len(), "§4.9: as many are kept aside as the text says");
     }
 
-    /// A payload of one claim, in whatever it comes.
+    /// Delivers one claim to machine and model, as gossip or as part of a table transfer.
     fn claim(&mut self, input: &mut Input<'_>) {
         let (head, claim) = (self.head(input), forge::claim(input));
         let (dress, exchange) = (input.u8() % 8, u32::from(input.u8() % 4));
@@ -206,7 +207,7 @@ impl Story {
         self.settle(&claim, outcome);
     }
 
-    /// What the text makes of a claim. The model has no wall clock, which §4.9.10 asks.
+    /// Gives a claim to the model. The model has no wall clock, so §4.9.10 is applied here.
     fn hear(&mut self, claim: &packet::Claim, origin: Origin) -> ModelOutcome {
         const DAY: u64 = 24 * 3_600 * 1_000_000_000;
         let known = self.model.records().get(&claim.about.id).map(|record| record.epoch);
@@ -222,9 +223,8 @@ impl Story {
         self.model.hear(self.nanos(), &said, origin)
     }
 
-    /// Whether the machine waits for the answer of somebody unknown of whom a stranger spoke
-    /// (§4.9.9). Who is a stranger follows from addresses that have answered, which are not
-    /// modelled.
+    /// Returns whether the machine pings the unknown member in `claim` before accepting it
+    /// (§4.9.9). That depends on which addresses are verified, which the model does not track.
     fn is_asked_first(&self, claim: &packet::Claim) -> bool {
         let Run { id, epoch } = claim.about;
         let is_unknown = id != OWN && !self.model.records().contains_key(&id);
@@ -233,7 +233,8 @@ impl Story {
         claim.state < 2 && is_unknown && is_kept && self.machine.get(NodeId::new(id)).is_none()
     }
 
-    /// A payload goes in; whether it is heard.
+    /// Delivers a payload to the machine. Returns `false` if it names the node's own run as its
+    /// sender, so that the machine drops it.
     fn receive(
         &mut self,
         head: &Head,
@@ -271,7 +272,7 @@ impl Story {
         Run { id: OWN, epoch: self.model.own().epoch }
     }
 
-    /// Somebody asks for the table under some id (§4.9.1).
+    /// Delivers a request for the table, with its sender's claim about itself (§4.9.1).
     fn ask_for_table(&mut self, input: &mut Input<'_>) {
         let mut claim = forge::claim(input);
         claim.state = 0;
@@ -305,14 +306,14 @@ impl Story {
         self.settle(&claim, outcome);
     }
 
-    /// One of the pings that were sent is answered.
+    /// Acknowledges one of the machine's recent pings.
     fn answer(&mut self, input: &mut Input<'_>) {
         let nth = usize::from(input.u8());
         let Some(ping) = self.pings.get(nth % self.pings.len().max(1)).copied() else { return };
         let head = self.head(input);
         let Some(target) = self.pinged(&ping) else { return };
-        // §4.9.1: when the held run's address then refuses follows from round trips, which are
-        // not modelled.
+        // §4.9.1: this ack would make a held run's address count as refusing, at a time that
+        // depends on round trips. The model does not track those.
         if self.checks.shows_occupant(ping.seq, target, ping.to) {
             return;
         }
@@ -328,7 +329,7 @@ impl Story {
         self.look_up();
     }
 
-    /// The run that a ping is for: one that is asked about a claim, or one that is known.
+    /// Returns the run that `ping` is for, among those of address checks and those in the table.
     fn pinged(&self, ping: &Ping) -> Option<Run> {
         let known = self.model.records().iter();
         let known = known.map(|(&id, record)| Run { id, epoch: record.epoch });
@@ -336,13 +337,13 @@ impl Story {
         self.checks.asked(ping.seq).into_iter().chain(known).find(is_it)
     }
 
-    /// Decides what the text leaves open as the machine has.
+    /// Copies from the machine to the model the outcomes that the protocol leaves open.
     fn look_up(&mut self) {
         let now = self.nanos();
         beliefs::settle(&self.machine, &mut self.model, now);
     }
 
-    /// Takes everything that is to be sent and emitted; answers the pings.
+    /// Polls all payloads and events of the machine, and returns the pings among them.
     fn drain(&mut self) -> Vec<Ping> {
         let (now, mut buf, mut sent) = (self.now(), Vec::new(), Vec::new());
         while let Some(transmit) = self.machine.poll_transmit(now, &mut buf) {
@@ -371,7 +372,7 @@ impl Story {
         self.wall = self.wall.wrapping_add(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// Time passes, and the machine's timers are handled in time.
+    /// Advances time by `by`, and handles each of the machine's deadlines punctually.
     fn pass(&mut self, by: Duration) {
         let until = self.mono + by;
         for _ in 0..TURNS_MAX {
@@ -380,7 +381,7 @@ impl Story {
             self.move_clock(due.since(self.mono));
             self.handle_time();
         }
-        // Whoever stops half way has let less time pass.
+        // If the loop has reached its limit, time stops at the last handled deadline.
         if self.machine.poll_timeout().is_none_or(|due| due > until) {
             self.move_clock(until.since(self.mono));
             self.handle_time();
@@ -408,13 +409,13 @@ impl Story {
         if after.probes_failed > before.probes_failed
             && let Some((id, (epoch, incarnation), ends)) = probed
         {
-            // A machine that is late does what was due in the order in which it was.
+            // A late machine handles its overdue deadlines in their order.
             if is_awake {
                 self.decide_late(&sent, ends.as_nanos().into());
             }
             self.model.declare_due_dead(self.nanos(), ends.min(self.mono).as_nanos().into());
             let life = (id.get(), epoch.get(), incarnation.get());
-            // No relay has nacked: nobody in the cast does.
+            // There are no witnesses, because no input sends a nack.
             self.model.accuse(self.nanos(), life, &[]);
         }
         if is_awake {
@@ -426,8 +427,8 @@ impl Story {
             if !self.decide_due(&sent, self.nanos()) {
                 break;
             }
-            // Who waits accuses the held run, which may leave its suspicion a length that is over
-            // already: the machine ends it in the same turn.
+            // A waiting claim accuses the held run. That may shorten its suspicion to a length that
+            // has passed already, and the machine then ends it in the same call.
             self.model.pass(self.nanos(), 0);
             self.look_up();
         }

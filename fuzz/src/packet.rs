@@ -1,6 +1,5 @@
-//! Payloads as `docs/protocol.md` §2 describes them, read and written without a line of the
-//! product's codec: the second opinion that `wire_roundtrip` holds it to, and what other targets
-//! forge datagrams with.
+//! A second codec for the payloads of `docs/protocol.md` §2, which shares no code with the
+//! product's. `wire_roundtrip` compares the two, and other targets forge datagrams with this one.
 
 mod read;
 
@@ -14,23 +13,23 @@ pub use read::{decode, head, mended};
 pub const HEADER_LEN: usize = 31;
 /// The message kinds of this protocol version (§2.4).
 pub const KINDS: RangeInclusive<u8> = 1..=17;
-/// Accusers of one claim at most (§2.5).
+/// The most accusers in one claim (§2.5).
 const ACCUSERS_MAX: usize = 8;
-/// Bytes of metadata at most (§2.5).
+/// The longest metadata, in bytes (§2.5).
 const METADATA_LEN_MAX: usize = 512;
-/// An epoch is below this (§1.2).
+/// The exclusive upper bound of epochs (§1.2).
 pub const EPOCH_END: u64 = 1 << 47;
 
 /// The header of a payload (§2.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// The version it is written in.
+    /// The protocol version of the payload.
     pub version: u8,
     /// The fence of the cluster.
     pub fence: u64,
     /// The run that sends the packet.
     pub sender: Run,
-    /// The sender's clock.
+    /// The sender's hybrid clock timestamp.
     pub stamp: u64,
 }
 
@@ -44,14 +43,14 @@ pub struct Run {
 }
 
 impl Run {
-    /// What a ping says of it (§2.4).
+    /// Returns the six-byte form in which a ping names this run (§2.4).
     pub fn mark(self) -> Mark {
         let (id, epoch) = (mix(self.id).to_le_bytes(), self.epoch.to_le_bytes());
         [id[0], id[1], id[2], id[3], epoch[0], epoch[1]]
     }
 }
 
-/// The run that a ping is for, as far as it says (§2.4).
+/// The short form of a run: four bytes of its mixed id, and two of its epoch (§2.4).
 pub type Mark = [u8; 6];
 
 /// One message (§2.4).
@@ -85,43 +84,43 @@ pub struct Claim {
     pub incarnation: u32,
     /// 0 alive, 1 suspect, 2 dead, 3 left.
     pub state: u8,
-    /// Who accuses it, or saw its death.
+    /// The ids of the nodes that accuse the member, or observed its death.
     pub accusers: Vec<u64>,
-    /// Why it is dead: 0 silence, 1 refused, 2 superseded, 3 evicted.
+    /// The cause of a death: 0 silence, 1 refused, 2 superseded, 3 evicted, 4 to 6 quarantine.
     pub cause: Option<u8>,
     /// Seconds since its death or departure.
     pub age: Option<u32>,
-    /// What the member said of itself.
+    /// The details that the member announced, if the claim carries them.
     pub details: Option<Details>,
 }
 
-/// What only the member itself says (§2.5).
+/// The address, versions and metadata that a member announces about itself (§2.5).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Details {
-    /// In which incarnation it said so.
+    /// The incarnation in which the member announced them.
     pub incarnation: u32,
-    /// Lowest and highest version it speaks.
+    /// The lowest and highest protocol version of the member, four bits each.
     pub versions: u8,
     /// The address of the member.
     pub addr: SocketAddr,
-    /// As it stands on the wire.
+    /// The encoded metadata.
     pub metadata: Vec<u8>,
 }
 
-/// A payload, read.
+/// A decoded payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
     /// The header of the packet.
     pub head: Head,
     /// Its messages, up to the first that cannot be read.
     pub messages: Vec<Message>,
-    /// Messages of unknown kinds among them.
+    /// The number of messages of unknown kinds that were skipped.
     pub unknown: usize,
-    /// Whether one could not be read.
+    /// Whether decoding stopped at an unreadable message.
     pub is_cut: bool,
 }
 
-/// What a damaged claim is known by (§2.5.1).
+/// Returns the checksum of an encoded claim (§2.5.1).
 fn check(claim: &[u8]) -> u32 {
     let mut claim = claim.to_vec();
     claim.resize(claim.len() - claim.len() % 8 + 8, 0);
@@ -137,8 +136,8 @@ pub fn encode(head: &Head, messages: &[Message]) -> Vec<u8> {
     encode_with(head, messages, |_| &[])
 }
 
-/// [`encode`], as a later version might write it: with `tail(n)` after the fields of message number
-/// n.
+/// Encodes like [`encode`], but appends `tail(n)` to the n-th message, as a later version may add
+/// fields.
 pub fn encode_with<'a>(
     head: &Head,
     messages: &[Message],
@@ -222,7 +221,7 @@ fn put_message(out: &mut Vec<u8>, message: &Message, tail: &[u8]) {
     put_raw(out, kind, &body);
 }
 
-/// The body of a ping or of an answer to one; its kind.
+/// Appends the body of a ping, ping request, ack or nack, and returns its kind.
 fn put_probe(body: &mut Vec<u8>, message: &Message) -> u8 {
     match message {
         Message::Ping { seq, target } => {
@@ -246,7 +245,7 @@ fn put_probe(body: &mut Vec<u8>, message: &Message) -> u8 {
     }
 }
 
-/// A message of any kind with any body.
+/// Appends a message with any kind and body.
 pub fn put_raw(out: &mut Vec<u8>, kind: u8, body: &[u8]) {
     out.push(kind);
     put_slice(out, body);
@@ -258,7 +257,7 @@ fn put_seq_and_run(body: &mut Vec<u8>, kind: u8, seq: u32, run: Run) -> u8 {
     kind
 }
 
-/// The body of an Update message (§2.5).
+/// Encodes `claim` as the body of an Update message (§2.5).
 pub fn claim_bytes(claim: &Claim) -> Vec<u8> {
     let mut body = Vec::new();
     put_claim(&mut body, claim);

@@ -1,6 +1,8 @@
-//! Target `schedule`: the bytes *are* what the simulator leaves to chance. A small cluster of
-//! [`Membership`](chinwag_core::membership::Membership) machines, every fault family, and every
-//! oracle; past the end of the bytes all is calm, and the cluster must heal.
+//! Target `schedule`: the input supplies every random choice of the simulator.
+//!
+//! A small cluster of [`Membership`](chinwag_core::membership::Membership) machines runs under
+//! every kind of fault and every oracle. When the input is used up the faults end, and the cluster
+//! must heal.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +15,20 @@ use crate::coverage::{Doubt, Reached, UNKNOWN_KIND};
 use crate::input::Input;
 
 const SECOND: u64 = 1_000_000_000;
-/// What the head of an input says, before the choices: nodes, seconds, preset, seed.
+/// The bytes before the choices. They encode the number of nodes, the duration, the preset and the
+/// seed.
 pub const HEAD_LEN: usize = 5;
 
-/// One input: how many nodes for how long, and the choices. Answers which beliefs met which
-/// messages.
+/// Runs the simulation that `data` encodes. Returns the member states and message kinds that it has
+/// covered.
 ///
 /// # Panics
 /// If an oracle fails.
 pub fn run(data: &[u8]) -> Reached {
     let (scenario, choices) = scenario(data);
     let outcome = run_with(&scenario, Box::new(choices));
-    // A fuzzer that loses every datagram of a run has shown nothing, and that is no failure of the
-    // cluster.
+    // The oracle `vacuity` fails if nothing happened. An input that drops every datagram causes
+    // that, and it is no defect of the cluster.
     if let Some(failure) =
         outcome.failure.as_ref().filter(|failure| failure.violation.oracle != "vacuity")
     {
@@ -57,7 +60,8 @@ pub fn scenario(data: &[u8]) -> (Scenario, Bytes) {
     (scenario, Bytes::new(input.rest()))
 }
 
-/// What each payload said, and what its receiver believed of its sender as it came.
+/// Counts in the trace each change of a member's state, and each received message by its kind and
+/// by its sender's state in the receiver's view.
 fn reached(outcome: &RunOutcome) -> Reached {
     let mut reached = Reached::default();
     let mut beliefs: BTreeMap<(u32, u32), Doubt> = BTreeMap::new();
@@ -88,7 +92,7 @@ fn reached(outcome: &RunOutcome) -> Reached {
     reached
 }
 
-/// The kind of a message as traces name it (`docs/protocol.md` §2.4).
+/// Returns the wire kind of the message that traces call `name` (`docs/protocol.md` §2.4).
 fn kind_of(name: &str) -> u8 {
     match name {
         "ping" => 1,

@@ -1,12 +1,11 @@
-//! `seal`: two nodes that seal datagrams for each other, on a network that keeps, repeats, delays,
-//! cuts, changes and invents them, while nodes restart, clocks jump and keys change.
+//! Target `seal`: two nodes encrypt datagrams for each other. The network repeats, delays,
+//! truncates, changes and forges them, while nodes restart, clocks jump and keys change.
 //!
 //! What must hold (`docs/protocol.md` §2.6 to §2.9):
 //!
-//! - a datagram that is opened is one that was sealed for this receiver, and its payload is the one
-//!   that was sealed;
-//! - no datagram is believed twice, in whatever run of the receiver;
-//! - nothing else than a good tag changes what is remembered.
+//! - a datagram decrypts only at its intended receiver, and to its original payload;
+//! - no datagram is accepted as fresh twice, even if the receiver restarts;
+//! - only a datagram with a valid tag changes the receiver's sessions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,10 +19,11 @@ use chinwag_core::time::{Instant, Now, WallTime};
 use crate::input::Input;
 
 const CLUSTER: &str = "fuzz";
-/// Steps of one story at most.
+/// The most steps that one input runs.
 const STEPS_MAX: usize = 400;
 
-/// Algorithms that are fast and keep nothing secret: a fuzzer does not guess 128 bits either.
+/// Fast and insecure stand-ins for the algorithms. They suffice, because a fuzzer cannot guess a
+/// 128-bit tag.
 struct Toy;
 
 fn digest(parts: &[&[u8]]) -> [u64; 2] {
@@ -97,19 +97,19 @@ fn cipher(key: [u64; 2], nonce: &[u8; 12], body: &mut [u8]) {
     body.iter_mut().zip(stream).for_each(|(byte, stream)| *byte ^= stream);
 }
 
-/// A datagram as it was sealed.
+/// A sealed datagram, with its plaintext and the index of its receiver.
 struct Sealed {
     bytes: Vec<u8>,
     payload: Vec<u8>,
     to: usize,
-    /// Some run of the receiver has believed it.
+    /// Whether the receiver has accepted it as fresh, before or after a restart.
     believed: bool,
 }
 
 struct Node {
     seal: Seal<Toy>,
     keys: BTreeSet<u8>,
-    /// The latest stamp it has given out: it does not run back, whatever the clock does.
+    /// The node's latest timestamp. It never decreases, even if the wall clock does.
     stamp: Timestamp,
 }
 
@@ -132,7 +132,7 @@ fn start(at: usize, now: Now) -> Node {
 }
 
 impl Story {
-    /// Node `at` seals something for the other one.
+    /// Makes node `at` seal a payload with `len` bytes of content for the other node.
     fn say(&mut self, at: usize, len: usize) {
         self.draws += 1;
         let (now, draws) = (self.now, self.draws);
@@ -140,7 +140,8 @@ impl Story {
         if node.seal.poll_random(now) {
             let mut random = [0; 32];
             random[..8].copy_from_slice(&draws.to_le_bytes());
-            // Epochs repeat, and clocks too: only what is random tells runs apart.
+            // Epochs and clocks repeat here, so only the random bytes distinguish a node's
+            // restarts.
             node.seal.handle_random(Now::default(), Epoch::new(1), &random);
         }
         let next = Timestamp::from_raw(node.stamp.get() + 1);
@@ -159,7 +160,8 @@ impl Story {
         }
     }
 
-    /// `bytes` come to node `at`. `of` is what they are a true copy of.
+    /// Delivers `bytes` to node `at`, and checks the result. `of` is the index in `sealed` of which
+    /// they are an unchanged copy, if any.
     fn deliver(&mut self, at: usize, bytes: &[u8], of: Option<usize>) -> Result<Opened, Refusal> {
         let mut buf = bytes.to_vec();
         let before = self.nodes[at].seal.sessions();
@@ -190,7 +192,7 @@ impl Story {
                 let _result = self.deliver(to, &bytes, Some(which));
             }
             5 => {
-                // To somebody else: its sender.
+                // The datagram is reflected to its own sender.
                 let Some(which) = self.pick(input) else { return };
                 let (bytes, to) = (self.sealed[which].bytes.clone(), self.sealed[which].to);
                 assert!(self.deliver(1 - to, &bytes, None).is_err());
@@ -199,7 +201,7 @@ impl Story {
                 let Some(which) = self.pick(input) else { return };
                 let (mut bytes, to) = (self.sealed[which].bytes.clone(), self.sealed[which].to);
                 let place = usize::from(input.u16()) % bytes.len();
-                // What stands in clear counts as well.
+                // The changed byte may lie in the unencrypted header, which the tag covers too.
                 bytes[place] ^= input.u8().max(1);
                 if input.bit() {
                     bytes.truncate(place);
@@ -221,8 +223,8 @@ impl Story {
             }
             9 => {
                 let keys = self.nodes[at].keys.clone();
-                // Where clocks agree, a run starts after whatever was sealed before it. Where they
-                // do not, what was sealed in the time between them may be believed once more.
+                // Replay protection assumes that a node restarts after all earlier timestamps. With
+                // skewed clocks, a datagram from within the skew could be accepted once more.
                 let stamps = self.nodes.iter().map(|node| node.stamp.wall()).max();
                 let latest = stamps.expect("there are two") + Duration::from_millis(1);
                 self.now.wall = self.now.wall.max(latest);
@@ -255,7 +257,7 @@ impl Story {
             let _in_use = self.nodes[at].seal.remove(id);
             return;
         }
-        // The other one answers a ping just now: what it seals is no replay.
+        // The other node answers a ping, which proves that its datagram is no replay.
         self.say(1 - at, 4);
         let Some(which) = self.sealed.len().checked_sub(1) else { return };
         if self.sealed[which].to != at {
@@ -280,7 +282,7 @@ impl Story {
 /// Runs the story that `data` encodes.
 ///
 /// # Panics
-/// If something does not hold.
+/// If a rule of this module is broken.
 pub fn run(data: &[u8]) {
     let mut input = Input::new(data);
     let wall = WallTime::from_nanos(1_800_000_000_000_000_000);

@@ -1,6 +1,6 @@
-//! Target `store_lies`: three honest replicas of the store with users, in the simulator, and a
-//! fourth whose answers and questions are read from the input, each field of each message
-//! (`docs/protocol.md` §6.6).
+//! Target `store_lies`: three honest replicas of the store take writes in the simulator. A fourth
+//! replica lies: each field of its requests and answers comes from the input (`docs/protocol.md`
+//! §6.6).
 
 use chinwag::{AddServiceError, Bytes, Consistency, Node};
 use chinwag_sim::{World, check_bytes, millis};
@@ -8,12 +8,12 @@ use chinwag_store::fuzzing::{Honest, KEYS};
 
 use crate::input::Input;
 
-/// Hosts: all but one are honest.
+/// The number of hosts, including the liar.
 const MACHINES: usize = 4;
-/// Writes of users.
+/// The number of writes that users make.
 const WRITES: usize = 24;
 
-/// One input: which host lies, and everything that it says.
+/// Runs the cluster. `data` chooses the lying host and all its messages.
 ///
 /// # Panics
 /// If the honest replicas lose a write that they have acknowledged, stay different, or take no more
@@ -36,7 +36,7 @@ pub fn run(data: &[u8]) {
     });
 }
 
-/// Draws from the bytes; past their end everything is 0.
+/// Returns a function that reads a number below its argument from `bytes`, or 0 past their end.
 fn drawing(bytes: Vec<u8>) -> impl FnMut(u64) -> u64 + Send + 'static {
     let mut at = 1;
     move |count| {

@@ -1,10 +1,10 @@
-//! Target `store_merge`: one history of writes, deletes and purges, taken in by three replicas of
-//! the store, each in its own order, with its own batches and repetitions, and by a map written
-//! from `docs/protocol.md` §6.2.1, §6.4.1 and §6.5.1.
+//! Target `store_merge`: three replicas of the store apply one history of writes, deletes and
+//! purges, each in its own order and batches, and with its own repetitions. They must equal a plain
+//! map that follows `docs/protocol.md` §6.2.1, §6.4.1 and §6.5.1.
 //!
-//! A history has rounds. What is written in a round reaches every replica before its end, and only
-//! then tombstones are purged, as §6.5.1 requires of whoever purges. A write may come again in a
-//! later round, then to every replica.
+//! A history has rounds. Each write reaches every replica within its round, and only then are
+//! tombstones purged, as §6.5.1 requires. A write may be repeated in a later round, and then
+//! reaches every replica again.
 
 use std::collections::BTreeMap;
 
@@ -17,18 +17,18 @@ use futures_lite::future::block_on;
 
 use crate::input::Input;
 
-/// Replicas that take in one history.
+/// The number of replicas that apply the history.
 const REPLICAS: usize = 3;
-/// Rounds of one input at most.
+/// The most rounds that one input runs.
 const ROUNDS_MAX: usize = 8;
-/// Writes of one round at most: with 16 keys, most of them meet another one.
+/// The most writes in one round. With only 16 keys, most of them conflict.
 const WRITES_MAX: usize = 48;
-/// Where all is kept.
+/// The only keyspace used.
 const KEYSPACE: &str = "fuzzed";
-/// As deep as sums go.
+/// The greatest depth of the digest's tree of sums.
 const DEPTH_MAX: u8 = 16;
 
-/// One input: rounds of writes, how each replica takes them in, and what is purged after each.
+/// Runs the history that `data` encodes on memory storages.
 ///
 /// # Panics
 /// If a replica differs from the model, or from another one.
@@ -36,7 +36,7 @@ pub fn run(data: &[u8]) {
     run_on(data, MemoryStorage::new);
 }
 
-/// The same on storages of one's own, each of which is empty when it is opened.
+/// Runs the history that `data` encodes on storages from `open`, each of which must be empty.
 ///
 /// # Panics
 /// As [`run`], and if a storage fails.
@@ -67,19 +67,18 @@ pub fn run_on<S: Storage>(data: &[u8], open: impl FnMut() -> S) {
 
 type Write = (Key, Document);
 
-/// What the text says is stored: of each key the write with the greatest version, until it is
-/// purged.
+/// The reference model: for each key the write with the greatest version, until it is purged.
 type Naive = BTreeMap<Key, Document>;
 
 #[derive(Default)]
 struct History {
     naive: Naive,
-    /// All that was ever written: a version is one write's alone (§6.2.1).
+    /// The value of every write so far. Equal versions of a key must have equal values (§6.2.1).
     written: BTreeMap<(Key, Version), Option<Bytes>>,
 }
 
 impl History {
-    /// The writes of a round.
+    /// Reads the writes of a round from `input`, applies them to the model, and returns them.
     fn write(&mut self, input: &mut Input<'_>) -> Vec<Write> {
         let count = input.below(WRITES_MAX + 1);
         let writes: Vec<Write> = (0..count).map_while(|_| self.one_write(input)).collect();
@@ -92,7 +91,7 @@ impl History {
         writes
     }
 
-    /// Few keys, stamps and nodes, so that versions meet, and the stamps of one key tie.
+    /// Reads one write. Keys, timestamps and nodes are few, so that versions often tie.
     fn one_write(&mut self, input: &mut Input<'_>) -> Option<Write> {
         if input.is_empty() {
             return None;
@@ -110,8 +109,8 @@ impl History {
         Some((key, Document { version, value }))
     }
 
-    /// Chooses tombstones to purge, forgets them, and answers with them and with versions that
-    /// nobody holds any more: these change nothing.
+    /// Purges the tombstones of some keys from the model, and returns their versions. These include
+    /// outdated tombstones, whose purge must change nothing.
     fn purge(&mut self, input: &mut Input<'_>) -> Vec<(Key, Version)> {
         let chosen = input.u16();
         let is_chosen = |key: &Key| key.as_u64().is_some_and(|key| chosen >> (key & 15) & 1 == 1);
@@ -127,7 +126,7 @@ impl History {
     }
 }
 
-/// A storage, and the index that a replica has of it.
+/// A storage with its digest, the index that replicas compare.
 struct Replica<S> {
     storage: S,
     digest: Digest,
@@ -138,7 +137,7 @@ impl<S: Storage> Replica<S> {
         Self { storage, digest: Digest::default() }
     }
 
-    /// Every write at least once: in any order, in batches of any size, and some of them again.
+    /// Applies every write at least once, in an order and in batches that `input` chooses.
     fn take_all(&mut self, input: &mut Input<'_>, writes: &[Write]) {
         let mut left = writes.to_vec();
         while !left.is_empty() {
@@ -163,7 +162,7 @@ impl<S: Storage> Replica<S> {
         }
     }
 
-    /// Purges what is named, in parts and in an order of its own, and some of it twice.
+    /// Purges the `named` tombstones in two batches, and may repeat the first batch.
     fn forget(&mut self, input: &mut Input<'_>, named: &[(Key, Version)]) {
         if named.is_empty() {
             return;
@@ -181,7 +180,7 @@ impl<S: Storage> Replica<S> {
         }
     }
 
-    /// The index is read anew, in steps of `step` (§6.1.3).
+    /// Rebuilds the digest from the storage, scanning `step` entries at a time (§6.1.3).
     fn restart(&mut self, step: usize) {
         self.digest = Digest::default();
         for entry in self.scan(step) {
@@ -203,7 +202,7 @@ impl<S: Storage> Replica<S> {
         }
     }
 
-    /// The documents are those of the model, and all sums are what they are from scratch.
+    /// Checks that the stored documents and the digest match the model.
     fn agrees_with(&self, naive: &Naive) {
         let stored = self.scan(usize::from(u8::MAX));
         let expected = naive.iter().map(|(key, document)| document.entry(key.clone()));
@@ -239,7 +238,7 @@ impl<S: Storage> Replica<S> {
         assert_eq!(self.digest.tombstones(), tombstones, "what may be purged, oldest first");
         let added: Vec<(u64, u64)> =
             naive.iter().map(|(key, document)| added_by(key, document.version)).collect();
-        // Every key of the story, held or not, so that what was purged is looked for, too.
+        // All 16 keys are checked, so that a purged key that stays in the digest is noticed.
         for hash in (0..16).map(|number| hash_of(&Key::from(number))) {
             for depth in 0..=DEPTH_MAX {
                 assert_eq!(
@@ -252,13 +251,15 @@ impl<S: Storage> Replica<S> {
     }
 }
 
-/// A key's hash, and what its latest write adds to each sum that it is in.
+/// Returns the hash of `key`, and the amount that this version adds to each sum that covers the
+/// key.
 fn added_by(key: &Key, version: Version) -> (u64, u64) {
     let hash = hash_of(key);
     (hash, mix(mix(hash ^ version.stamp.get()) ^ version.node.get()).max(1))
 }
 
-/// §6.4.1 from scratch: what all keys under a prefix add, and how many they are.
+/// Returns the sum and the number of the keys that share the first `depth` hexadecimal digits of
+/// `hash` (§6.4.1).
 fn naive_sum(added: &[(u64, u64)], hash: u64, depth: u8) -> (u64, u64) {
     let prefix = |hash: u64| hash.checked_shr(64 - 4 * u32::from(depth)).unwrap_or(0);
     let within = added.iter().filter(|(of_key, _)| prefix(*of_key) == prefix(hash));

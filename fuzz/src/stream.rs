@@ -1,4 +1,4 @@
-//! One end of a byte stream, and frames written by hand after `docs/protocol.md` §5.1 to §5.3.
+//! One end of a connection, and an independent encoder of frames (`docs/protocol.md` §5.1 to §5.3).
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use crate::forge::{CLUSTER, WALL_START, home};
 pub const KINDS: [u8; 12] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 16, 17, 18];
 /// The timeout that means none (§5.3.1).
 pub const NO_TIMEOUT: u64 = u64::MAX;
-/// A message comes in fragments (§5.2.4).
+/// The flag that marks a fragmented message (§5.2.4).
 pub const FLAG_MORE: u8 = 0x10;
 
 thread_local! {
-    /// A machine is at work.
+    /// Whether this thread is inside a call to a `Connection`.
     static IS_IN_MACHINE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Bytes of a user whose owner must not be dropped inside of a machine: where it is locked, that
-/// is.
+/// Wraps `bytes` in an owner that panics if a `Connection` drops it. The driver locks the
+/// connection, and a user's `Drop` must not run under that lock.
 pub fn owned(bytes: Vec<u8>) -> Bytes {
     struct Owner(Vec<u8>);
 
@@ -46,7 +46,7 @@ pub fn owned(bytes: Vec<u8>) -> Bytes {
     Bytes::from_owner(Owner(bytes))
 }
 
-/// A machine, and the half of it that reads the stream.
+/// A `Connection` with its receive buffer.
 pub struct End {
     /// The state machine of the connection.
     pub machine: Connection,
@@ -56,7 +56,7 @@ pub struct End {
 }
 
 impl End {
-    /// Node `id`, 1 the dialler and 2 the acceptor.
+    /// Creates the end of node `id`: 1 is the dialler, and 2 the acceptor.
     pub fn new(id: u64, config: Config) -> Self {
         let side = if id == 1 { Side::Dialer } else { Side::Acceptor };
         let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
@@ -71,7 +71,8 @@ impl End {
         Self { machine, receiver: Some(receiver), was_open: false }
     }
 
-    /// Has the machine do something. It drops nothing that [`owned`] made: that is done after it.
+    /// Runs `act` on the connection, and then drops its discarded buffers. Panics if `act` itself
+    /// drops a buffer from [`owned`].
     pub fn act<T>(&mut self, act: impl FnOnce(&mut Connection) -> T) -> T {
         IS_IN_MACHINE.set(true);
         let result = act(&mut self.machine);
@@ -80,7 +81,7 @@ impl End {
         result
     }
 
-    /// Bytes of the stream come, `chunk` at a time at most.
+    /// Feeds `bytes` to the connection, at most `chunk` at a time.
     pub fn receive(&mut self, now: Now, mut bytes: &[u8], chunk: usize) {
         while !bytes.is_empty() {
             let buffer = self.receiver.as_mut().expect("it is put back").buffer();
@@ -95,7 +96,7 @@ impl End {
         }
     }
 
-    /// What one write takes, put after `out`; how many bytes that is.
+    /// Appends the bytes of one write to `out`, and returns their number.
     pub fn transmit(&mut self, now: Now, out: &mut Vec<u8>) -> usize {
         let (mut transmit, was_closed) = (Transmit::new(), self.machine.is_closed());
         let added = self.act(|machine| machine.poll_transmit(now, &mut transmit));
@@ -118,14 +119,14 @@ impl End {
         added
     }
 
-    /// Everything there is to write.
+    /// Returns all bytes that the connection has to write.
     pub fn drain(&mut self, now: Now) -> Vec<u8> {
         let mut out = Vec::new();
         while self.transmit(now, &mut out) > 0 {}
         out
     }
 
-    /// The next event, its body checked for where it lies.
+    /// Returns the next event, after checking the alignment of its body.
     pub fn event(&mut self) -> Option<Event> {
         let event = self.machine.poll_event()?;
         let body = match &event {
@@ -140,7 +141,7 @@ impl End {
         Some(event)
     }
 
-    /// Handles timeouts; a timer that fires moves on.
+    /// Handles timeouts, and checks that no deadline stays in the past.
     pub fn handle_time(&mut self, now: Now) {
         self.act(|machine| machine.handle_timeout(now));
         let due = self.machine.poll_timeout();
@@ -157,20 +158,20 @@ pub const fn start() -> Now {
     Now { mono: Instant::ZERO, wall: WALL_START }
 }
 
-/// `now`, and so much later.
+/// Returns `now` with both clocks advanced by `by`.
 pub fn later(now: Now, by: Duration) -> Now {
     Now { mono: now.mono + by, wall: now.wall + by }
 }
 
-/// What a hello says beside the name of the cluster (§5.1.2).
+/// The fields of a hello that an input can vary (§5.1.2).
 #[derive(Clone, Copy, Debug)]
 pub struct Greeting {
     /// Lowest and highest version.
     pub versions: [u8; 2],
     /// The archive format.
     pub format: u8,
-    /// Methods, calls, message length, headers length, and the four windows that the sender
-    /// accepts.
+    /// The sender's limits: methods, calls, message length and headers length, and then the four
+    /// words at bytes 60 to 75 of the hello.
     pub limits: [u32; 8],
 }
 
@@ -181,7 +182,7 @@ impl Default for Greeting {
     }
 }
 
-/// The hello of node 2 of the cluster.
+/// Encodes a hello of node 2.
 pub fn hello(greeting: &Greeting) -> Vec<u8> {
     let [methods, calls, message_len, headers_len, windows @ ..] = greeting.limits;
     let mut payload = vec![greeting.versions[0], greeting.versions[1], greeting.format];
@@ -219,7 +220,7 @@ pub struct Head {
     pub code: u16,
 }
 
-/// The 16 bytes, with these lengths.
+/// Encodes a 16-byte frame header.
 pub fn header(head: Head, extension_len: u16, body_len: u32) -> Vec<u8> {
     let mut out = body_len.to_le_bytes().to_vec();
     out.extend_from_slice(&head.call.to_le_bytes());
@@ -230,7 +231,7 @@ pub fn header(head: Head, extension_len: u16, body_len: u32) -> Vec<u8> {
     out
 }
 
-/// A whole frame.
+/// Encodes a whole frame, with its padding.
 pub fn frame(head: Head, extension: &[u8], body: &[u8]) -> Vec<u8> {
     let extension = &extension[..extension.len().min(usize::from(u16::MAX))];
     let extension_len = u16::try_from(extension.len()).unwrap_or(u16::MAX);
@@ -242,17 +243,17 @@ pub fn frame(head: Head, extension: &[u8], body: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Zeros up to a multiple of 16.
+/// Pads `out` with zeros to a multiple of 16 bytes.
 pub fn pad(out: &mut Vec<u8>) {
     out.resize(out.len().next_multiple_of(16), 0);
 }
 
-/// An extension of a stamp and a timeout (§5.3.1).
+/// Encodes a frame extension with a timestamp and a timeout (§5.3.1).
 pub fn extension(stamp: u64, timeout: u64) -> Vec<u8> {
     [stamp.to_le_bytes(), timeout.to_le_bytes()].concat()
 }
 
-/// Names method `id` (§5.2.5).
+/// Encodes the `Intern` frame that gives a method the number `id` (§5.2.5).
 pub fn intern(id: u16, service: &str, method: &str) -> Vec<u8> {
     let mut body = 9u64.to_le_bytes().to_vec();
     for name in [service, method] {

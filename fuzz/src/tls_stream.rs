@@ -1,15 +1,14 @@
-//! Target `tls_stream`: both ends of an encrypted stream, and an attacker who has every byte
-//! between them in its hands: it delays, changes, cuts out, repeats and invents them, from the
-//! first one of the handshake on.
+//! Target `tls_stream`: both ends of an encrypted stream, with an attacker between them. The
+//! attacker delays, changes, removes, repeats and forges bytes, including those of the handshake.
 //!
 //! What must hold (`docs/protocol.md` §5.13):
 //!
 //! - no panic, and no more memory than one write, one read and one handshake need;
-//! - what is read at one end is the beginning of what was written at the other one;
-//! - the end of the stream is reported as such only if the other end has closed it, and after all
-//!   that this one wrote; anything else is an error;
-//! - with nothing changed, everything arrives; and whatever was changed, nobody waits for ever once
-//!   the connection below has ended.
+//! - each end reads a prefix of the bytes that the other end has written;
+//! - a clean end of stream is reported only after the other end has closed and all its bytes were
+//!   read, and any other end is an error;
+//! - without an attack, all bytes arrive;
+//! - after an attack, no end keeps waiting once the socket has ended.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -25,37 +24,36 @@ use chinwag_sim::node::Engine;
 
 use crate::input::Input;
 
-/// Steps of one story at most.
+/// The most steps that one input runs.
 const STEPS_MAX: usize = 300;
-/// Bytes that wait at most for the attacker, in each direction, as in a socket's buffer.
+/// The size of the socket buffer in each direction, in bytes.
 const ROOM: usize = 8 << 10;
-/// Bytes that one write gives, and one read takes, at most.
+/// The most bytes of one write or read.
 const PIECE_MAX: usize = 20_000;
-/// How often the attacker repeats what has passed, at most.
+/// The most times that the attacker replays a piece in one step.
 const REPEATS_MAX: usize = 40;
-/// Bytes that both ends hold at most: a write of each and its records, a record that has not come
-/// whole, and what belongs to a handshake.
+/// The most bytes that both ends may hold together. It allows each end one write and its TLS
+/// records, one partly received record, and the state of a handshake.
 const HOLDS_MAX: usize = 512 << 10;
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
-/// Rounds after which two ends that only wait for each other have come to rest.
+/// The most rounds that the two ends may take to become idle.
 const ROUNDS_MAX: usize = 1_000;
 
 /// One direction between the ends.
 #[derive(Default)]
 struct Way {
-    /// Written by one end, and in the attacker's hands.
+    /// Bytes that one end has written, and that the attacker has not forwarded yet.
     said: VecDeque<u8>,
-    /// Handed on, and not read yet by the other end.
+    /// Bytes that the attacker has forwarded, and that the other end has not read yet.
     handed: VecDeque<u8>,
-    /// The other end finds the end of the stream after that.
+    /// Whether the reader gets the end of the stream after `handed`.
     has_ended: bool,
-    /// The first byte that was handed on.
+    /// The first byte that was forwarded.
     first: Option<u8>,
-    /// The last piece that was handed on.
+    /// The last piece that was forwarded.
     last: Vec<u8>,
-    /// Bytes that were written, handed on, and read, all together: they rise with each step of each
-    /// byte.
+    /// The sum of all bytes written, forwarded and read. A rise shows progress.
     moved: usize,
 }
 
@@ -65,7 +63,7 @@ fn lock(ways: &Ways) -> MutexGuard<'_, [Way; 2]> {
     ways.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What an end has below its encryption. End 0, which has dialled, writes way 0 and reads way 1.
+/// The fake socket below one end's encryption. End 0, the dialler, writes way 0 and reads way 1.
 struct Socket {
     ways: Ways,
     at: usize,
@@ -107,13 +105,13 @@ impl Stream for Socket {
     }
 }
 
-/// One end, and what has passed there.
+/// One encrypted end, with the numbers of plaintext bytes that it has written and read.
 struct End {
     stream: Box<dyn Stream>,
     written: usize,
     read: usize,
     is_closing: bool,
-    /// How reading has ended: with the end of the stream, or with an error.
+    /// How reading has ended: `true` for a clean end of stream, `false` for an error.
     over: Option<bool>,
 }
 
@@ -122,18 +120,18 @@ struct End {
 pub struct Reached {
     /// Bytes that were read at both ends.
     pub read: usize,
-    /// The attacker has changed something.
+    /// Whether the attacker has interfered, or the ends have different secrets.
     pub is_changed: bool,
-    /// Bytes that both ends held at most.
+    /// The peak memory of both ends together, in bytes.
     pub held: usize,
 }
 
 struct Story {
     ways: Ways,
     ends: [End; 2],
-    /// The ends have different secrets.
+    /// Whether the ends have different secrets.
     are_strangers: bool,
-    /// End 1 also accepts who does not encrypt.
+    /// Whether end 1 also accepts unencrypted peers.
     is_transitional: bool,
     is_changed: bool,
     allocated: fn() -> usize,
@@ -141,8 +139,8 @@ struct Story {
     held: usize,
 }
 
-/// One input: what both ends do, and the attacker. `allocated` says how many bytes the process has
-/// allocated.
+/// Runs the actions of both ends and the attacker that `data` encodes. `allocated` returns the heap
+/// usage of the process in bytes.
 ///
 /// # Panics
 /// If an invariant does not hold.
@@ -174,7 +172,7 @@ pub fn run(data: &[u8], allocated: fn() -> usize) -> Reached {
         before,
         held: 0,
     };
-    // A handshake takes three rounds: most stories are about what comes after it, or in its middle.
+    // A handshake takes three rounds, so the steps begin before, during or after it.
     for _ in 0..input.below(6) {
         story.round();
     }
@@ -188,7 +186,7 @@ pub fn run(data: &[u8], allocated: fn() -> usize) -> Reached {
     story.end()
 }
 
-/// Byte `at` of what end `of` writes.
+/// Returns the byte that end `of` writes at offset `at`.
 fn byte(of: usize, at: usize) -> u8 {
     u8::try_from((at * 7 + of * 100) % 251).unwrap_or_default()
 }
@@ -252,12 +250,12 @@ impl Story {
 
     fn read(&mut self, at: usize, len: usize) {
         let (written, is_closing) = (self.ends[1 - at].written, self.ends[1 - at].is_closing);
-        // §2.10.3: who accepts in transition takes what does not begin as TLS as it comes.
+        // §2.10.3: a transitional acceptor passes on unchanged a stream that does not begin as TLS.
         let first = lock(&self.ways)[0].first;
         let is_open = self.is_transitional && at == 1 && first != Some(HANDSHAKE);
         let end = &mut self.ends[at];
-        // A node reads nothing after it has closed. If damaged bytes came then, rustls would want
-        // to send an alert after its last word, which it asserts in debug builds not to do.
+        // A node reads nothing after it has closed. Damaged bytes would then make rustls send an
+        // alert after its `close_notify`, which fails one of its debug assertions.
         if end.over.is_some() || (end.is_closing && self.is_changed) {
             return;
         }
@@ -284,7 +282,8 @@ impl Story {
         }
     }
 
-    /// The last thing that an end says. Before the handshake is over there is nothing to end.
+    /// Closes the sending half of end `at`, unless no plaintext has passed there yet: the handshake
+    /// may be unfinished.
     fn close(&mut self, at: usize) {
         let end = &mut self.ends[at];
         if end.written + end.read > 0 {
@@ -294,7 +293,7 @@ impl Story {
         }
     }
 
-    /// The other end of way `at` may read up to `len` more bytes.
+    /// Forwards up to `len` bytes to the reader of way `at`.
     fn hand_on(&mut self, at: usize, len: usize) {
         let way = &mut lock(&self.ways)[at];
         let len = len.min(way.said.len());
@@ -305,13 +304,13 @@ impl Story {
         }
     }
 
-    /// The other end of way `at` gets what nobody has sent, or not now.
+    /// Injects forged or replayed `bytes` for the reader of way `at`.
     fn invent(&mut self, at: usize, bytes: &[u8]) {
         lock(&self.ways)[at].hand(bytes);
         self.is_changed |= !bytes.is_empty();
     }
 
-    /// Everybody does what can be done. Returns whether anything has moved.
+    /// Lets both ends read and flush, and forwards all bytes. Returns whether there was progress.
     fn round(&mut self) -> bool {
         let before = self.moved();
         for at in [0, 1] {
@@ -326,7 +325,8 @@ impl Story {
         self.moved() != before
     }
 
-    /// An end may read what it has decrypted earlier, while no byte moves below it.
+    /// Returns a value that changes with any progress. It includes reads, because an end may read
+    /// bytes that it decrypted earlier while its socket is idle.
     fn moved(&self) -> (usize, [(usize, Option<bool>); 2]) {
         let moved = lock(&self.ways).iter().map(|way| way.moved).sum();
         (moved, self.ends.each_ref().map(|end| (end.read, end.over)))
@@ -339,8 +339,8 @@ impl Story {
         assert!(held <= HOLDS_MAX, "both ends hold {held} bytes");
     }
 
-    /// All that is on its way arrives. Both ends close if nothing was changed; else the connection
-    /// below them ends.
+    /// Delivers all bytes, and checks how the stream ends. Without an attack both ends close;
+    /// otherwise the socket ends.
     fn end(mut self) -> Reached {
         self.settle();
         let read = self.ends.iter().map(|end| end.read).sum();

@@ -1,5 +1,5 @@
-//! What real nodes and connections say to each other, for seeds: a few nodes that join, lose one,
-//! take it back and part, on virtual time; two connections with calls of every shape.
+//! Records real traffic for seeds: the payloads of a small cluster in virtual time, and the bytes
+//! of a connection with calls of every shape.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use chinwag_core::time::{Instant, Now, WallTime};
 use crate::forge::{CLUSTER, WALL_START, home};
 use crate::stream::{End, start};
 
-/// A payload, and when and between whom it went.
+/// A recorded payload, with its time, sender and recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Carried {
     /// Milliseconds since the beginning.
@@ -30,11 +30,11 @@ pub struct Carried {
     pub bytes: Vec<u8>,
 }
 
-/// Turns of a millisecond that the story takes.
+/// The length of the recording, in steps of one millisecond.
 const TURNS: u64 = 40_000;
 
-/// Everything that four nodes say in forty seconds: they join, one of them crashes, comes back and
-/// leaves, all broadcast, and one changes its metadata.
+/// Returns all payloads that four nodes send in forty seconds. They join, one crashes and restarts,
+/// all send messages and change their metadata, and one leaves.
 pub fn membership() -> Vec<Carried> {
     let mut nodes: BTreeMap<u64, Membership> = BTreeMap::new();
     let (mut said, mut under_way) = (Vec::new(), VecDeque::new());
@@ -120,8 +120,8 @@ fn deliver(nodes: &mut BTreeMap<u64, Membership>, now: Now, carried: &Carried) {
     }
 }
 
-/// Both directions of a stream over which two nodes call each other in every shape, with short and
-/// long bodies, and go away.
+/// Returns the bytes of both directions of a connection. Its two nodes make calls of every shape
+/// with short and long bodies, and then close it gracefully.
 pub fn connection() -> [Vec<u8>; 2] {
     let mut ends = [End::new(1, rpc::Config::default()), End::new(2, rpc::Config::default())];
     let mut said = [Vec::new(), Vec::new()];
@@ -162,7 +162,7 @@ pub fn connection() -> [Vec<u8>; 2] {
     said
 }
 
-/// Carries what both have to say, and answers every call.
+/// Exchanges bytes until both ends are idle, appends them to `said`, and answers every call.
 fn talk(ends: &mut [End; 2], said: &mut [Vec<u8>; 2]) {
     loop {
         let mut moved = 0;

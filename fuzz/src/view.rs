@@ -1,8 +1,7 @@
-//! Target `view`: any bytes as an archive of any of these types. Either they are refused, or every
-//! byte that the view leads to can be read; the same bytes are the same wherever they lie; depth is
-//! bounded.
+//! Target `view`: any bytes as an rkyv archive of several types. Either validation refuses them, or
+//! all data of the view can be read. The result must not depend on alignment, and depth is bounded.
 //!
-//! Run it with a sanitizer: what it looks for beside panics is a read past the end.
+//! Run it with a sanitizer too, because a read out of bounds need not panic.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +12,9 @@ use rkyv::util::AlignedVec;
 
 use crate::input::Input;
 
-/// Archives start at multiples of this on a stream.
+/// The alignment of an archive in a stream, in bytes.
 const ALIGN: usize = 16;
-/// Bytes that one input damages at most.
+/// The most bytes that one input changes in an archive.
 const FLIPS_MAX: usize = 16;
 
 /// Numbers, strings, lists, enums, boxes and maps, nested.
@@ -39,23 +38,20 @@ struct Row {
     values: Vec<u16>,
 }
 
-/// One of several shapes.
+/// An enum with each kind of variant.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 enum Kind {
-    /// Nothing.
     Empty,
-    /// Something out of line.
+    /// A variant with data behind a pointer.
     Named(String),
-    /// Both.
+    /// A variant with both inline data and data behind a pointer.
     Pair {
-        /// In line.
         left: u64,
-        /// Out of line, perhaps.
         right: Option<String>,
     },
 }
 
-/// A tree: the type that is nested as deeply as its bytes say.
+/// A recursive type, so that the bytes decide the depth.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 #[rkyv(serialize_bounds(
     __S: rkyv::ser::Writer + rkyv::ser::Allocator,
@@ -68,7 +64,7 @@ struct Tree {
     children: Vec<Tree>,
 }
 
-/// A chain of boxes: a depth bomb when long.
+/// A linked list. A long one would overflow the stack of a validator without a depth limit.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 #[rkyv(serialize_bounds(
     __S: rkyv::ser::Writer + rkyv::ser::Allocator,
@@ -80,7 +76,7 @@ struct Chain {
     next: Option<Box<Chain>>,
 }
 
-/// Reads every byte that a valid view leads to, and says how deep it goes.
+/// Reads all data of a valid view, and returns a checksum and the depth.
 trait Walk {
     fn walk(&self) -> (u64, usize);
 }
@@ -136,11 +132,11 @@ fn sum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(bytes.len() as u64, |all, &byte| all.wrapping_mul(31) ^ u64::from(byte))
 }
 
-/// One input: a type, then bytes that are said to be an archive of it, or a value of it and what
-/// damages its archive.
+/// Validates the archive that `data` encodes. The first byte chooses the type, and whether the rest
+/// is a raw archive, or a value and the damage to its archive.
 ///
 /// # Panics
-/// If a view is not what it should be; a read past the end shows to a sanitizer alone.
+/// If a view depends on alignment or is too deep. Only a sanitizer detects a read out of bounds.
 pub fn run(data: &[u8]) {
     let mut input = Input::new(data);
     match input.u8() % 8 {
@@ -163,7 +159,7 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// The archive of `value`, whole and then with some bytes changed and the end cut off.
+/// Checks the archive of `value`, first whole and then with some bytes changed and the end cut off.
 fn damaged<T: Payload<Archived: Walk>>(value: &T, input: &mut Input<'_>) {
     let Ok(archive) = value.encode() else { return };
     let mut bytes = archive.to_vec();
@@ -179,7 +175,7 @@ fn damaged<T: Payload<Archived: Walk>>(value: &T, input: &mut Input<'_>) {
     look::<T>(&bytes[..len]);
 }
 
-/// Looks at `bytes` where they are aligned and where they are not.
+/// Validates and reads `bytes` at an aligned and an unaligned address, and compares the results.
 fn look<T: Payload<Archived: Walk>>(bytes: &[u8]) {
     let at_home = View::<T>::new(aligned(bytes, 0)).ok().map(|view| view.walk());
     let elsewhere = View::<T>::new(aligned(bytes, 1)).ok().map(|view| view.walk());
@@ -190,7 +186,7 @@ fn look<T: Payload<Archived: Walk>>(bytes: &[u8]) {
     );
 }
 
-/// `bytes`, beginning `by` past a multiple of [`ALIGN`].
+/// Returns a copy of `bytes` that begins `by` bytes past a multiple of [`ALIGN`].
 fn aligned(bytes: &[u8], by: usize) -> Bytes {
     let mut aligned = AlignedVec::<ALIGN>::with_capacity(by + bytes.len());
     aligned.resize(by, 0);
@@ -235,8 +231,8 @@ fn chain(len: usize) -> Chain {
     (1..len).fold(Chain { next: None }, |chain, _| Chain { next: Some(Box::new(chain)) })
 }
 
-/// A chain of up to 65,537 links. Serialising one would recurse as deeply, so two links are encoded
-/// and the outer one is repeated: its pointer is relative to itself.
+/// Checks the archive of a chain of up to 65,537 links. Serialising one would recurse as deeply, so
+/// two links are encoded and the outer one is repeated: its pointer is relative to itself.
 fn bomb(input: &mut Input<'_>) {
     let Ok(two) = chain(2).encode() else { return };
     let (inner, outer) = two.split_at(two.len() / 2);

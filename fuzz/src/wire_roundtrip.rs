@@ -1,13 +1,14 @@
 //! Target `wire_roundtrip`: any bytes as a payload (`docs/protocol.md` §2). The product's codec and
-//! [`packet`] accept the same, read the same, and write it in the same one way; what a later
-//! version may add is skipped by both.
+//! [`packet`] must accept the same payloads, and encode their content in the same bytes. Both must
+//! skip the fields and messages that a later version may add.
 
 use chinwag_core::wire::reread::{Reread, reread};
 
 use crate::input::Input;
 use crate::packet::{self, Packet, put_raw};
 
-/// One input: how a later version would write it, and the payload.
+/// Checks the payload in `data`. The first three bytes give a message kind and two further bytes,
+/// with which the payload is extended as a later version might do.
 ///
 /// # Panics
 /// If the codec breaks a rule.
@@ -32,15 +33,14 @@ fn both(payload: &[u8], kind: u8, tail: [u8; 2]) {
     };
     same(product, naive);
 
-    // Every value has one encoding: what was written is read as the same, and written the same
-    // (§2.1).
+    // Every value has one encoding, so decoding and encoding it again changes nothing (§2.1).
     let canonical = packet::encode(&naive.head, &naive.messages);
     assert_eq!(product.bytes, canonical, "§2.3: the two write the same values in the same bytes");
     let again = reread(&canonical).expect("a payload that was written can be read");
     let expected = Reread { unknown: 0, is_cut: false, ..product.clone() };
     assert_eq!(again, expected, "§2.1: what was written is read as what it was");
 
-    // A reader of this version takes what a later one writes for what it knows of it (§2.2).
+    // Added fields and messages of unknown kinds must be skipped (§2.2).
     let mut later = packet::encode_with(&naive.head, &naive.messages, |_| &tail);
     let is_unknown = !packet::KINDS.contains(&kind);
     put_raw(&mut later, if is_unknown { kind } else { 200 }, &tail);
@@ -60,7 +60,7 @@ fn same(product: &Reread, naive: &Packet) {
     assert_eq!(product.is_cut, naive.is_cut, "§2.3: the same message ends the payload");
 }
 
-/// A payload that ends early is read up to there: no message is made of less than it takes (§2.1).
+/// Checks that a truncated payload decodes to a prefix of its messages (§2.1).
 fn truncations(canonical: &[u8], whole: &Reread) {
     let step = 1 + canonical.len() / 64;
     for len in (0..canonical.len()).step_by(step) {

@@ -1,5 +1,5 @@
-//! Runs inputs of one target without a fuzzer: `replay TARGET FILE...`. What fails, panics;
-//! `membership_ops` says what it does.
+//! `replay TARGET FILE...` runs inputs of one target without a fuzzer, and panics if one fails.
+//! Some targets print each step.
 
 use std::error::Error;
 

@@ -16,7 +16,7 @@ use chinwag_fuzz::stream::{self, Greeting, Head, KINDS, NO_TIMEOUT};
 use chinwag_fuzz::traces::{self, Carried};
 use chinwag_fuzz::{kept, packet};
 
-/// Bytes of a stream that one seed holds at most.
+/// The most bytes of a stream in one seed.
 const STREAM_LEN: usize = 3_000;
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -36,7 +36,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// One payload of each combination of messages.
+/// Returns seeds of `wire_roundtrip`: one payload for each combination of message kinds.
 fn payloads(said: &[Carried]) -> Vec<Vec<u8>> {
     let mut seen = BTreeSet::new();
     let is_new = |carried: &&Carried| {
@@ -48,7 +48,8 @@ fn payloads(said: &[Carried]) -> Vec<Vec<u8>> {
     said.iter().filter(is_new).map(|carried| [&[200, 1, 2], &carried.bytes[..]].concat()).collect()
 }
 
-/// What node 1 hears, as steps of `datagram`: twenty payloads a seed, with the time between them.
+/// Returns seeds of `datagram`. Each has twenty datagrams that node 1 received, with the time
+/// between them.
 fn stories(said: &[Carried]) -> Vec<Vec<u8>> {
     let heard: Vec<&Carried> = said
         .iter()
@@ -70,8 +71,7 @@ fn stories(said: &[Carried]) -> Vec<Vec<u8>> {
     heard.chunks(20).step_by(1 + heard.len() / 200).map(story).collect()
 }
 
-/// Both directions of a stream, cut at frames of the first bytes, for a connection that has said
-/// nothing.
+/// Returns seeds of `connection_bytes`: prefixes of each direction of a stream, from the hello on.
 fn streams() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for stream in traces::connection() {
@@ -84,7 +84,7 @@ fn streams() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// An archive of each type, and each way to make one.
+/// Returns seeds of `view`: one for each of its modes, and an archive of an unrelated type.
 fn views() -> Vec<Vec<u8>> {
     let archive =
         vec![String::from("an archive of another type")].encode().map(|bytes| bytes.to_vec());
@@ -93,7 +93,7 @@ fn views() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// One quoted word a line, every byte in hex.
+/// Formats `words` as a libFuzzer dictionary: one quoted word per line, in hexadecimal escapes.
 fn dictionary(words: &[Vec<u8>]) -> String {
     let word = |word: &Vec<u8>| -> String {
         let hex: String = word.iter().map(|byte| format!("\\x{byte:02x}")).collect();
@@ -102,8 +102,8 @@ fn dictionary(words: &[Vec<u8>]) -> String {
     words.iter().map(word).collect()
 }
 
-/// What stands in payloads (`docs/protocol.md` §2): a header's beginning, runs, addresses, empty
-/// messages of each kind.
+/// Returns common byte strings of payloads (`docs/protocol.md` §2): the start of a header, an
+/// epoch, addresses, and an empty message of each kind.
 fn payload_words() -> Vec<Vec<u8>> {
     let fence = Fence::of(CLUSTER).get().to_le_bytes();
     let mut words = vec![[&[1], &fence[..]].concat(), epoch().to_le_bytes()[..6].to_vec()];
@@ -113,7 +113,8 @@ fn payload_words() -> Vec<Vec<u8>> {
     words
 }
 
-/// What stands on streams (§5): the magic, names, and the header of an empty frame of each kind.
+/// Returns common byte strings of streams (§5): the magic, a hello, a method name, and the header
+/// of an empty frame of each kind.
 fn frame_words() -> Vec<Vec<u8>> {
     let mut words = vec![
         b"\xc7hinwag\n".to_vec(),

@@ -1,4 +1,4 @@
-//! [`Ledger`]: what one side has asked, sent and heard, and whether that can be.
+//! [`Ledger`]: a log of one side's actions and events, which checks each against the protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -9,7 +9,7 @@ use chinwag_core::rpc::{
     StreamRef,
 };
 
-/// Bytes that say which message they are.
+/// Returns a body of `number` followed by `len` bytes that depend on it.
 pub(super) fn pattern(number: u32, len: usize) -> Vec<u8> {
     let mut bytes = number.to_le_bytes().to_vec();
     bytes.extend((0..len).map(|at| (at.wrapping_mul(31) ^ number as usize).to_le_bytes()[0]));
@@ -26,13 +26,13 @@ fn number_of(body: &Bytes) -> u32 {
     number
 }
 
-/// A call made here.
+/// An outbound call.
 struct Call {
     number: u32,
     shape: Shape,
 }
 
-/// One half of a stream, as its sender or its receiver counts it.
+/// One direction of a stream, as its sender or its receiver counts it.
 #[derive(Clone, Copy, Default)]
 struct Half {
     chunks: u32,
@@ -46,31 +46,32 @@ struct Answered {
     chunks: u32,
 }
 
-/// See the module.
+/// The log of one side of a connection, and the state that its checks need.
 #[derive(Default)]
 pub(super) struct Ledger {
-    /// Everything that was heard and sent.
+    /// One line for each action and event, for comparing two runs.
     pub(super) lines: Vec<String>,
-    /// How many lines there were when the connection ended, if it did while something came.
+    /// The number of lines when the connection was first found closed after a delivery.
     pub(super) closed_at: Option<usize>,
     open: BTreeMap<CallId, Call>,
-    /// How calls made here ended, by number: `None` if given up.
+    /// Whether each ended outbound call succeeded, by its number; `None` if it was cancelled.
     ended: BTreeMap<u32, Option<bool>>,
-    /// Chunks that were heard before the answer, of calls that were answered.
+    /// For each successful call, the number of chunks received before its answer.
     complete: BTreeMap<u32, u32>,
     given_up: BTreeSet<CallId>,
     begun: u32,
     inbound: BTreeMap<InboundId, (u32, Shape)>,
-    /// Numbers of calls that ran here, and how they were answered.
+    /// The inbound calls by number, each with its answer if one was given.
     ran: BTreeMap<u32, Option<Answered>>,
     sent: BTreeMap<StreamRef, Half>,
     heard: BTreeMap<StreamRef, Half>,
     held: Vec<Held>,
-    /// One-way messages for which no sender waits, by their places in the mailbox.
+    /// The numbers of the one-way messages for which no sender waits, by position in the send
+    /// queue.
     told: BTreeMap<u64, u32>,
-    /// Those that were taken back.
+    /// The numbers of the one-way messages that were withdrawn.
     withdrawn: BTreeSet<u32>,
-    /// All of them, by their places.
+    /// The numbers of all accepted one-way messages, by position in the send queue.
     places: BTreeMap<u64, u32>,
     /// The numbers of the peer's one-way messages, and how many of them are not settled.
     letters: Vec<u32>,
@@ -83,7 +84,7 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// The connection has ended, which is not heard yet.
+    /// Records that the connection has closed, before its `Closed` event is polled.
     pub(super) fn note_closed(&mut self) {
         self.closed_at.get_or_insert(self.lines.len());
     }
@@ -109,7 +110,9 @@ impl Ledger {
         }
     }
 
-    /// `result` has the place of a one-way message, and whether its sender waits.
+    /// Records an attempt to send one-way message `number`. `result` has its queue position and
+    /// whether its sender waits. `withdrawn` is the position of a message that was withdrawn before
+    /// it.
     pub(super) fn told(
         &mut self,
         number: u32,
@@ -127,7 +130,7 @@ impl Ledger {
         }
     }
 
-    /// At most `count` one-way messages of the peer begin: how many do.
+    /// Marks at most `count` received one-way messages as settled, and returns how many.
     pub(super) fn take_unsettled(&mut self, count: usize) -> u64 {
         let begun = self.unsettled.min(count as u64);
         self.unsettled -= begun;
@@ -167,7 +170,7 @@ impl Ledger {
         result: Result<(), RespondError>,
     ) {
         self.note(format!("respond {id:?} {result:?}"));
-        // Of one that is over, that it was cancelled is still to be heard.
+        // A call that has ended stays in `inbound` until its `Cancelled` event arrives.
         if result != Err(RespondError::Ended)
             && let Some((number, _)) = self.inbound.remove(&id)
         {
@@ -187,7 +190,7 @@ impl Ledger {
         Some((*id, number))
     }
 
-    /// A stream of an open call, whether or not its shape lets this side send.
+    /// Returns the stream of the `nth` open call, even if its shape does not let this side send.
     pub(super) fn pick_stream(&self, nth: u8) -> Option<StreamRef> {
         let calls = self.open.keys().map(|&id| StreamRef::Call(id));
         let all: Vec<StreamRef> =
@@ -200,7 +203,7 @@ impl Ledger {
         self.held.drain(..count.min(self.held.len())).collect()
     }
 
-    /// Requests and one-way messages are kept like what is held, and dropped with it.
+    /// Retains the buffers of a request or one-way message until `take_held` drops them.
     fn keep(&mut self, body: Bytes, attachments: Vec<Bytes>) {
         self.kept.push((body, attachments));
     }
@@ -317,7 +320,7 @@ impl Ledger {
         let number = number_of(body);
         self.note(format!("heard chunk {stream:?} {number} {} {attachments}", body.len()));
         let may_come = match stream {
-            // Of a call that was given up, chunks that had come before are still heard.
+            // Chunks that arrived before a call was cancelled are still delivered.
             StreamRef::Call(id) => self
                 .open
                 .get(&id)
@@ -333,13 +336,14 @@ impl Ledger {
         half.chunks += 1;
     }
 
-    /// The story is over.
+    /// Checks that the connection has reported its end, and that every call has ended.
     pub(super) fn end(&self) {
         assert!(self.is_closed && self.open.is_empty(), "§5.9.4: the end is reported");
         assert_eq!(self.begun as usize, self.ended.len(), "§5.4.2: every call has ended once");
     }
 
-    /// What the other side heard of this side's one-way messages, of which `lost` count as lost.
+    /// Checks that at most `lost` of this side's one-way messages are missing at `receiver`, that
+    /// no withdrawn one arrived, and that no call overran a reported budget.
     pub(super) fn mail_agrees(&self, receiver: &Self, lost: u64, has_reports: bool) {
         let is_heard = |number: &u32| receiver.letters.binary_search(number).is_ok();
         let missing = self.told.values().filter(|number| !is_heard(number)).count() as u64;
@@ -348,7 +352,7 @@ impl Ledger {
         assert!(!(has_reports && self.was_over_budget), "§5.12.11: a sender waits for room");
     }
 
-    /// What this side's calls came to is what the other side did with them.
+    /// Checks that the outcome of each outbound call matches the log of `server`.
     pub(super) fn agrees(&self, server: &Self) {
         for (number, ended) in &self.ended {
             let ran = server.ran.get(number);

@@ -1,9 +1,9 @@
 //! Three endpoints with real connections, sealed or not. Datagrams are lost, streams break and
 //! stall, and nodes restart, also at each other's addresses.
 //!
-//! No call reaches another node than it was meant for, no handle leaks, and no deadline stays in
-//! the past. Once the network is calm all see each other, and each answers a call of each. The two
-//! ends of a pair may use different connections, if the one that had won was lost.
+//! No call may reach another node than the intended one, no handle may leak, and no deadline may
+//! stay in the past. After the faults, every node must see every other one and get an answer from
+//! it. The two nodes of a pair may use different connections, if the preferred one broke.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -27,18 +27,18 @@ use crate::log;
 
 const HOSTS: usize = 3;
 const STEPS_MAX: usize = 64;
-/// Turns of 100 ms in which a calm cluster has to heal.
+/// The most steps of 100 ms that the cluster may take to heal after the faults.
 const CALM_TURNS_MAX: usize = 6_000;
-/// Outputs of one turn beyond which an endpoint is taken to loop.
+/// The most outputs in a row. An endpoint that gives more counts as looping.
 const OUTPUTS_MAX: usize = 1_000;
 
-/// A host, and a handle of its endpoint.
+/// One end of a connection: the index of its host, and its handle there.
 type End = (usize, ConnectionId);
 
 struct Stream {
     machine: Connection,
     receiver: Receiver,
-    /// Where to dial and when, until that is done.
+    /// The address and the earliest time of a dial that has not been made yet.
     dial: Option<(SocketAddr, Instant)>,
     far: Option<End>,
 }
@@ -51,7 +51,7 @@ struct Cluster {
     /// Hosts whose datagrams are lost, and hosts whose streams stall.
     is_mute: [bool; HOSTS],
     is_stalled: [bool; HOSTS],
-    /// Which host has had an answer from which.
+    /// The pairs (caller, callee) of hosts for which a call was answered.
     answered: BTreeSet<(usize, usize)>,
     reached: Reached,
 }
@@ -132,7 +132,7 @@ impl Cluster {
         }
     }
 
-    /// Ends the streams whose other end is gone, before a new endpoint uses its handle again.
+    /// Unlinks each stream whose other end is gone, before a new endpoint reuses that end's handle.
     fn unplug(&mut self) {
         let ends: Vec<End> = self.streams.keys().copied().collect();
         for stream in self.streams.values_mut() {
@@ -145,7 +145,8 @@ impl Cluster {
         (0..2 * HOSTS).for_each(|turn| self.turn(turn % HOSTS));
     }
 
-    /// The node on `host` calls the one that is on `other` now, wherever its view has it.
+    /// Makes the node on `host` call the present node of `other`, at the address in the caller's
+    /// view.
     fn call(&mut self, host: usize, other: usize) {
         let (now, id) = (self.now, self.id(other));
         let Some(member) = self.nodes[host].membership().get(id).filter(|_| host != other) else {
@@ -168,11 +169,12 @@ impl Cluster {
             caller: 0,
         };
         let stream = self.streams.get_mut(&(host, connection.expect("there is room")));
-        // It may have closed since its last turn.
+        // The request may fail, because the connection may have closed meanwhile.
         _ = stream.expect("a handle has its connection").machine.request(now, request);
     }
 
-    /// Whether `host` sees the run on `other`, and has had an answer from it.
+    /// Returns whether `host` sees the present process on `other` as live, and has had an answer
+    /// from it.
     fn is_served(&self, host: usize, other: usize) -> bool {
         let theirs = self.nodes[other].membership().local();
         let seen = self.nodes[host].membership().get(theirs.id);
@@ -263,7 +265,7 @@ impl Cluster {
         self.streams.entry(end).or_insert(Stream { machine, receiver, dial: None, far: None })
     }
 
-    /// Makes the dial if it is due, and moves what the connection has to say.
+    /// Dials if that is due, and delivers the connection's output to its other end.
     fn carry(&mut self, end: End) {
         let (now, mut stream) = (self.now, self.streams.remove(&end).expect("it is open"));
         if let Some((to, _)) = stream.dial.take_if(|(_, at)| *at <= now.mono) {

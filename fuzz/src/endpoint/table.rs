@@ -1,8 +1,9 @@
-//! One table against what its driver can know from inputs and actions alone.
+//! Checks one connection table against a model built only from its inputs and actions.
 //!
-//! Calls go only to the held run, and do whenever a connection with it is usable. Nothing is
-//! dialled twice or during a backoff. Only idle strangers give way, and they keep to their share. A
-//! run that is gone loses its connections, but not before the view is published.
+//! Calls go only to the held run (the process lifetime that the view has for a member), and do so
+//! whenever a connection to it is usable. No peer is dialled twice or during a backoff. Only idle
+//! connections of non-members are closed to make room, and each host has a limit on those. A
+//! departed run loses its connections, but not before the view is published.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,7 +23,8 @@ use crate::log;
 
 const LOCAL: NodeId = NodeId::new(1);
 const IDS: [NodeId; 3] = [NodeId::new(0), LOCAL, NodeId::new(2)];
-/// Strangers that one host may have under each limit that a story draws (§5.7.8).
+/// The connections of non-members that one host may have, under each `connections_max` used here
+/// (§5.7.8).
 const HOST_SHARE: usize = 8;
 
 #[derive(Debug, Default)]
@@ -42,7 +44,8 @@ struct Story {
     open: BTreeMap<ConnectionId, Known>,
     last: Option<ConnectionId>,
     routes: BTreeMap<NodeId, ConnectionId>,
-    /// What the events fold to, and the same without the ends that are not published.
+    /// The members according to all events so far. `held` also has the departed ones until the view
+    /// is published.
     view: BTreeMap<NodeId, Member>,
     held: BTreeMap<NodeId, Member>,
     gone: Vec<Member>,
@@ -111,7 +114,7 @@ impl Story {
                 self.view.insert(id, member.clone());
                 self.held.insert(id, member.clone());
                 self.table.handle_event(&Event::Joined(member));
-                // Connections to the runs before it take no calls from now on.
+                // From now on, connections to earlier runs of this member take no calls.
                 self.publish();
             }
             (10, _) => {
@@ -257,7 +260,8 @@ impl Story {
         }
     }
 
-    /// Whether the peer has said that it is the held run of a member, from that run's host.
+    /// Returns whether the peer's hello names the run in the view, and the connection comes from
+    /// that run's address. An unknown id fits too; a guest never does.
     fn fits(&self, known: &Known) -> bool {
         known.peer.as_ref().filter(|peer| !peer.is_guest).is_some_and(|peer| {
             self.held.get(&peer.id).is_none_or(|held| {

@@ -1,4 +1,4 @@
-//! What machine and model believe, put side by side.
+//! Conversions between machine and model, and the comparison of their member tables.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,17 @@ use crate::coverage::Doubt;
 use crate::model::{self, Choice, Model, Nanos};
 use crate::packet;
 
-/// Ids that are looked at beside those that the model knows: the cast, and a few who are nobody.
+/// Ids below this are always compared, in addition to those that the model knows.
 const IDS: u64 = 20;
 
-/// What is held to the model: a whole node, or its claims alone.
+/// A member table that can be compared with the model: that of a whole node, or of its claims
+/// alone.
 pub(crate) trait Believes {
-    /// What it believes of `id`.
+    /// Returns the record of `id`.
     fn member(&self, id: u64) -> Option<Member>;
-    /// What it says of itself.
+    /// Returns the node's own record.
     fn own(&self) -> Member;
-    /// Other live members, and tombstones.
+    /// Returns the numbers of other live members and of tombstones.
     fn counts(&self) -> (usize, usize);
 }
 
@@ -51,7 +52,7 @@ impl Believes for Machine {
     }
 }
 
-/// The machine's configuration as the model has it.
+/// Converts the machine's configuration to the model's.
 pub(crate) fn config(config: &Config) -> model::Config {
     let nanos = |time: std::time::Duration| i128::try_from(time.as_nanos()).unwrap_or(i128::MAX);
     model::Config {
@@ -68,7 +69,7 @@ pub(crate) fn config(config: &Config) -> model::Config {
     }
 }
 
-/// A claim as the model has it.
+/// Converts a decoded claim to the model's type.
 pub(crate) fn claim(claim: &packet::Claim) -> model::Claim {
     let details = claim.details.as_ref().map(|details| model::Details {
         incarnation: details.incarnation,
@@ -92,7 +93,7 @@ pub(crate) fn claim(claim: &packet::Claim) -> model::Claim {
     }
 }
 
-/// What the machine believes of one member.
+/// Returns the state of member `id` in the machine's table.
 pub(crate) fn doubt(machine: &Membership, id: u64) -> Doubt {
     match machine.get(NodeId::new(id)).map(|member| member.state) {
         None => Doubt::Unknown,
@@ -103,12 +104,12 @@ pub(crate) fn doubt(machine: &Membership, id: u64) -> Doubt {
     }
 }
 
-/// And of the whole cast.
+/// Returns the state of each id below `IDS` in the machine's table.
 pub(crate) fn doubts(machine: &Membership) -> BTreeMap<u64, Doubt> {
     (0..IDS).map(|id| (id, doubt(machine, id))).collect()
 }
 
-/// Decides what the text leaves open, as the machine has.
+/// Copies from the machine to the model the outcomes that the protocol leaves open.
 pub(crate) fn settle(machine: &impl Believes, model: &mut Model, now: Nanos) {
     let mut seen = Vec::new();
     loop {
@@ -132,7 +133,7 @@ pub(crate) fn settle(machine: &impl Believes, model: &mut Model, now: Nanos) {
     }
 }
 
-/// Both believe the same of everybody.
+/// Panics unless machine and model have the same record of every member.
 pub(crate) fn agree(machine: &impl Believes, model: &Model) {
     let own = machine.own();
     let expected = model.own();

@@ -1,5 +1,5 @@
-//! [`Checks`]: which addresses the machine asks about which claim, and what they have answered
-//! (`docs/protocol.md` §4.9.1).
+//! [`Checks`]: the test's copy of the machine's address checks. A check pings the claimed run and
+//! the held run (the one in the table) to decide a claim (`docs/protocol.md` §4.9.1).
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::log;
 use crate::model::{self, ModelOutcome, Nanos, Origin, Record, Verdict};
 use crate::packet::{Claim, Run};
 
-/// One run that is asked at one address.
+/// The ping of one run at one address.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Side {
     pub(super) seq: u32,
@@ -30,34 +30,35 @@ impl Side {
     }
 }
 
-/// What is asked about one claim.
+/// The address check of one claim.
 #[derive(Clone, Debug)]
 pub(super) struct Check {
-    /// The claim: its id and epoch.
+    /// The id and epoch that the claim is about.
     pub(super) run: model::Run,
     pub(super) claimed: Option<Side>,
     pub(super) held: Option<Side>,
     pub(super) ends: Instant,
-    /// When its addresses are asked again.
+    /// The time at which the pings are repeated.
     next_at: Instant,
-    /// The held run is silent: what was known of it when it was last looked at.
+    /// The held run's record at the last decision, while the claim waits for that silent run.
     pub(super) waits_on: Option<Record>,
 }
 
 impl Check {
-    /// When the machine looks at it next.
+    /// Returns the machine's next deadline for this check.
     fn due(&self) -> Instant {
         if self.waits_on.is_some() { self.ends } else { self.ends.min(self.next_at) }
     }
 
-    /// What both addresses have answered by `now`.
+    /// Returns whether the claimed and the held run have answered by `now`; `None` while one still
+    /// may.
     pub(super) fn answers(&self, now: Instant) -> (Option<bool>, Option<bool>) {
         let is_over = self.ends <= now || self.waits_on.is_some();
         (Side::answer(self.claimed, is_over), Side::answer(self.held, is_over))
     }
 }
 
-/// The open ones.
+/// The open address checks.
 #[derive(Default)]
 pub(super) struct Checks(pub(super) Vec<Check>);
 
@@ -70,19 +71,20 @@ impl Checks {
         self.0.iter().position(|check| check.run == run)
     }
 
-    /// The run that is asked by the ping with this number.
+    /// Returns the run that ping `seq` is for.
     pub(super) fn asked(&self, seq: u32) -> Option<Run> {
         let mut sides = self.0.iter().flat_map(|check| check.claimed.iter().chain(&check.held));
         sides.find(|side| side.seq == seq).map(|side| side.run)
     }
 
-    /// Whether an ack of `run` to this ping shows it at the address of another id's held run.
+    /// Returns whether an ack of ping `seq` would show `run` at `addr`, where a check expects a
+    /// held run with another id.
     pub(super) fn shows_occupant(&self, seq: u32, run: Run, addr: SocketAddr) -> bool {
         let mut held = self.0.iter().filter_map(|check| check.held);
         self.asked(seq).is_some() && held.any(|held| held.addr == addr && held.run.id != run.id)
     }
 
-    /// The ping with this number is answered: which claim is decided over that.
+    /// Records that `subject` has answered ping `seq`, and returns the index of its check.
     pub(super) fn answered(&mut self, seq: u32, subject: Run) -> Option<usize> {
         for (at, check) in self.0.iter_mut().enumerate() {
             let mut sides = check.claimed.iter_mut().chain(&mut check.held);
@@ -94,7 +96,7 @@ impl Checks {
         None
     }
 
-    /// The node was asleep for so long (§4.4.1).
+    /// Extends every check by the length of the node's pause (§4.4.1).
     pub(super) fn sleep(&mut self, by: Duration) {
         for check in &mut self.0 {
             (check.ends, check.next_at) = (check.ends + by, check.next_at + by);
@@ -103,7 +105,8 @@ impl Checks {
 }
 
 impl Story {
-    /// How a claim in a table exchange comes: a live member's own connection is told apart (§4.9).
+    /// Returns the origin of a claim in a table transfer from `sender`. A live member's connection
+    /// counts for more (§4.9).
     pub(super) fn transfer_of(&self, sender: Run, is_stream: bool) -> Origin {
         let record = self.model.records().get(&sender.id);
         let is_member =
@@ -111,7 +114,8 @@ impl Story {
         if is_stream && is_member { Origin::MemberTransfer } else { Origin::Transfer }
     }
 
-    /// The machine has looked at a claim that is kept aside: what the text says of it.
+    /// Decides check `at` in the model, as far as its answers allow. `sent` has the machine's
+    /// latest pings.
     pub(super) fn decide(&mut self, at: usize, sent: &[Ping]) {
         let check = &self.checks.0[at];
         let (run, (claimed, held)) = (check.run, check.answers(self.mono));
@@ -120,7 +124,8 @@ impl Story {
         let has_refuted = check.waits_on.is_some()
             && record.as_ref().is_some_and(|record| record.state == model::State::Alive);
         let held = if has_refuted { Some(true) } else { held };
-        // §4.9.1: the node's own address refuses. A claimant that is not later moves past the run.
+        // §4.9.1: a held run at the node's own address counts as refusing. A claim with a later
+        // epoch is then taken, and any other is dropped.
         let refusing = check.held.filter(|held| held.addr == self.model.own().address);
         let verdict = match (self.model.verdict(run, claimed, held), refusing) {
             (Verdict::Waits, Some(held)) if run.1 > held.run.epoch => Verdict::Taken,
@@ -153,13 +158,13 @@ impl Story {
         self.look_up();
     }
 
-    /// What an input did to the model and to the machine: what was sent, what is kept aside, what
-    /// the text leaves open.
+    /// Follows up on a claim that machine and model have got: opens its address check if it needs
+    /// one, and copies the open outcomes.
     pub(super) fn settle(&mut self, claim: &Claim, outcome: ModelOutcome) {
         let sent = self.drain();
         let run = (claim.about.id, claim.about.epoch);
         let address = claim.details.as_ref().map(|details| details.addr);
-        // Of a run the first claim is kept.
+        // Only the first claim about a run is checked.
         if let (ModelOutcome::Waits, None, Some(address)) =
             (outcome, self.checks.about(run), address)
         {
@@ -168,7 +173,7 @@ impl Story {
         self.look_up();
     }
 
-    /// A claim is kept aside: finds the pings by which its addresses are asked.
+    /// Opens the address check of `run`. Panics unless `sent` has the pings that it needs.
     fn begin(&mut self, run: model::Run, address: SocketAddr, sent: &[Ping]) {
         let kept = self.model.kept().find(|&(known, _)| known == run);
         let is_live = kept.is_some_and(|(_, kept)| kept.claim.state.is_live());
@@ -193,13 +198,13 @@ impl Story {
         self.checks.0.push(Check { run, claimed, held, ends, next_at, waits_on: None });
     }
 
-    /// Looks at the claims that were due by `until`, and before the first suspicion ran out.
+    /// Decides the checks that were due by `until`, and before the first suspicion ran out.
     pub(super) fn decide_late(&mut self, sent: &[Ping], until: Nanos) {
         let first = self.model.first_deadline().unwrap_or(Nanos::MAX);
         let _ = self.decide_due(sent, first.min(until).min(self.nanos()));
     }
 
-    /// The machine has asked again, where that was due.
+    /// Schedules the next pings of each check whose pings the machine has just repeated.
     pub(super) fn asked_again(&mut self) {
         let next_at = self.mono + self.check_span() / CHECK_TRIES;
         for check in self.checks.0.iter_mut().filter(|check| check.next_at <= self.mono) {
@@ -207,19 +212,19 @@ impl Story {
         }
     }
 
-    /// How long an address has to answer.
+    /// Returns the time that an address has to answer.
     fn check_span(&self) -> Duration {
         self.machine.config().probe_timeout_max * (u32::from(self.machine.awareness()) + 1)
     }
 
-    /// Looks at the claims that were due by `until` and whose time is over, and at those that wait
-    /// for a run of which other things are known now. Returns whether there was one.
+    /// Decides the checks that were due by `until` and have timed out, and those that wait for a
+    /// run whose record has changed. Returns whether there was one.
     pub(super) fn decide_due(&mut self, sent: &[Ping], until: Nanos) -> bool {
         let mut has_any = false;
         for _ in 0..TURNS_MAX {
             let is_due = |check: &Check| {
                 let record = self.model.records().get(&check.run.0);
-                // A change that is an event: not a new accuser of the same suspicion.
+                // Only a change that emits an event counts, and a new accuser emits none.
                 let life = |record: &model::Record| {
                     let details = record.details.incarnation;
                     (record.epoch, record.incarnation, record.state, details)

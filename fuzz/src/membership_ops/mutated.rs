@@ -1,8 +1,7 @@
-//! Payloads that came before, again: as they were, with bits flipped, or cut.
+//! Replays earlier payloads: unchanged, with bits flipped, or truncated.
 //!
-//! What comes of it is read with the codec of [`packet`], which shares nothing with the machine's:
-//! either a check of §2.3 fails, and nothing is felt, or the model hears the claim that is in it
-//! now.
+//! The result is decoded by [`packet`], which shares no code with the machine. Either it fails a
+//! check of §2.3 and must have no effect, or the model gets the claim that it now contains.
 
 use std::net::SocketAddr;
 
@@ -16,9 +15,9 @@ use crate::log;
 use crate::model::Origin;
 use crate::packet::{self, Claim, Message, Packet, Run};
 
-/// Payloads that can come again.
+/// The number of recent payloads that can be replayed.
 const PAST_MAX: usize = 16;
-/// Bytes that change at most.
+/// The most bytes that one replay changes.
 const FLIPS_MAX: usize = 4;
 
 /// A payload with a claim, and where it came from.
@@ -30,19 +29,19 @@ pub(super) struct ClaimPayload {
     pub(super) is_stream: bool,
 }
 
-/// Who speaks on a stream, by its hello.
+/// Returns the peer of a stream whose hello names `run` and `addr`.
 pub(super) fn peer(run: Run, addr: SocketAddr) -> StreamPeer {
     StreamPeer { id: NodeId::new(run.id), epoch: Epoch::new(run.epoch), addr }
 }
 
-/// What a payload says, as far as the model knows of it.
+/// The meaning of a payload for the model.
 enum PayloadMeaning {
     /// A check of §2.3 fails.
     Nothing,
-    /// Nothing about anybody.
+    /// The payload is valid and has no claim.
     NoClaim,
     Claim(Claim, Origin),
-    /// More than the model follows: answers, requests, several claims.
+    /// The payload has content that the model cannot follow: acks, requests, or several claims.
     More,
 }
 
@@ -96,7 +95,7 @@ impl Story {
         if is_fenced || is_other || head.sender == self.model_run() {
             return PayloadMeaning::Nothing;
         }
-        // A sender's stamp is about the clock, which has no part in the model.
+        // A timestamp would affect the hybrid clock, which the model lacks.
         if head.stamp != 0 {
             return PayloadMeaning::More;
         }

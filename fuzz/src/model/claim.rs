@@ -1,14 +1,14 @@
-//! What is said about a member (§2.5), and by whom.
+//! Claims, which are statements about a member's state (§2.5), and the ways in which they arrive.
 
 use std::net::SocketAddr;
 
 /// §1.2: the last epoch, 47 bits of milliseconds.
 pub const EPOCH_MAX: u64 = (1 << 47) - 1;
 
-/// §2.5: accusers that fit into a claim.
+/// §2.5: the most accusers in one claim.
 pub(super) const ACCUSERS_MAX: usize = 8;
 
-/// §2.5.
+/// §2.5: the longest metadata, in bytes.
 pub(super) const METADATA_LEN_MAX: usize = 512;
 
 /// The state of a member, in the order of §4.2.
@@ -18,9 +18,9 @@ pub enum State {
     Alive,
     /// The member is in the view, and is suspected.
     Suspect,
-    /// A tombstone: it did not refute in time.
+    /// A tombstone: the member did not refute a suspicion in time.
     Dead,
-    /// A tombstone: it said goodbye.
+    /// A tombstone: the member announced its leave.
     Left,
 }
 
@@ -31,10 +31,10 @@ impl State {
     }
 }
 
-/// What a member said of itself in one incarnation.
+/// The address, versions and metadata that a member announced in one incarnation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Details {
-    /// The incarnation in which it was said.
+    /// The incarnation in which the member announced them.
     pub incarnation: u32,
     /// The address of the member.
     pub address: SocketAddr,
@@ -54,22 +54,22 @@ pub struct Claim {
     pub epoch: u64,
     /// The incarnation of the member.
     pub incarnation: u32,
-    /// What it is said to be.
+    /// The claimed state.
     pub state: State,
-    /// Of a suspect: whose probes failed.
+    /// For a suspect member, the ids of the nodes whose probes failed.
     pub accusers: Vec<u64>,
-    /// Of one that is dead: its host says that its process has ended (§4.14).
+    /// For a dead member, whether its host refused a connection (§4.14).
     pub is_refused: bool,
-    /// Of one that is dead: it says so itself, because it is in quarantine (§4.16).
+    /// For a dead member, whether it declared itself dead to go into quarantine (§4.16).
     pub is_own_word: bool,
     /// Seconds since the death or departure.
     pub age: Option<u64>,
-    /// What the member said of itself.
+    /// The details that the member announced, if the claim carries them.
     pub details: Option<Details>,
 }
 
 impl Claim {
-    /// §1.2, §2.5. Whether these bytes are no claim.
+    /// Returns whether a decoder must reject the claim (§1.2, §2.5).
     pub fn malformed(&self) -> bool {
         let details_are = match &self.details {
             None => self.state == State::Alive,
@@ -83,12 +83,12 @@ impl Claim {
         self.epoch > EPOCH_MAX || self.accusers.len() > ACCUSERS_MAX || details_are
     }
 
-    /// §4.9.8: that the run is dead, in the last incarnation.
+    /// Returns whether the claim is an eviction: a death in the last incarnation (§4.9.8).
     pub(super) fn is_eviction(&self) -> bool {
         self.rank() == (u32::MAX, State::Dead)
     }
 
-    /// §4.2: the order of claims of one run.
+    /// Returns the key by which claims about one run are ordered (§4.2).
     pub(super) fn rank(&self) -> (u32, State) {
         (self.incarnation, self.state)
     }
@@ -99,20 +99,20 @@ impl Claim {
 pub enum Origin {
     /// In an Update message of a datagram or a gossip frame, whoever sent it.
     Gossip,
-    /// The same, over the connection of a live member at its run (§4.15.5).
+    /// In an Update message over the connection of a live member's held run (§4.15.5).
     Link,
     /// After a `SyncChunk` or a `SyncBusy`: a death in it is always doubted (§4.5.1).
     Transfer,
-    /// The same, over the connection of a live member at its run (§4.9).
+    /// In a table transfer over the connection of a live member's held run (§4.9).
     MemberTransfer,
-    /// The member's own word on a stream of its own, asking for the table (§4.9).
+    /// In the member's own request for the table (§4.9).
     FirstHand,
-    /// It was kept aside, and is taken (§4.9.2).
+    /// From an address check that has accepted the claim (§4.9.2).
     Decided,
 }
 
 impl Origin {
-    /// §4.9.4.
+    /// Returns whether the claim is neither the member's own request nor checked (§4.9.4).
     pub(super) fn is_second_hand(self) -> bool {
         !matches!(self, Origin::FirstHand | Origin::Decided)
     }

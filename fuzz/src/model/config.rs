@@ -1,18 +1,18 @@
-//! The parts of a node's configuration that change what a claim or a passing second does to the
-//! table.
+//! The settings that affect how claims and time change the member table.
 
 use super::{Nanos, SECOND};
 
-/// Names as in §4.5 and §4.12 of the protocol.
+/// The settings of the model, named as in §4.5 and §4.12 of the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// §4.5: of the shortest suspicion.
+    /// §4.5: the longest pause that causes no death. It sets the length of the shortest suspicion.
     pub pause_forgiven: Nanos,
     /// §4.5: the longest suspicion as a multiple of the shortest.
     pub suspicion_max_mult: u32,
-    /// §4.3 and §4.5; here also as the bound past which a late timer means a pause (§4.4.1).
+    /// §4.3, §4.5: the longest probe timeout. A timer that is later than this means a pause
+    /// (§4.4.1).
     pub probe_timeout_max: Nanos,
-    /// §4.5: how many confirmations make a suspicion as short as it gets.
+    /// §4.5: the number of confirmations at which a suspicion has its minimum length.
     pub confirmations: usize,
     /// §4.5.1: off means that a gossiped death counts at once.
     pub second_hand_deaths_doubted: bool,
@@ -24,14 +24,14 @@ pub struct Config {
     pub tombstone_lifetime: Nanos,
     /// The largest number of tombstones kept (§4.1).
     pub tombstones_max: usize,
-    /// How far from the formula of §4.5 a deadline may lie: the text does not say how it is
-    /// rounded.
+    /// The nanoseconds by which a deadline may differ from the formula of §4.5, which leaves
+    /// rounding open.
     pub tolerance: Nanos,
 }
 
 impl Config {
-    /// The preset of §4.12. What the text gives no number for (lifetime and number of tombstones,
-    /// confirmations) is this model's choice; copy the tested node's values.
+    /// Returns the preset `lan` of §4.12. The protocol gives no numbers for tombstones and
+    /// confirmations, so copy those from the tested node.
     pub fn lan() -> Config {
         Config {
             pause_forgiven: 8 * SECOND,

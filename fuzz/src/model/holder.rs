@@ -1,37 +1,37 @@
-//! Which run holds an id (§4.9): what is kept aside, and what becomes of it.
+//! Address checks, which decide which run (process lifetime) holds an id (§4.9).
 
 use super::{Claim, Model, ModelOutcome, Nanos, Origin, Record, Run};
 
-/// A claim that is kept aside (§4.9.1).
+/// A claim that waits for an address check (§4.9.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingClaim {
     /// The claim that waits.
     pub claim: Claim,
     /// The way by which the claim arrived.
     pub origin: Origin,
-    /// The epoch of the run that was held elsewhere, and is asked, too.
+    /// The epoch of the run in the table, if that has another address and so is pinged too.
     pub held: Option<u64>,
 }
 
 /// The decision about a pending claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Somebody has yet to answer.
+    /// A needed answer is still missing.
     Open,
-    /// The record becomes what it says.
+    /// The claim replaces the record.
     Taken,
-    /// It is refused, with a conflict or without.
+    /// The claim is refused, with or without a reported conflict.
     Dropped,
-    /// It waits for the end of the held run, which is suspected.
+    /// The claim waits until the silent run in the table, which is now suspected, dies or refutes.
     Waits,
-    /// The node passes a run of its own (§4.9.3).
+    /// The claim was about this node, which moves to a later epoch (§4.9.3).
     Passed,
-    /// No two runs are in question any more, or others: it is heard again.
+    /// The table has changed since the check began, so the claim is applied like a new one.
     Again,
 }
 
 impl Model {
-    /// The claims that are kept aside.
+    /// Returns the claims that wait for an address check.
     pub fn kept(&self) -> impl Iterator<Item = (Run, &PendingClaim)> {
         self.kept.iter().map(|(&run, kept)| (run, kept))
     }
@@ -45,7 +45,7 @@ impl Model {
         self.kept.entry((claim.id, claim.epoch)).or_insert(kept);
     }
 
-    /// The claimant of a run itself asks for the table, and its claim is kept aside already.
+    /// Records that `run` itself has requested the table, which makes its pending claim first-hand.
     pub fn asks(&mut self, run: Run) {
         if let Some(kept) = self.kept.get_mut(&run)
             && kept.origin != Origin::MemberTransfer
@@ -54,7 +54,7 @@ impl Model {
         }
     }
 
-    /// Whether a claim about another run, or the same elsewhere, is decided by the order of §4.2.
+    /// Returns whether the order of §4.2 decides the claim, so that it needs no address check.
     pub(super) fn is_ordered(claim: &Claim, origin: Origin, record: &Record) -> bool {
         let Some(details) = &claim.details else { return true };
         let is_here = details.address == record.details.address;
@@ -73,7 +73,8 @@ impl Model {
         claim.epoch < record.epoch && (is_gossip || !claim.state.is_live())
     }
 
-    /// The table of §4.9. Of each address: whether it has answered, or nothing if it may yet.
+    /// Decides the pending claim about `run` by the table of §4.9. `claimed` and `held` say whether
+    /// the claimed run and the run in the table have answered, and are `None` while they still may.
     pub fn verdict(&self, run: Run, claimed: Option<bool>, held: Option<bool>) -> Verdict {
         let Some(kept) = self.kept.get(&run) else { return Verdict::Dropped };
         let of_claimed = |alive, silent| match claimed {
@@ -105,7 +106,8 @@ impl Model {
         let is_here = address == Some(record.details.address);
         let is_asked = kept.held.map_or(is_here, |epoch| epoch == record.epoch);
         if !is_asked || Self::is_ordered(&kept.claim, kept.origin, record) {
-            // §4.9.1: a claim that a run lives waits for its answer, whatever is held by now.
+            // §4.9.1: a claim that a run lives waits for that run's answer, even if the table has
+            // changed.
             return if is_live && claimed.is_none() { Verdict::Open } else { Verdict::Again };
         }
         let is_later = kept.claim.epoch > record.epoch;
@@ -130,7 +132,7 @@ impl Model {
         of_held(Verdict::Dropped, if has_moved { Verdict::Taken } else { Verdict::Waits })
     }
 
-    /// Does what the verdict about a claim that is kept aside says.
+    /// Carries out `verdict` for the pending claim about `run`.
     pub fn decide(&mut self, now: Nanos, run: Run, verdict: Verdict) -> ModelOutcome {
         self.open.clear();
         if matches!(verdict, Verdict::Open | Verdict::Waits) {
@@ -147,7 +149,8 @@ impl Model {
 }
 
 impl PendingClaim {
-    /// §4.9: that a run is suspect is kept as that it is alive, in the incarnation of its details.
+    /// Returns the claim as it is applied after its check: a suspect one becomes alive, in the
+    /// incarnation of its details (§4.9).
     fn as_alive(&self) -> Claim {
         let mut claim = self.claim.clone();
         if let Some(details) = claim.details.as_ref().filter(|_| claim.state.is_live()) {

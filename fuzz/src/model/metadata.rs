@@ -1,8 +1,9 @@
-//! §2.5: metadata is pairs of slices, key and value, UTF-8, keys rising, unique and not empty.
+//! The encoding of metadata (§2.5): pairs of UTF-8 key and value. Keys are sorted, unique and not
+//! empty.
 
 use super::claim::METADATA_LEN_MAX;
 
-/// The pairs in `bytes`, or `None` if they are not metadata.
+/// Decodes the pairs in `bytes`, or returns `None` if they are not valid metadata.
 pub fn pairs(bytes: &[u8]) -> Option<Vec<(String, String)>> {
     if bytes.len() > METADATA_LEN_MAX {
         return None;
@@ -21,7 +22,7 @@ pub fn pairs(bytes: &[u8]) -> Option<Vec<(String, String)>> {
     Some(pairs)
 }
 
-/// The bytes of `pairs`, in the order given. Of wrong pairs they are bytes that [`pairs`] refuses.
+/// Encodes `pairs` in the given order. Invalid pairs give bytes that [`pairs`] refuses.
 pub fn bytes(pairs: &[(&str, &str)]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for (key, value) in pairs {
@@ -38,7 +39,7 @@ pub fn bytes(pairs: &[(&str, &str)]) -> Vec<u8> {
     bytes
 }
 
-/// §2.1: a slice is a varint length and that many bytes.
+/// Reads a varint length and that many bytes of UTF-8 (§2.1).
 fn text(rest: &mut &[u8]) -> Option<String> {
     let len = usize::try_from(varint(rest)?).ok()?;
     let text = rest.get(..len)?;
@@ -46,7 +47,7 @@ fn text(rest: &mut &[u8]) -> Option<String> {
     String::from_utf8(text.to_vec()).ok()
 }
 
-/// §2.1: LEB128 of at most 32 bits in its shortest form.
+/// Reads a LEB128 number of at most 32 bits, which must be in its shortest form (§2.1).
 fn varint(rest: &mut &[u8]) -> Option<u32> {
     let mut value: u64 = 0;
     for at in 0..5_u32 {

@@ -1,12 +1,11 @@
-//! What `docs/protocol.md` says about one node's member table, written down a second time.
+//! A reference model of one node's member table, written from `docs/protocol.md`.
 //!
 //! A differential test gives the same inputs to this model and to
-//! `chinwag_core::membership::Membership` and compares what they believe. So the model shares no
-//! code with the implementation. It is slow and plain, and each rule names its section.
+//! `chinwag_core::membership::Membership`, and compares their tables. So the model shares no code
+//! with the implementation. It is slow and plain, and each rule names its section.
 //!
-//! Where the text leaves a choice (rounding, which member count a suspicion
-//! is measured with, the second of an age), the model gives bounds: [`Window`], and [`Model::open`]
-//! for an outcome that may or may not have come.
+//! Where the protocol leaves a choice, such as rounding, the model gives bounds: a [`Window`] for a
+//! time, and [`Model::open`] for an outcome that may or may not have occurred.
 //!
 //! ```
 //! use chinwag_fuzz::model::{Claim, Config, Details, Model, Origin, ModelOutcome, Own, State};
@@ -30,8 +29,8 @@
 //! assert_eq!(model.live(), 2);
 //! ```
 //!
-//! Not modelled: who is probed when, how often a rumour is gossiped, what a datagram holds, when
-//! tables are exchanged. Their results (a verdict, a claim heard, a check that ended) are inputs.
+//! Probe schedules, gossip counts, datagram contents and table exchanges are not modelled. Their
+//! results are inputs: a failed probe, a received claim, or the end of an address check.
 
 mod claim;
 mod config;
@@ -58,7 +57,7 @@ pub use suspicion::Suspicion;
 /// lie before the clock's zero.
 pub type Nanos = i128;
 
-/// An id and an epoch.
+/// One process lifetime of a node: its id and its epoch.
 pub type Run = (u64, u64);
 
 /// One second, in nanoseconds.
@@ -67,52 +66,53 @@ pub const SECOND: Nanos = 1_000_000_000;
 /// The effect of an input on the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ModelOutcome {
-    /// §2.5: such a claim is no message at all, and ends the payload it is in.
+    /// The claim cannot be decoded, which ends its payload (§2.5).
     Malformed,
-    /// The claim is not taken.
+    /// The claim is refused.
     Refused(RefusalReason),
-    /// The claim is not greater and brings nothing (§4.2), or there is nothing to do.
+    /// Nothing changed, as for a claim that is not greater (§4.2).
     Nothing,
     /// A record changed.
     Changed,
     /// §4.5.1: a second-hand death shortened a suspicion. The record is as it was, apart from later
     /// details.
     Shortened,
-    /// §4.2: about this node, which has raised its incarnation.
+    /// The claim was about this node, which has raised its incarnation (§4.2).
     Refuted,
-    /// §4.2: about this node, which has moved to a later epoch.
+    /// The claim was about this node, which has moved to a later epoch (§4.2).
     MovedOn,
-    /// §4.2 (D7): an accusation of an earlier life of this node, answered with its present record.
+    /// The claim accused an earlier epoch or incarnation of this node, which answers with its
+    /// present record (§4.2).
     Answered,
-    /// §4.9.1, §4.9.3, §4.9.4: kept aside until addresses have answered, or have not.
+    /// The claim waits for an address check (§4.9.1, §4.9.3, §4.9.4).
     Waits,
 }
 
 /// Why a claim was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalReason {
-    /// §4.2: of an unknown member or a later epoch, without details.
+    /// The claim is about an unknown member or a later epoch, and has no details (§4.2).
     NoDetails,
     /// §4.2: an unknown member's tombstone, without an age.
     NoAge,
     /// §4.1: a tombstone whose lifetime is over.
     TooOld,
-    /// §2.5: metadata that is not pairs of UTF-8 with rising, unique keys that are not empty.
+    /// The claim's metadata is invalid (§2.5).
     Metadata,
-    /// §4.9.4: that a member that may be forgotten is suspect.
+    /// The claim suspects an unknown member whose tombstone may have been forgotten (§4.9.4).
     Forgotten,
-    /// §4.9: a claim at the end of all epochs cannot be refuted.
+    /// The claim about this node is in the last epoch, so it cannot be refuted (§4.9).
     EndOfEpochs,
-    /// §4.9: the held run, elsewhere, without its later word.
+    /// The claim puts the known run at another address, without later details or as gone (§4.9).
     Elsewhere,
-    /// §4.9.10: the end of a run that has yet to begin.
+    /// The claim says that a run is gone whose epoch is over a day in the future (§4.9.10).
     Future,
 }
 
 impl ModelOutcome {
-    /// Whether the change is gossiped on; `None` where the text does not say. What came in a table
-    /// transfer is gossiped only while few rumours wait (§4.7), so for such a claim `true` means
-    /// "may be".
+    /// Returns whether the change is gossiped, or `None` if the protocol leaves that open. For a
+    /// claim from a table transfer `true` means "may be", because it is gossiped only while few
+    /// rumours wait (§4.7).
     pub fn gossiped_on(self) -> Option<bool> {
         match self {
             ModelOutcome::Changed | ModelOutcome::Refuted | ModelOutcome::MovedOn => Some(true),
@@ -125,16 +125,16 @@ impl ModelOutcome {
     }
 }
 
-/// What may or may not have happened to a member by now, as far as the text goes.
+/// An outcome for a member that the protocol allows by now, but does not require.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// Its suspicion has run out, or ended by a second-hand death.
+    /// The member's suspicion has run out, or a second-hand death has ended it.
     Dies,
     /// The member's tombstone was forgotten.
     Forgotten,
 }
 
-/// One node's table as the text says it should be.
+/// One node's member table, as the protocol prescribes it.
 #[derive(Clone, Debug)]
 pub struct Model {
     config: Config,
@@ -143,13 +143,13 @@ pub struct Model {
     records: BTreeMap<u64, Record>,
     /// §4.9.4: the latest epoch of all tombstones forgotten so far.
     watermark: Option<u64>,
-    /// §4.9.1: claims that are kept aside.
+    /// §4.9.1: the claims that wait for an address check.
     kept: BTreeMap<Run, PendingClaim>,
     open: BTreeMap<u64, Choice>,
 }
 
 impl Model {
-    /// A node that knows of nobody.
+    /// Creates the model of a node that knows no other member.
     pub fn new(config: Config, own: Own) -> Model {
         Model {
             config,
@@ -161,7 +161,7 @@ impl Model {
         }
     }
 
-    /// One claim that has come, about a member or about the node itself.
+    /// Applies a received claim about a member or about the node itself.
     pub fn hear(&mut self, now: Nanos, claim: &Claim, origin: Origin) -> ModelOutcome {
         self.open.clear();
         if claim.malformed() {
@@ -180,7 +180,7 @@ impl Model {
         outcome
     }
 
-    /// §4.9.9: a stranger said that somebody unknown lives, who is asked first.
+    /// Sets aside a claim about an unknown member until that member answers a ping (§4.9.9).
     pub fn hear_of_unknown(&mut self, claim: &Claim, origin: Origin) -> ModelOutcome {
         self.open.clear();
         if claim.malformed() {
@@ -190,47 +190,48 @@ impl Model {
         ModelOutcome::Waits
     }
 
-    /// §4.11. The node's record becomes left.
+    /// Marks the node itself as left (§4.11).
     pub fn leave(&mut self) {
         self.open.clear();
         self.own.state = State::Left;
     }
 
-    /// §1.3. New metadata, if it is well-formed, is said under the next incarnation.
+    /// Sets the node's metadata in a new incarnation (§1.3). Returns whether it was accepted.
     pub fn set_metadata(&mut self, metadata: Vec<u8>) -> bool {
         self.open.clear();
         self.own.set_metadata(metadata)
     }
 
-    /// The node itself, as it last said it was.
+    /// Returns the node's own record.
     pub fn own(&self) -> &Own {
         &self.own
     }
 
-    /// All others: live members and tombstones.
+    /// Returns the records of all other members, including tombstones.
     pub fn records(&self) -> &BTreeMap<u64, Record> {
         &self.records
     }
 
-    /// §4.1: members alive or suspect, this node included until it leaves.
+    /// Returns the number of alive or suspect members, including this node until it leaves (§4.1).
     pub fn live(&self) -> usize {
         let others = self.records.values().filter(|record| record.state.is_live()).count();
         others + usize::from(self.own.state.is_live())
     }
 
-    /// §4.9.4: claims of life up to this epoch about members unknown here have to be vouched for.
+    /// Returns the latest epoch of all forgotten tombstones. An unknown member up to that epoch
+    /// must answer a ping before it is accepted (§4.9.4).
     pub fn watermark(&self) -> Option<u64> {
         self.watermark
     }
 
-    /// What the text leaves open after the last input. Whoever compares looks at the implementation
-    /// and [`settle`](Self::settle)s each before the next input; what is not settled did not
-    /// happen.
+    /// Returns the outcomes that the protocol leaves open after the last input. The caller looks
+    /// each up in the implementation, and passes it to [`settle`](Self::settle) before the next
+    /// input. An outcome that is not settled counts as not having occurred.
     pub fn open(&self) -> &BTreeMap<u64, Choice> {
         &self.open
     }
 
-    /// Decides an open choice.
+    /// Records whether the open outcome for `id` has occurred.
     pub fn settle(&mut self, now: Nanos, id: u64, happened: bool) {
         let choice = self.open.remove(&id);
         if !happened {

@@ -1,4 +1,4 @@
-//! What a claim about another member changes (§4.2, §4.5.1, §4.9).
+//! The effects of a claim about another member (§4.2, §4.5.1, §4.9).
 
 use super::{
     Choice, Claim, Model, ModelOutcome, Nanos, Origin, Record, RefusalReason, SECOND, State,
@@ -6,8 +6,8 @@ use super::{
 };
 
 impl Model {
-    /// The own probe of that life of `id` ended without an ack, and so did those of `witnesses`
-    /// (§4.3, 4).
+    /// Suspects a member, because the probes of this node and of `witnesses` got no ack from it in
+    /// that epoch and incarnation (§4.3, step 4).
     pub fn accuse(
         &mut self,
         now: Nanos,
@@ -16,7 +16,7 @@ impl Model {
     ) -> ModelOutcome {
         self.open.clear();
         let Some(record) = self.records.get(&id) else { return ModelOutcome::Nothing };
-        // §4.3, 4: not if a later life has been heard of meanwhile.
+        // §4.3, step 4: the probe does not count if the epoch or incarnation has changed meanwhile.
         if (record.epoch, record.incarnation) != (epoch, incarnation) {
             return ModelOutcome::Nothing;
         }
@@ -38,7 +38,7 @@ impl Model {
     ) -> ModelOutcome {
         match self.records.get(&claim.id) {
             None => self.hear_of_stranger(now, claim, origin),
-            // §4.9: another run is a question of who lives.
+            // §4.9: a claim about another run or address needs an address check.
             Some(record)
                 if origin != Origin::Decided && !Self::is_ordered(claim, origin, record) =>
             {
@@ -51,12 +51,13 @@ impl Model {
                 self.keep(claim, origin);
                 ModelOutcome::Waits
             }
-            // §4.9.2: decided for, an earlier run replaces a later one.
+            // §4.9.2: after an address check, even an earlier run replaces the record.
             Some(record) if claim.epoch < record.epoch && origin == Origin::Decided => {
                 let record = record.clone();
                 self.hear_of_later_run(now, claim, origin, &record)
             }
-            // §4.2: not greater, and details and accusers of an earlier run are no news.
+            // §4.2: a claim about an earlier run changes nothing, whatever details and accusers it
+            // has.
             Some(record) if claim.epoch < record.epoch => ModelOutcome::Nothing,
             Some(record) if claim.epoch > record.epoch => {
                 let record = record.clone();
@@ -69,23 +70,23 @@ impl Model {
         }
     }
 
-    /// §4.2: "a claim about an unknown member is taken if it has details. Of a dead or left one,
-    /// only with an age, as a tombstone."
+    /// Applies a claim about an unknown member. It needs details, and a dead or left one also needs
+    /// an age (§4.2).
     fn hear_of_stranger(&mut self, now: Nanos, claim: &Claim, origin: Origin) -> ModelOutcome {
         if claim.details.is_none() {
             return ModelOutcome::Refused(RefusalReason::NoDetails);
         }
         if !claim.state.is_live() {
             let Some(age) = claim.age else { return ModelOutcome::Refused(RefusalReason::NoAge) };
-            // §4.1: a lifetime does not begin again at every hop.
+            // §4.1: the age counts towards the tombstone's lifetime.
             if Nanos::from(age) * SECOND >= self.config.tombstone_lifetime {
                 return ModelOutcome::Refused(RefusalReason::TooOld);
             }
         } else if origin.is_second_hand()
             && self.watermark.is_some_and(|watermark| claim.epoch <= watermark)
         {
-            // §4.9.4 (D8): that it is suspect is not taken, and of claims that it is alive the
-            // first of a run waits.
+            // §4.9.4: the member's tombstone may have been forgotten. A claim that it is suspect is
+            // refused, and one that it is alive needs an address check.
             if claim.state == State::Suspect {
                 return ModelOutcome::Refused(RefusalReason::Forgotten);
             }
@@ -99,7 +100,7 @@ impl Model {
         ModelOutcome::Changed
     }
 
-    /// §4.2: another epoch is taken only with details.
+    /// Applies a claim about another epoch of a known member, which needs details (§4.2).
     fn hear_of_later_run(
         &mut self,
         now: Nanos,
@@ -126,10 +127,10 @@ impl Model {
         let is_greater = claim.rank() > (record.incarnation, record.state);
         let later =
             claim.details.as_ref().filter(|said| said.incarnation > record.details.incarnation);
-        // §4.2: only a claim that is greater or brings later details is looked at that closely;
-        // refused, it is refused whole.
+        // §4.2: a claim is validated only if it is greater or brings later details. If it is
+        // refused, no part of it counts.
         if is_greater || later.is_some() {
-            // §4.9: a run moves by its own later word alone.
+            // §4.9: the address of a run changes only with details of a later incarnation.
             let is_elsewhere = |details: &super::Details| details.address != record.details.address;
             if later.is_none() && claim.details.as_ref().is_some_and(is_elsewhere) {
                 return ModelOutcome::Refused(RefusalReason::Elsewhere);
@@ -138,11 +139,11 @@ impl Model {
                 return ModelOutcome::Refused(RefusalReason::Metadata);
             }
         }
-        // §4.2: the greater one holds.
+        // §4.2: the greater claim wins.
         if is_greater {
             return self.hear_of_greater(now, claim, origin, record);
         }
-        // §4.2: "two things it may bring".
+        // §4.2: a claim that is not greater may still bring later details or new accusers.
         let has_later_details = self.take_details(claim);
         let is_same_suspicion =
             claim.rank() == (record.incarnation, record.state) && record.state == State::Suspect;
@@ -153,7 +154,7 @@ impl Model {
         if has_later_details { ModelOutcome::Changed } else { ModelOutcome::Nothing }
     }
 
-    /// A claim that is greater than `record`.
+    /// Applies a claim that is greater than `record`.
     fn hear_of_greater(
         &mut self,
         now: Nanos,
@@ -161,7 +162,7 @@ impl Model {
         origin: Origin,
         record: &Record,
     ) -> ModelOutcome {
-        // §4.9.8: an eviction is no death that somebody has found out.
+        // §4.9.8: an eviction is an order and not an observation, so it is never doubted.
         let is_second_hand_death =
             claim.state == State::Dead && record.state.is_live() && !claim.is_eviction();
         // §4.5.1: "with `second_hand_deaths_doubted` off, a gossiped death counts at once; one in a
@@ -179,12 +180,13 @@ impl Model {
         ModelOutcome::Changed
     }
 
-    /// §4.5.1: a report that a member is dead that is live here.
+    /// Applies a second-hand death of a member that is live here, which starts, shortens or ends a
+    /// suspicion (§4.5.1).
     fn hear_of_death(&mut self, now: Nanos, claim: &Claim, record: &Record) -> ModelOutcome {
         let is_same_life = (record.epoch, record.incarnation) == (claim.epoch, claim.incarnation);
         let Some(suspicion) = record.suspicion.as_ref().filter(|_| is_same_life) else {
-            // Alive here, in this life or an earlier one, or suspect in an earlier one: a suspicion
-            // without accusers.
+            // This epoch and incarnation are not suspected yet, so a suspicion without accusers
+            // starts.
             let doubt =
                 Claim { state: State::Suspect, accusers: Vec::new(), age: None, ..claim.clone() };
             self.take(now, &doubt, Some(record));
@@ -192,8 +194,8 @@ impl Model {
         };
         let ripe = suspicion.is_ripe(&self.config, now);
         if suspicion.is_doubt {
-            // "A repetition of the claim does not end it" (D11). If it has run out, or has been
-            // accused since, that is open.
+            // A repeated death does not end a suspicion without accusers. Once the deadline may
+            // have passed, either outcome is allowed.
             if now >= suspicion.deadline.earliest {
                 self.open.insert(claim.id, Choice::Dies);
             }
@@ -220,7 +222,7 @@ impl Model {
         ModelOutcome::Shortened
     }
 
-    /// Makes the record what the claim says. `old` is what it was.
+    /// Replaces the member's record, which was `old`, with the content of `claim`.
     fn take(&mut self, now: Nanos, claim: &Claim, old: Option<&Record>) {
         let same_run = old.filter(|old| old.epoch == claim.epoch);
         let details = match same_run {
@@ -240,8 +242,8 @@ impl Model {
         };
         record.take_details(claim.details.as_ref());
         if !claim.state.is_live() {
-            // §4.1: an age dates the record; without one a new state is of now, and the same state
-            // is as old as it was.
+            // §4.1: an age gives the date. Without one, a changed state dates from now, and an
+            // unchanged state keeps its date.
             let before = old.filter(|old| old.state == claim.state).and_then(|old| old.died);
             record.died = Some(
                 claim.age.map_or(before.unwrap_or(Window::at(now)), |age| Window::ago(now, age)),
@@ -254,7 +256,7 @@ impl Model {
         }
     }
 
-    /// §4.5 (D5): a suspicion of this life begins, with a timer of its own.
+    /// Starts a new suspicion of `id`, with its own timer (§4.5).
     fn suspect(&mut self, now: Nanos, id: u64, accusers: &[u64]) {
         let Some(record) = self.records.get_mut(&id) else { return };
         record.state = State::Suspect;
@@ -266,7 +268,7 @@ impl Model {
         }
     }
 
-    /// §4.5: confirmations of the suspicion there is.
+    /// Adds `accusers` to the present suspicion of `id` (§4.5).
     fn confirm(&mut self, id: u64, accusers: &[u64]) -> ModelOutcome {
         let config = self.config.clone();
         let Some(suspicion) =
@@ -283,7 +285,7 @@ impl Model {
         outcome
     }
 
-    /// §4.5: "a distinct id, not the subject's", in the order of the claim.
+    /// Returns the accusers in `claim`, without the accused member itself (§4.5).
     fn accusers_of(&self, claim: &Claim) -> Vec<u64> {
         claim.accusers.iter().copied().filter(|accuser| *accuser != claim.id).collect()
     }
@@ -295,7 +297,7 @@ impl Model {
     }
 }
 
-/// §2.5: metadata that is not is refused when its claim is applied.
+/// Returns whether the claim has valid metadata, or no details (§2.5).
 fn has_sound_metadata(claim: &Claim) -> bool {
     claim.details.as_ref().is_none_or(|details| metadata::pairs(&details.metadata).is_some())
 }

@@ -1,4 +1,4 @@
-//! What the node says of itself, and how it answers what others say of it (§4.2, §4.9.3).
+//! The node's own record, and its reaction to claims about itself (§4.2, §4.9.3).
 
 use std::cmp::Ordering;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ pub struct Own {
     pub id: u64,
     /// The epoch of the node's run.
     pub epoch: u64,
-    /// What it has said about itself, counted.
+    /// The incarnation, which rises with each refutation and each change of metadata.
     pub incarnation: u32,
     /// Alive until it leaves.
     pub state: State,
@@ -26,7 +26,7 @@ pub struct Own {
 }
 
 impl Own {
-    /// A run that begins: incarnation 0, version 1, no metadata.
+    /// Creates the record of a node that has just started: incarnation 0, version 1, no metadata.
     pub fn new(id: u64, epoch: u64, address: SocketAddr) -> Own {
         Own {
             id,
@@ -39,14 +39,14 @@ impl Own {
         }
     }
 
-    /// A claim about this node.
+    /// Applies a claim about this node.
     pub(super) fn hear(&mut self, claim: &Claim) -> ModelOutcome {
         // §4.2: after `leave` a node refutes nothing.
         if self.state == State::Left {
             return ModelOutcome::Nothing;
         }
-        // §4.9.3: its own id lives at another address, which is asked; an earlier run there is its
-        // own past.
+        // §4.9.3: a claim that this id lives at another address needs an address check, unless its
+        // epoch is earlier.
         let is_elsewhere =
             claim.details.as_ref().is_some_and(|details| details.address != self.address);
         if is_elsewhere && claim.state.is_live() {
@@ -62,18 +62,17 @@ impl Own {
             return ModelOutcome::Nothing;
         }
         match claim.epoch.cmp(&self.epoch) {
-            // §4.2: a later epoch of itself, at its own address or without one. Its clock ran back.
+            // §4.2: a later epoch of this node, at its own address or without one, means that its
+            // clock was set back.
             Ordering::Greater => self.move_past(claim.epoch),
-            // §4.2, refutation. Literally "not less than its own record"; the node's own record,
-            // heard back, is not less either and is certainly meant to change nothing,
-            // so only what is greater is refuted.
+            // §4.2: a claim that is greater than the node's own record is refuted.
             Ordering::Equal if claim.rank() > (self.incarnation, State::Alive) => {
                 match next(self.incarnation.max(claim.incarnation)) {
                     Some(next) => {
                         self.incarnation = next;
                         ModelOutcome::Refuted
                     }
-                    // §1.3, §4.2: past the end of incarnations to the next epoch.
+                    // §1.3, §4.2: when incarnations run out, the node moves to a later epoch.
                     None => self.move_past(self.epoch),
                 }
             }
@@ -85,7 +84,7 @@ impl Own {
         }
     }
 
-    /// §4.9.3: the later run elsewhere is silent. It was this node's own, and is passed.
+    /// Moves past `epoch`, because the rival with that epoch did not answer (§4.9.3).
     pub(super) fn pass(&mut self, epoch: u64) -> ModelOutcome {
         if self.state == State::Left || epoch < self.epoch {
             return ModelOutcome::Nothing;
@@ -93,8 +92,8 @@ impl Own {
         self.move_past(epoch)
     }
 
-    /// §1.3: every change of metadata raises the incarnation. `false` if it is not metadata, or the
-    /// run has left or ended.
+    /// Sets the metadata, and raises the incarnation if it has changed (§1.3). Returns `false` if
+    /// it is invalid, the node has left, or epochs have run out.
     pub(super) fn set_metadata(&mut self, metadata: Vec<u8>) -> bool {
         if metadata::pairs(&metadata).is_none() || self.state == State::Left {
             return false;
@@ -111,8 +110,8 @@ impl Own {
         true
     }
 
-    /// §4.2: past it "by 1 and its own epoch modulo 1,024", incarnation 0, and no further than the
-    /// last epoch. §4.9: at the end of all epochs the claim is left standing.
+    /// Moves to incarnation 0 of `epoch` + 1 + (the own epoch modulo 1,024), capped at the last
+    /// epoch (§4.2). A claim in the last epoch cannot be refuted (§4.9).
     fn move_past(&mut self, epoch: u64) -> ModelOutcome {
         if epoch >= EPOCH_MAX {
             return ModelOutcome::Refused(RefusalReason::EndOfEpochs);
@@ -123,7 +122,7 @@ impl Own {
     }
 }
 
-/// §1.3: the incarnation after this one. The last one is that of evictions, and no run's.
+/// Returns the next incarnation, if there is one. The last is reserved for evictions (§1.3).
 fn next(incarnation: u32) -> Option<u32> {
     incarnation.checked_add(1).filter(|next| *next < u32::MAX)
 }

@@ -1,8 +1,8 @@
-//! What the node keeps of one other member (§4.1).
+//! The node's record of another member (§4.1).
 
 use super::{Details, Nanos, SECOND, State, Suspicion};
 
-/// Bounds of a moment, both inclusive.
+/// The bounds of an instant that is not known exactly, both inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     /// The earliest possible time, in nanoseconds.
@@ -17,14 +17,14 @@ impl Window {
         Window { earliest: now, latest: now }
     }
 
-    /// When somebody died who is said to have done so `age` seconds ago. The text does not say how
-    /// an age is rounded, so up to a second more may have passed.
+    /// Returns the time of a death that is reported as `age` seconds old. Ages are rounded down, so
+    /// it may be up to a second earlier.
     pub(super) fn ago(now: Nanos, age: u64) -> Window {
         let latest = now - Nanos::from(age) * SECOND;
         Window { earliest: latest - SECOND, latest }
     }
 
-    /// The whole window, moved.
+    /// Returns the window moved `by` nanoseconds later.
     pub(super) fn later(self, by: Nanos) -> Window {
         Window { earliest: self.earliest + by, latest: self.latest + by }
     }
@@ -39,7 +39,7 @@ pub struct Record {
     pub incarnation: u32,
     /// The state of the member in the local view.
     pub state: State,
-    /// What it said of itself, and in which incarnation.
+    /// The latest details that the member has announced.
     pub details: Details,
     /// The suspicion, if the member is suspected.
     pub suspicion: Option<Suspicion>,
@@ -48,8 +48,8 @@ pub struct Record {
 }
 
 impl Record {
-    /// §4.2: details of a later incarnation than those known are taken, whatever else becomes of
-    /// the claim that brings them.
+    /// Stores `details` if they are of a later incarnation than the known ones, and returns whether
+    /// it did. This does not depend on the rest of their claim (§4.2).
     pub(super) fn take_details(&mut self, details: Option<&Details>) -> bool {
         match details {
             Some(details) if details.incarnation > self.details.incarnation => {

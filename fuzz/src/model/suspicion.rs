@@ -1,29 +1,29 @@
-//! How long an accused member has (§4.5, §4.5.1).
+//! The time that a suspected member has to refute (§4.5, §4.5.1).
 
 use std::collections::BTreeSet;
 
 use super::{Config, Nanos, Window};
 
-/// A suspicion of one life of one member.
+/// A suspicion of one member in one epoch and incarnation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Suspicion {
-    /// Whose probes failed, as far as is kept here: the first K + 1.
+    /// The first K + 1 nodes whose probes failed, where K is the number of expected confirmations.
     pub accusers: BTreeSet<u64>,
-    /// When this node began to suspect, later by as much as it slept since (§4.4.1).
+    /// The start of the suspicion, moved later by each pause of this node (§4.4.1).
     pub begun: Nanos,
-    /// When the member is dead if nothing is heard of it.
+    /// The time at which the member is declared dead unless it refutes.
     pub deadline: Window,
-    /// §4.5.1: it began without accusers.
+    /// Whether the suspicion began without accusers (§4.5.1).
     pub is_doubt: bool,
-    /// It has the minimum length, whoever else accuses: it began without accusers, or a second-hand
-    /// death shortened it.
+    /// Whether the suspicion has the minimum length regardless of accusers. That is so if it began
+    /// without any, or a second-hand death shortened it.
     is_shortest: bool,
-    /// Live members when it began, this node and the subject among them.
+    /// The number of live members at the start, including this node and the suspect.
     members: usize,
 }
 
 impl Suspicion {
-    /// Begins now, among so many live members.
+    /// Starts a suspicion at `now`, in a cluster of `members` live members.
     pub(super) fn begin(
         config: &Config,
         now: Nanos,
@@ -45,7 +45,7 @@ impl Suspicion {
         suspicion
     }
 
-    /// §4.5: an accuser more. `false` if it was known, or K + 1 are.
+    /// Adds an accuser (§4.5). Returns `false` if it is known, or there are K + 1 already.
     pub(super) fn confirm(&mut self, config: &Config, accuser: u64) -> bool {
         let is_full = self.accusers.len() > expected(config, self.members);
         let is_new = !is_full && self.accusers.insert(accuser);
@@ -55,20 +55,20 @@ impl Suspicion {
         is_new
     }
 
-    /// §4.5.1: a second-hand death leaves a younger suspicion its minimum length.
+    /// Cuts the suspicion to its minimum length, as a second-hand death does (§4.5.1).
     pub(super) fn shorten(&mut self, config: &Config) {
         self.is_shortest = true;
         self.reckon(config);
     }
 
-    /// §4.4.1: as much more time as the node slept; its beginning moves, too.
+    /// Moves the start and the deadline later by the length of this node's pause (§4.4.1).
     pub(super) fn sleep(&mut self, slept: Nanos) {
         self.begun += slept;
         self.deadline = self.deadline.later(slept);
     }
 
-    /// §4.5.1: whether it has lasted for at least the minimum length; `None` if that is a matter of
-    /// rounding.
+    /// Returns whether the suspicion has lasted its minimum length, or `None` if that depends on
+    /// rounding (§4.5.1).
     pub(super) fn is_ripe(&self, config: &Config, now: Nanos) -> Option<bool> {
         let (lasted, min) = (now - self.begun, rounded(minimum(config)));
         let is_surely = lasted >= min + config.tolerance;
@@ -76,7 +76,7 @@ impl Suspicion {
         (is_surely == is_perhaps).then_some(is_surely)
     }
 
-    /// §4.5: "the timer only shortens".
+    /// Recomputes the deadline, which can only move earlier (§4.5).
     fn reckon(&mut self, config: &Config) {
         let confirmations = self.accusers.len().saturating_sub(1);
         let length = match self.is_shortest {
@@ -94,7 +94,7 @@ pub(super) fn minimum(config: &Config) -> f64 {
     nanos_f64(config.pause_forgiven) - 1.5 * nanos_f64(config.probe_timeout_max)
 }
 
-/// §4.5: K, how many confirmations are expected.
+/// Returns K, the number of expected confirmations (§4.5).
 fn expected(config: &Config, members: usize) -> usize {
     config.confirmations.min(members.saturating_sub(2))
 }

@@ -1,14 +1,13 @@
-//! What the passing of time does to the table (§4.1, §4.4.1, §4.5).
+//! The effects of time on the member table (§4.1, §4.4.1, §4.5).
 
 use super::{Choice, Model, Nanos, State, Window};
 
 impl Model {
-    /// It is `now`. `overdue` is how late that is for the node's earliest deadline of any kind, 0
-    /// if it is not: whoever compares asks the implementation for its deadline before giving
-    /// it the time.
+    /// Advances to `now`, which ends suspicions and tombstones. `overdue` is how far `now` is past
+    /// the tested machine's earliest deadline, or 0.
     pub fn pass(&mut self, now: Nanos, overdue: Nanos) {
         self.open.clear();
-        // §4.4.1: it was asleep.
+        // §4.4.1: a very late timer means that the node was paused.
         if self.config.pause_guard && overdue > self.config.probe_timeout_max {
             for record in self.records.values_mut() {
                 if let Some(suspicion) = &mut record.suspicion {
@@ -39,15 +38,15 @@ impl Model {
         self.keep_tombstones_max();
     }
 
-    /// When the first suspicion runs out, at the earliest.
+    /// Returns the earliest time at which a suspicion can run out.
     pub fn first_deadline(&self) -> Option<Nanos> {
         let suspicions = self.records.values().filter_map(|record| record.suspicion.as_ref());
         suspicions.map(|suspicion| suspicion.deadline.earliest).min()
     }
 
-    /// It is `now`, and late for something that was due at `due`. The text does not say in which
-    /// order what is late is done; whoever does the suspicions first, because one of them was
-    /// due before, does all of them.
+    /// Ends all suspicions that are over at `now`, if one of them was due before `due`. The
+    /// protocol leaves the order of overdue work open. The machine begins with the earliest
+    /// deadline, and ends all overdue suspicions together.
     pub fn declare_due_dead(&mut self, now: Nanos, due: Nanos) {
         if self.first_to_die(due - 1 + self.config.tolerance).is_none() {
             return;
@@ -57,7 +56,7 @@ impl Model {
         }
     }
 
-    /// The suspicion of `id` has run out.
+    /// Declares `id` dead, because its suspicion has run out.
     pub(super) fn die(&mut self, now: Nanos, id: u64) {
         if let Some(record) = self.records.get_mut(&id) {
             let ran_out = record
@@ -69,14 +68,15 @@ impl Model {
         }
     }
 
-    /// §4.9.4: of what is forgotten the epoch is remembered.
+    /// Removes the tombstone of `id`, and remembers the latest forgotten epoch (§4.9.4).
     pub(super) fn forget(&mut self, id: u64) {
         if let Some(record) = self.records.remove(&id) {
             self.watermark = self.watermark.max(Some(record.epoch));
         }
     }
 
-    /// §4.1: "at most `tombstones_max` of them, the oldest forgotten first".
+    /// Forgets the oldest tombstones beyond `tombstones_max` (§4.1). If it is unclear which are the
+    /// oldest, it leaves that choice open.
     pub(super) fn keep_tombstones_max(&mut self) {
         loop {
             let tombs: Vec<(u64, Window)> = self
@@ -89,8 +89,7 @@ impl Model {
             else {
                 return;
             };
-            // Whoever may be the oldest: as early as the one that is surely no later than the
-            // others.
+            // A tombstone may be the oldest if its window begins before every window has ended.
             let bound = tombs
                 .iter()
                 .map(|(_, died)| died.latest)

@@ -1,4 +1,4 @@
-//! Payloads, read.
+//! The decoder of the second codec.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -7,7 +7,7 @@ use super::{
     Packet, Run, check, encode,
 };
 
-/// Reads a header of any version, as far as it can be read at all.
+/// Reads a header of any version; `None` if it is too short or its epoch is invalid.
 pub fn head(bytes: &[u8]) -> Option<Head> {
     let mut at = Bytes { rest: bytes, is_checked: true };
     let (version, fence) = (at.int(1)?, at.int(8)?);
@@ -21,7 +21,8 @@ pub fn decode(bytes: &[u8]) -> Option<Packet> {
     read(bytes, true)
 }
 
-/// The payload with a right check for all claims in it (§2.5.1), so that changed ones are read.
+/// Returns the payload with the checksum of each claim corrected (§2.5.1), so that mutated claims
+/// get past it.
 pub fn mended(bytes: &[u8]) -> Option<Vec<u8>> {
     read(bytes, false).map(|packet| encode(&packet.head, &packet.messages))
 }
@@ -131,7 +132,7 @@ fn claim(body: &mut Bytes<'_>) -> Option<Claim> {
     })
 }
 
-/// Bytes to be read.
+/// A cursor over the unread bytes of a payload.
 struct Bytes<'a> {
     rest: &'a [u8],
     is_checked: bool,
@@ -144,7 +145,7 @@ impl<'a> Bytes<'a> {
         Some(taken)
     }
 
-    /// A little-endian integer of `len` bytes.
+    /// Reads a little-endian integer of `len` bytes.
     fn int(&mut self, len: usize) -> Option<u64> {
         Some(self.take(len)?.iter().rev().fold(0, |value, &byte| value << 8 | u64::from(byte)))
     }
@@ -170,7 +171,7 @@ impl<'a> Bytes<'a> {
         self.take(len as usize)
     }
 
-    /// Members that accuse another one.
+    /// Reads a list of accusers.
     fn ids(&mut self) -> Option<Vec<u64>> {
         let count = usize::try_from(self.int(1)?).ok().filter(|&count| count <= ACCUSERS_MAX)?;
         (0..count).map(|_| self.int(8)).collect()
@@ -187,14 +188,14 @@ impl<'a> Bytes<'a> {
             6 => <[u8; 16]>::try_from(self.take(16)?).ok()?.into(),
             _ => return None,
         };
-        // An IPv4-mapped IPv6 address has another form (§2.1).
+        // An IPv4 address must use its own tag, so an IPv4-mapped IPv6 address is invalid (§2.1).
         if ip != ip.to_canonical() {
             return None;
         }
         Some(SocketAddr::new(ip, u16::try_from(self.int(2)?).ok()?))
     }
 
-    /// Kind and body of the next message.
+    /// Reads the kind and the body of the next message.
     fn message(&mut self) -> Option<(u8, &'a [u8])> {
         let (kind, len) = (self.int(1)?, self.varint()?);
         Some((u8::try_from(kind).ok()?, self.take(len as usize)?))
