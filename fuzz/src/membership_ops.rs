@@ -209,14 +209,10 @@ impl Story {
 
     /// Gives a claim to the model. The model has no wall clock, so §4.9.10 is applied here.
     fn hear(&mut self, claim: &packet::Claim, origin: Origin) -> ModelOutcome {
-        const DAY: u64 = 24 * 3_600 * 1_000_000_000;
-        let known = self.model.records().get(&claim.about.id).map(|record| record.epoch);
-        let is_met = claim.about.id == OWN || known == Some(claim.about.epoch);
-        let latest = self.wall.saturating_add(DAY) / 1_000_000;
-        if claim.state > 1 && claim.about.epoch > latest && !is_met {
+        let said = beliefs::claim(claim);
+        if self.is_of_the_future(&said) {
             return ModelOutcome::Refused(model::RefusalReason::Future);
         }
-        let said = beliefs::claim(claim);
         if self.is_asked_first(claim) {
             return self.model.hear_of_unknown(&said, origin);
         }
@@ -317,6 +313,7 @@ impl Story {
         if self.checks.shows_occupant(ping.seq, target, ping.to) {
             return;
         }
+        log(|| format!("{} {target:?} answers {ping:?}", self.mono.as_nanos()));
         let head = Head { sender: target, ..head };
         let ack = Message::Ack { seq: ping.seq, incarnation: 0 };
         if !self.receive(&head, ping.to, ping.plane == Plane::Stream, &[ack]) {
@@ -362,6 +359,7 @@ impl Story {
             }
         }
         self.machine.poll_lookup();
+        sent.iter().for_each(|ping| log(|| format!("  sent {ping:?}")));
         self.pings.extend(&sent);
         self.pings.drain(..self.pings.len().saturating_sub(PINGS_MAX));
         sent

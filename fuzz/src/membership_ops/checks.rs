@@ -114,6 +114,15 @@ impl Story {
         if is_stream && is_member { Origin::MemberTransfer } else { Origin::Transfer }
     }
 
+    /// Returns whether `claim` ends a run that begins over a day after the wall clock (§4.9.10).
+    pub(super) fn is_of_the_future(&self, claim: &model::Claim) -> bool {
+        const DAY: u64 = 24 * 3_600 * 1_000_000_000;
+        let known = self.model.records().get(&claim.id).map(|record| record.epoch);
+        let is_exempt = claim.id == self.model.own().id || known == Some(claim.epoch);
+        let latest = self.wall.saturating_add(DAY) / 1_000_000;
+        !claim.state.is_live() && claim.epoch > latest && !is_exempt
+    }
+
     /// Decides check `at` in the model, as far as its answers allow. `sent` has the machine's
     /// latest pings.
     pub(super) fn decide(&mut self, at: usize, sent: &[Ping]) {
@@ -147,6 +156,9 @@ impl Story {
             verdict => {
                 self.checks.0.swap_remove(at);
                 let kept = self.model.kept().find(|&(known, _)| known == run);
+                // The wall clock may have been set back since the claim arrived.
+                let is_refused = kept.is_some_and(|(_, kept)| self.is_of_the_future(&kept.claim));
+                let verdict = if is_refused { Verdict::Dropped } else { verdict };
                 let address = kept.and_then(|(_, kept)| kept.claim.details.as_ref());
                 let address = address.map(|details| details.address);
                 let outcome = self.model.decide(self.nanos(), run, verdict);
@@ -184,7 +196,11 @@ impl Story {
         let side = |place: Option<(Run, SocketAddr)>| {
             place.map(|(run, at)| {
                 let is_it = |ping: &&Ping| ping.target == run.mark() && ping.to == at;
-                let ping = sent.iter().rfind(is_it);
+                // A node that is cut off pings the same run too, but with an older number.
+                let ping = sent
+                    .iter()
+                    .filter(is_it)
+                    .max_by(|one, other| one.seq.wrapping_sub(other.seq).cast_signed().cmp(&0));
                 let ping = ping.unwrap_or_else(|| panic!("§4.9.1: {run:?} is asked at {at}"));
                 Side { seq: ping.seq, run, addr: at, has_answered: false }
             })
