@@ -23,23 +23,33 @@ jobs:
       - name: A replica of the store that lies, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
-        run: cargo test --locked --release -p chinwag-store --lib lying
+        run: >
+          cargo test --locked --release -p chinwag-store --lib lying
+          -- --include-ignored
       - name: The store under the swarm, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
-        run: cargo test --locked --release -p chinwag-tests --test whole store::swarm
+        run: >
+          cargo test --locked --release -p chinwag-tests --test whole store::swarm
+          -- --include-ignored
       - name: The store while replicas come and go, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
-        run: "cargo test --locked --release -p chinwag-tests --test store operations::"
+        run: >
+          cargo test --locked --release -p chinwag-tests --test store operations::
+          -- --include-ignored
       - name: The store under an operator that makes several changes at once, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
-        run: "cargo test --locked --release -p chinwag-tests --test store operator::"
+        run: >
+          cargo test --locked --release -p chinwag-tests --test store operator::
+          -- --include-ignored
       - name: Well-behaved programs, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}199
-        run: "cargo test --locked --release -p chinwag-tests --test stories pressure::programs::"
+        run: >
+          cargo test --locked --release -p chinwag-tests --test stories pressure::programs::
+          -- --include-ignored
       - name: A write-ahead log under power cuts
         run: cargo run --locked --release -p chinwag-sim --example wal
       - name: Raft, on fresh seeds
@@ -48,19 +58,25 @@ jobs:
           CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS: true
         run: >
           cargo test --locked --release --manifest-path integrations/Cargo.toml --target-dir target
-          -p raft-kv --test raft -- clients_see admission:: failover:: acknowledged_entries
+          -p raft-kv --test raft -- --include-ignored clients_see admission:: failover:: acknowledged_entries
       - name: The promises of calls and messages, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
-        run: cargo test --locked -p chinwag-tests --test promises an_ordinary_program
+        run: >
+          cargo test --locked --profile whole -p chinwag-tests --test promises an_ordinary_program
+          -- --include-ignored
       - name: The registry and the topics, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
-        run: "cargo test --locked -p chinwag-tests --test share swarms::"
+        run: >
+          cargo test --locked --profile whole -p chinwag-tests --test share swarms::
+          -- --include-ignored
       - name: The oracle of leases, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
-        run: cargo test --locked -p chinwag-tests --test leases oracle::no_slot_is_held_twice
+        run: >
+          cargo test --locked --profile whole -p chinwag-tests --test leases oracle::no_slot_is_held_twice
+          -- --include-ignored
       - name: What a failing seed has left
         if: failure()
         uses: actions/upload-artifact@v6

@@ -320,8 +320,8 @@ impl Story {
     }
 
     /// Exchanges bytes and releases all messages until both sides are idle. Then ends the stream,
-    /// and compares the two logs. For some values of `how`, the dialler first begins a graceful
-    /// close.
+    /// and checks each side's log against the other's. For some values of `how`, the dialler first
+    /// begins a graceful close.
     fn finish(&mut self, how: u8) {
         let now = self.now;
         if how % 4 == 1 {

@@ -199,7 +199,7 @@ impl Story {
         head.version == 1 && head.fence == Fence::of(CLUSTER).get() && !is_own_run && !is_other
     }
 
-    /// Returns whether a datagram comes from another address than its sender's known one.
+    /// Returns whether a datagram's sender is unknown, or is known at another address.
     fn is_stranger(&self, from: From, bytes: &[u8]) -> bool {
         let From::Datagram(addr) = from else { return false };
         let sender = packet::head(bytes).map(|head| NodeId::new(head.sender.id));

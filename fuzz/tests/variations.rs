@@ -30,22 +30,23 @@ macro_rules! tests {
     };
 }
 
+// The counts give each target a few seconds of CPU time at most.
 tests! {
     channel: 1_000,
     connection_bytes: 1_000,
     connection_ops: 1_000,
     datagram: 1_000,
     endpoint: 100,
-    hlc: 1_000,
+    hlc: 10_000,
     leases: 1_000,
     membership_ops: 1_000,
     schedule: 100,
-    seal: 1_000,
-    store_lies: 100,
-    store_merge: 1_000,
+    seal: 10_000,
+    store_lies: 20,
+    store_merge: 300,
     tls_stream: 100,
-    view: 1_000,
-    wire_roundtrip: 1_000,
+    view: 5_000,
+    wire_roundtrip: 20_000,
 }
 
 /// Runs `target` on `count` variations. If one fails, it is saved in `artifacts` for `replay`.

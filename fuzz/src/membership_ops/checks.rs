@@ -114,7 +114,8 @@ impl Story {
         if is_stream && is_member { Origin::MemberTransfer } else { Origin::Transfer }
     }
 
-    /// Returns whether `claim` ends a run that begins over a day after the wall clock (§4.9.10).
+    /// Returns whether `claim` ends a run that begins over a day after the wall clock. This node
+    /// and the run in the table are exempt (§4.9.10).
     pub(super) fn is_of_the_future(&self, claim: &model::Claim) -> bool {
         const DAY: u64 = 24 * 3_600 * 1_000_000_000;
         let known = self.model.records().get(&claim.id).map(|record| record.epoch);
@@ -133,8 +134,9 @@ impl Story {
         let has_refuted = check.waits_on.is_some()
             && record.as_ref().is_some_and(|record| record.state == model::State::Alive);
         let held = if has_refuted { Some(true) } else { held };
-        // §4.9.1: a held run at the node's own address counts as refusing. A claim with a later
-        // epoch is then taken, and any other is dropped.
+        // §4.9.1: a held run at the node's own address counts as refusing. So a claim that would
+        // wait is taken if its epoch is later. Otherwise the table stays as it is, and the claimant
+        // moves past the held run (§4.9.2).
         let refusing = check.held.filter(|held| held.addr == self.model.own().address);
         let verdict = match (self.model.verdict(run, claimed, held), refusing) {
             (Verdict::Waits, Some(held)) if run.1 > held.run.epoch => Verdict::Taken,
@@ -156,7 +158,7 @@ impl Story {
             verdict => {
                 self.checks.0.swap_remove(at);
                 let kept = self.model.kept().find(|&(known, _)| known == run);
-                // The wall clock may have been set back since the claim arrived.
+                // §4.9.10: the wall clock may have been set back since the claim arrived.
                 let is_refused = kept.is_some_and(|(_, kept)| self.is_of_the_future(&kept.claim));
                 let verdict = if is_refused { Verdict::Dropped } else { verdict };
                 let address = kept.and_then(|(_, kept)| kept.claim.details.as_ref());

@@ -1,7 +1,7 @@
 //! Replays earlier payloads: unchanged, with bits flipped, or truncated.
 //!
-//! The result is decoded by [`packet`], which shares no code with the machine. Either it fails a
-//! check of §2.3 and must have no effect, or the model gets the claim that it now contains.
+//! The result is decoded by [`packet`], which shares no code with the machine. If it fails a check
+//! of §2.3, it must have no effect. If it contains one claim, the model gets that claim.
 
 use std::net::SocketAddr;
 

@@ -45,7 +45,8 @@ impl Model {
         self.kept.entry((claim.id, claim.epoch)).or_insert(kept);
     }
 
-    /// Records that `run` itself has requested the table, which makes its pending claim first-hand.
+    /// Records that `run` itself has requested the table. Its pending claim becomes first-hand,
+    /// unless a member has reported it.
     pub fn asks(&mut self, run: Run) {
         if let Some(kept) = self.kept.get_mut(&run)
             && kept.origin != Origin::MemberTransfer

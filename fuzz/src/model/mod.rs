@@ -196,7 +196,8 @@ impl Model {
         self.own.state = State::Left;
     }
 
-    /// Sets the node's metadata in a new incarnation (§1.3). Returns whether it was accepted.
+    /// Sets the node's metadata, in a new incarnation if it has changed (§1.3). Returns whether it
+    /// was accepted.
     pub fn set_metadata(&mut self, metadata: Vec<u8>) -> bool {
         self.open.clear();
         self.own.set_metadata(metadata)

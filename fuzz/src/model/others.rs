@@ -38,7 +38,8 @@ impl Model {
     ) -> ModelOutcome {
         match self.records.get(&claim.id) {
             None => self.hear_of_stranger(now, claim, origin),
-            // §4.9: a claim about another run or address needs an address check.
+            // §4.9: a claim about another run or address needs an address check, unless the order
+            // of §4.2 decides it.
             Some(record)
                 if origin != Origin::Decided && !Self::is_ordered(claim, origin, record) =>
             {

@@ -76,7 +76,8 @@ impl Own {
                     None => self.move_past(self.epoch),
                 }
             }
-            // §4.2 (D7): an accusation of an earlier life is answered with the present record.
+            // §4.2: an accusation of an earlier epoch or incarnation is answered with the present
+            // record.
             Ordering::Equal | Ordering::Less if claim.state != State::Alive => {
                 ModelOutcome::Answered
             }

@@ -89,7 +89,8 @@ impl Model {
             else {
                 return;
             };
-            // A tombstone may be the oldest if its window begins before every window has ended.
+            // A tombstone may be the oldest if its window begins no later than the earliest end of
+            // any window.
             let bound = tombs
                 .iter()
                 .map(|(_, died)| died.latest)

@@ -18,6 +18,7 @@
 //! Environment variables override the arguments. `SIM_SEEDS=A..B` chooses the seeds, and
 //! `SIM_JOBS=N` the number of threads. `SIM_TWICE=all` runs every seed twice to check that it is
 //! deterministic. `SIM_REPLAY=TOKEN` repeats one failing run from the token that it printed.
+//! `SIM_HASHES=FILE` appends the trace hash of each seed to a file.
 
 mod attacker;
 mod handles;

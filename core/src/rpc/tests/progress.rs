@@ -1,6 +1,5 @@
 //! §5.12.10: nothing gets stuck. Two real machines, the bytes between them, and handlers at both
-//! ends, under every order of their first moves. `fuzz/planted/run credit` shows that the stories get
-//! stuck when a rule of credit is left out.
+//! ends, under every order of their first moves.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
