@@ -30,7 +30,7 @@ macro_rules! tests {
     };
 }
 
-// The counts give each target a few seconds of CPU time at most.
+// The counts are lower for targets that are slow.
 tests! {
     channel: 1_000,
     connection_bytes: 1_000,
