@@ -1,4 +1,4 @@
-//! [`Builder`]: from a configuration to a running [`Node`].
+//! [`Builder`]: configures and starts a [`Node`].
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -36,10 +36,10 @@ use crate::node::task::NodeTask;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::Interceptor;
 
-/// Everything about a node before it starts.
+/// The settings of a node that has not started yet.
 ///
-/// `R` says only how it starts: with [`start`](Builder::start) on the runtime of the adapter the
-/// builder is from, or with [`start_on`](Builder::start_on) on any.
+/// `R` only selects how the node starts. [`start`](Builder::start) uses the runtime of the adapter
+/// that the builder came from, and [`start_on`](Builder::start_on) takes any runtime.
 pub struct Builder<R = OnRuntime> {
     pub(super) id: NodeId,
     pub(super) listen: SocketAddr,
@@ -61,12 +61,12 @@ pub struct Builder<R = OnRuntime> {
     pub(super) runtime: PhantomData<fn() -> R>,
 }
 
-/// A builder of this crate's: it starts on the runtime that [`Builder::start_on`] is given.
+/// The marker for a builder without an adapter. Its runtime is passed to [`Builder::start_on`].
 #[derive(Debug)]
 pub enum OnRuntime {}
 
 impl<R> Builder<R> {
-    /// As [`Node::builder`]; `R` is an adapter's runtime.
+    /// Creates a builder, like [`Node::builder`]. `R` is an adapter's runtime.
     pub fn new(id: impl Into<Identity>, listen: SocketAddr) -> Self {
         let Identity { id, name } = id.into();
         let metadata = match name {
@@ -95,18 +95,18 @@ impl<R> Builder<R> {
         }
     }
 
-    /// The cluster's name: nodes of other clusters are not heard. On loopback it may be left out,
-    /// and is `"chinwag"` then. On any other address it has to be chosen, here or in
-    /// [`Builder::config`], so that two clusters which meet by accident do not merge.
+    /// Sets the cluster's name. The node ignores nodes with another cluster name. On loopback the
+    /// name defaults to `"chinwag"`. On any other address it must be set, here or in
+    /// [`Builder::config`], so that two clusters do not merge by accident.
     #[must_use]
     pub fn cluster(mut self, name: impl Into<String>) -> Self {
         self.cluster = Some(name.into());
         self
     }
 
-    /// The cluster's secret, the same on every member: all that the node sends is encrypted, and it
-    /// hears nobody who does not have the secret. Who has it is a member, and can speak for any
-    /// member.
+    /// Sets the cluster's secret, which must be the same on every member. The node then encrypts
+    /// all its traffic, and refuses peers without the secret. Any holder of the secret can join,
+    /// and can impersonate any member.
     #[cfg(feature = "secure")]
     #[must_use]
     pub fn secret(mut self, secret: Secret) -> Self {
@@ -114,9 +114,9 @@ impl<R> Builder<R> {
         self
     }
 
-    /// The node's certificate, and the roots by which it checks those of others. Connections rest
-    /// on certificates then, at both ends, and no longer on the secret: nobody is let in as a node
-    /// that its certificate does not name. Datagrams need the secret still.
+    /// Sets the node's certificate, and the roots against which it verifies its peers. Certificates
+    /// then replace the secret in authenticating both ends of a connection, so a peer can connect
+    /// only as the node that its certificate names. Datagrams still need the secret.
     #[cfg(feature = "secure")]
     #[must_use]
     pub fn certificates(mut self, certificates: Certificates) -> Self {
@@ -124,9 +124,9 @@ impl<R> Builder<R> {
         self
     }
 
-    /// What the node does about others that do not encrypt, where it has a secret. Default
-    /// [`SecurityMode::Required`]: it does not hear them. [`SecurityMode::Transitional`] is for the
-    /// time in which a running cluster is given a secret, one node after the other.
+    /// Sets whether a node with a secret accepts peers that do not encrypt. The default,
+    /// [`SecurityMode::Required`], refuses them. Use [`SecurityMode::Transitional`] while a running
+    /// cluster gets a secret, one node at a time.
     #[cfg(feature = "secure")]
     #[must_use]
     pub fn security(mut self, mode: SecurityMode) -> Self {
@@ -134,9 +134,9 @@ impl<R> Builder<R> {
         self
     }
 
-    /// The algorithms of encrypted connections, in place of `ring`'s: a validated module, say. They
-    /// need TLS 1.3 and Ed25519; [`Builder::start`] fails if they lack something. The process's own
-    /// default is never looked at. Datagrams are sealed by `ring` in any case.
+    /// Sets the crypto provider of encrypted connections in place of `ring`, for example a
+    /// validated module. It must support TLS 1.3 and Ed25519, or [`Builder::start`] fails. The
+    /// process's default provider is never used. Datagrams are always encrypted with `ring`.
     #[cfg(feature = "secure")]
     #[must_use]
     pub fn crypto_provider(mut self, provider: Arc<rustls::crypto::CryptoProvider>) -> Self {
@@ -144,52 +144,54 @@ impl<R> Builder<R> {
         self
     }
 
-    /// The data centre the node is in, by which selectors spread. Default the empty name.
+    /// Sets the node's data centre, which selectors use to spread their picks. The default is the
+    /// empty name.
     #[must_use]
     pub fn data_center(self, name: &str) -> Self {
         self.metadata_entry(DATA_CENTER_KEY, name)
     }
 
-    /// What people call the node: in events, in logs, and in the
-    /// [`Display`](fmt::Display) of a [`Member`](crate::Member). It identifies nobody. A node whose
-    /// id was given as a name has that name unless this gives another one.
+    /// Sets the node's human-readable name, shown in events, logs, and the
+    /// [`Display`](fmt::Display) of a [`Member`](crate::Member). It does not affect the id. If the
+    /// id was given as a name, that name is the default.
     #[must_use]
     pub fn name(self, name: &str) -> Self {
         self.metadata_entry(NAME_KEY, name)
     }
 
-    /// One entry of what the node says about itself. One that does not fit makes [`Builder::start`]
-    /// fail.
+    /// Sets one entry of the metadata that the node publishes to other members. An entry that does
+    /// not fit makes [`Builder::start`] fail.
     #[must_use]
     pub fn metadata_entry(mut self, key: &str, value: &str) -> Self {
         self.metadata = self.metadata.and_then(|metadata| metadata.with(key, value));
         self
     }
 
-    /// Members to join through, as `host:port`, where an IPv6 address is in brackets. Any number,
-    /// this node among them or not. Names are looked up again for as long as the node runs, so that
-    /// parts of a cluster which have lost each other meet again (`docs/protocol.md` §4.8). None
-    /// being there now is no error: joining goes on in the background, and the log says what came
-    /// of each. One that is not `host:port` makes [`Builder::start`] fail. The list can change
-    /// while the node runs: [`Node::add_seed`], [`Node::remove_seed`].
+    /// Adds seeds: members to join through, as `host:port`, with IPv6 addresses in brackets. The
+    /// list may have any length, and may include this node. Names are looked up repeatedly while
+    /// the node runs, so that the parts of a split cluster reunite (`docs/protocol.md` §4.8).
+    ///
+    /// Unreachable seeds are not an error: the node keeps trying in the background, and logs why
+    /// each seed failed. A seed that is not `host:port` makes [`Builder::start`] fail.
+    /// [`Node::add_seed`] and [`Node::remove_seed`] change the list of a running node.
     #[must_use]
     pub fn seeds<T: Into<String>>(mut self, seeds: impl IntoIterator<Item = T>) -> Self {
         self.seeds.extend(seeds.into_iter().map(|seed| (seed.into(), None)));
         self
     }
 
-    /// A function that gives addresses to join through, beside [`Builder::seeds`]: from the API of
-    /// an orchestrator, say. The log calls it `name`.
+    /// Adds a function that returns addresses to join through, in addition to [`Builder::seeds`].
+    /// It might query an orchestrator's API, for example. `name` identifies it in the log.
     #[must_use]
     pub fn seed_provider(mut self, name: impl Into<String>, provider: impl SeedProvider) -> Self {
         self.seeds.push((name.into(), Some(Source::Provider(Arc::new(provider)))));
         self
     }
 
-    /// A file of this node's own, in which it keeps the addresses of the members that it knows, 256
-    /// at most. They are seeds as well: so a node that restarts finds its cluster although none of
-    /// the other seeds is there. Where there is no file yet, the node writes one when it has found
-    /// somebody. Whatever in it is no address is passed over. Not for nodes in the simulator.
+    /// Sets a file in which this node alone stores the addresses of up to 256 known members. They
+    /// serve as extra seeds, so a restarted node finds its cluster even if all other seeds are
+    /// down. A missing file is created once the node has found a member. Text that is not an
+    /// address is ignored. Do not use it in the simulator.
     #[must_use]
     pub fn member_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.member_file = Some(MemberFile::new(path.into()));
@@ -208,29 +210,31 @@ impl<R> Builder<R> {
         self
     }
 
-    /// How membership behaves. Default [`Config::lan`]. Its cluster name counts unless
-    /// [`Builder::cluster`] gives one; the presets' own name is not a chosen one.
+    /// Sets the membership configuration. The default is [`Config::lan`]. Its cluster name applies
+    /// unless [`Builder::cluster`] sets one. The presets' default name does not count as a chosen
+    /// cluster name.
     #[must_use]
     pub fn config(mut self, config: Config) -> Self {
         self.config = config;
         self
     }
 
-    /// Bytes that all peers together can make this node hold in large requests, and in what
-    /// streams are promised and get beyond that. As many bytes again are for answers and nested
-    /// calls that wait. What does not fit is refused as [`Overloaded`](crate::Code::Overloaded).
-    /// Default [`HELD_MAX_DEFAULT`]. What a single peer may make it hold is in [`Builder::rpc`].
+    /// Sets the bytes that all peers together can make this node hold in large requests and in
+    /// stream data, both promised as credit and received beyond that. A second budget of the same
+    /// size is for waiting answers and nested calls. A request that does not fit is refused as
+    /// [`Overloaded`](crate::Code::Overloaded). The default is [`HELD_MAX_DEFAULT`].
+    /// [`Builder::rpc`] sets the limits for a single peer.
     ///
-    /// It also says how many handlers may wait at once for all peers: one for each 16 KiB, 65,536
-    /// by default, because each may keep as much of a small request. docs/protocol.md §5.12.9 has
-    /// the sum.
+    /// The value also limits the handlers that wait at once, for all peers together: one per 16
+    /// KiB, or 65,536 by default, because each may hold a small request of that size.
+    /// docs/protocol.md §5.12.9 gives the total memory bound.
     #[must_use]
     pub fn held_max(mut self, bytes: usize) -> Self {
         self.held_max = bytes;
         self
     }
 
-    /// Limits and timers of connections.
+    /// Sets the limits and timeouts of connections.
     #[must_use]
     pub fn rpc(mut self, config: rpc::Config) -> Self {
         self.rpc = config;
@@ -244,49 +248,50 @@ impl<R> Builder<R> {
         self
     }
 
-    /// How far ahead of this node's wall clock a stamp may be to be believed. Default
-    /// [`DRIFT_MAX_DEFAULT`].
+    /// Sets how far a peer's timestamp may be ahead of this node's wall clock before it is refused.
+    /// The default is [`DRIFT_MAX_DEFAULT`].
     #[must_use]
     pub fn drift_max(mut self, drift_max: Duration) -> Self {
         self.drift_max = drift_max;
         self
     }
 
-    /// A bound that an earlier run persisted
-    /// ([`Clock::persist_bound`](crate::Clock::persist_bound)): every stamp is past it.
+    /// Makes every timestamp of this node later than `bound`. Pass the value that the node saved
+    /// from [`Clock::persist_bound`](crate::Clock::persist_bound) before it restarted.
     #[must_use]
     pub fn clock_floor(mut self, bound: Timestamp) -> Self {
         self.clock_floor = bound;
         self
     }
 
-    /// How long a call may take unless its client says otherwise. Default [`CALL_TIMEOUT_DEFAULT`].
+    /// Sets the timeout of calls whose client sets none. The default is [`CALL_TIMEOUT_DEFAULT`].
     #[must_use]
     pub fn call_timeout(mut self, timeout: Duration) -> Self {
         self.call_timeout = timeout;
         self
     }
 
-    /// Connections of the node, dialled and accepted, strangers included. Beyond it, one that comes
-    /// takes the place of an idle stranger, or else is closed at once and counted as
-    /// [`connections_refused`](crate::Stats::connections_refused). Calls that need one fail as
-    /// `Overloaded`, never sent. Default [`CONNECTIONS_MAX`].
+    /// Sets the maximum number of connections, dialled and accepted, including those of
+    /// non-members. At the limit, an incoming connection replaces an idle one of a non-member, or
+    /// else is closed at once and counted as
+    /// [`connections_refused`](crate::Stats::connections_refused). Calls that need a new connection
+    /// fail as `Overloaded` without being sent. The default is [`CONNECTIONS_MAX`].
     #[must_use]
     pub fn connections_max(mut self, connections_max: usize) -> Self {
         self.connections_max = connections_max;
         self
     }
 
-    /// Puts an interceptor around the calls that the node makes, or around those it handles, inside
-    /// of those added before.
+    /// Adds an interceptor around the node's outbound or inbound calls, as `role` says. It runs
+    /// inside the interceptors that were added before it.
     #[must_use]
     pub fn interceptor(mut self, role: Role, interceptor: impl Interceptor) -> Self {
         self.interceptors.push((role, Arc::new(interceptor)));
         self
     }
 
-    /// Binds the sockets and starts the node on `runtime`. Joining goes on in the background,
-    /// whether a seed is there or not.
+    /// Binds the sockets and starts the node on `runtime`. The node joins in the background, so
+    /// this succeeds even if no seed is reachable.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -294,9 +299,9 @@ impl<R> Builder<R> {
         self.start_watched_on(runtime).await.map(|(node, _)| node)
     }
 
-    /// [`Builder::start_on`], with a watch that misses nothing: one taken afterwards begins with
-    /// the view of its moment, but an event that is in no view, such as a conflict, may have
-    /// gone by.
+    /// Starts the node like [`Builder::start_on`], and also returns a watch that has every event
+    /// from the start. A watch that is created later can miss events that leave no trace in the
+    /// member list, such as an id conflict.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -341,7 +346,8 @@ impl<R> Builder<R> {
         self.advertise.is_none() && self.listen.ip().is_unspecified()
     }
 
-    /// What can be wrong before a socket is bound.
+    /// Validates the seeds, RPC limits, metadata, addresses and cluster name before any socket is
+    /// bound.
     fn check(&self) -> Result<(), StartError> {
         self.seed_list()?;
         self.rpc.validate().map_err(StartError::RpcConfig)?;
@@ -349,7 +355,8 @@ impl<R> Builder<R> {
         let has_name = self.cluster.is_some() || self.config.cluster != CLUSTER_DEFAULT;
         let addr = self.advertise.unwrap_or(self.listen);
         let is_broadcast = matches!(addr.ip(), IpAddr::V4(ip) if ip.is_broadcast());
-        // Without a seed or a cluster of its own, nothing says that other hosts should reach it.
+        // Search for an address only if a seed or a chosen cluster name shows that other hosts
+        // should reach this node.
         let is_default = self.cluster.as_ref().unwrap_or(&self.config.cluster) == CLUSTER_DEFAULT;
         let may_find_address = self.must_find_address() && !(is_default && self.seeds.is_empty());
         let is_missing = addr.ip().is_unspecified() && !may_find_address;
@@ -365,7 +372,7 @@ impl<R> Builder<R> {
 }
 
 impl<R: Ambient> Builder<R> {
-    /// [`Builder::start_on`] the runtime that the caller is on.
+    /// Starts the node like [`Builder::start_on`], on the caller's current runtime.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -373,12 +380,13 @@ impl<R: Ambient> Builder<R> {
         self.start_watched().await.map(|(node, _)| node)
     }
 
-    /// [`Builder::start_watched_on`] the runtime that the caller is on.
+    /// Starts the node like [`Builder::start_watched_on`], on the caller's current runtime.
     ///
     /// # Errors
     /// See [`StartError`].
     pub async fn start_watched(mut self) -> Result<(on::Node<R>, Watch), StartError> {
-        // Windows reports a refusal after 2 s, and also refuses for a process that is only slow.
+        // On Windows a refused connection is no evidence of a crash: Windows reports it after 2 s,
+        // and also refuses for a process that is only slow.
         self.config.refusals &= !cfg!(windows);
         let runtime = R::current().map_err(StartError::NoRuntime)?;
         let (node, watch) = self.start_watched_on(runtime).await?;

@@ -1,4 +1,4 @@
-//! [`Clock`]: the node's causal clock, with its sources of time.
+//! [`Clock`]: the node's causal clock.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -11,13 +11,12 @@ use chinwag_core::time::WallTime;
 
 use crate::base::state::NodeState;
 
-/// The node's hybrid logical clock. Every stamp it gives is later than all before it, on this node,
-/// and later than every stamp that has reached this node in a message. Lock-free; cheap to clone.
+/// The node's hybrid logical clock. Each timestamp is later than all that this node has issued, or
+/// received in a message. It is lock-free and cheap to clone.
 ///
-/// A stamp is as close to wall-clock time as its source: *precise* reads the runtime's clock
-/// ([`Clock::now`]); *coarse* takes the time at which the node last did anything, without asking
-/// the system ([`Clock::now_coarse`]); *given* is the caller's ([`Clock::now_at`]). Order is the
-/// same from all three.
+/// There are three sources of wall-clock time. [`Clock::now`] reads the runtime's clock.
+/// [`Clock::now_coarse`] uses a cached time, and makes no system call. [`Clock::now_at`] takes the
+/// time from the caller. The ordering guarantee is the same for all three.
 #[derive(Clone)]
 pub struct Clock {
     node: Arc<NodeState>,
@@ -28,60 +27,62 @@ impl Clock {
         Self { node }
     }
 
-    /// A new stamp at the runtime's wall-clock time.
+    /// Returns a new timestamp, based on the runtime's wall-clock time.
     pub fn now(&self) -> Timestamp {
         self.node.clock.tick(self.node.runtime.now().wall)
     }
 
-    /// A new stamp at the wall-clock time of the node task's last turn: seconds ago at worst (one
-    /// probe interval).
+    /// Returns a new timestamp, based on the wall-clock time cached when the node's background task
+    /// last ran. That time is at most one probe interval old.
     pub fn now_coarse(&self) -> Timestamp {
         self.node.clock.tick(WallTime::from_nanos(self.node.coarse_wall.load(Ordering::Relaxed)))
     }
 
-    /// A new stamp at the caller's idea of the wall-clock time.
+    /// Returns a new timestamp, based on the wall-clock time `wall`.
     pub fn now_at(&self, wall: WallTime) -> Timestamp {
         self.node.clock.tick(wall)
     }
 
-    /// [`Clock::now`] with this node's id: unique in the cluster, and totally ordered.
+    /// Returns [`Clock::now`] paired with this node's id. Such stamps are unique in the cluster,
+    /// and totally ordered.
     pub fn stamp(&self) -> Stamp {
         Stamp { time: self.now(), node: self.node.id }
     }
 
-    /// `count` stamps at once, in order.
+    /// Returns `count` consecutive new timestamps in one call.
     pub fn reserve(&self, count: NonZeroU32) -> Timestamps {
         self.node.clock.reserve(self.node.runtime.now().wall, count)
     }
 
-    /// Moves the clock past a stamp that came by a way of the user's own. (Those in chinwag's
-    /// messages are observed already.)
+    /// Advances the clock past `remote`, a timestamp that arrived outside chinwag. The timestamps
+    /// of chinwag's own messages advance the clock automatically.
     ///
     /// # Errors
-    /// [`TooFarAhead`] when it is further ahead than the node's `drift_max`: nothing moves.
+    /// [`TooFarAhead`] if `remote` is more than the node's `drift_max` ahead of the wall clock. The
+    /// clock does not advance then.
     pub fn observe(&self, remote: Timestamp) -> Result<(), TooFarAhead> {
         self.node.clock.observe(self.node.runtime.now().wall, remote)
     }
 
-    /// The latest stamp given or observed.
+    /// Returns the latest timestamp that this clock has issued or accepted from a peer.
     pub fn last(&self) -> Timestamp {
         self.node.clock.last()
     }
 
-    /// How far the clock is ahead of wall-clock time: because others are, or because time stepped
-    /// back.
+    /// Returns how far this clock is ahead of the wall clock. It gets ahead when a peer's clock is
+    /// ahead, or when the wall clock steps back.
     pub fn ahead(&self) -> Duration {
         self.node.clock.ahead(self.node.runtime.now().wall)
     }
 
-    /// How many stamps were refused as too far ahead.
+    /// Returns the number of remote timestamps that were refused as too far ahead.
     pub fn refused_count(&self) -> u64 {
         self.node.clock.refused_count()
     }
 
-    /// A bound to persist, if it is time: a node that starts with
-    /// [`Builder::clock_floor`](crate::Builder::clock_floor) at the last one gives no stamp
-    /// twice, whatever its wall clock says then.
+    /// Returns a new upper bound of the timestamps to write to disk, if one is due. A node that
+    /// restarts with the last bound as its [`Builder::clock_floor`](crate::Builder::clock_floor)
+    /// issues no timestamp twice, even if the wall clock has stepped back.
     pub fn persist_bound(&self) -> Option<Timestamp> {
         self.node.clock.persist_bound(self.node.runtime.now().wall)
     }

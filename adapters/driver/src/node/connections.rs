@@ -1,20 +1,20 @@
-//! [`ConnectionStats`]: what each open connection of a node has carried.
+//! [`ConnectionStats`]: the traffic counters of a node's open connections.
 
 use chinwag_core::id::NodeId;
 
 use crate::node::handle::Node;
 
-/// One open connection, and what it has carried since it was made.
+/// The peer of one open connection, and the calls and bytes on it since it was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConnectionStats {
-    /// The other end.
+    /// The id of the node at the other end.
     pub peer: NodeId,
-    /// Whether that is a [`Guest`](crate::Guest), and no member.
+    /// Whether the peer is a [`Guest`](crate::Guest) rather than a member.
     pub is_guest: bool,
-    /// Calls that this node has made over it.
+    /// The number of calls that this node has made over the connection.
     pub calls_out: u64,
-    /// Calls that the other end has made, those that were refused not counted.
+    /// The number of calls that the peer has made over the connection, excluding refused ones.
     pub calls_in: u64,
     /// Bytes sent, gossip included.
     pub bytes_out: u64,
@@ -23,8 +23,8 @@ pub struct ConnectionStats {
 }
 
 impl Node {
-    /// The open connections whose other end has said who it is, in the order in which they were
-    /// made: who calls whom. Two for one peer are there for a while when both have dialled at once.
+    /// Returns the counters of each open connection whose peer has identified itself, oldest first.
+    /// A peer is listed twice for a while if both sides have dialled at once.
     pub fn connections(&self) -> Vec<ConnectionStats> {
         let links = self.shared().links.all();
         let known = links.iter().filter_map(|link| Some((link.peer()?, link.stats())));

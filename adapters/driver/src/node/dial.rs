@@ -1,5 +1,5 @@
-//! Connections that are made to see whether they can be: all that counts is what becomes of the
-//! attempt (`docs/protocol.md` §4.15.2).
+//! Test connections, which check whether a member's port accepts or refuses a dial. They carry no
+//! data (`docs/protocol.md` §4.15.2).
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -14,9 +14,10 @@ use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
 use crate::base::state::NodeState;
 
-/// Dials `addr`, and leaves in the inbox what came of it.
+/// Spawns a task that test-dials `addr`, and posts the outcome (connected, refused or failed) to
+/// the node task's inbox.
 pub(super) fn spawn(node: &Arc<NodeState>, addr: SocketAddr, now: Instant) {
-    // Plain, also where streams are encrypted: a host refuses before anybody says a word.
+    // No TLS, even on an encrypted node: a host refuses a connection before any handshake.
     let connecting = node.runtime.connect(addr);
     let mut alarm = Alarm::new(&*node.runtime);
     let (ends, owner) = (now + DIAL_TIMEOUT, node.clone());
@@ -25,7 +26,7 @@ pub(super) fn spawn(node: &Arc<NodeState>, addr: SocketAddr, now: Instant) {
             Some(Ok(_)) => Dialed::Connected,
             Some(Err(error)) => match error.kind() {
                 ErrorKind::ConnectionRefused => Dialed::Refused,
-                // It was accepted, and the listener closed before this task saw that.
+                // The host accepted the connection, but its listener closed before this task ran.
                 ErrorKind::ConnectionReset | ErrorKind::NotConnected => Dialed::Connected,
                 _ => Dialed::Failed,
             },

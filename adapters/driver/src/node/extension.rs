@@ -1,15 +1,15 @@
-//! [`ClusterExtension`]: something bigger than a service that plugs into a running node.
+//! [`ClusterExtension`]: a plug-in that adds services and tasks to a running node.
 
 use std::future::Future;
 
 use crate::node::handle::Node;
 
-/// A part that is added to a running node with [`Node::add_extension`]: it adds services, watches
-/// the members, and spawns tasks, all through the public [`Node`]. How to write one, with its life
-/// and its tests: `docs/extensions.md`.
+/// A plug-in that [`Node::add_extension`] adds to a running node. It can add services, watch the
+/// members and spawn tasks, all through the public [`Node`]. `docs/extensions.md` describes how to
+/// write and test one, and its lifecycle.
 ///
-/// What it keeps in tasks and services is a [`WeakNode`](crate::WeakNode), clients, clocks and
-/// watches: none of them keeps the node alive.
+/// Its tasks and services should hold only a [`WeakNode`](crate::WeakNode), clients, clocks and
+/// watches, because these do not keep the node alive.
 ///
 /// ```
 /// use chinwag::{AddServiceError, ClusterExtension, Node};
@@ -32,7 +32,7 @@ use crate::node::handle::Node;
 /// }
 /// ```
 pub trait ClusterExtension: Send {
-    /// What the user gets: the extension's handle.
+    /// The extension's handle, which `init` returns to the user.
     type Output;
     /// The error returned when the extension cannot start.
     type Error;

@@ -1,4 +1,4 @@
-//! The driver's errors as a [`Status`], so that `?` works on them in a handler.
+//! Conversions of the driver's errors into [`Status`], so that a handler can use `?` on them.
 
 use chinwag_core::__into_status;
 use chinwag_core::rpc::{Code, Status};

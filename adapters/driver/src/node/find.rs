@@ -1,4 +1,4 @@
-//! How a node finds members: the owners of a key, groups, and the topology below both.
+//! The methods of a node that find members: key owners, groups, and the topology that both use.
 
 use std::sync::Arc;
 
@@ -9,28 +9,30 @@ use crate::call::group::{Group, owners, owners_across};
 use crate::node::handle::Node;
 
 impl Node {
-    /// The `count` nodes that own `key`, the first owner first; this node may be one of them. Every
-    /// node with the same view gives the same answer. A node that goes moves only the keys that it
-    /// owned, and one that joins takes only those that it owns from then on (rendezvous hashing).
+    /// Returns the `count` nodes that own `key`, the first owner first. This node may be one of
+    /// them. Nodes with the same member list return the same owners. When a node goes, only its own
+    /// keys move, and a joining node takes only the keys that it owns from then on (rendezvous
+    /// hashing).
     ///
-    /// Views differ for moments, and for as long as a partition lasts: two nodes can both take
-    /// themselves for the first owner. [The guide][sharding] says what to do about it.
+    /// Member lists can differ briefly, and throughout a partition. Two nodes can then both
+    /// consider themselves the first owner. [The guide][sharding] says how to handle that.
     ///
     /// [sharding]: https://github.com/chinwag-rs/chinwag/blob/main/docs/sharding.md
     ///
     /// # Errors
-    /// [`SelectError`] when the cluster has fewer nodes.
+    /// [`SelectError`] if the cluster has fewer than `count` nodes.
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Result<Picks, SelectError> {
         owners(&self.shared().board.topology(), key.as_ref(), count)
     }
 
-    /// [`Node::owners`] for the copies of a key: they lie in different data centres as far as there
-    /// are enough, and are otherwise spread evenly over them. The first owner is that of `owners`.
+    /// Returns `count` nodes to hold the copies of `key`, each in a different data centre. If there
+    /// are too few data centres, the copies are spread evenly over them. The first owner is the
+    /// same as that of [`Node::owners`].
     ///
     /// A small data centre gets as many copies as a large one, so each of its members gets more.
     ///
     /// # Errors
-    /// [`SelectError`] when the cluster has fewer nodes.
+    /// [`SelectError`] if the cluster has fewer than `count` nodes.
     pub fn owners_across_data_centers(
         &self,
         key: impl AsRef<[u8]>,
@@ -39,14 +41,15 @@ impl Node {
         owners_across(&self.shared().board.topology(), key.as_ref(), count)
     }
 
-    /// The other live members by data centre, with the round trips to them, as selectors see them.
+    /// Returns the input of selectors: the other live members, grouped by data centre, with their
+    /// round-trip times.
     pub fn topology(&self) -> Arc<Topology> {
         Arc::clone(&self.shared().board.topology())
     }
 
-    /// The members that satisfy `is_in`, now and as the view changes: to select among those with a
-    /// role or a tag, and to have keys owned by them alone. `is_in` is asked once a member and
-    /// view, when somebody selects.
+    /// Returns a group of the members that satisfy `is_in`, which follows changes of the member
+    /// list. Use it to select members, or key owners, only among those with a role or tag. `is_in`
+    /// is called lazily, at selection, once per member and version of the member list.
     ///
     /// ```
     /// # async fn example(node: chinwag::Node) -> Result<(), Box<dyn std::error::Error>> {

@@ -1,5 +1,5 @@
-//! [`Follower`]: how a guest knows who the members are. It follows the view of one of them, its
-//! source, and that of another one when the source is gone (`docs/protocol.md` §5.15).
+//! [`Follower`]: keeps a guest's member list up to date. One member, the *source*, streams its list
+//! to the guest. When that stream ends, the guest finds another source (`docs/protocol.md` §5.15).
 
 use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
@@ -26,10 +26,12 @@ use crate::node::start_error::StartError;
 use crate::serve::guests::{Follow, Guests};
 use crate::serve::shared::Shared;
 
-/// Known members that a guest tries before its seeds.
+/// The maximum number of known members that a guest asks in a row for the member list. Then it
+/// tries its seeds, or gives up the attempt.
 const MEMBERS_TRIED_MAX: usize = 3;
 
-/// What keeps the view of a guest: first in its `connect`, and then as a task.
+/// The updater of a guest's member list, which a member streams to it. It runs inside `connect`
+/// until the first list arrives, and then as a background task.
 pub(super) struct Follower {
     shared: Arc<Shared>,
     view: View,
@@ -43,8 +45,8 @@ impl Follower {
         Self { shared, view, rng }
     }
 
-    /// Follows the source that sends its view over `stream`, and then one source after the other.
-    /// While none answers, what is known of the members stays.
+    /// Applies member list updates from `stream`, and switches to another member whenever a stream
+    /// ends. While no member answers, the last list stays. A panic closes the guest.
     pub(super) async fn run(self, stream: StreamCall<Follow>) {
         let shared = self.shared.clone();
         let mut following = std::pin::pin!(self.follow_all(stream));
@@ -54,7 +56,7 @@ impl Follower {
     async fn follow_all(mut self, mut stream: StreamCall<Follow>) {
         let runtime = self.shared.node.runtime.clone();
         loop {
-            // Sources that end their streams at once must not keep the guest busy.
+            // Limit the retry rate, in case members end their streams at once.
             let not_before = runtime.now().mono + BACKOFF_MIN;
             while self.hear(&mut stream).await.is_ok() {}
             drop(stream);
@@ -63,7 +65,8 @@ impl Follower {
         }
     }
 
-    /// [`Follower::begin`] until a member answers, with a pause after each try.
+    /// Retries [`Follower::begin`] with exponential backoff until a member answers, and returns
+    /// that member's stream. Logs the failures at doubling intervals.
     async fn begin_again(&mut self) -> StreamCall<Follow> {
         let (mut pause, mut distance) = (BACKOFF_MIN, SEED_WARNING_MIN);
         let mut warn_at = self.shared.node.runtime.now().mono;
@@ -84,7 +87,9 @@ impl Follower {
         }
     }
 
-    /// Follows the first member that answers: of those that are known, or else behind a seed.
+    /// Finds a member that sends its member list, and returns the stream of its updates. Tries
+    /// known members that seem reachable, then the seeds, then the other known members. The error
+    /// lists every failed attempt.
     pub(super) async fn begin(&mut self) -> Result<StreamCall<Follow>, ConnectError> {
         let runtime = self.shared.node.runtime.clone();
         let mut tried = Vec::new();
@@ -93,9 +98,9 @@ impl Follower {
         self.shared.links.table(Table::forget_runs);
         let mut members: Vec<NodeId> = self.shared.board.topology().iter().collect();
         self.turn(&mut members);
-        // It may be back, but the others are there.
+        // Try the previous source last: it has just failed, although it may be back.
         members.sort_by_key(|member| Some(*member) == lost);
-        // Behind a load balancer the seeds are the only way in.
+        // Try the seeds before unreachable members: behind a load balancer, only the seeds work.
         let (hopeful, unreachable): (Vec<_>, Vec<_>) =
             members.into_iter().partition(|member| self.may_be_reached(*member));
         if let Some(stream) = self.follow_any(&hopeful, &mut tried).await {
@@ -136,14 +141,15 @@ impl Follower {
         })
     }
 
-    /// Follows the first of `members` that answers, and adds the others to `tried`.
+    /// Asks up to `MEMBERS_TRIED_MAX` of `members` in turn for the member list, and returns the
+    /// stream of the first that answers. Appends each failure to `tried`.
     async fn follow_any(
         &mut self,
         members: &[NodeId],
         tried: &mut Vec<(String, String)>,
     ) -> Option<StreamCall<Follow>> {
         let runtime = self.shared.node.runtime.clone();
-        // If these do not answer, the whole cluster may have moved, and the seeds know where.
+        // Try only a few: the whole cluster may have moved, and then only the seeds can find it.
         for &member in members.iter().take(MEMBERS_TRIED_MAX) {
             match within(&*runtime, FOLLOW_TIMEOUT, self.follow(member)).await {
                 Ok(stream) => return Some(stream),
@@ -153,14 +159,15 @@ impl Follower {
         None
     }
 
-    /// Each guest begins elsewhere, so that they spread over the members.
+    /// Rotates `places` by a random offset, so that guests spread over the members and seeds.
     fn turn<T>(&mut self, places: &mut [T]) {
         if !places.is_empty() {
             places.rotate_left(self.rng.index(places.len()));
         }
     }
 
-    /// Connects to whichever member is at `addr`.
+    /// Connects to `addr`, and returns the id of the member there, or the reason why the dial
+    /// failed.
     async fn meet(&self, addr: SocketAddr) -> Result<NodeId, String> {
         let Shared { node, links, .. } = &*self.shared;
         let to = Destination::new(addr, None);
@@ -179,7 +186,8 @@ impl Follower {
         .await
     }
 
-    /// Has `member` send its view, and returns once it has sent all of it.
+    /// Opens a stream of the member list from `member`, and returns it once the full list has
+    /// arrived.
     async fn follow(&mut self, member: NodeId) -> Result<StreamCall<Follow>, String> {
         let target = Target::new(self.shared.clone(), member, self.shared.next_caller());
         let client = Client::<Guests>::new(target).without_timeout();
@@ -192,7 +200,8 @@ impl Follower {
         Ok(stream)
     }
 
-    /// Takes one chunk in.
+    /// Reads one chunk of member list updates from `stream`, applies it, and publishes the changes.
+    /// Fails if the stream has ended or failed, or the chunk is malformed.
     async fn hear(&mut self, stream: &mut StreamCall<Follow>) -> Result<(), String> {
         let chunk = stream.next().await.ok_or("its stream has ended")?;
         let chunk = chunk.map_err(|status| status.to_string())?;
@@ -213,7 +222,7 @@ impl Follower {
     }
 }
 
-/// What `future` gives, unless that takes longer than `time`.
+/// Returns the result of `future`, or an error text if it takes longer than `time`.
 async fn within<T>(
     runtime: &dyn Runtime,
     time: Duration,
@@ -224,14 +233,15 @@ async fn within<T>(
     done.unwrap_or_else(|| Err(format!("no answer in {time:?}")))
 }
 
-/// Why a guest did not connect. Nothing of it is left.
+/// The reason why a guest did not connect. No connection or task of the guest remains.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
     /// The builder's settings are invalid.
     #[error(transparent)]
     Start(StartError),
-    /// No member answered: each that was asked, by its seed, address or id, and what came of it.
+    /// No member answered. Each pair is one attempt: the seed, address or node id, and why it
+    /// failed.
     #[error("{}", attempts(.0))]
     Unreachable(Vec<(String, String)>),
 }
@@ -257,7 +267,7 @@ mod tests {
     use crate::base::seeds::Source;
     use crate::node::handle::Node;
 
-    /// Otherwise it would keep a core busy, and the server of its seeds' names.
+    /// Without the pause, the guest would keep a CPU core and its seeds' name server busy.
     #[test]
     fn a_guest_that_finds_no_member_pauses_before_it_tries_again() {
         let runtime = Arc::<FakeRuntime>::default();

@@ -1,5 +1,5 @@
-//! [`Guest`]: a program that calls a cluster and is no member of it; and [`GuestBuilder`], which
-//! makes one from a few seeds.
+//! [`Guest`], which calls a cluster without being a member, and [`GuestBuilder`], which connects a
+//! guest through a few seeds.
 
 use std::fmt;
 use std::future::Future;
@@ -44,12 +44,13 @@ use crate::stats::interceptor::Interceptor;
 /// A program that calls the services of a cluster without being a member: a tool, a batch job, a
 /// web front end. Cheap to clone: every clone is the same guest.
 ///
-/// It knows the members, and chooses among them, as a [`Node`] does: one of them sends it the
-/// member list, and another one when that is gone. It is in nobody's view, counts in no quorum,
-/// listens on no port, and offers no services. Services see that a guest calls
-/// ([`Caller::is_guest`], or [`CallInfo::is_guest`] in an interceptor), and may refuse.
+/// A guest knows the members and selects among them as a [`Node`] does. One member streams the
+/// member list to it, and another takes over if that member goes. A guest is in no member list,
+/// counts in no quorum, listens on no port, and offers no services. Services can see that the
+/// caller is a guest ([`Caller::is_guest`], or [`CallInfo::is_guest`] in an interceptor), and may
+/// refuse the call.
 ///
-/// Dropping the last clone ends it.
+/// Dropping the last clone ends the guest.
 ///
 /// [`Caller::is_guest`]: crate::Caller::is_guest
 /// [`CallInfo::is_guest`]: crate::CallInfo::is_guest
@@ -82,14 +83,15 @@ use crate::stats::interceptor::Interceptor;
 /// ```
 #[derive(Clone)]
 pub struct Guest {
-    /// A node without an endpoint or sockets: the half that calls, selects and counts.
+    /// A node without membership or listening sockets, which makes the guest's calls, selects
+    /// members and keeps the statistics.
     node: Node,
 }
 
 impl Guest {
-    /// The start of a guest: members to ask first, as for [`Builder::seeds`]. Ends with
-    /// [`GuestBuilder::connect_on`]. The `Guest` of an adapter crate has a `builder` that ends with
-    /// `connect()`.
+    /// Returns a builder for a guest that first contacts `seeds`, written as for
+    /// [`Builder::seeds`]. Finish it with [`GuestBuilder::connect_on`]. An adapter crate's `Guest`
+    /// has a `builder` that finishes with `connect()`.
     ///
     /// [`Builder::seeds`]: crate::Builder::seeds
     pub fn builder<T: Into<String>>(seeds: impl IntoIterator<Item = T>) -> GuestBuilder<OnRuntime> {
@@ -100,19 +102,20 @@ impl Guest {
         Self { node }
     }
 
-    /// The id it calls itself by.
+    /// Returns the id that this guest presents to members.
     pub fn id(&self) -> NodeId {
         self.node.id()
     }
 
-    /// Who is in the cluster, by the latest view of the member that this guest follows. While it
-    /// finds none to follow, the last view stays. [`Snapshot::local`] is the guest, which is not
-    /// counted, and [`Snapshot::gone`] has the members that died or left most recently.
+    /// Returns the latest member list, as streamed by the member that this guest follows. While no
+    /// member answers, the last list stays. [`Snapshot::local`] is the guest, which is not counted,
+    /// and [`Snapshot::gone`] has the members that died or left most recently.
     pub fn members(&self) -> Members {
         self.node.members()
     }
 
-    /// The events from now on, and the view they start from. They are changes of the view alone.
+    /// Subscribes to changes of the member list, starting from the current list. A guest gets no
+    /// other events.
     pub fn watch(&self) -> Watch {
         self.node.watch()
     }
@@ -129,17 +132,18 @@ impl Guest {
         self.node.wait_for(condition, timeout).await
     }
 
-    /// A client for the service `S` of the member `peer`, as [`Node::client`].
+    /// Returns a client for the service `S` of the member `peer`, like [`Node::client`].
     pub fn client<S: Service>(&self, peer: impl Into<NodeId>) -> Client<S> {
         self.node.client(peer)
     }
 
-    /// A client for the service `S` of whichever member is chosen, as [`Node::balanced`].
+    /// Returns a client for the service `S` that selects a member for each call, like
+    /// [`Node::balanced`].
     pub fn balanced<S: Service>(&self) -> Balanced<S> {
         self.node.balanced()
     }
 
-    /// One message to each of `members`, as [`Node::fan_out`].
+    /// Prepares to send one message to each of `members`, like [`Node::fan_out`].
     pub fn fan_out<S: Service>(
         &self,
         members: impl IntoIterator<Item = impl Into<NodeId>>,
@@ -147,8 +151,9 @@ impl Guest {
         self.node.fan_out(members)
     }
 
-    /// Calls a method by its names, whose request and reply are [`Raw`](crate::Raw): for tools that
-    /// do not have the type of the service. It is given up after `timeout`.
+    /// Calls a method of `peer` by its service and method name, and returns the reply's bytes. The
+    /// method's request and reply must be [`Raw`](crate::Raw). This is for tools that do not have
+    /// the service's type. The call fails after `timeout`.
     ///
     /// # Errors
     /// As [`Client::call`].
@@ -186,7 +191,7 @@ impl Guest {
     /// not count.
     ///
     /// # Errors
-    /// [`SelectError`] when there are not enough.
+    /// [`SelectError`] if there are too few members for `level`.
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
         self.node.select(level)
     }
@@ -194,7 +199,7 @@ impl Guest {
     /// Chooses members by `selector`, as [`Node::select_by`].
     ///
     /// # Errors
-    /// [`SelectError`] when there are not enough.
+    /// [`SelectError`] if there are too few members for `level`.
     pub fn select_by(
         &self,
         selector: &dyn NodeSelector,
@@ -203,18 +208,20 @@ impl Guest {
         self.node.select_by(selector, level)
     }
 
-    /// The `count` members that own `key`, as [`Node::owners`]: the members give the same answer.
+    /// Returns the `count` members that own `key`. [`Node::owners`] returns the same on the
+    /// members.
     ///
     /// # Errors
-    /// [`SelectError`] when the cluster has fewer members.
+    /// [`SelectError`] if the cluster has fewer than `count` members.
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Result<Picks, SelectError> {
         self.node.owners(key, count)
     }
 
-    /// The `count` members that own `key`, as [`Node::owners_across_data_centers`].
+    /// Returns `count` owners of `key`, spread over the data centres, like
+    /// [`Node::owners_across_data_centers`].
     ///
     /// # Errors
-    /// [`SelectError`] when the cluster has fewer members.
+    /// [`SelectError`] if the cluster has fewer than `count` members.
     pub fn owners_across_data_centers(
         &self,
         key: impl AsRef<[u8]>,
@@ -223,12 +230,12 @@ impl Guest {
         self.node.owners_across_data_centers(key, count)
     }
 
-    /// The members by data centre, as [`Node::topology`].
+    /// Returns the live members grouped by data centre, like [`Node::topology`].
     pub fn topology(&self) -> Arc<Topology> {
         self.node.topology()
     }
 
-    /// The members that satisfy `is_in`, as [`Node::group`].
+    /// Returns a group of the members that satisfy `is_in`, like [`Node::group`].
     pub fn group(&self, is_in: impl Fn(&Member) -> bool + Send + Sync + 'static) -> Group {
         self.node.group(is_in)
     }
@@ -238,17 +245,18 @@ impl Guest {
         self.node.set_selector(selector);
     }
 
-    /// Puts an interceptor around the calls that the guest makes, inside of those added before.
+    /// Adds an interceptor around the guest's calls. It runs inside the interceptors that were
+    /// added before it.
     pub fn add_interceptor(&self, interceptor: impl Interceptor) {
         self.node.add_interceptor(Role::Outbound, interceptor);
     }
 
-    /// The causal clock, which is that of the members it has called.
+    /// Returns the guest's causal clock, which follows the timestamps of the members that it calls.
     pub fn clock(&self) -> Clock {
         self.node.clock()
     }
 
-    /// The encryption, if the guest has a secret, to change its keys as the members do.
+    /// Returns a handle to rotate the guest's keys as on a member, or `None` if it has no secret.
     #[cfg(feature = "secure")]
     pub fn security(&self) -> Option<Security<'_>> {
         self.node.security()
@@ -265,17 +273,17 @@ impl Guest {
         self.node.spawn(task);
     }
 
-    /// Waits on the guest's runtime.
+    /// Returns a future that completes after `time`, using the guest's runtime.
     pub fn sleep(&self, time: Duration) -> impl Future<Output = ()> + Send + use<> {
         self.node.sleep(time)
     }
 
-    /// The runtime's clocks.
+    /// Returns the runtime's current monotonic and wall-clock time.
     pub fn now(&self) -> Now {
         self.node.now()
     }
 
-    /// What the guest has counted: of its calls and connections.
+    /// Returns the counters of the guest's calls and connections.
     pub fn stats(&self) -> Stats {
         self.node.stats()
     }
@@ -293,8 +301,8 @@ impl fmt::Debug for Guest {
     }
 }
 
-/// Everything about a [`Guest`] before it connects. What it has in common with the builder of a
-/// node means the same there.
+/// The settings of a [`Guest`] that has not connected yet. Each method means the same as on a
+/// node's builder.
 #[must_use = "a guest is there after `connect`"]
 pub struct GuestBuilder<R> {
     /// The builder of the node that makes the guest's calls.
@@ -303,7 +311,7 @@ pub struct GuestBuilder<R> {
 }
 
 impl<R> GuestBuilder<R> {
-    /// As [`Guest::builder`]; `R` is an adapter's runtime.
+    /// Creates a builder, like [`Guest::builder`]. `R` is an adapter's runtime.
     pub fn new<T: Into<String>>(seeds: impl IntoIterator<Item = T>) -> Self {
         let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         Self { node: Builder::new(0, nowhere).seeds(seeds), id: None }
@@ -313,48 +321,47 @@ impl<R> GuestBuilder<R> {
         Self { node: change(self.node), ..self }
     }
 
-    /// The cluster's name, as its members have it. Default `"chinwag"`.
+    /// Sets the cluster's name, which must match that of the members. The default is `"chinwag"`.
     pub fn cluster(self, name: impl Into<String>) -> Self {
         self.with(|node| node.cluster(name))
     }
 
-    /// The cluster's secret. Who has it could be a member as well.
+    /// Sets the cluster's secret. Any holder of the secret could also join as a member.
     #[cfg(feature = "secure")]
     pub fn secret(self, secret: Secret) -> Self {
         self.with(|node| node.secret(secret))
     }
 
-    /// A further secret that the guest accepts, as [`Builder::also_accept`].
+    /// Adds another secret that the guest accepts, like [`Builder::also_accept`].
     #[cfg(feature = "secure")]
     pub fn also_accept(self, secret: Secret) -> Self {
         self.with(|node| node.also_accept(secret))
     }
 
-    /// The guest's certificate, in a cluster whose members have some.
+    /// Sets the guest's certificate, for a cluster whose members use certificates.
     #[cfg(feature = "secure")]
     pub fn certificates(self, certificates: Certificates) -> Self {
         self.with(|node| node.certificates(certificates))
     }
 
-    /// The id that the guest calls itself by. Default the one that its certificate names, or else
-    /// a number that it draws. That of a member does no harm: the two are never taken for each
-    /// other.
+    /// Sets the id that the guest presents to members. The default is the id in its certificate, or
+    /// else a random one. It may equal a member's id, because guests and members are never
+    /// confused.
     pub fn id(self, id: impl Into<NodeId>) -> Self {
         Self { id: Some(id.into()), ..self }
     }
 
-    /// The data centre the guest is in, whose members are chosen first where a selector prefers
-    /// them.
+    /// Sets the guest's data centre. Selectors that prefer local members pick from it first.
     pub fn data_center(self, name: &str) -> Self {
         self.with(|node| node.data_center(name))
     }
 
-    /// A function that gives addresses of members, beside the seeds.
+    /// Adds a function that returns addresses of members, in addition to the seeds.
     pub fn seed_provider(self, name: impl Into<String>, provider: impl SeedProvider) -> Self {
         self.with(|node| node.seed_provider(name, provider))
     }
 
-    /// Limits and timers of connections.
+    /// Sets the limits and timeouts of connections.
     pub fn rpc(self, config: rpc::Config) -> Self {
         self.with(|node| node.rpc(config))
     }
@@ -364,19 +371,19 @@ impl<R> GuestBuilder<R> {
         self.with(|node| node.selector(selector))
     }
 
-    /// How long a call may take unless its client says otherwise.
+    /// Sets the timeout of calls whose client sets none.
     pub fn call_timeout(self, timeout: Duration) -> Self {
         self.with(|node| node.call_timeout(timeout))
     }
 
-    /// Puts an interceptor around the calls that the guest makes, inside of those added before. The
-    /// call by which it follows the members is one of them.
+    /// Adds an interceptor around the guest's calls, including the call that streams the member
+    /// list. It runs inside the interceptors that were added before it.
     pub fn interceptor(self, interceptor: impl Interceptor) -> Self {
         self.with(|node| node.interceptor(Role::Outbound, interceptor))
     }
 
-    /// Connects to the first member that answers, and returns once that has reported who the
-    /// members are. Seeds are tried one after the other, each of their addresses for at most
+    /// Connects to the first member that answers, and returns once that member has sent the member
+    /// list. Seeds are tried one at a time, each of their addresses for at most
     /// [`FOLLOW_TIMEOUT`](crate::limits::FOLLOW_TIMEOUT).
     ///
     /// # Errors
@@ -390,7 +397,7 @@ impl<R> GuestBuilder<R> {
             .validate()
             .map_err(|error| ConnectError::Start(StartError::RpcConfig(error)))?;
         let shared = self.node.assemble(runtime, Place::Guest).map_err(ConnectError::Start)?;
-        // Dropped with this future, it ends what was begun.
+        // Created first, so that an error or a dropped future closes the connections opened so far.
         let guest = Guest::new(Node::new(shared.clone()));
         let mut follower = Follower::new(shared.clone());
         let stream = follower.begin().await?;
@@ -405,7 +412,7 @@ impl<R> GuestBuilder<R> {
 }
 
 impl<R: Ambient> GuestBuilder<R> {
-    /// [`GuestBuilder::connect_on`] the runtime that the caller is on.
+    /// Connects like [`GuestBuilder::connect_on`], on the caller's current runtime.
     ///
     /// # Errors
     /// See [`ConnectError`].

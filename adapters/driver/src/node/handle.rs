@@ -1,4 +1,4 @@
-//! [`Node`]: this program's place in the cluster.
+//! [`Node`]: the user's handle to a running cluster node.
 
 use std::fmt;
 use std::future::{Future, poll_fn};
@@ -33,21 +33,21 @@ use crate::stats::extension::{Counter, Gauge, MetricError};
 use crate::stats::interceptor::Interceptor;
 use crate::stats::view::ViewStats;
 
-/// A node of a cluster, and everything one does with it. Cheap to clone: every clone is the same
-/// node.
+/// A handle to a running cluster node. It is cheap to clone, and every clone is the same node.
 ///
-/// Dropping the last clone ends the node at once: its sockets close, its tasks end, and the others
-/// find out by themselves. [`Node::leave`] first, to go in good order. Clients, clocks and watches
-/// do not keep the node alive. The node also ends when the async runtime that it runs on does.
+/// Dropping the last clone ends the node at once: its sockets close, its tasks end, and the other
+/// members have to detect that. Call [`Node::leave`] first to leave gracefully. Clients, clocks and
+/// watches do not keep the node alive. The node also ends when its async runtime does.
 #[derive(Clone)]
 pub struct Node {
     handle: Arc<Handle>,
 }
 
 impl Node {
-    /// The start of a node: who it is, by a number or by its name, and where it listens (UDP and
-    /// TCP, on one port; port 0 is the system's choice). Ends with [`Builder::start_on`]. The
-    /// `Node` of an adapter crate has a `builder` that ends with `start()`.
+    /// Returns a builder for a node with `id` (a number or a name) that listens on `listen`. UDP
+    /// and TCP share that port, and port 0 lets the system choose. Finish with
+    /// [`Builder::start_on`]. An adapter crate's `Node` has a `builder` that finishes with
+    /// `start()`.
     pub fn builder(id: impl Into<Identity>, listen: SocketAddr) -> Builder<OnRuntime> {
         Builder::new(id, listen)
     }
@@ -77,13 +77,13 @@ impl Node {
         self.shared().node.id
     }
 
-    /// This run of it. It moves once if the cluster knows a later run of the same id than this one
-    /// claims to be.
+    /// Returns the epoch: the start time that identifies this run (one process lifetime of the node
+    /// id). It changes once if the cluster knows a later epoch for the same id.
     pub fn epoch(&self) -> Epoch {
         self.shared().node.epoch()
     }
 
-    /// Where its sockets are bound, with the real port.
+    /// Returns the address that the node's sockets are bound to, with the actual port.
     pub fn local_addr(&self) -> SocketAddr {
         self.shared().node.bound
     }
@@ -93,14 +93,14 @@ impl Node {
         self.shared().node.addr()
     }
 
-    /// The node, for those who must not keep it alive.
+    /// Returns a handle that does not keep the node alive.
     pub fn downgrade(&self) -> WeakNode {
         WeakNode::new(self.shared())
     }
 
     // ---- services and calls ----
 
-    /// Offers a service, from now on. To keep using it yourself, pass an `Arc` of it.
+    /// Starts serving `service`. To keep using it yourself, pass an `Arc` of it.
     ///
     /// # Errors
     /// See [`AddServiceError`].
@@ -108,34 +108,35 @@ impl Node {
         self.shared().registry.add(service)
     }
 
-    /// Offers the service `S` no more, and says whether it did. Calls that have begun finish.
+    /// Stops serving `S`, and returns whether it was being served. Calls that have begun still
+    /// finish.
     pub fn remove_service<S: Service>(&self) -> bool {
         self.shared().registry.remove(S::NAME)
     }
 
-    /// Puts an interceptor around the calls that this node makes, or around those it handles, from
-    /// now on, inside of those added before. It stays for as long as the node does.
+    /// Adds an interceptor around this node's outbound or inbound calls, as `role` says. It runs
+    /// inside the interceptors that were added before it, and cannot be removed.
     pub fn add_interceptor(&self, role: Role, interceptor: impl Interceptor) {
         self.shared().add_interceptor(role, Arc::new(interceptor));
     }
 
-    /// A client for the service `S` of `peer`, which may be this node itself.
+    /// Returns a client for the service `S` of `peer`, which may be this node itself.
     ///
-    /// Keep it, and clone it: the calls that are made with it and its clones are those of one
-    /// caller, and callers whose calls wait for room take turns.
+    /// Keep the client and clone it. A client and its clones count as one caller, and callers take
+    /// turns when their calls wait for capacity.
     pub fn client<S: Service>(&self, peer: impl Into<NodeId>) -> Client<S> {
         Client::new(self.target(peer.into()))
     }
 
-    /// A client for the service `S` of whichever member the node's selector chooses, call by call,
-    /// and of another one when a call did not get through. Keep it, and clone it: its budget
-    /// for retries is its own.
+    /// Returns a client for the service `S` that asks the node's selector for a member on each
+    /// call, and retries on another member if the call did not get through. Keep the client and
+    /// clone it, because each new one has a separate retry budget.
     pub fn balanced<S: Service>(&self) -> Balanced<S> {
         Balanced::new(self.target(self.id()))
     }
 
-    /// One message to each of `members`, of which the first answers count: quorums, hedged calls.
-    /// This node itself may be among them.
+    /// Prepares to send one message to each of `members` and to use the first answers, as for
+    /// quorums or hedged calls. This node itself may be among the members.
     pub fn fan_out<S: Service>(
         &self,
         members: impl IntoIterator<Item = impl Into<NodeId>>,
@@ -143,23 +144,25 @@ impl Node {
         FanOut::new(self.target(self.id()), members)
     }
 
-    /// For a caller of its own.
+    /// Returns a call target for `peer` with a new caller id, so that its calls get their own turn
+    /// when they wait for capacity.
     fn target(&self, peer: NodeId) -> Target {
         Target::new(self.handle.shared_here(), peer, self.shared().next_caller())
     }
 
-    /// Chooses members by the node's selector.
+    /// Picks the members needed for the consistency `level`, using the node's selector.
     ///
     /// # Errors
-    /// [`SelectError`] when there are not enough.
+    /// [`SelectError`] if there are too few members for `level`.
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
         self.select_on(&self.shared().board.topology(), level)
     }
 
-    /// Chooses members by `selector`: rendezvous hashing of a key, say.
+    /// Picks members with `selector` instead of the node's own, for example by rendezvous hashing
+    /// of a key.
     ///
     /// # Errors
-    /// [`SelectError`] when there are not enough.
+    /// [`SelectError`] if there are too few members for `level`.
     pub fn select_by(
         &self,
         selector: &dyn NodeSelector,
@@ -170,12 +173,12 @@ impl Node {
         Ok(picks)
     }
 
-    /// Chooses by the node's selector among the members of `topology`: those that an extension runs
-    /// on, say. Whose turn it is, is kept in the topology: make the next one with
-    /// [`Topology::next`] when the view has changed.
+    /// Picks members of `topology` with the node's selector, for example among those that run an
+    /// extension. The topology stores the round-robin position, so derive its successor with
+    /// [`Topology::next`] when the member list changes.
     ///
     /// # Errors
-    /// [`SelectError`] when there are not enough.
+    /// [`SelectError`] if there are too few members for `level`.
     pub fn select_on(&self, topology: &Topology, level: Consistency) -> Result<Picks, SelectError> {
         let mut picks = Picks::new();
         self.shared().selector.load().select(topology, level, &mut picks)?;
@@ -189,15 +192,15 @@ impl Node {
 
     // ---- time, tasks, extensions ----
 
-    /// The keys of the node; `None` if it was started without a secret, so that nothing is
-    /// encrypted.
+    /// Returns a handle to the node's keys, or `None` if the node has no secret and encrypts
+    /// nothing.
     #[cfg(feature = "secure")]
     pub fn security(&self) -> Option<Security<'_>> {
         let keys = self.shared().node.security.as_deref()?;
         Some(Security { node: self, keys })
     }
 
-    /// The causal clock.
+    /// Returns the node's causal clock.
     pub fn clock(&self) -> Clock {
         Clock::new(self.shared().node.clone())
     }
@@ -207,7 +210,7 @@ impl Node {
         NodeRuntime::new(&self.shared().node.tasks)
     }
 
-    /// The runtime's clocks.
+    /// Returns the runtime's current monotonic and wall-clock time.
     pub fn now(&self) -> Now {
         self.shared().node.runtime.now()
     }
@@ -220,20 +223,21 @@ impl Node {
         OwnedTask::spawn(&self.shared().node, Box::pin(task));
     }
 
-    /// Waits on the node's runtime. Does not keep the node alive.
+    /// Returns a future that completes after `time`, using the node's runtime. It does not keep the
+    /// node alive.
     pub fn sleep(&self, time: Duration) -> impl Future<Output = ()> + Send + use<> {
         self.sleep_until(self.now().mono + time)
     }
 
-    /// [`Node::sleep`] to a point on the monotonic clock.
+    /// Sleeps like [`Node::sleep`], until `deadline` on the monotonic clock.
     pub fn sleep_until(&self, deadline: Instant) -> impl Future<Output = ()> + Send + use<> {
         self.runtime().sleep_until(deadline)
     }
 
-    /// Adds an extension and gives what it gives.
+    /// Starts `extension` on this node, and returns its output.
     ///
     /// # Errors
-    /// The extension's own.
+    /// The error of the extension's `init`.
     pub async fn add_extension<E: ClusterExtension>(
         &self,
         extension: E,
@@ -282,10 +286,10 @@ impl Node {
 
     // ---- the end ----
 
-    /// Ends the node, and waits until its sockets are closed and all of its tasks have ended: those
-    /// of its connections, handlers, and everything that [`Node::spawn`] started, also for
-    /// extensions. Unless the node has left, the other members detect its end by themselves.
-    /// Calls and handlers in flight end. What other clones do from now on fails.
+    /// Ends the node, and waits until its sockets are closed and all of its tasks have ended. That
+    /// includes connections, handlers, and tasks from [`Node::spawn`], also those of extensions.
+    /// Unless the node has left, the other members have to detect its end. Open calls and running
+    /// handlers are cancelled, and later operations on other clones fail.
     ///
     /// A task that was started with [`Node::spawn`] and calls `shutdown` is dropped while it waits,
     /// like every other task of the node.
@@ -312,8 +316,8 @@ impl Node {
 }
 
 impl Context {
-    /// The node that runs the handler; `None` once its last handle is gone. Not to be kept in the
-    /// service.
+    /// Returns the node that runs the handler, or `None` once its last handle is dropped. The
+    /// result keeps the node alive, so do not store it in the service.
     pub fn node(&self) -> Option<Node> {
         self.shared().handle().map(Node::from_handle)
     }

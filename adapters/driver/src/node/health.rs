@@ -1,4 +1,4 @@
-//! How a node finds its [`Health`].
+//! The computation of a node's [`Health`].
 
 use chinwag_core::membership::Snapshot;
 use chinwag_core::rpc::Distrust;
@@ -44,22 +44,24 @@ impl Node {
         }
     }
 
-    /// Returns whether another member has put this run out of the cluster ([`Node::evict`]).
-    /// [`Node::is_leaving`] is true then too, but also while a node drains in good order.
+    /// Returns whether another member has evicted this node from the cluster ([`Node::evict`]).
+    /// [`Node::is_leaving`] is true then too, but is also true during a voluntary leave.
     pub fn is_evicted(&self) -> bool {
         self.shared().membership(|it| it.is_evicted()) == Some(true)
     }
 
-    /// Whether peers refuse this node's certificate as revoked, although its own lists do not name
-    /// it. While some member is connected, only the lists of some others may be wrong.
+    /// Returns whether peers refuse this node's certificate as revoked, and no member is connected.
+    /// This detects a revocation that the node's own revocation lists lack. If some member is
+    /// connected, the refusing peers' lists may be wrong instead.
     fn is_refused_as_revoked(&self, view: &Snapshot) -> bool {
         let shared = self.shared();
         shared.node.security.as_ref().is_some_and(|security| security.is_refused_as_revoked())
             && !view.members().iter().any(|member| shared.links.is_connected(member.id))
     }
 
-    /// Whether the node has yet to find anybody through a seed that may be another node. One that
-    /// has no address yet may be.
+    /// Returns whether the node has not joined yet, and has a seed that may be another node: one
+    /// that is unresolved, or has an address other than this node's. The member file does not
+    /// count.
     fn awaits_seeds(&self) -> bool {
         let own = [self.advertised_addr(), self.local_addr()];
         let seeds = lock(&self.shared().node.seeds);

@@ -1,14 +1,13 @@
-//! [`Identity`]: who a node is to be.
+//! [`Identity`]: the id and optional name of a new node.
 
 use std::io;
 
 use chinwag_core::id::NodeId;
 
-/// Who a node is to be: its id, and the name that people read, if it was given one.
+/// The id of a new node, and its optional human-readable name.
 ///
-/// It is made from a number, from a [`NodeId`], or from a name. The id of a name is
-/// [`NodeId::from_name`], and the name stays beside it, in the metadata of the member
-/// ([`Member::name`](crate::Member::name)).
+/// It converts from a number, a [`NodeId`], or a name. For a name, the id is [`NodeId::from_name`],
+/// and the name is published in the member's metadata ([`Member::name`](crate::Member::name)).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub(crate) id: NodeId,
@@ -29,7 +28,7 @@ impl Identity {
     /// ```
     ///
     /// # Errors
-    /// The host has no name of its own, such as one that is called `localhost`.
+    /// The host name cannot be read, is empty, or is a placeholder such as `localhost`.
     pub fn of_host() -> io::Result<Self> {
         Self::of_host_name(&hostname::get()?.to_string_lossy())
     }

@@ -1,4 +1,5 @@
-//! How a [`Node`] leaves: it waits for its guards, announces the leave, and lets calls finish.
+//! The graceful leave of a [`Node`]: wait for leave guards, notify the other members, and let open
+//! calls finish.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::node::handle::Node;
 use crate::serve::context::Context;
 use crate::serve::shared::Shared;
 
-/// The most names of guards in one line of the log.
+/// The maximum number of guard names in the warning about guards that outlast the leave's wait.
 const LOGGED_NAMES_MAX: usize = 16;
 
 impl Node {
@@ -59,23 +60,27 @@ impl Node {
         self.shared().node.life.hook.guard(name.into())
     }
 
-    /// Leaves the cluster in good order. It first waits for [guards](Node::leave_guard), if there
-    /// are any. Then the others are notified, and report the node as left, not as dead. From then
-    /// on it refuses new calls of theirs as
-    /// [`Unavailable`](crate::Code::Unavailable), never run, so that balanced clients go elsewhere;
-    /// calls in flight, both ways, and their streams go on, and handlers may still call others.
+    /// Leaves the cluster gracefully. The node first waits for its [guards](Node::leave_guard), if
+    /// any. Then it notifies the other members, which report it as left, not as dead. From then on
+    /// it refuses their new calls as [`Unavailable`](crate::Code::Unavailable) without running
+    /// them, so balanced clients go elsewhere. Open calls and streams continue in both directions,
+    /// and handlers may still call other nodes.
     ///
-    /// Ready once enough of the others have acknowledged it, or its time ran out, and no call is in
-    /// flight over a connection, or [`drain_timeout`](chinwag_core::rpc::Config::drain_timeout) (30
-    /// s unless [`Builder::rpc`](crate::Builder::rpc) says otherwise) has passed since it began:
-    /// what is still open then ends as [`ConnectionLost`](crate::Code::ConnectionLost). Peers that
-    /// do not say goodbye in return, because they are dead, say, are given up after 5 s of silence
-    /// (`keepalive_calls`). Who does not want to wait drops the future, or calls
-    /// [`Node::shutdown`], which ends the node in any case. One-way messages and their handlers are
-    /// waited for too; calls of the node to itself are not. The leave also waits for a handler that
-    /// awaits it: [spawn](Node::spawn) it there.
+    /// Returns when both of these hold:
     ///
-    /// A second call is the same leave.
+    /// - Enough members have acknowledged the leave, or the wait for them has timed out.
+    /// - No call is open on any connection, or
+    ///   [`drain_timeout`](chinwag_core::rpc::Config::drain_timeout) has passed since the leave
+    ///   began (30 s, unless set with [`Builder::rpc`](crate::Builder::rpc)). Calls that are still
+    ///   open then end as [`ConnectionLost`](crate::Code::ConnectionLost).
+    ///
+    /// The node stops waiting for a peer that does not confirm that it makes no more calls, for
+    /// example a dead one, after 5 s of silence (`keepalive_calls`). It also waits for one-way
+    /// messages and their handlers, but not for its calls to itself. A handler that awaits the
+    /// leave blocks it, so [spawn](Node::spawn) the leave there.
+    ///
+    /// To stop waiting, drop the future, or call [`Node::shutdown`], which always ends the node. A
+    /// second call waits for the same leave.
     ///
     /// # Errors
     /// [`LeaveError`] when the node ends first.
@@ -87,7 +92,8 @@ impl Node {
         poll_fn(|cx| shared.node.life.poll_draining(cx, &mut registration)).await;
         let runtime = &*shared.node.runtime;
         let began = runtime.now().mono;
-        // No peer's go-away reaches a node that is cut off (docs/protocol.md §4.11.7).
+        // A node that no member answers gets no go-away frames from its peers, so it does not wait
+        // for them (docs/protocol.md §4.11.7).
         let has_peers = shared.membership(|it| it.is_cut_off()) != Some(true);
         let (mut alarm, mut peers_alarm) = (Alarm::new(runtime), Alarm::new(runtime));
         poll_fn(|cx| {
@@ -105,14 +111,15 @@ impl Node {
 }
 
 impl Context {
-    /// Waits until the leave of the handler's node has begun, as [`Node::leaving`]. A subscription
-    /// should end then, because the leave waits for it until `drain_timeout`.
+    /// Waits until the handler's node begins to leave, like [`Node::leaving`]. A long-running
+    /// stream should end then, or it delays the leave until `drain_timeout`.
     pub fn leaving(&self) -> Leaving {
         self.shared().node.life.hook.leaving()
     }
 }
 
-/// Begins a leave, unless one has begun. Returns until when calls in flight are waited for.
+/// Begins a leave, unless one has begun. While leave guards are held, its announcement is deferred.
+/// Returns the deadline for open calls to finish.
 fn begin(shared: &Arc<Shared>) -> Instant {
     let now = shared.node.runtime.now().mono;
     let life = &shared.node.life;
@@ -120,14 +127,14 @@ fn begin(shared: &Arc<Shared>) -> Instant {
     if !life.hook.is_guarded() {
         shared.drain();
     } else if has_begun {
-        // In a task, because the leave goes on when its future is dropped.
+        // Spawned as a task, so that the leave continues if the caller drops its future.
         let task = drain_after_guards(shared.clone(), until.min(now + LEAVE_GUARD_WAIT_MAX));
         OwnedTask::spawn(&shared.node, Box::pin(task));
     }
     until
 }
 
-/// Begins the leave of an evicted node, which waits for no guard.
+/// Begins the leave of a node that another member has evicted, without waiting for leave guards.
 pub(super) fn begin_evicted(shared: &Shared) {
     let until = shared.node.runtime.now().mono + shared.node.rpc.drain_timeout;
     _ = shared.node.life.begin_leave(until);

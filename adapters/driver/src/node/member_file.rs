@@ -1,5 +1,5 @@
-//! [`MemberFile`]: the addresses of the members that a node has known last, for a start at which no
-//! seed is there.
+//! [`MemberFile`]: stores the addresses of the last known members, so that a restarted node can
+//! join even if its seeds are down.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,13 +16,13 @@ use crate::base::text;
 use crate::base::warned::Warned;
 use crate::node::handle::Node;
 
-/// How long after a change of the view the file is written: what changes together is written once.
+/// The delay between a change of the member list and the write of the file, to batch changes.
 const WRITE_AFTER: Duration = Duration::from_secs(1);
 
-/// Bytes of the file at most: a node writes no more than [`SEEDS_MAX`] short lines.
+/// The largest file that is read, in bytes. A node writes at most [`SEEDS_MAX`] short lines.
 const LEN_MAX: usize = 64 * 1_024;
 
-/// A file with one address on each line. It is read and written on threads that may block.
+/// The path of a file with one member address per line. Its I/O runs on a blocking thread pool.
 pub(super) struct MemberFile(Arc<Path>);
 
 impl MemberFile {
@@ -30,12 +30,12 @@ impl MemberFile {
         Self(path.into())
     }
 
-    /// Its name among the seeds.
+    /// Returns the file's path as text, which is its name in the seed list.
     pub(super) fn name(&self) -> String {
         self.0.display().to_string()
     }
 
-    /// What is in it, as a seed.
+    /// Returns a seed provider that reads the addresses from the file at each look-up.
     pub(super) fn source(&self) -> Source {
         let path = self.0.clone();
         Source::Provider(Arc::new(move || {
@@ -44,8 +44,9 @@ impl MemberFile {
         }))
     }
 
-    /// Writes the members that `node` knows whenever they change, until it ends. A node that is
-    /// alone changes nothing: those that it knew are what it needs then.
+    /// Spawns a task that rewrites the file whenever the members' addresses change, until `node`
+    /// ends. An empty list is never written, because an isolated node needs the old addresses to
+    /// rejoin.
     pub(super) fn keep(self, node: &Node) {
         lock(&node.shared().node.seeds).member_file = Some(self.name());
         let (mut watch, weak) = (node.watch(), node.downgrade());
@@ -85,7 +86,8 @@ fn text_of(addrs: &[SocketAddr]) -> String {
     addrs.iter().map(|addr| format!("{addr}\n")).collect()
 }
 
-/// The addresses in the file at `path`. Comments, and whatever else is no address, are passed over.
+/// Reads up to `SEEDS_MAX` addresses from the file at `path`. Skips `#` comments and any text that
+/// is not an address.
 fn read(path: &Path) -> io::Result<Vec<SocketAddr>> {
     let text = text::read(path, LEN_MAX)?;
     let lines = text.lines().filter_map(|line| line.split('#').next());

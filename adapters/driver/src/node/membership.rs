@@ -1,5 +1,5 @@
-//! What a [`Node`] does as a member: it reads the view, finds others through seeds, and says
-//! something about itself or to them.
+//! The membership methods of a [`Node`]: the member list, seeds, metadata, eviction, and small
+//! payloads for other members.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -25,23 +25,24 @@ use crate::node::handle::Node;
 use crate::node::start::is_own_address;
 
 impl Node {
-    /// Who is in the cluster, and who died or left and is still remembered: the latest view,
-    /// without a lock.
+    /// Returns the latest member list (the view), without taking a lock. It also has the dead and
+    /// departed members that the node still remembers.
     pub fn members(&self) -> Members {
         self.shared().board.members()
     }
 
-    /// The same as [`Node::members`].
+    /// Returns the latest member list. This is an alias of [`Node::members`].
     pub fn view(&self) -> Members {
         self.members()
     }
 
-    /// The events from now on, and the view they start from.
+    /// Subscribes to membership events from now on. The watch also has the member list that the
+    /// events start from.
     pub fn watch(&self) -> Watch {
         self.shared().board.watch()
     }
 
-    /// Waits until the view satisfies `condition`, and gives that view.
+    /// Waits until the member list satisfies `condition`, and returns that list.
     ///
     /// # Errors
     /// [`WaitError`] when `timeout` passes or the node ends first.
@@ -55,7 +56,7 @@ impl Node {
         let mut alarm = Alarm::new(&*shared.node.runtime);
         let mut watch = shared.board.watch();
         loop {
-            // The watch is older than this view, so no change in between goes unseen.
+            // The watch was created before this read, so it reports every later change.
             let members = shared.board.members();
             if condition(&members) {
                 return Ok(members);
@@ -69,9 +70,9 @@ impl Node {
         }
     }
 
-    /// Waits until a live member has one of the addresses of `seed`, which is one of
-    /// [`Node::seeds`], and gives the view with it. A seed that is this node itself is there at
-    /// once. To wait for a number of members, use [`Node::wait_for`].
+    /// Waits until a live member has one of the addresses of `seed`, and returns the member list.
+    /// `seed` must be one of [`Node::seeds`]. This node counts too, so it does not wait for itself.
+    /// To wait for a number of members, use [`Node::wait_for`].
     ///
     /// # Errors
     /// [`WaitError`] when `timeout` passes or the node ends first.
@@ -85,7 +86,7 @@ impl Node {
         self.wait_for(is_seen, timeout).await
     }
 
-    /// Adds a member to join through, as [`Builder::seeds`](crate::Builder::seeds): it is tried at
+    /// Adds a seed to join through, like [`Builder::seeds`](crate::Builder::seeds), and tries it at
     /// once.
     ///
     /// # Errors
@@ -106,37 +107,38 @@ impl Node {
         Ok(())
     }
 
-    /// Adds a function that gives addresses to join through, as
-    /// [`Builder::seed_provider`](crate::Builder::seed_provider): it is asked at once.
+    /// Adds a function that returns addresses to join through, like
+    /// [`Builder::seed_provider`](crate::Builder::seed_provider). The node calls it at once.
     pub fn add_seed_provider(&self, name: impl Into<String>, provider: impl SeedProvider) {
-        // Outside of the lock: what makes a name of it is the user's code.
+        // `name.into()` is user code, so it runs before the lock is taken.
         let (name, source) = (name.into(), Source::Provider(Arc::new(provider)));
         self.change_seeds(|seeds| seeds.add(name, source));
     }
 
-    /// Joins no more through the seed, or the provider, that was added as `name`; says whether it
-    /// was there. Members that were found through it stay.
+    /// Removes the seed or provider that was added as `name`, and returns whether it existed.
+    /// Members that were found through it stay.
     pub fn remove_seed(&self, name: &str) -> bool {
         let remove = |name: &str| self.change_seeds(|seeds| seeds.remove(name));
         remove(name) || text::seeds(name).filter(|seed| remove(seed)).count() > 0
     }
 
-    /// The seeds, and the names of providers, in the order in which they were added.
+    /// Returns the seeds and the names of seed providers, in the order in which they were added.
     pub fn seeds(&self) -> Vec<String> {
         lock(&self.shared().node.seeds).iter().map(|(name, _)| name.clone()).collect()
     }
 
-    /// Returns whether a seed was taken out or got another source.
+    /// Applies `change` to the seed list, and notifies the node task. Returns whether `change`
+    /// removed or replaced an existing seed.
     fn change_seeds(&self, change: impl FnOnce(&mut SeedList) -> Option<Source>) -> bool {
         let shared = self.shared();
-        // A provider is the user's: it is dropped while nothing is locked.
+        // Dropping a provider runs user code, so `before` is dropped after the lock is released.
         let before = { change(&mut lock(&shared.node.seeds)) };
         shared.node.inbox.post_new_seeds();
         before.is_some()
     }
 
-    /// Replaces what the node says about itself, except for
-    /// [pinned entries](Node::pin_metadata_entry). The others hear of it.
+    /// Replaces this node's metadata, except for [pinned entries](Node::pin_metadata_entry), and
+    /// gossips the change to the other members.
     ///
     /// # Errors
     /// See [`MetadataError`].
@@ -148,8 +150,8 @@ impl Node {
         self.edit_metadata(keep_pinned, |_| {})
     }
 
-    /// Sets one entry of what the node says about itself, and leaves the others as they are,
-    /// whoever changes them at the same time. Keep it short: all entries share 512 bytes.
+    /// Sets one entry of this node's metadata atomically, so concurrent changes to other entries
+    /// are kept. Keep it short: all entries share 512 bytes.
     ///
     /// # Errors
     /// See [`MetadataError`]; nothing has changed then.
@@ -167,8 +169,7 @@ impl Node {
         self.edit_metadata(|metadata, _| metadata.with(key, value), pin)
     }
 
-    /// Takes one entry out of what the node says about itself, also a pinned one, and leaves the
-    /// others as they are.
+    /// Removes one entry from this node's metadata, even if it is pinned.
     ///
     /// # Errors
     /// See [`MetadataError`].
@@ -176,8 +177,9 @@ impl Node {
         self.edit_metadata(|metadata, _| Ok(metadata.without(key)), |pinned| _ = pinned.remove(key))
     }
 
-    /// Changes the metadata by `edit`, and if that succeeds, the pinned keys by `repin`. Both run
-    /// under the machine's lock, so they are this file's own.
+    /// Replaces this node's metadata with the result of `edit`. On success, lets `repin` update the
+    /// pinned keys, which `set_metadata` preserves. Both closures run under the membership lock, so
+    /// they must not be user code.
     fn edit_metadata(
         &self,
         edit: impl FnOnce(&Metadata, &BTreeSet<String>) -> Result<Metadata, MetadataError>,
@@ -195,10 +197,10 @@ impl Node {
         })
     }
 
-    /// Says that others reach this node at `addr` from now on, where the address of its host has
-    /// changed and the process goes on. The sockets stay as they are: a node that is to move has to
-    /// listen on all interfaces. The others see the new address within a second, or, if the one
-    /// before still answers, at once; connections are made to it from then on.
+    /// Advertises `addr` as this node's address from now on. Use it when the host's address changes
+    /// while the process runs. The sockets are not rebound, so the node has to listen on all
+    /// interfaces. Other members see the new address within a second, or at once if the old one
+    /// still answers. Their new connections go to the new address.
     ///
     /// # Errors
     /// See [`AdvertiseError`]; nothing has changed then.
@@ -213,10 +215,10 @@ impl Node {
         })
     }
 
-    /// Puts a member out of the cluster: every member declares its present run dead, and closes its
-    /// connections, whether it still answers or not. The run cannot come back for as long as the
-    /// members remember it (`tombstone_lifetime`); a process that is started anew under the id
-    /// can. The member itself reports [`Event::Evicted`](crate::Event::Evicted).
+    /// Evicts the member `id` from the cluster. Every member declares its current run (one process
+    /// lifetime of the id) dead and closes its connections, even if it still answers. That run
+    /// cannot rejoin while the members remember it (`tombstone_lifetime`), but a restarted process
+    /// with the same id can. The evicted member reports [`Event::Evicted`](crate::Event::Evicted).
     ///
     /// # Errors
     /// See [`EvictError`]; nothing has changed then.
@@ -242,8 +244,8 @@ impl Node {
         self.command(SendError::HasLeft, |membership, _| membership.send_to(to, payload))
     }
 
-    /// Runs a verb of membership, and wakes the node task to send what it leads to. Fails with
-    /// `has_left` on a node that has ended, and on a guest.
+    /// Runs the command `verb` on the membership state machine. On success, wakes the node task to
+    /// send the resulting messages. Fails with `has_left` if the node has ended or is a guest.
     fn command<E>(
         &self,
         has_left: E,
@@ -258,7 +260,8 @@ impl Node {
         Ok(())
     }
 
-    /// Whether [`Node::shutdown`] was called: the machine hears and says nothing more.
+    /// Returns whether the node has ended, for example by [`Node::shutdown`]. Membership then sends
+    /// and receives nothing.
     fn has_ended(&self) -> bool {
         self.shared().node.life.is_closed()
     }

@@ -1,4 +1,4 @@
-//! The node: its handle, its builder, its task, its clock and its extensions.
+//! The node's public handle, builder, background task, clock and extensions.
 
 pub(crate) mod builder;
 pub(crate) mod clock;

@@ -1,11 +1,10 @@
-//! [`Node`] and [`Guest`] on the runtime that the caller is on: an adapter crate calls these its
-//! `Node` and its `Guest`. Their builders take the runtime from the caller, and that is all they
-//! add.
+//! [`Node`] and [`Guest`] for a specific runtime, which each adapter crate exports as its `Node`
+//! and `Guest`. They add one thing: their builders use the caller's current runtime.
 //!
-//! What runs on every runtime, such as a service or an extension, takes a
-//! [`&chinwag::Node`](crate::Node). A reference to a [`Node`] of this module becomes one by itself;
-//! for a value there is `into`. Where the two are mixed up, the compiler writes both with their
-//! paths, because they have one name: "expected `chinwag::Node`, found `on::Node<Tokio>`".
+//! Code for any runtime, such as a service or an extension, takes a
+//! [`&chinwag::Node`](crate::Node). A reference to this module's [`Node`] coerces to that type, and
+//! a value converts with `into`. The two types have the same name, so a compiler error shows their
+//! paths: "expected `chinwag::Node`, found `on::Node<Tokio>`".
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -18,7 +17,8 @@ use crate::node::guest::GuestBuilder;
 use crate::node::identity::Identity;
 use crate::node::{guest, handle};
 
-/// A type that is its `$inner` in all but the runtime that it names.
+/// Defines `$name<R>`, a wrapper that dereferences to `$inner` and only adds the runtime marker
+/// `R`.
 macro_rules! on_runtime {
     ($(#[$doc:meta])* $name:ident, $inner:ty) => {
         $(#[$doc])*
@@ -62,28 +62,29 @@ macro_rules! on_runtime {
 }
 
 on_runtime! {
-    /// [`chinwag::Node`](crate::Node), started on the runtime `R`: it has all its methods.
+    /// A [`chinwag::Node`](crate::Node) on the runtime `R`. It has all the methods of that type.
     Node, handle::Node
 }
 
 on_runtime! {
-    /// [`chinwag::Guest`](crate::Guest), on the runtime `R`: it has all its methods.
+    /// A [`chinwag::Guest`](crate::Guest) on the runtime `R`. It has all the methods of that type.
     Guest, guest::Guest
 }
 
 impl<R: Ambient> Node<R> {
-    /// As [`chinwag::Node::builder`](crate::Node::builder), and ends with
+    /// Returns a builder, like [`chinwag::Node::builder`](crate::Node::builder). Finish it with
     /// [`start`](Builder::start).
     pub fn builder(id: impl Into<Identity>, listen: SocketAddr) -> Builder<R> {
         Builder::new(id, listen)
     }
 
-    /// As [`chinwag::Node::current`](crate::Node::current).
+    /// Returns the node whose handler or task calls this, like
+    /// [`chinwag::Node::current`](crate::Node::current).
     pub fn current() -> Option<Self> {
         handle::Node::current().map(Self::from)
     }
 
-    /// Returns the node without the name of its runtime.
+    /// Returns the wrapped node, without the runtime marker `R`.
     #[doc(hidden)]
     #[deprecated(note = "use `into`")]
     pub fn into_inner(self) -> handle::Node {
@@ -92,14 +93,14 @@ impl<R: Ambient> Node<R> {
 }
 
 impl<R: Ambient> Guest<R> {
-    /// As [`chinwag::Guest::builder`](crate::Guest::builder), and ends with
+    /// Returns a builder, like [`chinwag::Guest::builder`](crate::Guest::builder). Finish it with
     /// [`connect`](GuestBuilder::connect).
     pub fn builder<T: Into<String>>(seeds: impl IntoIterator<Item = T>) -> GuestBuilder<R> {
         GuestBuilder::new(seeds)
     }
 }
 
-/// Another name of [`Node`].
+/// A deprecated alias of [`Node`].
 #[doc(hidden)]
 #[deprecated(note = "use `on::Node`")]
 pub type NodeOn<R> = Node<R>;

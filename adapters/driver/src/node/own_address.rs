@@ -1,4 +1,5 @@
-//! The address of a node that listens on all interfaces and was given none to advertise.
+//! Finds the address to advertise for a node that listens on all interfaces and has none
+//! configured.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -11,7 +12,7 @@ use crate::base::runtime::{Alarm, Runtime};
 use crate::base::seeds::{SeedList, Source};
 use crate::node::start_error::StartError;
 
-/// How long a start waits for further look-ups once one seed has a route.
+/// How long the address search waits for the remaining seed look-ups after one seed has a route.
 const LOOKUP_GRACE: Duration = Duration::from_secs(1);
 
 /// An address of this host, and why it was chosen.
@@ -20,8 +21,9 @@ pub(super) struct OwnAddress {
     pub(super) reason: &'static str,
 }
 
-/// Returns the source address of the routes to the seeds. The first node of a cluster often cannot
-/// look up any seed, so without a route it returns the host's only address.
+/// Returns the IP address to advertise: the source address of this host's routes to the seeds.
+/// Without such a route it returns the host's only address, because the first node of a cluster
+/// often cannot look up any seed.
 ///
 /// # Errors
 /// There is no such address, or there are several.
@@ -49,7 +51,7 @@ pub(super) async fn find(
 struct Routes {
     /// The addresses from which this host sends to the seeds.
     sources: BTreeSet<IpAddr>,
-    /// Whether every seed has a route.
+    /// Whether a usable route to every seed was found before the deadline.
     is_complete: bool,
 }
 
@@ -82,7 +84,8 @@ async fn routes(runtime: &dyn Runtime, listen: SocketAddr, seeds: &SeedList) -> 
     Routes { sources, is_complete: routed == seeds.iter().count() }
 }
 
-/// Returns the source addresses of the routes to one seed, as far as the seed can answer to them.
+/// Looks up one seed, and returns the source addresses of this host's routes to it. Omits addresses
+/// at which the seed could not reach this host.
 async fn sources_of(
     runtime: &dyn Runtime,
     listen: SocketAddr,
@@ -97,26 +100,29 @@ async fn sources_of(
         let is_usable = match from {
             _ if from.is_loopback() => may_be_loopback,
             IpAddr::V4(_) => !is_link_local(from) || is_link_local(to.ip()),
-            // Gossip cannot name the interface that a link-local address of IPv6 needs.
+            // An IPv6 link-local address needs an interface id, which gossip cannot carry.
             IpAddr::V6(_) => !is_link_local(from),
         };
         is_usable.then_some(from)
     }))
 }
 
-/// Returns whether the host of the seed `host:port` means loopback everywhere (RFC 6761).
+/// Returns whether the host in `seed` (`host:port`) is `localhost` or a subdomain of it. Those
+/// names mean loopback on every host (RFC 6761).
 fn is_localhost(seed: &str) -> bool {
     let host = seed.rsplit_once(':').map_or(seed, |(host, _)| host).trim_end_matches('.');
     host.rsplit('.').next().is_some_and(|label| label.eq_ignore_ascii_case("localhost"))
 }
 
-/// Returns the addresses at which other hosts may reach this one.
+/// Returns this host's addresses that are neither loopback nor link-local, and that a socket on
+/// `listen` can serve. Prefers IPv4.
 fn host_ips(runtime: &dyn Runtime, listen: SocketAddr) -> Vec<IpAddr> {
     let ips = runtime.host_ips().unwrap_or_default().into_iter();
     ipv4_if_any(ips.filter(|ip| !ip.is_loopback() && !is_link_local(*ip) && can_use(listen, *ip)))
 }
 
-/// Returns whether a socket on `listen` carries the family of `ip`. One on `[::]` carries both.
+/// Returns whether a socket bound to `listen` supports the address family of `ip`. An IPv6 socket
+/// counts as supporting both.
 fn can_use(listen: SocketAddr, ip: IpAddr) -> bool {
     listen.is_ipv6() || ip.to_canonical().is_ipv4()
 }
@@ -128,8 +134,8 @@ fn is_link_local(ip: IpAddr) -> bool {
     }
 }
 
-/// Sorts `ips`. If they are of both families, keeps those of IPv4, which nodes on `0.0.0.0` can
-/// reach too.
+/// Returns `ips` sorted and without duplicates. If any is IPv4, keeps only the IPv4 addresses,
+/// which nodes that listen on `0.0.0.0` can reach too.
 fn ipv4_if_any(ips: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
     let ips = BTreeSet::from_iter(ips.map(|ip| ip.to_canonical()));
     let has_ipv4 = ips.iter().any(IpAddr::is_ipv4);

@@ -1,4 +1,4 @@
-//! How a node reports to the crate `metrics`.
+//! Periodic export of a node's statistics to the crate `metrics`.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,13 +9,14 @@ use crate::stats::facade::Facade;
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 impl Node {
-    /// Hands the [statistics](Node::stats) of the node to the program's recorder of the crate
-    /// `metrics`, now and once in `every` (at least 100 ms) until the node ends. The names are
-    /// those of [`Metric`](crate::Metric), with the label `node_id`. Call it when the recorder is
-    /// installed; a second call does nothing.
+    /// Reports the node's [statistics](Node::stats) to the program's `metrics` recorder, now and
+    /// then at intervals of `every` (at least 100 ms), until the node ends. The names are those of
+    /// [`Metric`](crate::Metric), with the label `node_id`. Call it after installing the recorder.
+    /// A second call does nothing.
     ///
-    /// `metrics-exporter-prometheus` writes durations as a summary, unless it is given
-    /// [`Metric::duration_buckets`](crate::Metric::duration_buckets) by `set_buckets_for_metric`.
+    /// `metrics-exporter-prometheus` writes durations as a summary, unless you pass
+    /// [`Metric::duration_buckets`](crate::Metric::duration_buckets) to its
+    /// `set_buckets_for_metric`.
     pub fn record_metrics(&self, every: Duration) {
         if self.shared().links.counters.recorders.fetch_add(1, Ordering::Relaxed) > 0 {
             return;

@@ -1,5 +1,5 @@
-//! What a node's log says of membership's events. The targets and levels are part of what operators
-//! rely on (`docs/troubleshooting.md`).
+//! Log messages for membership events. Operators rely on their targets and levels
+//! (`docs/troubleshooting.md`).
 
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Cause, Event, Member};
@@ -102,7 +102,7 @@ pub(super) fn report(local: NodeId, cluster: &str, event: &Event) {
     }
 }
 
-/// Logs a change of the view, which `member` shows as it is afterwards.
+/// Logs an event that changed one member. `member` is its record after the change.
 fn report_member(local: NodeId, event: &Event, member: &Member) {
     let (id, epoch, addr) = (member.id, member.epoch, member.addr);
     let name = Some(member.name()).filter(|name| !name.is_empty());
@@ -122,7 +122,7 @@ fn report_member(local: NodeId, event: &Event, member: &Member) {
             let observers = death.map(|death| &death.observers[..]).unwrap_or_default();
             let observers = observers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
             if cause == Cause::Superseded {
-                // It has been started again, and is there.
+                // The member has restarted and is running, so this is no warning.
                 tracing::info!(target: "chinwag::node", %local, %id, name, %epoch, %cause, "died");
             } else {
                 tracing::warn!(

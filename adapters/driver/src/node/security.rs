@@ -1,4 +1,4 @@
-//! [`Security`]: the keys of a cluster, changed while it runs.
+//! [`Security`]: changes a node's keys and certificates while it runs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,63 +12,65 @@ use crate::base::secure::{self, CertificateFault, RefusalReason, Secret};
 use crate::node::builder::Builder;
 use crate::node::handle::Node;
 
-/// The keys that a node accepts, and the one it uses. A cluster changes its secret in three steps,
-/// each of them on every member before the next one begins, in any order of members: *install* the
-/// new secret, *use* its key, *remove* the old key. No call fails meanwhile, and nobody is
-/// suspected.
+/// A handle to inspect and change the keys that a node accepts, and the key that it uses.
+///
+/// A cluster rotates its secret in three steps: *install* the new secret, *use* its key, *remove*
+/// the old key. Finish each step on every member, in any order, before the next step. Then no call
+/// fails and no member is suspected.
 #[derive(Clone, Copy)]
 pub struct Security<'a> {
     pub(super) node: &'a Node,
     pub(super) keys: &'a secure::Security,
 }
 
-/// Why a key was not removed.
+/// The reason why a key was not removed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RemoveKeyError {
-    /// The keyring does not have it, or it is in use here.
+    /// The node does not have the key, still uses it, or could not save the change.
     #[error("{0}")]
     Key(#[source] KeyError),
-    /// These live members still use it: they would not be heard any more.
+    /// The listed live members still use the key. Removing it would cut them off.
     #[error("key {0} is still used by {n} live members:{some}", some = some_of(.1), n = .1.len())]
     StillUsed(KeyId, Vec<NodeId>),
 }
 
-/// Why clear text is still heard: these live members do not encrypt with a key that this node has.
+/// The error of `Security::require`. It lists the live members that do not yet encrypt with a key
+/// that this node has.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} live members do not encrypt yet:{}", .0.len(), some_of(.0))]
 pub struct RequireError(pub Vec<NodeId>);
 
-/// Why connections may still rest on the secret alone.
+/// The reason why a node cannot require certificates yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequireCertificatesError {
     /// This node has no certificate.
     #[error("the node was started without a certificate")]
     NoCertificate,
-    /// These live members have none.
+    /// The listed live members have no certificate.
     #[error("{} live members have no certificate yet:{}", .0.len(), some_of(.0))]
     Missing(Vec<NodeId>),
 }
 
 impl<R> Builder<R> {
-    /// A further secret that the node accepts from its start, as if it were
-    /// [installed](Security::install). A node that starts while the cluster changes its
-    /// secret is given both.
+    /// Adds a secret that the node accepts from its start, as if it were
+    /// [installed](Security::install). A node that starts during a key rotation needs both the old
+    /// and the new secret.
     #[must_use]
     pub fn also_accept(mut self, secret: Secret) -> Self {
         self.encryption.also_accepted.push(secret);
         self
     }
 
-    /// A file of this node's own, in which it keeps its keys, so that a restart forgets no step of
-    /// a rotation. The node writes it with mode 600 before each change; a change that cannot be
-    /// written fails. Not for nodes in the simulator.
+    /// Sets a file in which this node alone stores its keys, so that a restart loses no step of a
+    /// key rotation. The node writes it with mode 600 before each change, and the change fails if
+    /// the write does. Do not use it in the simulator.
     ///
-    /// Once the file is there, its keys count, and the secrets of this builder only if the node has
-    /// never had them: they may have been removed meanwhile. A new secret of
-    /// [`Builder::also_accept`] is added. A new [`Builder::secret`] replaces the file's keys, which
-    /// is how a node gets back in after it has missed a whole rotation.
+    /// If the file exists, the node starts with the keys in it. A secret of this builder applies
+    /// only if the node has never had it, because it may have been removed on purpose. A new secret
+    /// of [`Builder::also_accept`] is added. A new [`Builder::secret`] replaces the file's keys,
+    /// which lets a node rejoin after it has missed a whole rotation.
     #[must_use]
     pub fn keyring_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.encryption.keyring_file = Some(path.into());
@@ -77,18 +79,19 @@ impl<R> Builder<R> {
 }
 
 impl Security<'_> {
-    /// The key that the node announces, and uses unless a peer announces another one.
+    /// Returns the key that the node announces. The node encrypts with it unless a peer announces
+    /// another one.
     pub fn key_in_use(&self) -> KeyId {
         self.keys.key_in_use()
     }
 
-    /// The keys that the node accepts, in the order in which they were installed.
+    /// Returns the keys that the node accepts, in order of installation.
     pub fn keys(&self) -> Vec<KeyId> {
         self.keys.keys()
     }
 
-    /// Which key each live member uses, as it says itself. A member that is not named has no
-    /// secret.
+    /// Returns each live member with the key that it announces. Members without a secret are
+    /// omitted.
     pub fn peers(&self) -> Vec<(NodeId, KeyId)> {
         let members = self.node.members();
         let members = members.members().iter();
@@ -101,21 +104,22 @@ impl Security<'_> {
         self.keys.refusals()
     }
 
-    /// What the node does about others that do not encrypt.
+    /// Returns the mode, which says whether the node accepts peers that do not encrypt.
     pub fn mode(&self) -> SecurityMode {
         self.keys.mode()
     }
 
-    /// The live members that do not encrypt with a key that this node has: it speaks to them in
-    /// clear as long as it is [`SecurityMode::Transitional`].
+    /// Returns the live members that do not encrypt with a key that this node has. The node talks
+    /// to them in plaintext while its mode is [`SecurityMode::Transitional`].
     pub fn in_clear(&self) -> Vec<NodeId> {
         let members = self.node.members();
         let ids = members.members().iter().map(|member| member.id);
         ids.filter(|id| self.keys.encrypts(*id) != Some(true)).collect()
     }
 
-    /// Hears nobody from now on who does not encrypt: [`SecurityMode::Required`], the last step of
-    /// giving a running cluster a secret. Connections in clear end in good order.
+    /// Switches to [`SecurityMode::Required`], so that the node refuses plaintext from now on. This
+    /// is the last step of giving a running cluster a secret. Plaintext connections close
+    /// gracefully.
     ///
     /// # Errors
     /// [`RequireError`]: some live members do not encrypt yet.
@@ -129,7 +133,8 @@ impl Security<'_> {
         }
     }
 
-    /// [`Security::require`], whoever does not encrypt: they are shut out.
+    /// Refuses plaintext like [`Security::require`], even if live members do not encrypt yet. Those
+    /// members are cut off from this node.
     pub fn require_anyway(&self) {
         if self.mode() == SecurityMode::Required {
             return;
@@ -137,23 +142,24 @@ impl Security<'_> {
         self.keys.require();
         let local = self.node.id();
         tracing::info!(target: "chinwag::security", %local, "nobody is heard who does not encrypt");
-        // docs/protocol.md §2.10.5
+        // Shut out the peers of plaintext connections (docs/protocol.md §2.10.5).
         self.node.shared().check_connections();
     }
 
-    /// The live members that have no certificate, as they say themselves. While this node is
-    /// [transitional](crate::Certificates::transitional), connections with them rest on the secret.
+    /// Returns the live members that announce no certificate. While this node is
+    /// [transitional](crate::Certificates::transitional), the secret authenticates connections with
+    /// them.
     pub fn uncertified(&self) -> Vec<NodeId> {
         let members = self.node.members();
         let members = members.members().iter().filter(|member| !secure::has_certificate(member));
         members.map(|member| member.id).collect()
     }
 
-    /// Makes and accepts connections with certificates alone from now on: the last step of giving a
-    /// running cluster certificates. Connections without one end in good order.
+    /// Requires a certificate on every connection from now on. This is the last step of giving a
+    /// running cluster certificates. Connections without one close gracefully.
     ///
     /// # Errors
-    /// [`RequireCertificatesError`]: some live members have no certificate yet.
+    /// [`RequireCertificatesError`]: this node or some live members have no certificate yet.
     pub fn require_certificates(&self) -> Result<(), RequireCertificatesError> {
         if self.keys.certified() == Certified::Nobody {
             return Err(RequireCertificatesError::NoCertificate);
@@ -167,8 +173,9 @@ impl Security<'_> {
         }
     }
 
-    /// [`Security::require_certificates`], whoever has none: they are shut out. Does nothing on a
-    /// node that has no certificate itself.
+    /// Requires certificates like [`Security::require_certificates`], even if live members have
+    /// none. Those members are cut off from this node. Does nothing if this node has no
+    /// certificate.
     pub fn require_certificates_anyway(&self) {
         if self.keys.certified() != Certified::Partly {
             return;
@@ -178,13 +185,13 @@ impl Security<'_> {
         tracing::info!(
             target: "chinwag::security", %local, "connections rest on certificates from now on"
         );
-        // docs/protocol.md §5.14.7
+        // Both membership and open connections apply the stricter rule (docs/protocol.md §5.14.7).
         self.node.shared().membership(|it| it.set_certified(Certified::All));
         self.node.shared().check_connections();
     }
 
-    /// Accepts this secret too, from now on, and says what its key is called. The same secret has
-    /// the same key id on every member. Installing one twice changes nothing.
+    /// Adds `secret` to the accepted keys, and returns its key id. A secret has the same key id on
+    /// every member. Installing it twice changes nothing.
     ///
     /// # Errors
     /// [`KeyError::Full`], [`KeyError::Unsaved`].
@@ -194,8 +201,9 @@ impl Security<'_> {
         Ok(id)
     }
 
-    /// Uses this key from now on. Every member should have it by then. A member that announces
-    /// another key of this keyring still hears this node, until that key is removed.
+    /// Encrypts with the key `id` from now on. Install it on every member first. A member that
+    /// announces another key of this node's keyring can still read this node's traffic, until that
+    /// key is removed.
     ///
     /// New calls go over new connections, unless the node requires certificates. Open calls and
     /// streams go on until the old key is removed.
@@ -204,18 +212,18 @@ impl Security<'_> {
     /// [`KeyError::Unknown`], [`KeyError::Unsaved`].
     pub fn use_key(&self, id: KeyId) -> Result<(), KeyError> {
         self.change(|keys| keys.use_key(id))?;
-        // It fails only in a node that is leaving: then it does not matter any more.
+        // This fails only while the node leaves, when announcing the key no longer matters.
         let _said = self.node.set_metadata_entry(KEY_ID_KEY, &id.to_string());
         self.log("used from now on", id);
         Ok(())
     }
 
-    /// Accepts this key no longer. From this moment a peer that has connected with it begins no
-    /// further call. Its open calls have `drain_timeout` to end.
+    /// Stops accepting the key `id`. A peer that has connected with it can begin no further call,
+    /// and its open calls have `drain_timeout` to end.
     ///
     /// # Errors
-    /// [`RemoveKeyError`]: also while a live member uses the key. Members that are away are not
-    /// waited for: one that comes back with this key alone is refused.
+    /// [`RemoveKeyError`], for example while a live member uses the key. Members that are down are
+    /// not checked: one that returns with only this key is refused.
     pub fn remove(&self, id: KeyId) -> Result<(), RemoveKeyError> {
         let peers = self.peers();
         let users: Vec<NodeId> =
@@ -226,7 +234,8 @@ impl Security<'_> {
         self.remove_anyway(id).map_err(RemoveKeyError::Key)
     }
 
-    /// [`Security::remove`], whoever uses the key: they are shut out.
+    /// Removes a key like [`Security::remove`], even if live members use it. Those members are cut
+    /// off from this node.
     ///
     /// # Errors
     /// [`KeyError::Unknown`], [`KeyError::InUse`], [`KeyError::Unsaved`].
@@ -237,9 +246,9 @@ impl Security<'_> {
         Ok(())
     }
 
-    /// Reads the files of the node's certificates again: to be called when they have been replaced,
-    /// or every minute. If they are not good, those from before stay. Returns whether anything has
-    /// changed.
+    /// Reloads the node's certificate files, and returns whether anything has changed. Call it
+    /// after replacing the files, or every minute. If they are invalid, the previous certificates
+    /// stay in use.
     ///
     /// With a new certificate, new calls go over new connections. Open calls and streams go on for
     /// as long as the certificates of their connection are trusted. A peer that is no longer
@@ -248,12 +257,13 @@ impl Security<'_> {
     /// # Errors
     /// [`CertificateFault`].
     pub fn reload_certificates(&self) -> Result<bool, CertificateFault> {
-        // docs/protocol.md §5.14.4
+        // Open connections are checked against the new files (docs/protocol.md §5.14.4).
         self.change(secure::Security::reload_certificates)
     }
 
-    /// Makes a change, and has each connection look at it. If the node shows another key or
-    /// certificate afterwards, the very next call dials again (docs/protocol.md §5.13.5).
+    /// Runs `change` on the keys, and returns its result. If the node now presents another key or
+    /// certificate, retires all connections, so that the next call dials again (docs/protocol.md
+    /// §5.13.5). Otherwise has each connection check that its peer is still trusted.
     fn change<T>(&self, change: impl FnOnce(&secure::Security) -> T) -> T {
         let (shared, before) = (self.node.shared(), self.keys.renewals());
         let changed = change(self.keys);

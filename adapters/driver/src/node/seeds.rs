@@ -1,9 +1,9 @@
-//! [`Seeds`]: the addresses to join through, how they are looked up (`docs/protocol.md` §4.8.3),
-//! what came of trying them, and what the log says while nobody is found
+//! [`Seeds`]: resolves the seeds, through which a node joins (`docs/protocol.md` §4.8.3). It also
+//! records why each seed failed, and logs that while the node finds no member
 //! (`docs/troubleshooting.md`).
 //!
-//! Each look-up is a task of its own, which leaves its answer in the inbox of the node task. So no
-//! look-up waits for another one, and none is waited for longer than [`LOOKUP_TIMEOUT`].
+//! Each look-up runs as its own task and posts its result to the node task's inbox. So a slow
+//! look-up does not block the others, and each times out after [`LOOKUP_TIMEOUT`].
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -25,37 +25,39 @@ use crate::base::seeds::{SeedList, Source};
 use crate::base::state::NodeState;
 use crate::base::sync::lock;
 
-/// What the resolver says of one seed.
+/// The result of looking up one seed: its addresses, or the error.
 pub(super) type Answer = io::Result<Vec<SocketAddr>>;
 
-/// One seed of a node.
+/// One seed (an address, name or provider to join through), and the state of its look-up.
 struct Seed {
     name: String,
     source: Source,
-    /// The addresses that its last good look-up gave.
+    /// The addresses from the seed's last successful look-up.
     addrs: Vec<SocketAddr>,
-    /// Why its last look-up gave none.
+    /// The error text of the seed's last look-up, or `None` if that did not fail.
     fault: Option<String>,
-    /// Whether it is to be looked up in this round and is not yet.
+    /// Whether the seed needs a look-up in this join round, and that look-up has not started yet.
     is_due: bool,
-    /// The number of its look-up that is under way.
+    /// The sequence number of the seed's running look-up, if any. It matches a result to its seed.
     lookup: Option<u64>,
 }
 
-/// The seeds of one node.
+/// A node's seeds, with their resolved addresses, their failures, and the schedule of warnings
+/// about failed joins.
 pub(super) struct Seeds {
     all: Vec<Seed>,
-    /// Look-ups begun.
+    /// The number of look-ups started so far. It gives each look-up its sequence number.
     lookups: u64,
-    /// Of addresses of seeds, why the last dial came to nothing.
+    /// Seed addresses that could not be dialled, each with the error text of its last failed dial.
     failures: Vec<(SocketAddr, String)>,
-    /// This node's own addresses: it may be among its seeds.
+    /// This node's advertised and bound addresses, to recognize a seed that is the node itself.
     own: [SocketAddr; 2],
-    /// Whether a round has begun since the list of seeds was last changed.
+    /// Whether a join round (one attempt at all seeds) has begun since the seed list last changed.
     has_begun: bool,
-    /// Whether the log has said that a seed cannot reach this node.
+    /// Whether the one-time warning that a seed cannot reach the advertised address was logged.
     has_warned_of_address: bool,
-    /// When the log says again that nobody was found, and how long after that it does so next.
+    /// The earliest time for the next "no seed has answered" warning. `distance` is the pause after
+    /// that warning, and doubles each time.
     warn_at: Option<Instant>,
     distance: Duration,
 }
@@ -74,7 +76,8 @@ impl Seeds {
         }
     }
 
-    /// A round of joining begins, and the one before it is over: if `is_alone`, it found nobody.
+    /// Starts a join round by marking the seeds that need a look-up. `is_alone` means that the node
+    /// knows no other member, so the previous round failed: that is logged, at a limited rate.
     pub(super) fn begin_round(&mut self, now: Instant, is_alone: bool, local: NodeId) {
         if let Some(text) = self.warning(now, is_alone) {
             tracing::warn!(target: "chinwag::join", %local, "{text}");
@@ -88,7 +91,7 @@ impl Seeds {
         }
     }
 
-    /// Takes over the list that the user has changed. What is known of those that stay is kept.
+    /// Replaces the seeds with `list`. Seeds that remain keep their addresses and look-up state.
     pub(super) fn set_list(&mut self, list: &SeedList) {
         self.has_begun = false;
         let mut before = std::mem::take(&mut self.all);
@@ -111,8 +114,8 @@ impl Seeds {
         self.forget_failures();
     }
 
-    /// Warns once if a seed is on another host, while this node advertises `addr`, which means
-    /// something on its own host or link alone.
+    /// Logs a warning, once, if the advertised `addr` is loopback or link-local and some seed's
+    /// address is not. That seed cannot reach this node.
     pub(super) fn warn_if_unreachable(&mut self, addr: SocketAddr, local: NodeId) {
         let is_local = |addr: &SocketAddr| match addr.ip().to_canonical() {
             IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local(),
@@ -131,7 +134,7 @@ impl Seeds {
         }
     }
 
-    /// Begins those look-ups that are due, as many as may be under way at once.
+    /// Spawns the look-ups that are due, keeping at most `LOOKUPS_MAX` running.
     pub(super) fn look_up(&mut self, node: &Arc<NodeState>, now: Instant) {
         let running = self.all.iter().filter(|seed| seed.lookup.is_some()).count();
         let due = self.all.iter_mut().filter(|seed| seed.is_due);
@@ -143,7 +146,8 @@ impl Seeds {
         }
     }
 
-    /// A look-up has ended. Returns whether it failed, if its seed is still one.
+    /// Stores the result of look-up `number`, and returns whether the look-up failed. If its seed
+    /// has been removed, ignores the result and returns `false`.
     pub(super) fn answered(&mut self, number: u64, answer: Answer) -> bool {
         let Some(seed) = self.all.iter_mut().find(|seed| seed.lookup == Some(number)) else {
             return false;
@@ -161,19 +165,19 @@ impl Seeds {
         is_failed
     }
 
-    /// The addresses of each seed.
+    /// Returns each seed's resolved addresses in canonical form, keyed by the seed's name.
     pub(super) fn by_name(&self) -> BTreeMap<String, Vec<SocketAddr>> {
         let canonical = |addr: &SocketAddr| Address::from(*addr).into();
         let of = |seed: &Seed| seed.addrs.iter().map(canonical).collect();
         self.all.iter().map(|seed| (seed.name.clone(), of(seed))).collect()
     }
 
-    /// All addresses of all seeds.
+    /// Returns the resolved addresses of all seeds in one list.
     pub(super) fn addrs(&self) -> Vec<SocketAddr> {
         self.all.iter().flat_map(|seed| &seed.addrs).copied().collect()
     }
 
-    /// The node at `addr` was not connected. Returns whether it is a seed's.
+    /// Records `why` a dial to `addr` failed, if `addr` belongs to a seed. Returns whether it does.
     pub(super) fn dial_failed(&mut self, addr: SocketAddr, why: String) -> bool {
         if !self.all.iter().any(|seed| seed.addrs.contains(&addr)) {
             return false;
@@ -185,14 +189,15 @@ impl Seeds {
         true
     }
 
-    /// Forgets what came of addresses that no seed has any more.
+    /// Drops the recorded dial failures of addresses that no longer belong to any seed.
     fn forget_failures(&mut self) {
         let all = &self.all;
         self.failures.retain(|(addr, _)| all.iter().any(|seed| seed.addrs.contains(addr)));
     }
 
-    /// What the log is to say now: after the first round in which nobody was found, and then at a
-    /// distance that doubles. A node that has found somebody begins anew.
+    /// Returns the text of the "no seed has answered" warning if one is due: after the first failed
+    /// join round, and then at doubling intervals. Finding a member or changing the seeds resets
+    /// the interval.
     fn warning(&mut self, now: Instant, is_alone: bool) -> Option<String> {
         if !is_alone || !self.has_begun {
             self.warn_at = None;
@@ -208,7 +213,8 @@ impl Seeds {
         Some(text)
     }
 
-    /// What came of each seed; `None` if all of them are this node itself.
+    /// Builds the warning text that says why each seed has not answered, for up to
+    /// `SEEDS_NAMED_MAX` seeds. Returns `None` if there is no seed other than this node itself.
     fn summary(&self) -> Option<String> {
         let mut text = String::from("no seed has answered yet, and this node keeps trying: ");
         let others = || self.all.iter().filter(|seed| !self.is_own(seed));
@@ -245,7 +251,8 @@ impl Seeds {
     }
 }
 
-/// Leaves what a look-up gave in the inbox, also if it gave nothing because it panicked.
+/// A guard that posts a look-up's result to the node task's inbox when dropped. If the look-up
+/// panicked or was cancelled, it posts an error.
 struct Pending {
     node: Arc<NodeState>,
     number: u64,
@@ -283,7 +290,7 @@ fn spawn_lookup(node: &Arc<NodeState>, number: u64, name: &str, source: &Source,
     );
 }
 
-/// The seeds of a node that begins with `list`.
+/// Creates the `Seeds` of `node` from its current seed list and its own addresses.
 pub(super) fn of(node: &NodeState) -> Seeds {
     let mut seeds = Seeds::new([node.addr(), node.bound]);
     seeds.set_list(&lock(&node.seeds));

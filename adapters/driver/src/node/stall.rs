@@ -1,8 +1,8 @@
-//! [`Stall`]: after the node task was held up, it reads its socket before it handles timeouts.
+//! [`Stall`]: makes a delayed node task read its socket again before it handles timeouts.
 //!
-//! A runtime may report a socket as empty until it has polled the operating system again, as tokio
-//! does. An ack that came during the stall would then count as lost. A timer that is set now fires
-//! only after such a poll, so the task waits for one, and reads once more.
+//! A runtime such as tokio may report a socket as empty until it has polled the operating system
+//! again. An ack that arrived during the delay would then count as lost. A newly set timer fires
+//! only after such a poll, so the task waits for a timer, and then reads once more.
 
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -11,10 +11,12 @@ use chinwag_core::time::Instant;
 
 use crate::base::runtime::{Alarm, Runtime};
 
-/// How late a deadline has to be for a stall. Timers are up to 2 ms late without one.
+/// The lateness of a deadline beyond which the node task counts as stalled. Timers are normally up
+/// to 2 ms late.
 const STALL_MIN: Duration = Duration::from_millis(5);
 
-/// The wait for the runtime that follows a stall.
+/// The state of the node task's recovery from a stall (running late): it waits for the runtime to
+/// poll the sockets, and reads them again before it handles timeouts.
 pub(super) struct Stall {
     alarm: Alarm,
     stage: Stage,
@@ -23,17 +25,17 @@ pub(super) struct Stall {
 #[derive(Clone, Copy)]
 enum Stage {
     OnTime,
-    /// The timer is set to this instant.
+    /// A stall was detected at this instant, and the task waits for a timer set to it.
     Waiting(Instant),
-    /// The timer has fired, and the socket is read once more.
+    /// The timer has fired, and the task reads its socket once more before handling timeouts.
     Reading,
 }
 
-/// What the node task does next.
+/// The node task's next step after it has checked for a stall.
 pub(super) enum CatchUp {
-    /// It reads its socket, and asks again.
+    /// Read the socket again, and then repeat the check.
     ReadAgain,
-    /// It handles its timeouts.
+    /// Handle the timeouts now.
     Done,
 }
 
@@ -42,12 +44,15 @@ impl Stall {
         Self { alarm: Alarm::new(runtime), stage: Stage::OnTime }
     }
 
-    /// Nothing is due any more, so the next stall is a new one.
+    /// Abandons any recovery in progress, so that the next stall starts a new one. Called when no
+    /// timeout is due.
     pub(super) const fn end(&mut self) {
         self.stage = Stage::OnTime;
     }
 
-    /// Returns whether the timeouts may be handled now. `due` is the earliest of them.
+    /// Returns `Done` if timeouts may be handled now. `due` is the earliest of them. If it is more
+    /// than `STALL_MIN` late, first waits for a timer and returns `ReadAgain` once, so that acks
+    /// that have arrived are not counted as lost.
     pub(super) fn poll_caught_up(
         &mut self,
         cx: &mut Context<'_>,

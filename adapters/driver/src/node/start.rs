@@ -1,4 +1,4 @@
-//! Parts of a node's start: all that it consists of, its sockets, and what is said of it.
+//! The steps of starting a node: building its state, binding its sockets, and logging the start.
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -22,17 +22,17 @@ use crate::node::start_error::StartError;
 use crate::node::task::Sockets;
 use crate::serve::shared::{Parts, Shared};
 
-/// Where a node is.
+/// Whether a starting node is a member with socket addresses, or a guest without any.
 #[derive(Clone, Copy)]
 pub(super) enum Place {
-    /// It is reached at `addr`, and its sockets are bound to `bound`.
+    /// A member that advertises `addr` to peers, and whose sockets are bound to `bound`.
     Member { addr: SocketAddr, bound: SocketAddr },
-    /// It has no sockets of its own (`docs/protocol.md` §5.15).
+    /// A guest, which calls members but listens on no socket (`docs/protocol.md` §5.15).
     Guest,
 }
 
 impl<R> Builder<R> {
-    /// The seeds, each read.
+    /// Parses the configured seeds into a list. Fails if a seed is not `host:port`.
     pub(super) fn seed_list(&self) -> Result<SeedList, StartError> {
         let mut seeds = SeedList::default();
         for (name, source) in &self.seeds {
@@ -47,7 +47,7 @@ impl<R> Builder<R> {
         Ok(seeds)
     }
 
-    /// All that a node consists of, before any of its tasks runs.
+    /// Builds the shared state of a member or guest from this builder's settings. Starts no task.
     pub(super) fn assemble(
         mut self,
         runtime: Arc<dyn Runtime>,
@@ -67,7 +67,7 @@ impl<R> Builder<R> {
         let security = security.map_err(StartError::of_security)?.map(Arc::new);
         if let Some(security) = &security {
             metadata = security.own(&metadata).map_err(StartError::Metadata)?;
-            // What travels keeps to the limit, and sealing adds to it.
+            // Leave room for the encryption overhead, so that datagrams stay within the limit.
             let len_max = &mut self.config.datagram_len_max;
             *len_max = len_max.saturating_sub(seal::OVERHEAD);
         }
@@ -112,7 +112,8 @@ impl<R> Builder<R> {
             membership,
             view,
             selector: self.selector,
-            // The links' jitter has a generator of its own.
+            // Derive another seed, so that connection jitter is independent of membership's
+            // randomness.
             seed: mix(seed),
             call_timeout: self.call_timeout,
             connections_max: self.connections_max,
@@ -124,7 +125,8 @@ impl<R> Builder<R> {
     }
 }
 
-/// Says that the node starts, and whether what it sends can be read.
+/// Logs the node's start and its encryption mode. Missing encryption causes a warning only if
+/// `is_exposed`, which means that the node is not confined to loopback.
 pub(super) fn announce(shared: &Shared, is_exposed: bool) {
     let NodeState { id, bound, cluster, .. } = &*shared.node;
     let addr = shared.node.addr();
@@ -160,8 +162,8 @@ pub(super) fn announce(shared: &Shared, is_exposed: bool) {
     }
 }
 
-/// Binds TCP and UDP on one port. For port 0 that may take a few tries, because the system picks a
-/// TCP port without asking whether UDP's is free.
+/// Binds TCP and, unless `planes` is stream-only, UDP on the same port. Retries for port 0, because
+/// the system picks a TCP port without checking that the UDP port is free.
 pub(super) async fn bind(
     runtime: &dyn Runtime,
     listen: SocketAddr,
@@ -177,8 +179,8 @@ pub(super) async fn bind(
         let may_retry = listen.port() == 0 && attempts < BIND_ATTEMPTS_MAX;
         match error.kind() {
             io::ErrorKind::AddrInUse if may_retry && addr.port() == 0 => {}
-            // Windows reserves blocks of ports, other ones for UDP than for TCP, and refuses them
-            // with this error. It gives out ports in order, so its next choice would fail too.
+            // Windows reserves different blocks of ports for UDP and TCP, and refuses them with
+            // this error. It assigns ports in order, so its next choice would fail too.
             io::ErrorKind::PermissionDenied | io::ErrorKind::AddrInUse if may_retry => {
                 addr.set_port(random_port(runtime.seed()));
             }
@@ -202,9 +204,9 @@ fn random_port(seed: u64) -> u16 {
     0xc000 | (mix(seed) >> 50) as u16
 }
 
-/// Whether `advertised` is an address of this host, where the sockets are bound at `bound`. If it
-/// is a proxy's or a translator's, what is refused there says nothing of the node
-/// (`docs/protocol.md` §4.15.7).
+/// Returns whether `advertised` is an address of this host: it equals `bound`, or a socket can be
+/// bound to it. At the address of a proxy or NAT, a refused connection does not show that the node
+/// has ended (`docs/protocol.md` §4.15.7).
 pub(super) async fn is_own_address(
     runtime: &dyn Runtime,
     advertised: IpAddr,
@@ -213,7 +215,8 @@ pub(super) async fn is_own_address(
     advertised == bound || runtime.bind_udp(SocketAddr::new(advertised, 0)).await.is_ok()
 }
 
-/// Where others reach a node that is bound at `bound` and was configured to advertise `wanted`.
+/// Returns the address to advertise: `wanted`, with port 0 replaced by the port of `bound`. Returns
+/// `bound` if `wanted` is `None`.
 pub(super) fn advertised(wanted: Option<SocketAddr>, bound: SocketAddr) -> SocketAddr {
     match wanted {
         Some(addr) if addr.port() == 0 => SocketAddr::new(addr.ip(), bound.port()),

@@ -12,11 +12,11 @@ use crate::base::secure;
 use crate::base::secure::{CertificateFault, SecretError};
 use crate::base::seeds::SeedError;
 
-/// Why a node did not start. Nothing of it is left.
+/// The reason why a node did not start. No socket or task of the node remains.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// A socket could not be bound: the port is in use, say.
+    /// A socket could not be bound, for example because the port is in use.
     #[error("cannot listen on {addr}: {error}{}", advice(.error))]
     Bind {
         /// The address that could not be bound.
@@ -25,8 +25,8 @@ pub enum StartError {
         #[source]
         error: io::Error,
     },
-    /// The address to [`advertise`](crate::Builder::advertise) is not that of one host, or the node
-    /// listens on all interfaces and has found no address of its own.
+    /// The address to [`advertise`](crate::Builder::advertise) is unspecified, multicast or
+    /// broadcast, or the node listens on all interfaces and has found no address of its own.
     #[error("others cannot reach {0}: say which address of this host they can, with `advertise`")]
     NoAddress(SocketAddr),
     /// The node listens on all interfaces, and its seeds do not show which address of the host it
@@ -39,10 +39,10 @@ pub enum StartError {
     AmbiguousAddress {
         /// The address that the node was to listen on.
         listen: SocketAddr,
-        /// The addresses that it could advertise, in ascending order.
+        /// The addresses that the node could advertise, in ascending order.
         candidates: Vec<IpAddr>,
     },
-    /// A seed is not `host:port`. One that cannot be reached is no error.
+    /// A seed is not of the form `host:port`. An unreachable seed is not an error.
     #[error("{0}")]
     Seed(#[source] SeedError),
     /// The node can be reached from other hosts at this address, and no cluster name was chosen
@@ -52,17 +52,17 @@ pub enum StartError {
          `cluster`, the same on every node"
     )]
     NoClusterName(SocketAddr),
-    /// A rule of the membership configuration is broken.
+    /// The membership configuration is invalid.
     #[error("{0}")]
     Config(#[source] membership::ConfigError),
-    /// A limit of the connections is out of its range.
+    /// A limit in the RPC configuration is out of range.
     #[error("{0}")]
     RpcConfig(#[source] rpc::ConfigError),
-    /// The metadata does not fit.
+    /// The node's metadata is too long, or has an empty key.
     #[error("{0}")]
     Metadata(#[source] MetadataError),
-    /// Encryption could not be set up: the algorithms of the runtime lack one that is needed, or
-    /// there are too many secrets.
+    /// Encryption could not be set up: the crypto provider lacks a required algorithm, or there are
+    /// too many secrets.
     #[error("encryption could not be set up: {0}")]
     Security(String),
     /// The certificates cannot be used.
@@ -73,7 +73,7 @@ pub enum StartError {
     #[cfg(feature = "secure")]
     #[error("{0}")]
     Keyring(#[source] SecretError),
-    /// The caller is on no runtime of the builder's kind.
+    /// The caller is not running on the async runtime that this builder's adapter needs.
     #[error("the node has no runtime to start on: {0}")]
     NoRuntime(#[source] io::Error),
 }

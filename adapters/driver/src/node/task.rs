@@ -1,8 +1,8 @@
 //! [`NodeTask`]: the one task that drives the `Endpoint`, the datagram socket and the listener.
 //!
-//! A turn takes in what has come (connections, names, gossip, datagrams, time), then sends what the
-//! endpoint wants, then publishes: the view first, the events after it. Each part is bounded, so
-//! that none starves another.
+//! Each turn (one pass of the task's loop) handles input: new connections, seed look-ups, gossip,
+//! datagrams and timeouts. Then it sends the endpoint's output, and publishes the member list,
+//! followed by its events. Each step is bounded, so that none starves another.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -31,11 +31,11 @@ use crate::node::stall::{CatchUp, Stall};
 use crate::node::{dial, leave};
 use crate::serve::shared::{Endpoint, EndsWithRuntime, Shared};
 
-/// What a node is bound to.
+/// A node's TCP listener and UDP socket, and the address that both are bound to.
 pub(crate) struct Sockets {
     pub(crate) addr: SocketAddr,
     pub(crate) listener: Box<dyn Listener>,
-    /// `None` where streams are the only plane.
+    /// The UDP socket, or `None` if the node is configured to use TCP only.
     pub(crate) udp: Option<Box<dyn UdpSocket>>,
 }
 
@@ -43,19 +43,21 @@ pub(crate) struct NodeTask {
     sockets: Sockets,
     shared: Arc<Shared>,
     seeds: Seeds,
-    /// Whether there has been another member.
+    /// Whether the node has ever seen another member join. Until then `Isolated` is not logged.
     was_joined: bool,
-    /// One byte longer than the datagrams of this node, until a longer one has come.
+    /// The receive buffer for datagrams. It starts one byte longer than this node's own datagram
+    /// limit, to detect truncation, and grows to `DATAGRAM_LEN_MAX` when a longer datagram arrives.
     received: Vec<u8>,
-    /// What the machine wrote last, and where it is to go if the socket was not ready to take it.
+    /// The send buffer, with the endpoint's latest datagram or gossip frame. `unsent` is the
+    /// datagram's destination until the socket has taken it.
     transmit: Vec<u8>,
     unsent: Option<SocketAddr>,
     alarm: Alarm,
     stall: Stall,
-    /// When to accept again, after a failure.
+    /// The time at which to resume accepting connections after an accept error.
     accept_at: Option<Instant>,
     warned: Warned,
-    /// When to look at the lifetimes of certificates, if there are any.
+    /// The time of the next check for expiring certificates, or `None` without certificates.
     review_at: Option<Instant>,
     events: Vec<Event>,
     published: u64,
@@ -114,7 +116,8 @@ impl NodeTask {
         true
     }
 
-    /// Begins a round of joining when the machine wants one (`docs/protocol.md` §4.8).
+    /// Starts a join round (one attempt at all seeds) if the endpoint asks for one, and returns
+    /// whether it did (`docs/protocol.md` §4.8).
     fn look_up(&mut self, now: Now) -> bool {
         if !endpoint(&self.shared).poll_lookup() {
             return false;
@@ -125,12 +128,13 @@ impl NodeTask {
         true
     }
 
-    /// The machine tries what is known, and what is due is looked up.
+    /// Passes the seeds' resolved addresses to the endpoint, which joins through them, and starts
+    /// the look-ups that are due.
     fn use_seeds(&mut self, now: Now) {
         let addrs = self.seeds.addrs();
         let has_moved = lock(&self.shared.node.seeds).set_addrs(self.seeds.by_name());
         if has_moved {
-            // For those who wait for a seed that was in the view before its name had an address.
+            // Wake `wait_for_seed`: the seed may have become a member before its name resolved.
             self.shared.board.publish(None, &[]);
             self.seeds.warn_if_unreachable(self.shared.node.addr(), self.shared.node.id);
         }
@@ -138,7 +142,8 @@ impl NodeTask {
         self.seeds.look_up(&self.shared.node, now.mono);
     }
 
-    /// What has come of look-ups, and of changes of the list of seeds.
+    /// Applies the results of seed look-ups. If `has_new_seeds`, first reloads the seed list and
+    /// restarts joining.
     fn take_seeds(&mut self, now: Now, answers: Vec<(u64, seeds::Answer)>, has_new_seeds: bool) {
         if answers.is_empty() && !has_new_seeds {
             return;
@@ -155,7 +160,8 @@ impl NodeTask {
         self.use_seeds(now);
     }
 
-    /// What connections have brought.
+    /// Handles the dial failures, seed updates and reports that other tasks have posted to the
+    /// inbox. Returns whether there were any.
     fn take_inbox(&mut self, now: Now) -> bool {
         let inbox = self.shared.node.inbox.take();
         let has_any = !inbox.is_empty();
@@ -178,7 +184,8 @@ impl NodeTask {
         for count in 0..DATAGRAMS_PER_TURN_MAX {
             match udp.poll_recv_from(cx, &mut self.received) {
                 Poll::Pending => return count > 0,
-                // A peer has a higher limit. This datagram is cut, and counts as lost.
+                // The datagram filled the buffer, so a peer has a higher size limit. Drop it as
+                // truncated, and grow the buffer.
                 Poll::Ready(Ok((len, _)))
                     if len == self.received.len() && len < DATAGRAM_LEN_MAX =>
                 {
@@ -191,8 +198,8 @@ impl NodeTask {
                         security.handle_refusal(now, from, refusal);
                     }
                 }
-                // Some systems report here that an earlier datagram was not wanted, and Windows
-                // that this one was too long.
+                // Some systems report here that an earlier datagram was rejected. Windows also
+                // reports that this one was too long, so grow the buffer.
                 Poll::Ready(Err(error)) => {
                     self.received.resize(DATAGRAM_LEN_MAX, 0);
                     tracing::trace!(target: "chinwag::node", %error, "receiving failed");
@@ -202,12 +209,13 @@ impl NodeTask {
         true
     }
 
-    /// Time, and nothing else: datagrams that wait have been taken in before.
+    /// Handles the timeouts that are due, and returns whether it made progress. Call it after
+    /// `receive`, so that an ack in the socket is not counted as lost.
     fn tick(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         let machine_at = endpoint(&self.shared).poll_timeout();
         let own = [machine_at, self.accept_at, self.review_at];
         let deadline = own.into_iter().flatten().min();
-        // A timer may round up to the next millisecond, and what is due is to be done at once.
+        // A timer may round up to the next millisecond, so also compare the deadline directly.
         let is_due = deadline.is_some_and(|at| at <= now.mono);
         if self.alarm.poll_at(cx, now.mono, deadline).is_pending() && !is_due {
             self.stall.end();
@@ -221,7 +229,8 @@ impl NodeTask {
         if self.review_at.is_some_and(|at| at <= now.mono) {
             self.review_at = review(&self.shared, now);
         }
-        // Kept beyond the lock, because the drop of a link may run user code.
+        // Keep the connection until the endpoint is unlocked, because dropping it may run user
+        // code.
         let mut link = None;
         let last_received = |id| Some(link.insert(self.shared.links.get(id)?).last_received());
         endpoint(&self.shared).handle_timeout(now, last_received);
@@ -257,7 +266,8 @@ impl NodeTask {
         }
     }
 
-    /// Whether the datagram is off this task's hands.
+    /// Sends the datagram in `transmit` to `to`. Returns `false` if the socket is not ready and the
+    /// send must be retried, and `true` if the datagram was sent or dropped.
     fn send_datagram(&mut self, cx: &mut Context<'_>, to: SocketAddr) -> bool {
         if let Some(udp) = &mut self.sockets.udp {
             let to = Address::from(to).seen_from(self.sockets.addr);
@@ -307,10 +317,11 @@ impl NodeTask {
         true
     }
 
-    /// What an event means for those who wait, and what is logged for the operator.
+    /// Logs `event`, begins the leave after an eviction, and wakes the callers of `leave` when the
+    /// leave is complete.
     fn act_on(&mut self, event: &Event) {
         self.was_joined |= matches!(event, Event::Joined(_));
-        // Of a node that never had company the log says what came of each seed instead.
+        // A node that has never joined does not log `Isolated`: it logs why each seed failed.
         if self.was_joined || !matches!(event, Event::Isolated) {
             report(self.shared.node.id, &self.shared.node.cluster, event);
         }
@@ -327,8 +338,8 @@ impl NodeTask {
         self.shared.node.inbox.bell.begin(cx.waker());
         for _ in 0..TURNS_MAX {
             if self.shared.node.life.is_closed() {
-                // §4.15.9: nobody is refused while there are connections that have not said
-                // goodbye.
+                // Keep the listener open until every connection has sent its go-away. Otherwise
+                // peers would take a refused dial for a crash (§4.15.9).
                 let waits = self.shared.links.len() > 0 && !self.shared.node.life.ends_abruptly();
                 return if waits { Poll::Pending } else { Poll::Ready(()) };
             }
@@ -350,7 +361,8 @@ impl NodeTask {
     }
 }
 
-/// Warns of certificates and revocation lists that expire. Returns when to look again.
+/// Logs warnings about expiring certificates and revocation lists. Returns the time of the next
+/// check, or `None` without certificates.
 fn review(shared: &Shared, now: Now) -> Option<Instant> {
     shared.node.security.as_ref()?.review(now)
 }

@@ -1,4 +1,4 @@
-//! [`WeakNode`]: a node for those who must not keep it alive.
+//! [`WeakNode`]: a handle that does not keep its node alive.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -7,15 +7,16 @@ use crate::base::node_runtime::NodeRuntime;
 use crate::node::handle::Node;
 use crate::serve::shared::Shared;
 
-/// A [`Node`] that is not kept alive by it: for the tasks and services of an extension, which would
-/// otherwise outlive their user's wish to end the node by dropping it. From [`Node::downgrade`].
+/// A handle to a [`Node`] that does not keep the node alive, made by [`Node::downgrade`]. Store it
+/// in tasks and services, so that the node still ends when the user drops the last `Node`.
 ///
-/// Keep what [`upgrade`](Self::upgrade) gives for one step of work, not over a wait without a
-/// bound.
+/// Hold the result of [`upgrade`](Self::upgrade) for one step of work, never across an unbounded
+/// wait.
 #[derive(Clone)]
 pub struct WeakNode {
     runtime: NodeRuntime,
-    /// Weak, because interceptors, selectors and providers of the node may hold a `WeakNode`.
+    /// The node's state. The reference is weak to avoid a cycle: the node's own interceptors,
+    /// selectors and seed providers may hold a `WeakNode`.
     shared: Weak<Shared>,
 }
 
@@ -29,7 +30,8 @@ impl WeakNode {
         self.runtime.clone()
     }
 
-    /// The node; `None` once it has ended, by the drop of its last handle or by [`Node::shutdown`].
+    /// Returns the node, or `None` after its last handle was dropped or [`Node::shutdown`] was
+    /// called.
     pub fn upgrade(&self) -> Option<Node> {
         let shared = self.shared.upgrade().filter(|shared| !shared.node.life.is_closed())?;
         shared.handle().map(Node::from_handle)
