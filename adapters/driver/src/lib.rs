@@ -1,6 +1,6 @@
-//! chinwag turns Rust programs into a cluster: the nodes in them find each other, know who is
-//! alive, share one causal clock, and call each other's services. There is no server to run and no
-//! coordinator.
+//! chinwag turns Rust programs into a cluster. The nodes in these programs find each other, know
+//! which members are alive, share one causal clock, and call each other's services. There is no
+//! server to run and no coordinator.
 //!
 //! A program adds one adapter, which re-exports this crate: `chinwag-tokio`, `chinwag-smol`,
 //! `chinwag-compio` or `chinwag-async-std`. A library of services or extensions depends on this
@@ -82,16 +82,16 @@
 //! [simulation]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
 //! [from-datacake]: https://github.com/chinwag-rs/chinwag/blob/main/docs/from-datacake.md
 //!
-//! The feature `secure` brings encryption, [`Builder::secret`], and `macros` brings `#[message]`
-//! and `#[service]`; the adapters have both on by default. `json`, `cbor` and `prost` bring
-//! [bodies in those formats](codec), and `tower` makes a client a `tower::Service`.
-//! `uuid` lets a message hold a `Uuid`; [`with`] has wrappers for other foreign types.
-//! `serde` reads and writes [`Config`] and [`protocol::rpc::Config`], and writes [`Stats`],
-//! [`Member`], [`Event`] and [`Snapshot`]; `metrics` hands statistics to the crate of that name;
-//! `fuzzing` is for chinwag's own fuzz targets and benches. It needs Rust 1.88 or newer.
+//! The feature `secure` enables encryption ([`Builder::secret`]), and `macros` enables `#[message]`
+//! and `#[service]`. The adapters have both on by default. `json`, `cbor` and `prost` add [bodies
+//! in those formats](codec), and `tower` makes a client a `tower::Service`. `uuid` lets a message
+//! hold a `Uuid`; [`with`] has wrappers for other foreign types. `serde` reads and writes
+//! [`Config`] and [`protocol::rpc::Config`], and writes [`Stats`], [`Member`], [`Event`] and
+//! [`Snapshot`]. `metrics` reports statistics to the crate of that name. `fuzzing` is for chinwag's
+//! own fuzz targets and benches. The crate needs Rust 1.88 or newer.
 //!
-//! What it is not: it has no server of its own and no coordinator, it gives no consensus, and it
-//! stores nothing. During a partition both sides keep running.
+//! chinwag has no server or coordinator, provides no consensus, and stores nothing. During a
+//! partition both sides keep running.
 //!
 //! # How it is built
 //!
@@ -124,7 +124,7 @@ mod serve;
 #[forbid(unsafe_code)]
 mod stats;
 
-/// What the code of the macros names. It is no part of the API.
+/// Items used by macro-generated code. They are not part of the API.
 #[doc(hidden)]
 pub mod __private {
     pub use std::string::String;
@@ -156,10 +156,10 @@ pub use chinwag_core::layout::Layout;
 pub use chinwag_core::membership::{Config, Event, Member};
 pub use chinwag_core::rpc::{Code, Status};
 pub use chinwag_core::select::Consistency;
-/// The archive format of messages, in the version that chinwag uses. With it a program needs no
-/// dependency of its own on rkyv: a derive names it by `#[rkyv(crate = chinwag::rkyv)]`.
+/// The serialization library for messages, in the version that chinwag uses. A program needs no
+/// rkyv dependency of its own if its derives have `#[rkyv(crate = chinwag::rkyv)]`.
 pub use rkyv;
-/// TLS, in the version that chinwag uses: for [`Builder::crypto_provider`].
+/// The TLS library, in the version that chinwag uses. [`Builder::crypto_provider`] takes its types.
 #[cfg(feature = "secure")]
 pub use rustls;
 
@@ -188,7 +188,8 @@ pub use node::on;
 pub use node::on::NodeOn;
 pub use serve::context::Context;
 
-// Each of these names is also at the root, where programs of every release look for it.
+// These modules' items are also exported at the root, so programs that import them from there
+// compile.
 #[doc(hidden)]
 pub use self::{
     client::*, cluster::*, error::*, messages::*, monitoring::*, security::*, select::*, server::*,
