@@ -1,5 +1,5 @@
-//! [`Balanced`]: calls to whichever member a selector chooses, and to another one when that did not
-//! work.
+//! [`Balanced`]: a client that calls the member that a selector chooses, and retries a failed call
+//! on another member.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -32,42 +32,45 @@ use crate::message::method::{Message, Method, Received, Streaming, stream_finger
 use crate::serve::service::{Handler, Service, StreamHandler};
 use crate::serve::shared::Shared;
 
-/// How often a choice asks the selector for one member before it asks for several.
+/// The most times that `choose` asks the selector for a single member before it asks for several.
 const TURNS_MAX: usize = 16;
 
-/// Members that are dialled at once after a slow dial, before a call has chosen them.
+/// The most members that are dialled in advance, before any call has chosen them, after one dial
+/// was slow.
 const DIALS_AHEAD_MAX: usize = 64;
 
-/// Calls to the service `S` of any member; see [`Node::balanced`](crate::Node::balanced). Clones
-/// share one budget for retries.
+/// A client that spreads calls to the service `S` over the members; see
+/// [`Node::balanced`](crate::Node::balanced). Clones share one retry budget.
 ///
 /// A member whose last dial failed, or took longer than [`BALANCED_DIAL_WAIT`], is skipped until a
-/// dial succeeds. That costs no attempt, and the dial is repeated in the background. Such a member
-/// is called only if no other one is left.
+/// dial succeeds. Skipping does not count as an attempt, and the dial is repeated in the
+/// background. Such a member is called only if no other member is left.
 ///
-/// A call waits for room at its member until its deadline. After each `room_wait_max` of that, it
-/// moves to a member for which no call waits, if there is one. That costs no attempt either.
+/// If the chosen member has no capacity, the call waits until its deadline. Each time it has waited
+/// for `room_wait_max`, it moves to a member for which no call is waiting, if there is one. Moving
+/// does not count as an attempt either.
 ///
-/// A call that failed is tried on another member
+/// A failed call is retried on another member
 ///
 /// * if it is certain that no handler has run ([`Status::may_have_run`] is `false`): the member was
 ///   gone, overloaded, going away, or has no such service or method;
 /// * if the method is [`IDEMPOTENT`](Message::IDEMPOTENT) and the connection or the member was lost
 ///   while it was under way.
 ///
-/// It is not tried again when the handler answered, with whatever; when its time is over; when it
-/// is too large. There are as many attempts as [`attempts`](Balanced::attempts) says, all of them
-/// within one deadline, and no more retries than the budget has: each call adds a fifth of one to
-/// it, so that when everything fails, the load rises by a fifth and not to a multiple.
-/// A retry is free if the member was gone, was leaving, or has no such service or method.
+/// A call is not retried if the handler answered (even with an error), if its deadline has passed,
+/// or if it is too large. [`attempts`](Balanced::attempts) limits the number of attempts, which all
+/// share one deadline. The retry budget limits them too: each call adds a fifth of a retry to it,
+/// so the load rises by only a fifth when every call fails. A retry is not charged to the budget if
+/// the member was gone, was leaving, or has no such service or method.
 ///
-/// After a member that was overloaded the call waits before it goes on, for a random part of 10 ms
-/// at first and of twice as much each time, and may then return to a member that it has tried.
+/// After an `Overloaded` status, the call waits for a random time before the retry: up to 10 ms at
+/// first, and the bound doubles each time. The call may then return to a member that it has already
+/// tried.
 pub struct Balanced<S> {
     target: Target,
-    /// The node's own, unless there is one here.
+    /// The selector that chooses members. `None` means the node's selector.
     selector: Option<Arc<dyn NodeSelector>>,
-    /// Everybody, unless there is one here.
+    /// The group of members that may be called. `None` means all members.
     group: Option<Group>,
     attempts: u32,
     budget: Arc<RetryBudget>,
@@ -77,7 +80,8 @@ pub struct Balanced<S> {
 call_options!(Balanced);
 
 impl<S: Service> Balanced<S> {
-    /// Whom it calls is said for each attempt.
+    /// Creates a client with the default settings and a new retry budget. `target.peer` is ignored,
+    /// because each attempt chooses its own member.
     pub(crate) fn new(target: Target) -> Self {
         Self {
             target: Target { is_balanced: true, ..target },
@@ -89,35 +93,37 @@ impl<S: Service> Balanced<S> {
         }
     }
 
-    /// The same for a handler: all handlers of the node share one budget.
+    /// Creates a client for calls made inside a handler. All such clients of a node share one retry
+    /// budget.
     pub(super) fn nested(target: Target) -> Self {
         Self { budget: target.shared.nested_retries.clone(), ..Self::new(target) }
     }
 
-    /// Who chooses. Default the node's selector. One that always chooses the same for a key
-    /// ([`Rendezvous`](crate::Rendezvous)) has its next choice be the next attempt's.
+    /// Sets the selector that chooses members. The default is the node's selector. If the selector
+    /// has a fixed order for a key ([`Rendezvous`](crate::Rendezvous)), retries follow that order.
     #[must_use]
     pub fn selector(mut self, selector: impl NodeSelector + 'static) -> Self {
         self.selector = Some(Arc::new(selector));
         self
     }
 
-    /// Calls members of `group` alone.
+    /// Restricts calls to the members of `group`.
     #[must_use]
     pub fn among(mut self, group: &Group) -> Self {
         self.group = Some(group.clone());
         self
     }
 
-    /// Attempts at one call, the first one included: at least 1. Default
-    /// [`RETRY_ATTEMPTS_DEFAULT`].
+    /// Sets the maximum number of attempts per call, including the first. 0 counts as 1. The
+    /// default is [`RETRY_ATTEMPTS_DEFAULT`].
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts.max(1);
         self
     }
 
-    /// Calls some member, and waits for the answer.
+    /// Calls a member that the selector chooses, retries as described for this type, and returns
+    /// the reply.
     ///
     /// # Errors
     /// The status of the last attempt. [`Code::Unavailable`] if there is no other member at all.
@@ -129,7 +135,7 @@ impl<S: Service> Balanced<S> {
         self.call_method::<M>(message).await
     }
 
-    /// [`Balanced::call`] of any [`Method`].
+    /// Calls like [`Balanced::call`], but accepts any [`Method`].
     ///
     /// # Errors
     /// As [`Balanced::call`].
@@ -153,9 +159,10 @@ impl<S: Service> Balanced<S> {
 
     /// Opens a streaming call on some member, as [`Client::open`](crate::Client::open) does.
     ///
-    /// If the caller sends no chunks, as in a subscription, a call that a member refuses before
-    /// its handler runs moves to another member. A call that sends chunks stays with the first
-    /// member that is reached, so use [`among`](Balanced::among) if only some have the service.
+    /// If the method has no chunks from the caller, as in a subscription, and a member refuses the
+    /// call before its handler runs, the call moves to another member. A call that sends chunks
+    /// stays with the first member that is reached, so use [`among`](Balanced::among) if only some
+    /// members have the service.
     ///
     /// # Errors
     /// As [`Balanced::call`].
@@ -169,7 +176,8 @@ impl<S: Service> Balanced<S> {
         self.open_with::<M>(request, &[]).await
     }
 
-    /// [`Balanced::open`] of any [`Streaming`] method, with bytes beside the request.
+    /// Opens a call like [`Balanced::open`], but accepts any [`Streaming`] method, and sends
+    /// `attachments` (raw bytes) with the request.
     ///
     /// # Errors
     /// As [`Balanced::call`].
@@ -189,8 +197,9 @@ impl<S: Service> Balanced<S> {
         self.clone().open_next(outbound, Attempts::begin(self)).await
     }
 
-    /// Opens the call on the next member that takes it. The future is boxed because the call that
-    /// it returns can come back here.
+    /// Opens the streaming call on the next member, and retries while `attempts` allows it. The
+    /// future is boxed because it is recursive: the returned call runs this function again if its
+    /// member refuses it.
     fn open_next<M: Streaming>(
         self,
         request: OutboundRequest,
@@ -216,8 +225,9 @@ impl<S: Service> Balanced<S> {
         })
     }
 
-    /// Calls `member`, and adds to `tried` whom it has called in the end. A call that has waited
-    /// for `room_wait_max` without being sent moves to a member for which no call waits.
+    /// Makes one attempt at a unary call, starting at `member`, and returns the result. Each time
+    /// the call has waited unsent for `room_wait_max`, it moves to a member for which no call is
+    /// waiting, if there is one. Only the last member is added to `tried`.
     async fn attempt(
         &self,
         mut member: NodeId,
@@ -250,7 +260,9 @@ impl<S: Service> Balanced<S> {
         }
     }
 
-    /// Returns another member than `full` that can be reached, and for which no call waits.
+    /// Returns a member to which a call can move while the member `full` has no capacity. The
+    /// member is not in `tried`, has no failed or slow dial on record, and has no calls waiting for
+    /// it.
     fn choose_roomy(&self, full: NodeId, tried: &Picks) -> Option<NodeId> {
         let Shared { links, node, .. } = &**self.target.shared;
         self.choose(tried, |member| {
@@ -261,8 +273,9 @@ impl<S: Service> Balanced<S> {
         })
     }
 
-    /// Waits until members that were overloaded may have room again. `false` if the deadline would
-    /// pass first.
+    /// Sleeps for a random backoff before a retry. `overloaded` is the number of attempts that
+    /// ended with `Overloaded`. Returns `false`, without sleeping, if the backoff would reach
+    /// `deadline`.
     pub(super) async fn pause(&self, overloaded: u32, deadline: Option<Instant>) -> bool {
         let runtime = &*self.target.shared.node.runtime;
         let until = runtime.now().mono + backoff(overloaded, runtime.seed());
@@ -273,7 +286,9 @@ impl<S: Service> Balanced<S> {
         has_time
     }
 
-    /// The member for the next attempt: a new one, or where all were overloaded any of them.
+    /// Returns a member for the next attempt that is not in `tried`, preferably a reachable one. If
+    /// none is left and the `last` attempt ended with `Overloaded`, clears `tried` and chooses
+    /// again. Otherwise returns `None`.
     async fn choose_for(
         &self,
         last: &Status,
@@ -283,7 +298,7 @@ impl<S: Service> Balanced<S> {
         loop {
             match self.choose(tried, |_| true) {
                 Some(first) if !self.target.shared.links.is_connected(first) => {
-                    // Boxed, so that calls to connected members do not carry the room for it.
+                    // Boxed, so that this rare path does not enlarge the future of every call.
                     return Some(Box::pin(self.choose_reachable(first, tried, deadline)).await);
                 }
                 None if last.code == Code::Overloaded && !tried.is_empty() => tried.clear(),
@@ -292,8 +307,9 @@ impl<S: Service> Balanced<S> {
         }
     }
 
-    /// Returns `first` once it is connected, or else the selector's next choice that is. If none
-    /// is, returns the one whose dial is most likely to succeed.
+    /// Returns `first` if it can be connected to after a short wait, or else the selector's next
+    /// choice outside `tried` that can. If there is none, returns the member whose dial is most
+    /// likely to succeed. A node that is leaving returns `first` at once.
     async fn choose_reachable(
         &self,
         first: NodeId,
@@ -340,8 +356,11 @@ impl<S: Service> Balanced<S> {
         best.1
     }
 
-    /// A dial was slow, and others may be too, as for a guest behind a load balancer. They begin
-    /// now and no call waits for them, so that each does not hold up a call of its own.
+    /// Starts background dials to up to `DIALS_AHEAD_MAX` members that have not been dialled yet,
+    /// and marks the dials as slow so that calls skip these members until they are connected.
+    ///
+    /// Runs after one dial was slow. Others may be slow too, as for a guest (a caller that is not a
+    /// member) behind a load balancer, and each would delay another call.
     fn dial_others(&self, now: Now) {
         let Shared { links, board, .. } = &**self.target.shared;
         let (group, everybody) = (self.group.as_ref().map(Group::topology), board.topology());
@@ -360,10 +379,12 @@ impl<S: Service> Balanced<S> {
         Some(Destination::new(addr, Some(member)))
     }
 
-    /// Returns the selector's first choice that is not in `passed` and that `accepts` takes.
+    /// Returns the selector's first choice that is not in `passed` and for which `accepts` returns
+    /// `true`.
     ///
-    /// It asks for one member while that brings new ones, so that a rotation stays even. Then it
-    /// asks for two, three and all, which a selector with a fixed order needs.
+    /// Asks the selector for a single member as long as that yields new members, so that
+    /// round-robin selection stays even. Then asks for two, three and all members, because a
+    /// selector with a fixed order always returns the same single member.
     fn choose(&self, passed: &[NodeId], mut accepts: impl FnMut(NodeId) -> bool) -> Option<NodeId> {
         let shared = &self.target.shared;
         let group = self.group.as_ref().map(Group::topology);
@@ -395,7 +416,7 @@ impl<S: Service> Balanced<S> {
     }
 }
 
-/// The attempts at one call so far.
+/// The retry state of one balanced call: its deadline, the members tried, and how they failed.
 struct Attempts {
     deadline: Option<Instant>,
     tried: Picks,
@@ -404,7 +425,7 @@ struct Attempts {
     overloaded: u32,
     /// The status of the last attempt.
     last: Status,
-    /// Whether the last attempt has failed in a way that rules out another one.
+    /// Whether the last attempt failed with a status that must not be retried.
     is_final: bool,
     /// Whether a handler may have run in any attempt.
     may_have_run: bool,
@@ -424,7 +445,9 @@ impl Attempts {
         }
     }
 
-    /// Returns the member for the next attempt, or `None` if there is to be none.
+    /// Returns the member for the next attempt. For a retry, first charges the retry budget and
+    /// backs off, where the last status requires it. Returns `None` if the last failure is final,
+    /// or if attempts, members, budget or time have run out.
     async fn next<S: Service>(&mut self, client: &Balanced<S>) -> Option<NodeId> {
         if self.is_final || self.count >= client.attempts {
             return None;
@@ -458,14 +481,16 @@ impl Attempts {
         self.last = status;
     }
 
-    /// Returns the status of the whole call.
+    /// Returns the error of the whole call: the last attempt's status, marked as "may have run" if
+    /// a handler may have run in any attempt. Yields now and then, so that a loop of failing calls
+    /// does not block the thread.
     async fn give_up<S>(self, client: &Balanced<S>) -> Status {
         client.target.shared.node.quick_calls.extend().await;
         if self.may_have_run { self.last.having_run() } else { self.last }
     }
 }
 
-/// Whether another member may do what this one did not.
+/// Returns whether a call that failed with `status` may be retried on another member.
 fn is_worth_another(status: &Status, is_idempotent: bool) -> bool {
     match status.code {
         Code::TooLarge | Code::DeadlineExceeded | Code::Cancelled => false,
@@ -476,8 +501,9 @@ fn is_worth_another(status: &Status, is_idempotent: bool) -> bool {
     }
 }
 
-/// Whether a retry after `status` is charged to the budget. It is not if the call only went to the
-/// wrong member, because that member has done no work for it and is not overloaded.
+/// Returns whether a retry after `status` is charged to the retry budget. The retry is free if the
+/// member was gone, unavailable or lacks the method, and no handler ran: such a member did no work
+/// and is not overloaded.
 fn is_charged(status: &Status) -> bool {
     use Code::{PeerGone, Unavailable, UnknownMethod, UnknownService};
     status.may_have_run()
@@ -506,8 +532,9 @@ impl<S> fmt::Debug for Balanced<S> {
     }
 }
 
-/// Returns how long a call waits after members were `overloaded` so many times. It is random,
-/// because callers that are refused together must not come back together.
+/// Returns a random wait before a retry. Its upper bound doubles, up to a limit, with `overloaded`,
+/// the number of attempts that ended with `Overloaded`. It is random so that callers that were
+/// refused together do not retry together.
 fn backoff(overloaded: u32, seed: u64) -> Duration {
     let most = RETRY_WAIT_MIN * (1 << (overloaded - 1).min(RETRY_WAIT_DOUBLINGS));
     Duration::from_nanos(Rng::new(seed).below_u64(nanos(most)))

@@ -19,13 +19,13 @@ use crate::message::method::{
 };
 use crate::serve::service::{Handler, Service, StreamHandler};
 
-/// Calls to the service `S` of one member. Cheap to make, to clone and to change; it holds no
-/// connection and does not keep the node alive.
+/// A client for the service `S` of one member. It is cheap to create, clone and configure. It holds
+/// no connection and does not keep the node alive.
 ///
-/// The connection is the node's, shared by all clients and used both ways. It is opened by the
-/// first call that needs it. When as many calls are open on it as the peer accepts, further ones
-/// wait until their deadlines, and callers take turns. A client and its clones are one caller,
-/// whose calls begin in order.
+/// The connection belongs to the node, is shared by all clients, and carries calls in both
+/// directions. The first call that needs the connection opens it. When the peer's limit of open
+/// calls is reached, further calls wait until their deadlines, and the waiting callers are served
+/// in rotation. A client and its clones count as one caller, whose calls begin in order.
 pub struct Client<S> {
     target: Target,
     service: PhantomData<fn() -> S>,
@@ -38,7 +38,7 @@ impl<S> Client<S> {
         Self { target, service: PhantomData }
     }
 
-    /// The member that is called.
+    /// Returns the id of the member that this client calls.
     pub fn peer(&self) -> NodeId {
         self.target.peer
     }
@@ -48,12 +48,12 @@ impl<S: Service> Client<S> {
     const MAILBOX: MailboxId =
         if S::HAS_OWN_MAILBOX { MailboxId::of_service(S::NAME) } else { MailboxId::SHARED };
 
-    /// Calls, and waits for the answer. Dropping the future cancels the call, which the handler
-    /// feels.
+    /// Calls the member with `message` and returns the reply. Dropping the future cancels the call,
+    /// also at the handler.
     ///
     /// # Errors
-    /// A [`Status`]: the handler's own, or what kept the call from it. [`Status::may_have_run`]
-    /// says whether the handler may have.
+    /// The [`Status`] that the handler returned, or one that says why the call failed otherwise.
+    /// [`Status::may_have_run`] says whether the handler may have run.
     pub async fn call<M: Message>(&self, message: &M) -> Result<Received<M::Reply>, Status>
     where
         S: Handler<M>,
@@ -63,7 +63,7 @@ impl<S: Service> Client<S> {
         receive::<M>(arrived.body)
     }
 
-    /// [`Client::call`] of any [`Method`].
+    /// Calls like [`Client::call`], but accepts any [`Method`].
     ///
     /// # Errors
     /// As [`Client::call`].
@@ -79,7 +79,7 @@ impl<S: Service> Client<S> {
         receive::<M>(arrived.body)
     }
 
-    /// [`Client::call`] of a method whose request is [`Raw`].
+    /// Calls like [`Client::call`], for a method whose request is [`Raw`] bytes.
     ///
     /// # Errors
     /// As [`Client::call`].
@@ -94,7 +94,8 @@ impl<S: Service> Client<S> {
         receive::<M>(arrived.body)
     }
 
-    /// A call with more to it: metadata of its own, and that of the answer.
+    /// Returns a builder for one call that has its own headers or attachments, or that needs those
+    /// of the reply.
     ///
     /// ```
     /// # use chinwag::{Client, Context, Handler, Message, Methods, Reply, Service, Status, View};
@@ -128,10 +129,13 @@ impl<S: Service> Client<S> {
         }
     }
 
-    /// Sends a message that is not answered, and waits while its receiver has no room. While
-    /// neither node is declared gone, an accepted message begins exactly once or is refused, in
-    /// order within its [mailbox](Service::HAS_OWN_MAILBOX). [`Client::flush`] says whether all
-    /// began.
+    /// Sends a one-way message, which gets no reply. Waits while the receiver has no capacity, and
+    /// returns once this node has accepted the message for delivery.
+    ///
+    /// Unless either node is declared gone, the handler of an accepted message starts exactly once,
+    /// or the receiver refuses the message. Handlers start in order within a
+    /// [mailbox](Service::HAS_OWN_MAILBOX), the receiver's queue of one-way messages.
+    /// [`Client::flush`] reports whether all handlers have started.
     ///
     /// ```
     /// # use chinwag::{Client, Handler, Message, Status};
@@ -147,18 +151,20 @@ impl<S: Service> Client<S> {
     /// # }
     /// ```
     ///
-    /// The client's timeout and deadline bound the wait alone: the message has none. The node's
-    /// default timeout counts from the receiver's last progress. A send that fails or is dropped
-    /// has sent nothing, so it can be a branch of `select!`.
+    /// The client's timeout and deadline limit only the wait for capacity: the message itself has
+    /// no deadline. The node's default timeout counts from the receiver's last progress. A send
+    /// that fails or is dropped has sent nothing, so it can be a branch of `select!`.
     ///
-    /// Two full mailboxes can wait for each other's handlers. So in a handler, once the receiver
-    /// has begun nothing for `room_wait_max`, the message is queued as by [`Client::one_way`].
-    /// So are those of further handlers, at once, until it has begun.
+    /// The handlers of two full mailboxes could deadlock by sending to each other. So inside a
+    /// handler, the wait ends once the receiver has started no handler for `room_wait_max`, and the
+    /// message is queued as by [`Client::one_way`]. Until the handler of that message has started,
+    /// further handlers queue their messages without waiting.
     ///
-    /// To a member of a release without mailboxes, the message goes as a call.
+    /// If the member runs an older release without mailboxes, the message is sent as a call.
     ///
     /// # Errors
-    /// A [`Status`] that says why it was not accepted: `DeadlineExceeded` if no room came in time.
+    /// A [`Status`] that says why the message was not accepted: `DeadlineExceeded` if the receiver
+    /// had no capacity in time.
     pub async fn send<M: Message>(&self, message: &M) -> Result<(), Status>
     where
         S: Handler<M>,
@@ -166,7 +172,7 @@ impl<S: Service> Client<S> {
         self.send_method::<M>(message).await
     }
 
-    /// [`Client::send`] of any [`Method`].
+    /// Sends like [`Client::send`], but accepts any [`Method`].
     ///
     /// # Errors
     /// As [`Client::send`].
@@ -177,13 +183,16 @@ impl<S: Service> Client<S> {
         self.target.send_one_way(Self::MAILBOX, self.outbound::<M>(request)?).await
     }
 
-    /// [`Client::send`] without waiting: the message is queued until its receiver has room. A
-    /// timeout or deadline that was set on the client, or that a handler's client has inherited,
-    /// travels with the message and drops it, or its handler. The node's default timeout does not.
+    /// Sends like [`Client::send`], but never waits: the message is queued until its receiver has
+    /// capacity.
+    ///
+    /// A timeout or deadline that was set on the client, or that a handler's client has inherited,
+    /// travels with the message. When it expires, the message or its running handler is dropped.
+    /// The node's default timeout does not apply.
     ///
     /// # Errors
-    /// A [`Status`] that says why it was not accepted: `Overloaded` while `request_budget` bytes of
-    /// messages wait for the mailbox.
+    /// A [`Status`] that says why the message was not accepted: `Overloaded` while `request_budget`
+    /// bytes of messages are queued for the mailbox.
     pub fn one_way<M: Message>(&self, message: &M) -> Result<(), Status>
     where
         S: Handler<M>,
@@ -191,22 +200,23 @@ impl<S: Service> Client<S> {
         self.target.one_way(Self::MAILBOX, self.outbound::<M>(message)?)
     }
 
-    /// Waits until the handlers of all one-way messages have begun that this node has accepted for
-    /// the service's mailbox at the member, through whichever client. Timeouts are as for
+    /// Waits until the member has started the handlers of all one-way messages that this node has
+    /// accepted so far for the service's mailbox, through any client. Timeouts are as for
     /// [`Client::send`]. The member confirms messages in batches, after the first polls of their
     /// handlers, so a handler that blocks its thread delays the flush.
     ///
     /// # Errors
-    /// `DeadlineExceeded` if messages still wait; they stay queued. Otherwise, how many messages
-    /// may not have begun, and why. A loss is reported once to each client that was made or cloned
-    /// before it, and to any client while none has been told. A member of a release without
-    /// mailboxes confirms nothing that [`Client::one_way`] sent.
+    /// `DeadlineExceeded` if messages are still waiting; they stay queued. Any other status says
+    /// how many messages may be lost, and why. A loss is reported once to each client that was
+    /// created or cloned before the loss. A loss that no client has seen yet is also reported to a
+    /// newer client. A member that runs an older release without mailboxes confirms nothing that
+    /// [`Client::one_way`] sent.
     pub async fn flush(&self) -> Result<(), Status> {
         self.target.flush(Self::MAILBOX).await
     }
 
-    /// Opens a call whose ends send chunks. It is open at once, before the handler has seen it;
-    /// whether there is one shows in the chunks or in the reply.
+    /// Opens a streaming call, in which caller and handler can send chunks. Returns without waiting
+    /// for the member, so a missing handler is reported later, in place of a chunk or of the reply.
     ///
     /// ```
     /// # use chinwag::{Client, Message, Methods, Never, Raw};
@@ -227,7 +237,7 @@ impl<S: Service> Client<S> {
     /// ```
     ///
     /// # Errors
-    /// What kept it from being opened; as [`Client::call`].
+    /// A status that says why the call could not be opened, as for [`Client::call`].
     pub async fn open<M: Streaming<Request = M>>(
         &self,
         request: &M,
@@ -238,7 +248,8 @@ impl<S: Service> Client<S> {
         self.open_with::<M>(request, &[]).await
     }
 
-    /// [`Client::open`] of any [`Streaming`] method, with bytes beside the request.
+    /// Opens a call like [`Client::open`], but accepts any [`Streaming`] method, and sends
+    /// `attachments` (raw bytes) with the request.
     ///
     /// # Errors
     /// As [`Client::open`].
@@ -273,7 +284,7 @@ impl<S: Service> Client<S> {
     }
 }
 
-/// A call that is being put together; see [`Client::request`].
+/// A builder for one call with its own headers and attachments; see [`Client::request`].
 #[must_use = "nothing is sent before `send`"]
 pub struct Request<'a, S, M: Method> {
     client: &'a Client<S>,
@@ -284,7 +295,7 @@ pub struct Request<'a, S, M: Method> {
 }
 
 impl<S: Handler<M>, M: Method> Request<'_, S, M> {
-    /// Adds metadata, after the client's own.
+    /// Adds a header to this call, after the client's headers.
     ///
     /// # Errors
     /// As [`Client::header`].
@@ -293,15 +304,17 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
         Ok(self)
     }
 
-    /// Puts bytes beside the request: they are copied neither into it nor out of it. At most
-    /// [`ATTACHMENTS_MAX`](chinwag_core::rpc::config::ATTACHMENTS_MAX); they count as part of the
-    /// message.
+    /// Adds an attachment: raw bytes that travel with the request and are not copied into or out of
+    /// its body. A request may have at most
+    /// [`ATTACHMENTS_MAX`](chinwag_core::rpc::config::ATTACHMENTS_MAX) attachments. Their bytes
+    /// count towards the size of the message.
     pub fn attach(mut self, bytes: impl Into<Bytes>) -> Self {
         self.attachments.push(bytes.into());
         self
     }
 
-    /// Calls, and waits for the answer, as [`Client::call`] does.
+    /// Makes the call as [`Client::call`] does, and returns the reply with its headers and
+    /// attachments.
     ///
     /// # Errors
     /// As [`Client::call`].
@@ -311,7 +324,7 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
         Ok(Reply { headers, attachments: attachments.into(), body: receive::<M>(body)? })
     }
 
-    /// Sends it as a message that is not answered, as [`Client::one_way`] does.
+    /// Queues the request as a one-way message, which gets no reply, as [`Client::one_way`] does.
     ///
     /// # Errors
     /// As [`Client::one_way`].
@@ -325,15 +338,15 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
     }
 }
 
-/// An answer with all that came with it.
+/// The reply to a call, with its headers and attachments.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Reply<M: Method> {
-    /// What the handler set with [`Context::set_header`](crate::Context::set_header).
+    /// The headers that the handler set with [`Context::set_header`](crate::Context::set_header).
     pub headers: Headers,
-    /// What the handler put beside the answer with [`Context::attach`](crate::Context::attach).
+    /// The raw bytes that the handler added with [`Context::attach`](crate::Context::attach).
     pub attachments: Vec<Bytes>,
-    /// The body of the answer.
+    /// The value that the handler returned.
     pub body: Received<M::Reply>,
 }
 
@@ -343,7 +356,8 @@ impl<M: Method> fmt::Debug for Reply<M> {
     }
 }
 
-/// Returns a request that can be kept.
+/// Encodes `body` into a request for the method `M` of the service `S`. Unlike the result of
+/// `packed`, the request does not hold the encoder's scratch buffer, so it can be stored.
 #[inline(always)]
 pub(crate) fn outbound<S: Service, M: Method>(
     body: &M::Request,
@@ -354,7 +368,8 @@ pub(crate) fn outbound<S: Service, M: Method>(
     Ok(request)
 }
 
-/// Returns a request for a [`Source`] that is polled at once.
+/// Encodes `body` into a request for the method `M` of the service `S`. The request may still hold
+/// the encoder's scratch buffer, so use it only in a [`Source`] whose call is polled at once.
 #[inline(always)]
 fn packed<S: Service, M: Method>(
     body: &M::Request,
@@ -370,7 +385,8 @@ fn packed<S: Service, M: Method>(
     })
 }
 
-/// The reply, once it is known to be one.
+/// Converts the bytes of a reply to the reply type of `M`. Fails with `Code::Internal` if they are
+/// malformed.
 #[inline]
 pub(crate) fn receive<M: Method>(body: Bytes) -> Result<Received<M::Reply>, Status> {
     let malformed = |error| Status::new(Code::Internal, format!("{error} (the reply)"));

@@ -1,5 +1,7 @@
-//! [`Courier`]: the task of an outbox. It carries the channel from link to link until the peer's
-//! run is gone, or reads it to the handlers of this node (`docs/protocol.md` §5.6.2).
+//! [`Courier`]: the background task of an outbox, the queue of one-way messages to one mailbox of a
+//! peer. The task moves the outbox from connection to connection until the peer's run (one process
+//! lifetime) has ended. If the peer is this node, the task starts the handlers itself
+//! (`docs/protocol.md` §5.6.2).
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -21,33 +23,34 @@ use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::one_way::{Opener, Parcel, Pause};
 use crate::serve::shared::SharedRef;
 
-/// How long an idle outbox without a link stays.
+/// The time for which an outbox stays open while it is idle and has no usable connection.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// The wait before the next dial while the node has as many connections as it may, or leaves and
-/// backs off.
+/// The wait before an outbox tries to dial again, if the node is at its connection limit, or is
+/// leaving and its last dial failed.
 const DIAL_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) struct Courier {
-    /// The peer. Its options are not used.
+    /// The peer that the messages go to. The call options in it are not used.
     target: Target,
     outbox: Arc<Outbox>,
     alarm: Alarm,
-    /// The link that the channel is attached to, and the one that it waits for.
+    /// Registrations that wake this task: `present` for the connection that the outbox is attached
+    /// to, and `next` for the connection that it waits to move to.
     present: Option<Watch>,
     next: Option<Watch>,
-    /// Since when the outbox has been idle and without a link.
+    /// The time since which the outbox has been idle and without a usable connection.
     idle_since: Option<Instant>,
 }
 
-/// What a channel has to wait for.
+/// The event that the task of an outbox must wait for next.
 #[derive(PartialEq, Eq)]
 enum Want {
-    /// News of its present link, or a message.
+    /// An event on the current connection, such as an acknowledgement, or a new message.
     News,
-    /// Another link.
+    /// A new connection, because the outbox has work and its current connection cannot do it.
     Link,
-    /// Nothing: it is idle, and has no link.
+    /// No event: the outbox is idle and has no usable connection, so it closes after `LINGER`.
     Nothing,
 }
 
@@ -73,7 +76,8 @@ impl Courier {
         self.target.shared.node.runtime.now()
     }
 
-    /// Ready once the outbox is closed.
+    /// Drives the outbox of a remote peer: processes acknowledgements and timers, and finds a new
+    /// connection when one is needed. Returns `Ready` once the outbox is closed.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             self.outbox.bell.begin(cx.waker());
@@ -82,7 +86,8 @@ impl Courier {
             if let Some(link) = &link {
                 Watch::renew(&mut self.present, link, cx.waker());
             }
-            // Before the receipts are taken: a link that has ended has brought its last one.
+            // Check this before `tend` reads the receipts (acknowledgements): if the connection has
+            // ended by now, `tend` sees its last receipt.
             let is_link_open = link.is_some_and(|link| !link.has_ended());
             let Some(want) = self.tend(now, is_link_open) else { return Poll::Ready(()) };
             let until = match want {
@@ -99,7 +104,8 @@ impl Courier {
         }
     }
 
-    /// Takes receipts, handles timers, and sends. Returns `None` if the outbox is closed.
+    /// Processes the peer's receipts (acknowledgements) and expired timers, and sends queued
+    /// messages. Returns the event to wait for next, or `None` if the outbox is closed.
     fn tend(&self, now: Now, is_link_open: bool) -> Option<Want> {
         self.outbox.with(now, By::Task, |channel, carrier| {
             channel.handle_timeout(now.mono);
@@ -112,13 +118,16 @@ impl Courier {
         })
     }
 
-    /// Moves the channel to the link that leads to its run, or gives it up if there will be none.
-    /// Returns when to try again at the latest.
+    /// Moves the outbox to a connection to the peer run (one process lifetime) that it is addressed
+    /// to, dialling if necessary. If that run cannot be reached any more, closes the outbox and
+    /// reports its messages as lost. Returns the time at which to poll again, or `None` to wait for
+    /// a wake-up.
     fn find_link(&mut self, cx: &Context<'_>, now: Now) -> Option<Instant> {
         let why = match self.target.find_run(now) {
             Ok((link, run)) if run == self.outbox.address.run => {
                 Watch::renew(&mut self.next, &link, cx.waker());
-                // A link that was retired before it was watched wakes nobody any more.
+                // A connection that was retired before the waker was registered will not wake this
+                // task, so poll again at once.
                 let is_due = self.outbox.move_to(now, &link) || !link.is_usable();
                 return is_due.then_some(now.mono);
             }
@@ -126,7 +135,7 @@ impl Courier {
                 return Some(now.mono + DIAL_PAUSE);
             }
             Err(_) if self.target.shared.node.life.is_closed() => Loss::ShutDown,
-            // This node leaves, and could not connect.
+            // This node is leaving, and could not connect to the peer.
             Err(_) if self.target.shared.board.members().get(self.target.peer).is_some() => {
                 Loss::Closed
             }
@@ -136,21 +145,25 @@ impl Courier {
         let outboxes = &self.target.shared.links.mail;
         let is_closed = outboxes.close(now.mono, &self.outbox, why, |channel, is_link_open| {
             channel.dismiss_line();
-            // A receiver that leaves still takes and confirms the accepted messages.
+            // Keep the outbox open for receipts: a leaving receiver still handles and confirms the
+            // accepted messages.
             is_link_open && channel.awaits_receipt() || redials && !channel.is_idle()
         });
         is_closed.then_some(now.mono).or(redials.then(|| now.mono + DIAL_PAUSE))
     }
 
-    /// Whether a node that leaves tries another dial. It no longer learns who is gone, so only a
-    /// refusal or the end of its time stops it (`docs/protocol.md` §5.9.5).
+    /// Returns whether this node, which is leaving, should dial the peer again. A leaving node no
+    /// longer learns which members are gone. So it stops only when a dial is refused, when the
+    /// outbox has made no progress for `drain_timeout`, or when it has left (`docs/protocol.md`
+    /// §5.9.5).
     fn may_redial(&self, now: Instant) -> bool {
         let node = &self.target.shared.node;
         let until = self.outbox.read(Channel::moved_at) + node.rpc.drain_timeout;
         now < until && !node.life.has_left() && !self.next.as_ref().is_some_and(Watch::was_refused)
     }
 
-    /// Closes the outbox once it has been idle for long enough. Returns when to look again.
+    /// Closes the outbox if it has been idle for `LINGER`. Returns the time at which that period
+    /// ends.
     fn linger(&mut self, now: Instant) -> Option<Instant> {
         let until = *self.idle_since.get_or_insert(now) + LINGER;
         if until <= now {
@@ -160,7 +173,8 @@ impl Courier {
         Some(until)
     }
 
-    /// Begins the handlers of the node's messages to itself, for as long as the node runs.
+    /// Takes the one-way messages that this node sends to itself from the outbox, and starts their
+    /// handlers in order. Runs until the node ends.
     async fn read_locally(mut self) {
         let shared = self.target.shared.clone();
         let outbox = self.outbox.clone();
@@ -224,7 +238,8 @@ impl Courier {
     }
 }
 
-/// A task that is dropped early ends with its node.
+/// Closes the outbox and reports any remaining messages as lost to shutdown. The task is dropped
+/// with an open outbox only when its node ends.
 impl Drop for Courier {
     fn drop(&mut self) {
         let outboxes = &self.target.shared.links.mail;
@@ -233,7 +248,9 @@ impl Drop for Courier {
 }
 
 impl Target {
-    /// Returns the link to the peer, which may still be dialled, and the run that it leads to.
+    /// Returns the connection to the peer, which may still be dialling, and the epoch (start time)
+    /// of the peer process that it leads to. The epoch comes from the peer's hello if the
+    /// connection is usable, and otherwise from the member list.
     pub(super) fn find_run(&self, now: Now) -> Result<(Arc<Link>, Epoch), Status> {
         let link = self.link(now)?;
         let run = match link.peer().filter(|_| link.is_usable()) {

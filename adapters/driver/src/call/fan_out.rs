@@ -1,4 +1,4 @@
-//! [`FanOut`]: one message to many members, and the first answers.
+//! [`FanOut`]: calls several members with one message, and collects the first replies.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,8 +22,8 @@ use crate::message::answer::ReplyParts;
 use crate::message::method::{Message, Method, Received};
 use crate::serve::service::{Handler, Service};
 
-/// One message to several members at once: what quorums are made of. See
-/// [`Node::fan_out`](crate::Node::fan_out).
+/// A client that calls several members at once with the same message, for example to reach a
+/// quorum. See [`Node::fan_out`](crate::Node::fan_out).
 ///
 /// ```
 /// # use chinwag::{Consistency, Context, FanOutError, Handler, Message, Methods, Node};
@@ -56,7 +56,8 @@ pub struct FanOut<S> {
 call_options!(FanOut);
 
 impl<S: Service> FanOut<S> {
-    /// Whom it calls is said for each call.
+    /// Creates a fan-out to `members`, without duplicates. `target` supplies the call options, and
+    /// its `peer` is ignored.
     pub(crate) fn new(
         target: Target,
         members: impl IntoIterator<Item = impl Into<NodeId>>,
@@ -71,23 +72,23 @@ impl<S: Service> FanOut<S> {
         }
     }
 
-    /// Calls that are still open when the wanted answers are there go on to their end, in tasks of
-    /// their own, instead of being cancelled: for writes that all are to get. Dropping the future
-    /// of [`FanOut::first`] before it is done still cancels all calls.
+    /// Lets the calls that are still open when [`FanOut::first`] returns run to their end in their
+    /// own tasks, instead of cancelling them. Use it for writes that every member should get.
+    /// Dropping the future of `first` before it completes still cancels all calls.
     #[must_use]
     pub fn keep_rest(mut self) -> Self {
         self.keeps_rest = true;
         self
     }
 
-    /// Calls every member and waits for the first `needed` that answer well; the rest is cancelled.
-    /// Fails as soon as so many have failed that it cannot be enough any more.
+    /// Calls every member, returns the first `needed` successful replies, and cancels the remaining
+    /// calls. Fails as soon as too many calls have failed to reach `needed`.
     ///
-    /// Replies come in the order of their arrival. With `needed` 0 it is done at once, before
-    /// anybody was called, unless the rest is [kept](FanOut::keep_rest).
+    /// Replies are in order of arrival. If `needed` is 0, returns at once and calls no member,
+    /// unless the remaining calls are [kept](FanOut::keep_rest).
     ///
     /// # Errors
-    /// [`FanOutError`], which has what did arrive.
+    /// [`FanOutError`], which holds the replies and failures that arrived.
     pub async fn first<M: Message>(
         &self,
         needed: usize,
@@ -99,7 +100,7 @@ impl<S: Service> FanOut<S> {
         self.first_method::<M>(needed, message).await
     }
 
-    /// [`FanOut::first`] of any [`Method`].
+    /// Calls like [`FanOut::first`], but accepts any [`Method`].
     ///
     /// # Errors
     /// As [`FanOut::first`].
@@ -139,16 +140,18 @@ impl<S: Service> FanOut<S> {
         if error.answered.len() >= needed {
             return Ok(error.answered);
         }
-        // Calls can fail without a wait on a running node too, for example to non-members.
+        // Calls can fail without waiting on a running node too, for example calls to non-members.
+        // Yield now and then, so that a loop of them does not block the thread.
         life.quick_results.extend().await;
         Err(error)
     }
 
-    /// Calls every member, and gives the calls: what is done with their answers, and which further
-    /// members are called, is the caller's.
+    /// Creates a call to every member and returns the set of calls. The caller then reads the
+    /// replies one by one, and can add further members. The calls start when the set is first
+    /// polled or is detached.
     ///
     /// # Errors
-    /// A [`Status`] if the message could not be encoded: nobody is called.
+    /// A [`Status`] if the message could not be encoded. No member is called then.
     pub fn begin<M: Message>(&self, message: &M) -> Result<Calls<M>, Status>
     where
         S: Handler<M>,
@@ -156,7 +159,7 @@ impl<S: Service> FanOut<S> {
         self.begin_method::<M>(message)
     }
 
-    /// [`FanOut::begin`] of any [`Method`].
+    /// Creates calls like [`FanOut::begin`], but accepts any [`Method`].
     ///
     /// # Errors
     /// As [`FanOut::begin`].
@@ -166,7 +169,7 @@ impl<S: Service> FanOut<S> {
     {
         let mut target = self.target.clone();
         if let Some(deadline) = target.deadline(target.shared.node.runtime.now().mono) {
-            // One deadline for all of them, also for those that are added later.
+            // All calls share one deadline, including calls that are added later.
             target.end_all_at(Some(deadline));
         }
         let outbound = outbound::<S, M>(request, target.options.headers.clone())?;
@@ -177,27 +180,28 @@ impl<S: Service> FanOut<S> {
     }
 }
 
-/// A call of a fan-out that has ended: of whom, and how.
+/// The result of one call of a fan-out: the member's id, and its reply or error.
 pub type Answer<M> = (NodeId, Result<Received<<M as Method>::Reply>, Status>);
 
 type Open = (NodeId, BoxFuture<Result<ReplyParts, Status>>);
 
-/// Calls of one message to several members. Dropping it cancels those that are open.
+/// The open calls of a fan-out, which send one message to several members. Dropping it cancels
+/// them.
 ///
-/// It polls all of them whenever one has something to say: good for the tens of members that a
-/// fan-out has, not for thousands.
+/// Each wake-up polls all open calls. That suits tens of members, but not thousands.
 pub struct Calls<M> {
     target: Target,
     outbound: OutboundRequest,
     open: Vec<Open>,
-    /// Whether nobody waits for the open ones any more.
+    /// Whether `detach` has been called, so that the open calls run on with no caller awaiting
+    /// them.
     is_detached: Arc<AtomicBool>,
     method: PhantomData<fn(M)>,
 }
 
 impl<M: Method> Calls<M> {
-    /// Calls one more member, with the same message and deadline. It begins when [`Calls::next`] is
-    /// next waited for.
+    /// Adds a call to `member`, with the same message and deadline. The call starts when
+    /// [`Calls::next`] is next awaited.
     pub fn add(&mut self, member: impl Into<NodeId>) {
         let member = member.into();
         let (target, outbound) = (self.target.at(member), self.outbound.clone());
@@ -216,10 +220,12 @@ impl<M: Method> Calls<M> {
         self.open.len()
     }
 
-    /// The next call that ends, and how; `None` when all have. Dropping the future loses nothing.
+    /// Waits for the next call to end, and returns its member and result. Returns `None` if no call
+    /// is open. Dropping the future loses no result.
     pub async fn next(&mut self) -> Option<Answer<M>> {
-        // The yield of one call is lost if the next one ends in the same poll, so this counts in
-        // another streak than the calls do.
+        // On a closed node all calls fail at once, so yield now and then. This uses a separate
+        // counter from the calls' own, because one call's yield has no effect if the next call ends
+        // in the same poll.
         let life = &self.target.shared.node.life;
         if life.is_closed() {
             life.quick_results.extend().await;
@@ -239,15 +245,16 @@ impl<M: Method> Calls<M> {
             }
         }
         let Some((place, result)) = ended else { return Poll::Pending };
-        // In order, so that which of two answers that are there at once comes first does not depend
-        // on earlier ones.
+        // Preserve the order (no `swap_remove`), so that the order of two results that are ready
+        // together does not depend on which calls ended earlier.
         let (member, _) = self.open.remove(place);
         Poll::Ready(Some((member, result.and_then(|arrived| receive::<M>(arrived.body)))))
     }
 
-    /// Lets the open calls go on to their end without anybody who waits for it, also those that
-    /// have not begun. Up to 16,384 such calls, or 128 MiB, may wait for room at one member; a
-    /// further one is not sent, and counts as `Overloaded` in the statistics of its method.
+    /// Lets the open calls run to their end in background tasks, including calls that have not
+    /// started, and discards their results. Up to 16,384 detached calls, or 128 MiB, may wait for
+    /// capacity at one member. A further call is not sent, and counts as `Overloaded` in the
+    /// statistics of its method.
     pub fn detach(self) {
         self.is_detached.store(true, Ordering::Relaxed);
         for (_, call) in self.open {
@@ -271,15 +278,16 @@ impl<S> fmt::Debug for FanOut<S> {
     }
 }
 
-/// Fewer members answered than were needed.
+/// The error of a fan-out in which fewer members replied successfully than were needed.
 #[non_exhaustive]
 pub struct FanOutError<M: Method> {
-    /// The number of answers that were needed.
+    /// The number of successful replies that were needed.
     pub needed: usize,
-    /// Who answered, and what, in the order of arrival: fewer than needed.
+    /// The members that replied successfully, with their replies, in order of arrival. There are
+    /// fewer than `needed`.
     pub answered: Vec<(NodeId, Received<M::Reply>)>,
-    /// Who failed, and how. Members whose calls were open when it could not be enough any more are
-    /// not in here.
+    /// The members whose calls failed, with their errors. Calls that were still open when the
+    /// fan-out gave up are not listed.
     pub failures: Vec<(NodeId, Status)>,
 }
 
@@ -306,7 +314,7 @@ impl<M: Method> fmt::Debug for FanOutError<M> {
 }
 
 impl<M: Method> std::error::Error for FanOutError<M> {
-    /// The first failure.
+    /// Returns the status of the first call that failed.
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         self.failures.first().map(|(_, status)| status as _)
     }

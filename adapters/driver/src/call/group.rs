@@ -1,4 +1,4 @@
-//! [`Group`]: the members that a condition chooses.
+//! [`Group`]: the members that satisfy a condition.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,11 +9,12 @@ use chinwag_core::select::{Consistency, Picks, Rendezvous, SelectError, Topology
 
 use crate::serve::shared::Shared;
 
-/// The members of the cluster that satisfy a condition: those with a role, or with a tag; see
+/// The members of the cluster that satisfy a condition, such as having a role or a tag; see
 /// [`Node::group`](crate::Node::group).
 ///
-/// It follows the view, and selects as the node does. Keep it: members take turns within a group,
-/// and a new one repeats the same first turn. Clones are one group. It does not keep the node alive.
+/// A group follows membership changes, and uses the node's selector. Keep and reuse it: the group
+/// stores its position in the rotation of members, and each new group starts at the same position.
+/// Clones share that position. A group does not keep the node alive.
 #[derive(Clone)]
 pub struct Group {
     shared: Arc<Shared>,
@@ -22,9 +23,10 @@ pub struct Group {
 
 struct Parts {
     is_in: Box<dyn Fn(&Member) -> bool + Send + Sync>,
-    /// Of the latest view that somebody selected from. Whoever finds it out of date replaces it; of
-    /// two who do so at once the later one wins, and if its view was the older, the next selection
-    /// replaces it again. So the condition, which is the user's, never runs under a lock.
+    /// The cached members of the group, computed from the node's member list when it was last
+    /// needed. A reader that finds the cache outdated replaces it without a lock, so that the
+    /// user's condition never runs under one. If a race leaves an older version here, the next
+    /// reader replaces it again.
     topology: ArcSwapOption<Topology>,
 }
 
@@ -37,8 +39,8 @@ impl Group {
         Self { shared, parts: Arc::new(Parts { is_in, topology }) }
     }
 
-    /// The members of the group at present, by data centre. [`Topology::has_local`] says whether
-    /// this node is one of them.
+    /// Returns the current members of the group, by data centre. [`Topology::has_local`] says
+    /// whether this node is one of them.
     pub fn topology(&self) -> Arc<Topology> {
         let all = self.shared.board.topology();
         let latest = self.parts.topology.load_full();
@@ -54,31 +56,32 @@ impl Group {
         next
     }
 
-    /// Chooses members of the group by the node's selector, never this node itself. Majorities are
-    /// those of the group.
+    /// Chooses members of the group with the node's selector, never this node itself. A majority
+    /// means a majority of the group.
     ///
     /// # Errors
-    /// [`SelectError`] when there are not enough.
+    /// [`SelectError`] if the group has too few members for `level`.
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
         let mut picks = Picks::new();
         self.shared.selector.load().select(&self.topology(), level, &mut picks)?;
         Ok(picks)
     }
 
-    /// The `count` members of the group that own `key`, the first owner first; this node may be one
-    /// of them. Otherwise as [`Node::owners`](crate::Node::owners).
+    /// Returns the `count` members of the group that own `key`, the primary owner first. This node
+    /// may be one of them. See [`Node::owners`](crate::Node::owners) for details.
     ///
     /// # Errors
-    /// [`SelectError`] when the group has fewer members.
+    /// [`SelectError`] if the group has fewer than `count` members.
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Result<Picks, SelectError> {
         owners(&self.topology(), key.as_ref(), count)
     }
 
-    /// [`Node::owners_across_data_centers`](crate::Node::owners_across_data_centers) among the
-    /// members of the group.
+    /// Returns the owners of `key` like
+    /// [`Node::owners_across_data_centers`](crate::Node::owners_across_data_centers), but only
+    /// among the members of the group.
     ///
     /// # Errors
-    /// [`SelectError`] when the group has fewer members.
+    /// [`SelectError`] if the group has fewer than `count` members.
     pub fn owners_across_data_centers(
         &self,
         key: impl AsRef<[u8]>,

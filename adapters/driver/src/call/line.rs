@@ -1,5 +1,6 @@
-//! How a one-way message gets into its outbox: at once, or after its sender has stood in line
-//! (`docs/protocol.md` §5.6.1, §5.6.5).
+//! Adds a one-way message to its outbox, the queue of outgoing messages for one mailbox of a peer.
+//! If the receiver has no capacity, the sender first waits in the outbox's wait queue, called the
+//! "line" (`docs/protocol.md` §5.6.1, §5.6.5).
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -18,46 +19,49 @@ use crate::base::runtime::{Alarm, Runtime};
 use crate::base::streak::yield_now;
 use crate::link::outbox::{By, Outbox};
 
-/// A message that its sender still owns. An outbox takes it out only to accept it, so it is never
-/// dropped under a lock.
+/// A one-way message that its sender still owns. An outbox takes the message out only when it
+/// accepts it, so a rejected message is never dropped under the outbox's lock.
 pub(super) struct Post(Option<Message>);
 
-/// The answer of an outbox to a message.
+/// The result of offering a one-way message to an outbox.
 pub(super) enum Offer {
     Accepted,
-    /// It is beyond a limit of the peer.
+    /// The message exceeds one of the peer's limits, such as its maximum message size.
     Unfit(RequestError),
-    /// Too many bytes wait.
+    /// The message was rejected because too many bytes are already waiting in the outbox.
     Full,
-    /// The peer has no flow control for one-way messages, so there is nothing to wait for.
+    /// The peer has no flow control for one-way messages, so the sender must make a call instead.
     NoMailbox,
 }
 
-/// How long a sender waits.
+/// The time limits of a one-way send or a flush that waits for the receiver.
 #[derive(Clone, Copy)]
 pub(super) struct Patience {
     pub(super) deadline: Option<Instant>,
-    /// How long the receiver may make no progress, counted from `since` at the earliest.
+    /// The longest time for which the receiver may make no progress. It counts from the last
+    /// progress or from `since`, whichever is later. `None` means no limit.
     still_max: Option<Duration>,
     since: Instant,
 }
 
-/// A sender's place in the line of an outbox. Its drop leaves the line.
+/// A sender's entry in an outbox's queue of senders that wait for capacity. Dropping it removes the
+/// sender from the queue.
 struct Place<'a> {
     outbox: &'a Outbox,
     runtime: &'a dyn Runtime,
     ticket: Ticket,
     has_left: bool,
     has_parked: bool,
-    /// Whether an earlier handler has kept this one from queueing its message.
+    /// Whether, at the last check, this handler could not queue its message because an earlier
+    /// handler was still waiting ahead of it.
     is_behind: bool,
 }
 
-/// The end of a handler's wait in line.
+/// The reason why a handler that waited to send a one-way message has woken up.
 #[derive(PartialEq, Eq)]
 enum Woken {
     Called,
-    /// No earlier handler is in the line any more.
+    /// No earlier handler is ahead of this one in the wait queue any more.
     Promoted,
     /// The receiver has made no progress for too long, or the deadline has passed.
     Impatient,
@@ -82,8 +86,9 @@ impl Post {
         self.0.take().expect(Self::OWNED)
     }
 
-    /// Queues the message. Returns `None` if the outbox is closed; or if no carrier takes it and
-    /// the sender has not just made sure that the peer `is_there`.
+    /// Tries to queue the message in `outbox` without waiting for capacity, and returns the result.
+    /// Returns `None` if the outbox is closed, or if it has no usable connection and `is_there` is
+    /// `false`. `is_there` says that the caller has just checked that the peer still exists.
     #[inline]
     pub(super) fn queue(&mut self, now: Now, outbox: &Outbox, is_there: bool) -> Option<Offer> {
         outbox.with(now, By::Sender, |channel, carrier| {
@@ -101,7 +106,9 @@ impl Post {
         })?
     }
 
-    /// Hands the message over if there is room and no sender goes first. Returns `None` otherwise.
+    /// Moves the message into `outbox` if the receiver has capacity now and no waiting sender must
+    /// go first. Otherwise keeps the message and returns `None`. `group` identifies the senders
+    /// whose messages must stay in order.
     #[inline]
     pub(super) fn pass(&mut self, now: Now, outbox: &Outbox, group: Group) -> Option<()> {
         outbox.with(now, By::Sender, |channel, carrier| {
@@ -111,7 +118,9 @@ impl Post {
         })?
     }
 
-    /// Why the carrier does not take the message from a sender that waits, if it does not.
+    /// Returns the reason why `carrier` (the outbox's connection) cannot take the message from a
+    /// sender that waits for capacity: the peer has no flow control, or the message exceeds its
+    /// limits. Returns `None` if there is no such reason.
     #[inline]
     fn objection(&self, carrier: &mut Carrier<'_>) -> Option<Offer> {
         match carrier {
@@ -122,16 +131,19 @@ impl Post {
 }
 
 impl Target {
-    /// The sends through one client value keep their order, as in `join_all`. So do those of all
-    /// handlers, which may pass on messages that came in order. Other senders do not wait for each
-    /// other's tasks.
+    /// Returns this sender's ordering group: waiting sends of the same group keep their order.
+    ///
+    /// Each client value is one group, so its sends stay in order under `join_all`. All handlers
+    /// share group 0, because they may forward messages that arrived in order. Senders of different
+    /// groups do not wait for each other's tasks.
     #[inline]
     pub(super) fn group(&self) -> Group {
         Group(if self.depth_now() > 0 { 0 } else { std::ptr::from_ref(self).addr() as u64 })
     }
 
-    /// The node's default timeout counts from the receiver's last progress, so that a slow receiver
-    /// is waited for and a stuck one is not.
+    /// Returns the time limits for a one-way send or flush that starts at `now`. An explicit
+    /// timeout counts from `now`. The node's default timeout counts from the receiver's last
+    /// progress, so that a send waits for a slow receiver but not for a stuck one.
     pub(super) fn patience(&self, now: Instant) -> Patience {
         let default = self.shared.call_timeout;
         let (deadline, still_max) = match self.options.timeout {
@@ -141,9 +153,10 @@ impl Target {
         Patience { deadline, still_max, since: now }
     }
 
-    /// Waits for room in `outbox`, and offers it the message. Returns `None` if the sender has to
-    /// look for its outbox again. A sender that `must_yield` does so in the line, where none
-    /// overtakes it.
+    /// Waits in the sender queue of `outbox` until the receiver has capacity, then offers the
+    /// message and returns the result. Returns `None` if the outbox has closed or the sender has
+    /// lost its place, so that it must look up the outbox again. If `must_yield` is set, yields
+    /// once after joining the queue, so that no later sender overtakes it.
     pub(super) async fn stand_in_line(
         &self,
         outbox: &Outbox,
@@ -165,7 +178,7 @@ impl Target {
             yield_now().await;
         }
         if !outbox.called.has_reached(ticket.due_at()) {
-            // The task has to watch the time for which room is held for earlier senders.
+            // Wake the outbox's task, which must expire the capacity reserved for earlier senders.
             outbox.bell.ring();
             if self.depth_now() > 0 {
                 if self.wait_in_handler(&mut place, post, patience).await? {
@@ -179,8 +192,10 @@ impl Target {
         claimed.ok_or_else(|| self.no_room())
     }
 
-    /// Two full mailboxes can wait for each other's handlers, so a handler queues its message once
-    /// the receiver stands still. Returns whether it did, and `false` if it was called.
+    /// Waits for capacity on behalf of a send made inside a handler. If the receiver makes no
+    /// progress for `room_wait_max`, queues the message anyway, because the handlers of two full
+    /// mailboxes could otherwise deadlock. Returns `true` if it queued the message, and `false` if
+    /// the sender's turn has come and it must still submit the message.
     async fn wait_in_handler(
         &self,
         place: &mut Place<'_>,
@@ -227,13 +242,14 @@ impl Target {
 }
 
 impl Place<'_> {
-    /// Waits until the sender is called, or its ticket is void. Returns `false` if patience runs
-    /// out first.
+    /// Waits until capacity is reserved for this sender, or its place in the queue is cancelled.
+    /// Returns `false` if a time limit of `patience` expires first.
     async fn wait(&self, patience: Patience) -> bool {
         patience.reach(self.runtime, self.outbox, &self.outbox.called, self.ticket.due_at()).await
     }
 
-    /// Waits like [`Place::wait`], or until the earlier handlers have left the line.
+    /// Waits like [`Place::wait`], but if earlier handlers were ahead in the queue, also stops once
+    /// they have left it. Returns the reason for waking.
     async fn wait_as_handler(&mut self, patience: Patience) -> Woken {
         let Self { outbox, runtime, ticket, .. } = *self;
         let mut called = pin!(patience.reach(runtime, outbox, &outbox.called, ticket.due_at()));
@@ -247,8 +263,8 @@ impl Place<'_> {
         .await
     }
 
-    /// Returns whether an earlier sender of the group is in the line. If so, the task is woken when
-    /// that changes.
+    /// Returns whether an earlier sender of the same ordering group is still in the wait queue. If
+    /// so, the task of `cx` is woken when that changes.
     fn stays_behind(&mut self, cx: &Context<'_>) -> bool {
         self.register(cx);
         let is_behind = self.outbox.with(self.runtime.now(), By::Sender, |channel, _| {
@@ -263,8 +279,10 @@ impl Place<'_> {
         self.outbox.parked.insert(Some(self.ticket.due_at()), cx.waker());
     }
 
-    /// Leaves the line and uses the room that is held, once the sender is the first of its group
-    /// and there is a carrier. Ready with `None` if no room is held any more.
+    /// Leaves the wait queue and offers the message, using the capacity reserved for this sender.
+    /// Stays pending until the sender is the first of its ordering group and the receiver is
+    /// connected or local. Returns `Ready(None)` if the reservation is no longer valid or the
+    /// outbox is closed.
     fn poll_claim(&mut self, cx: &Context<'_>, post: &mut Post) -> Poll<Option<Offer>> {
         let claimed = self.claim(post);
         if claimed.is_ready() {
@@ -296,9 +314,12 @@ impl Place<'_> {
         claimed
     }
 
-    /// Queues the message beyond the window, after those of earlier handlers, if it may be queued.
-    /// The wait is paid once for a stall, and not again by each handler that it holds up. Returns
-    /// whether the message is queued.
+    /// Queues a handler's message although the receiver has no capacity, to break a possible
+    /// deadlock. Returns whether the message was queued.
+    ///
+    /// No earlier handler may be waiting, and the message must fit the queue's byte limit. This
+    /// handler must have waited for the stalled receiver (`has_waited`), unless another one
+    /// recently has: only one handler waits per stall.
     fn queue_stalled(&mut self, post: &mut Post, has_waited: bool) -> bool {
         let now = self.runtime.now();
         let queued = self.outbox.with(now, By::Sender, |channel, _| {
@@ -328,8 +349,8 @@ impl Drop for Place<'_> {
 }
 
 impl Patience {
-    /// Waits until a milestone of `outbox` is at `target`. Returns `false` if patience runs out
-    /// first.
+    /// Waits until `milestone`, a progress counter of `outbox`, reaches `target`. Returns `false`
+    /// if the deadline passes first, or the receiver makes no progress for too long.
     pub(super) async fn reach(
         self,
         runtime: &dyn Runtime,
@@ -341,8 +362,8 @@ impl Patience {
         self.wait(runtime, outbox, |cx| Pin::new(&mut reach).poll(cx)).await.is_some()
     }
 
-    /// Waits until `poll` is ready. Returns `None` if patience with the receiver of `outbox` runs
-    /// out first.
+    /// Waits until `poll` is ready, and returns its value. Returns `None` if the deadline passes
+    /// first, or the receiver of `outbox` makes no progress for `still_max`.
     async fn wait<T>(
         self,
         runtime: &dyn Runtime,

@@ -1,4 +1,5 @@
-//! Calls that a handler makes: they end with the call that it answers, and continue its trace.
+//! Nested calls, which a handler makes. They inherit the deadline and the trace of the handler's
+//! own call.
 
 use chinwag_core::id::NodeId;
 
@@ -10,21 +11,24 @@ use crate::serve::context::Context;
 use crate::serve::service::Service;
 
 impl Context {
-    /// A client for nested calls. Whatever timeout it is given, its calls end when this
-    /// one does; their spans are children of the handler's. Its one-way messages have this call's
-    /// deadline too: send work that may take longer through a client of [`Context::node`].
+    /// Returns a client for calls from this handler to `peer`. Its calls end by the deadline of the
+    /// handler's own call, whatever their timeout, and their spans are children of the handler's
+    /// span. Its one-way messages inherit that deadline too, so send work that may take longer
+    /// through a client of [`Context::node`].
     pub fn client<S>(&self, peer: impl Into<NodeId>) -> Client<S> {
         Client::new(self.target(peer.into()))
     }
 
-    /// [`Node::balanced`](crate::Node::balanced) for nested calls, which end as those of
-    /// [`Context::client`] do. All of them on a node share one budget for retries.
+    /// Returns a client like [`Node::balanced`](crate::Node::balanced), whose calls inherit this
+    /// handler's deadline as with [`Context::client`]. All such clients of a node share one retry
+    /// budget.
     pub fn balanced<S: Service>(&self) -> Balanced<S> {
         Balanced::nested(self.target(self.shared().node.id))
     }
 
-    /// [`Node::fan_out`](crate::Node::fan_out) for nested calls, which end as those of
-    /// [`Context::client`] do, [kept](FanOut::keep_rest) ones too.
+    /// Returns a fan-out like [`Node::fan_out`](crate::Node::fan_out), whose calls inherit this
+    /// handler's deadline as with [`Context::client`]. That includes calls that are [kept
+    /// running](FanOut::keep_rest).
     pub fn fan_out<S: Service>(
         &self,
         members: impl IntoIterator<Item = impl Into<NodeId>>,

@@ -1,4 +1,4 @@
-//! One-way messages as their sender has them: queued, waited for, and flushed
+//! The sender's side of one-way messages: queueing, waiting for capacity, and flushing
 //! (`docs/protocol.md` §5.6).
 
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use crate::serve::registry::shaped;
 use crate::stats::meter::Meter;
 
 impl Target {
-    /// Queues a message without waiting.
+    /// Runs the outbound interceptors and queues a one-way message for the peer's `mailbox`,
+    /// without waiting for capacity. Fails with `Overloaded` if the queue is full.
     pub(crate) fn one_way(
         &self,
         mailbox: MailboxId,
@@ -35,7 +36,8 @@ impl Target {
         result
     }
 
-    /// Waits for room, and accepts a message in the poll that returns.
+    /// Waits until the peer's `mailbox` has capacity, then queues a one-way message. The message is
+    /// queued in the poll that returns, so dropping the future earlier sends nothing.
     pub(crate) async fn send_one_way(
         &self,
         mailbox: MailboxId,
@@ -60,7 +62,8 @@ impl Target {
         result
     }
 
-    /// Waits until all messages to the mailbox that were accepted before have begun or are lost.
+    /// Waits until every one-way message accepted so far for the peer's `mailbox` has started its
+    /// handler or is lost. Fails on a timeout, or if there are losses to report to this client.
     pub(crate) async fn flush(&self, mailbox: MailboxId) -> Result<(), Status> {
         let node = &self.shared.node;
         let patience = self.patience(node.runtime.now().mono);
@@ -100,7 +103,9 @@ impl Target {
         }
     }
 
-    /// `deadline` is that of the message, which only an interceptor sets.
+    /// Queues a one-way message at once if the receiver has capacity, and otherwise waits for
+    /// capacity first. `deadline` is the message's own deadline, which only an interceptor sets. It
+    /// does not limit the wait.
     async fn send_when_room(
         &self,
         now: Now,
@@ -118,7 +123,7 @@ impl Target {
         {
             return Ok(());
         }
-        // Boxed, so that a send which does not wait carries no room for it.
+        // Boxed, so that the slow path does not enlarge the future of every send.
         Box::pin(self.send_slowly(now, mailbox, post, must_yield)).await
     }
 
@@ -144,7 +149,9 @@ impl Target {
         }
     }
 
-    /// A call has flow control at any peer. What the handler makes of it is not the sender's.
+    /// Sends a one-way message as a unary call, for a peer that has flow control only for calls. An
+    /// application error from the handler counts as success, because a one-way sender does not see
+    /// the handler's result.
     async fn send_as_call(&self, began: Now, message: Message) -> Result<(), Status> {
         let now = self.shared.node.runtime.now();
         let request = request_of(message);
@@ -155,7 +162,8 @@ impl Target {
         }
     }
 
-    /// Makes a message of `request`. One to this node is checked as by its receiver.
+    /// Converts `request` to a one-way message. Fails if this node is closed. A message to this
+    /// node itself is also checked for its size and method, as a receiver would check it.
     #[inline]
     fn post(&self, request: OutboundRequest, deadline: Option<Instant>) -> Result<Post, Status> {
         let node = &self.shared.node;
@@ -173,7 +181,9 @@ impl Target {
         Ok(Post::new(Message { name, headers, body, attachments, deadline }))
     }
 
-    /// Returns the outbox for the run of the peer that membership holds, and begins to connect.
+    /// Returns the outbox (the queue of outgoing one-way messages) for `mailbox` of the peer's
+    /// current run (one process lifetime), and creates it if needed. Dials the peer if there is no
+    /// connection. Fails if `message` exceeds the peer's size limits.
     fn outbox(
         &self,
         now: Now,
@@ -188,7 +198,8 @@ impl Target {
         if let Some((link, _)) = &found {
             self.check_limits(Some(link), &request_of(message.clone()))?;
         }
-        // The node's messages to itself keep their order when its epoch moves.
+        // Messages to this node itself use a fixed epoch, so that they stay in one outbox, and in
+        // order, when the node's epoch changes.
         let run = found.as_ref().map_or(Epoch::MAX, |(_, run)| *run);
         let address = Address { peer: self.peer, mailbox, run };
         let (outbox, is_new) = self.shared.links.mail.open(node, address);
@@ -217,7 +228,8 @@ impl Target {
         Status::unsent(Code::Overloaded, why)
     }
 
-    /// The end of a sentence that says why the peer is not connected, if that is known.
+    /// Returns a suffix for an error message that says why dialling the peer fails, such as `";
+    /// reason"`. Returns an empty string if no reason is known.
     pub(super) fn trouble(&self) -> String {
         let trouble = self.shared.links.find(self.peer).and_then(|link| link.dial_trouble());
         trouble.map(|trouble| format!("; {trouble}")).unwrap_or_default()

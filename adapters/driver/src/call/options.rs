@@ -1,4 +1,4 @@
-//! [`CallOptions`]: what every kind of client lets its user choose about a call.
+//! [`CallOptions`]: the call settings that all kinds of client have in common.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use crate::stats::trace::TraceContext;
 
 /// The time limits, the headers and the parent span of calls.
 ///
-/// [`Client`](crate::Client), [`Balanced`](crate::Balanced) and [`FanOut`](crate::FanOut) take
-/// them all at once with `with_options`, or one by one with methods of the same names.
+/// [`Client`](crate::Client), [`Balanced`](crate::Balanced) and [`FanOut`](crate::FanOut) accept
+/// all options at once through `with_options`, or one by one through methods of the same names.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -27,11 +27,11 @@ pub struct CallOptions {
     pub(crate) timeout: Timeout,
     pub(crate) deadline: Option<Instant>,
     pub(crate) headers: Headers,
-    /// The span whose children the calls are.
+    /// The parent span of the calls' tracing spans.
     pub(crate) trace: Option<TraceContext>,
 }
 
-/// How long a call may take.
+/// The time limit of a call, counted from its start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum Timeout {
     #[default]
@@ -46,9 +46,9 @@ impl CallOptions {
         Self::default()
     }
 
-    /// Sets how long each call may take, including the time to connect and to wait for room. The
-    /// limit travels with the call. If a call has several attempts or goes to several members, the
-    /// limit is for all of them together. The default is the node's
+    /// Sets how long each call may take, including the time to connect and to wait for the peer's
+    /// capacity. The limit is sent to the peer with the call. If a call has several attempts or
+    /// goes to several members, they all share the one limit. The default is the node's
     /// [`call_timeout`](crate::Builder::call_timeout).
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Self {
@@ -61,8 +61,8 @@ impl CallOptions {
         Self { timeout: Timeout::Never, ..self }
     }
 
-    /// Ends calls at `deadline`, or after their timeout if that is sooner. Of several deadlines
-    /// the earliest counts.
+    /// Ends calls at `deadline`, or after their timeout if that is sooner. If several deadlines are
+    /// set, the earliest applies.
     #[must_use]
     pub fn until(self, deadline: Instant) -> Self {
         Self { deadline: earliest(self.deadline, Some(deadline)), ..self }
@@ -84,13 +84,17 @@ impl CallOptions {
         Self { trace: Some(parent), ..self }
     }
 
-    /// Returns `new`, with what a nested call must not lose: its deadline and its parent span.
+    /// Returns `new`, but with the earlier of the two deadlines, and with the parent span of `self`
+    /// if `new` has none. This keeps a handler's client from losing the deadline and span that it
+    /// inherited.
     pub(crate) fn replaced_by(&self, new: Self) -> Self {
         let deadline = earliest(self.deadline, new.deadline);
         Self { deadline, trace: new.trace.or(self.trace), ..new }
     }
 
-    /// Returns when a call ends that begins at `now`.
+    /// Returns the deadline of a call that begins at `now`: the earlier of its timeout's end and
+    /// the configured deadline, or `None` if it has neither. `node_default` is the timeout to use
+    /// if none was set.
     #[inline]
     pub(crate) fn ends_at(&self, now: Instant, node_default: Duration) -> Option<Instant> {
         let timeout = match self.timeout {
@@ -110,12 +114,13 @@ fn earliest(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
     }
 }
 
-/// Gives a client that has a `target` the methods that forward to its [`CallOptions`].
+/// Implements the option setters (`timeout`, `header` and so on) for a client type. They forward to
+/// the [`CallOptions`] in its `target` field.
 macro_rules! call_options {
     ($client:ident) => {
         impl<S> $client<S> {
-            /// Replaces the timeout and the headers with those of `options`. An earlier deadline
-            /// stays, and so does the parent span unless `options` has one.
+            /// Replaces the timeout and the headers with those of `options`. Keeps the earlier of
+            /// the two deadlines, and keeps the parent span unless `options` has one.
             #[must_use]
             pub fn with_options(mut self, options: crate::call::options::CallOptions) -> Self {
                 self.target.options = self.target.options.replaced_by(options);

@@ -1,5 +1,4 @@
-//! Why a call was not made: the statuses with which [`Target`] refuses one before a byte of it is
-//! sent.
+//! The error statuses with which [`Target`] refuses a call before any of it is sent.
 
 use chinwag_core::rpc::config::ATTACHMENTS_MAX;
 use chinwag_core::rpc::{Code, RequestError, Status};
@@ -8,7 +7,8 @@ use super::target::{OutboundRequest, Target};
 use crate::link::handle::Link;
 
 impl Target {
-    /// The peer is not in the view.
+    /// Returns the error for a call to a peer that is not a live member. `others` is the number of
+    /// live members besides this node.
     pub(super) fn not_a_member(&self, others: usize) -> Status {
         let text = format!(
             "node {} is not among the live members ({others} besides this node): wait until it \
@@ -18,14 +18,15 @@ impl Target {
         Status::unsent(Code::Unavailable, text)
     }
 
-    /// Each connection that there was, was going away.
+    /// Returns the error for a call that found every connection it tried closing or closed.
     pub(super) fn no_connection(&self) -> Status {
         let text = format!("each connection to node {} was going away", self.peer);
         Status::unsent(Code::Unavailable, text)
     }
 
-    /// Why the connection did not take a request: nothing of it was sent. One that is too large is
-    /// so by the peer's limits, or before its hello by this node's own.
+    /// Converts `error`, the reason why a connection rejected `request`, to a "never sent" status.
+    /// For an oversized request, the text names the peer's limit, or this node's own limit if the
+    /// peer's hello (its first message) has not arrived.
     pub(super) fn refused(
         &self,
         link: Option<&Link>,
@@ -58,7 +59,9 @@ impl Target {
         Status::unsent(code_of(error), text)
     }
 
-    /// The peer's hello says that it takes less than was sent before that came.
+    /// Returns the error for a request that was queued before the peer's hello (its first message)
+    /// and exceeds a limit that the hello announced. The text says whether the message or its
+    /// headers are too large.
     pub(super) fn too_large(&self, link: &Link, request: &OutboundRequest) -> Status {
         let is_message = link.peer().is_none_or(|peer| {
             exceeds(request.len(), peer.message_len_max)
@@ -72,14 +75,15 @@ impl Target {
         self.refused(Some(link), request, error)
     }
 
-    /// What a request of the node to itself must be to be taken: as to any other node of the same
-    /// configuration.
+    /// Checks a request from this node to itself against the node's own size limits, as a peer with
+    /// the same configuration would.
     pub(super) fn check_local(&self, request: &OutboundRequest) -> Result<(), Status> {
         self.check_limits(None, request)
     }
 
-    /// Checks a request against the limits of the peer of `link`; before its hello, and without a
-    /// link, against this node's own.
+    /// Checks the message size, attachment count and header size of `request` against the limits of
+    /// the peer of `link`. Uses this node's own limits if there is no link, or the peer has not
+    /// announced its limits yet.
     pub(super) fn check_limits(
         &self,
         link: Option<&Link>,
@@ -108,7 +112,7 @@ fn exceeds(len: usize, len_max: u32) -> bool {
     u32::try_from(len).map_or(true, |len| len > len_max)
 }
 
-/// The code of a call that its connection did not take.
+/// Returns the status code for a request that its connection rejected with `error`.
 const fn code_of(error: RequestError) -> Code {
     match error {
         RequestError::Full | RequestError::TooManyMethods => Code::Overloaded,

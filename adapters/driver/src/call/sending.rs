@@ -1,7 +1,8 @@
-//! The futures of a unary call: [`Sending`], which counts it, and [`RemoteCall`] within that.
+//! The futures of a unary call: [`Sending`] records the call's statistics, and wraps a
+//! [`RemoteCall`] if the peer is another node.
 //!
-//! Both are written by hand. Nested `async` functions move the request in and the answer out at
-//! each level, which costs a small call more than its connection's machine does.
+//! Both are written by hand. Nested `async` functions would move the request and the reply at each
+//! level, which for a small call costs more than the connection's state machine does.
 
 use std::future::Future;
 use std::mem::{forget, replace};
@@ -20,12 +21,14 @@ use crate::link::state::Ended;
 use crate::message::answer::ReplyParts;
 use crate::stats::meter::Measured;
 
-/// What a caller does each time that it polls a call which may wait for room, and is not answered.
+/// An optional callback that runs on each poll of an unanswered call that may be waiting for the
+/// peer's capacity. Callers use it to withdraw or detach the call.
 pub(crate) type WhileWaiting<'a> = Option<&'a mut (dyn FnMut(&Call, &mut Context<'_>) + Send)>;
 
 type Outcome = Result<ReplyParts, Status>;
 
-/// A call, from its first poll to its outcome. Dropping it cancels the call.
+/// The future of a unary call, local or remote, which also records the call's statistics. The call
+/// starts at the first poll. Dropping the future cancels the call.
 pub(crate) struct Sending<'a> {
     target: &'a Target,
     stage: Stage<'a>,
@@ -34,8 +37,8 @@ pub(crate) struct Sending<'a> {
 enum Stage<'a> {
     New(Option<(Source<'a>, WhileWaiting<'a>)>),
     Remote(RemoteCall<'a>, Measured<'a>),
-    /// A call that is watched, waits for a handler of this node, or yields before it ends. Other
-    /// calls do not carry the room for it.
+    /// The rest of a call that has interceptors or tracing, waits for a handler on this node, or
+    /// must yield before it returns. It is boxed to keep the future small for other calls.
     Boxed(Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>),
 }
 
@@ -64,7 +67,8 @@ impl<'a> Sending<'a> {
             return self.go_on_locally(cx, measured, now, source.keep(), deadline);
         }
         let remote = RemoteCall::new(target, now, source, deadline, waiting);
-        // The old stage is empty. Without its drop in between, the new one is written in place.
+        // The old stage owns nothing. Skipping its drop lets the compiler write the new stage in
+        // place.
         forget(replace(&mut self.stage, Stage::Remote(remote, measured)));
         let Stage::Remote(remote, measured) = &mut self.stage else {
             unreachable!("it is set above")
@@ -92,7 +96,8 @@ impl<'a> Sending<'a> {
         }
     }
 
-    /// Ends with `outcome`, after a yield if too many calls have ended without a wait.
+    /// Returns `outcome`, but yields once first if too many calls have ended without waiting. This
+    /// keeps a loop of such calls from blocking the thread.
     #[inline(never)]
     fn end_soon(&mut self, cx: &Context<'_>, outcome: Outcome) -> Poll<Outcome> {
         if self.target.shared.node.quick_calls.poll_extend(cx).is_ready() {
@@ -113,7 +118,9 @@ impl<'a> Sending<'a> {
     }
 }
 
-/// Ends a call that is watched or goes to this node.
+/// Records the end of a call that has interceptors or tracing, or goes to this node, and returns
+/// its outcome. After a failed or local call, yields now and then so that a loop of them does not
+/// block the thread.
 async fn finish(target: &Target, mut measured: Measured<'_>, ended: Ended) -> Outcome {
     let outcome = count(&mut measured, ended);
     if outcome.is_err() || target.shared.node.is_at(target.peer) {
@@ -122,7 +129,8 @@ async fn finish(target: &Target, mut measured: Measured<'_>, ended: Ended) -> Ou
     outcome
 }
 
-/// Counts the end of a call, and returns its outcome.
+/// Records a call's end time, error code and reply size in its method's statistics, and returns its
+/// outcome.
 #[inline(always)]
 fn count(measured: &mut Measured<'_>, (at, response): Ended) -> Outcome {
     measured.end(response.error(), at);
@@ -151,15 +159,16 @@ impl Future for Sending<'_> {
     }
 }
 
-/// One call, over as many connections as it takes while it is certain that no handler has seen it.
+/// The future of a unary call to another node. If the connection ends and no handler can have run,
+/// it retries on a new connection, up to `CALL_ATTEMPTS_MAX` times.
 pub(super) struct RemoteCall<'a> {
     target: &'a Target,
     source: Source<'a>,
     deadline: Option<Instant>,
     waiting: WhileWaiting<'a>,
-    /// When the latest attempt began.
+    /// The time at which the latest attempt began.
     now: Now,
-    /// `None` until the first poll.
+    /// The handle of the current attempt on its connection. `None` until the first poll.
     call: Option<Call>,
     turned_away: usize,
     _outstanding: Option<Outstanding>,
@@ -178,7 +187,8 @@ impl<'a> RemoteCall<'a> {
         Self { target, source, deadline, waiting, now, call: None, turned_away: 0, _outstanding }
     }
 
-    /// Hands the call to a connection, which wakes the task of `cx` at its end.
+    /// Queues the call on a connection, which wakes the task of `cx` when the call ends. Then
+    /// releases the request's body if it can be encoded again.
     #[inline(always)]
     fn place(&mut self, cx: &mut Context<'_>) -> Result<(), Status> {
         let Self { target, now, deadline, .. } = *self;
@@ -207,20 +217,21 @@ impl<'a> RemoteCall<'a> {
         }
     }
 
-    /// An attempt has failed: makes another one, or ends the call.
+    /// Handles a failed attempt: retries on a new connection if that is safe and retries remain,
+    /// and otherwise returns the call's error.
     #[cold]
     fn attempt_failed(&mut self, cx: &mut Context<'_>, (at, response): Ended) -> Poll<Ended> {
         let (Some(call), Err(status)) = (self.call.take(), &response.result) else {
             return Poll::Ready((at, response));
         };
         let Target { shared, peer, .. } = self.target;
-        // Whether another connection would take a call that has certainly not run.
+        // Whether the call has certainly not run, and another connection might accept it.
         let is_turned_away = || match status.code {
-            // This connection is going away, or broke before the request had left.
+            // This connection is closing, or broke before the request was sent.
             Code::Unavailable | Code::ConnectionLost => {
                 !status.may_have_run() && (call.link().is_leaving() || call.link().has_broken())
             }
-            // It waited for a run that is over, and another one is there.
+            // The call waited for a peer process that has ended, and the peer has restarted.
             Code::PeerGone => status.never_sent() && shared.board.members().get(*peer).is_some(),
             _ => false,
         };
@@ -233,7 +244,8 @@ impl<'a> RemoteCall<'a> {
             }
             return attempt;
         }
-        // The call was made before the peer's hello, which says what it takes.
+        // The call was queued before the peer's hello announced its size limits. Build an error
+        // that names the exceeded limit.
         if status.code == Code::TooLarge && status.never_sent() {
             let failed = self.source.restore().err();
             let too_large = || self.target.too_large(call.link(), self.source.request());

@@ -1,4 +1,4 @@
-//! [`Source`]: where a call finds its request, for the first connection and for a further one.
+//! [`Source`]: holds a call's request, so that it can be sent again on another connection.
 
 use chinwag_core::rpc::{Code, Status};
 
@@ -7,14 +7,15 @@ use crate::message::archive::Packed;
 use crate::message::method::{Body, Method, encode_checked};
 
 pub(crate) enum Source<'a> {
-    /// The request stays whole until the call ends.
+    /// A borrowed request that keeps its encoded body until the call ends.
     Kept(&'a OutboundRequest),
-    /// The body is left to the connection, so that its memory is free as soon as it is written.
-    /// If the call has to move to another connection, `message` is encoded again.
+    /// A request that drops its encoded body once a connection has taken it, so that the memory is
+    /// freed as soon as the body is written. If the call moves to another connection, `message` is
+    /// encoded again.
     Own { request: &'a mut OutboundRequest, message: &'a dyn Encode, is_released: bool },
 }
 
-/// The body of a request, its type forgotten.
+/// A type-erased request body that can be encoded again for a retry.
 pub(crate) trait Encode: Sync {
     fn encode_request(&self) -> Result<Packed, Status>;
 }
@@ -26,7 +27,7 @@ impl<B: Body> Encode for B {
     }
 }
 
-/// Returns the bytes of a request of the method `M`.
+/// Encodes a request of the method `M`. Fails with `Code::Internal` if it cannot be encoded.
 #[inline(always)]
 pub(super) fn encode<M: Method>(request: &M::Request) -> Result<Packed, Status> {
     encode_checked(M::__check_request(), request).map_err(not_encoded)
@@ -37,13 +38,14 @@ fn not_encoded(error: impl std::fmt::Display) -> Status {
 }
 
 impl<'a> Source<'a> {
-    /// For a `request` that no other call needs, and whose body was made of `message`.
+    /// Creates a source that may drop the body of `request` and later encode it again from
+    /// `message`. No other call may need `request`.
     #[inline]
     pub(super) fn own(request: &'a mut OutboundRequest, message: &'a dyn Encode) -> Self {
         Self::Own { request, message, is_released: false }
     }
 
-    /// Returns the request, which may lack its body between `release` and `restore`.
+    /// Returns the request. Its body may be empty between `release` and `restore`.
     #[inline]
     pub(super) fn request(&self) -> &OutboundRequest {
         match self {
@@ -52,7 +54,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Returns the request for as long as the call lasts.
+    /// Returns the request for a call that keeps the body until it ends. Copies the body out of the
+    /// encoder's scratch buffer if it is still there.
     pub(super) fn keep(self) -> &'a OutboundRequest {
         match self {
             Self::Kept(request) => request,
@@ -63,7 +66,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Gives up the body, which a connection has taken.
+    /// Drops the encoded body after a connection has taken it. Does nothing for `Source::Kept`.
     #[inline]
     pub(super) fn release(&mut self) {
         if let Self::Own { request, is_released, .. } = self {
@@ -72,7 +75,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Makes the request whole again.
+    /// Encodes the body again if `release` has dropped it.
     pub(super) fn restore(&mut self) -> Result<(), Status> {
         if let Self::Own { request, message, is_released: is_released @ true } = self {
             (request.body, *is_released) = (message.encode_request()?, false);

@@ -1,4 +1,4 @@
-//! [`StreamCall`]: a streaming call as its caller has it.
+//! [`StreamCall`]: the caller's side of a streaming call.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -29,12 +29,13 @@ use crate::serve::shared::SharedRef;
 use crate::stats::interceptor::Entered;
 use crate::stats::meter::{Measured, Meter};
 
-/// A call whose ends send chunks; see [`Client::open`](crate::Client::open). Dropping it cancels.
+/// The caller's side of a streaming call, in which caller and handler can send chunks; see
+/// [`Client::open`](crate::Client::open). Dropping it cancels the call.
 ///
 /// It is a [`Stream`](futures_core::Stream) of the handler's chunks.
 pub struct StreamCall<M: Streaming> {
-    // First, so that a call that is dropped is cancelled by its reader, which knows whether it is
-    // over.
+    // Declared first so that it is dropped first. The reader then cancels the call, because it
+    // knows whether the call has already ended.
     reader: CallReader<M>,
     outgoing: Outgoing<M::In>,
 }
@@ -48,7 +49,7 @@ impl<M: Streaming> StreamCall<M> {
         self.outgoing.send(chunk).await
     }
 
-    /// Sends a chunk with bytes beside it, as [`Outgoing::send_with`].
+    /// Sends a chunk with `attachments` (raw bytes), as [`Outgoing::send_with`].
     ///
     /// # Errors
     /// As [`Outgoing::send`].
@@ -56,22 +57,23 @@ impl<M: Streaming> StreamCall<M> {
         self.outgoing.send_with(chunk, attachments).await
     }
 
-    /// Says that there are no more chunks, as [`Outgoing::finish`].
+    /// Tells the handler that the caller sends no more chunks, as [`Outgoing::finish`].
     pub fn finish(&mut self) {
         self.outgoing.finish();
     }
 
-    /// The next chunk of the handler's, as [`Incoming::next`].
+    /// Returns the handler's next chunk, as [`Incoming::next`].
     pub async fn next(&mut self) -> Option<Result<Received<M::Out>, Status>> {
         self.reader.next().await
     }
 
-    /// The next chunk with what came beside it, as [`Incoming::next_with`].
+    /// Returns the handler's next chunk with its attachments, as [`Incoming::next_with`].
     pub async fn next_with(&mut self) -> Option<Result<Chunk<M::Out>, Status>> {
         self.reader.next_with().await
     }
 
-    /// Finishes, and waits for the answer. Chunks that were not taken are dropped.
+    /// Ends the caller's stream of chunks, and waits for the handler's reply. Unread chunks are
+    /// dropped.
     ///
     /// # Errors
     /// As [`Client::call`](crate::Client::call).
@@ -83,22 +85,24 @@ impl<M: Streaming> StreamCall<M> {
     /// Waits until the stream's connection takes no new calls: it has been replaced, as after a new
     /// key or certificate, or it is closing or has ended.
     ///
-    /// The stream goes on, but breaks once the old key is removed. To keep a standing stream, end it
-    /// in good order at this notice, and open another. Ask for the notice after the first chunk has
-    /// arrived, because a call that has not begun moves by itself. A node's call to
-    /// itself is never replaced.
+    /// The stream continues after a replacement, but breaks once the old key is removed. To keep a
+    /// long-lived stream, end it cleanly when this future completes, and open another. Call this
+    /// method after the first chunk has arrived, because a call that has not begun moves to the new
+    /// connection by itself. The future never reports a replacement for a node's call to itself.
     pub fn replaced(&self) -> Replaced {
         self.reader.replaced()
     }
 
-    /// Its two directions, for two tasks. Dropping the sending one before it has finished cancels
-    /// the call, and so does dropping the reader.
+    /// Splits the call into its sending and receiving halves, so that two tasks can use them.
+    /// Dropping the reader cancels the call, and so does dropping the sending half before it has
+    /// finished.
     pub fn split(self) -> (Outgoing<M::In>, CallReader<M>) {
         (self.outgoing, self.reader)
     }
 
-    /// Makes the call go on as the one that `reopen` returns, if its member refuses it before a
-    /// handler runs. Only for a call that sends no chunks, because those would be lost.
+    /// Enables failover: if the member refuses the call before a handler runs, the call continues
+    /// as the new call that `reopen` returns. Use it only if the caller sends no chunks, because
+    /// they would be lost.
     pub(super) fn when_refused(
         self,
         reopen: impl FnOnce(Status) -> Reopening<M> + Send + 'static,
@@ -117,24 +121,27 @@ impl<M: Streaming> futures_core::Stream for StreamCall<M> {
     }
 }
 
-/// The receiving direction of a [`StreamCall`], with its answer. Dropping it cancels the call.
+/// The receiving half of a [`StreamCall`]: the handler's chunks and its final reply. Dropping it
+/// cancels the call.
 pub struct CallReader<M: Streaming> {
     incoming: Incoming<M::Out>,
     answer: Pending,
-    /// The mutex only keeps the reader `Sync`.
+    /// The state of moving the call to another member after a refusal. The mutex only keeps the
+    /// reader `Sync`.
     failover: Mutex<Failover<M>>,
 }
 
 type Reopening<M> = BoxFuture<Result<StreamCall<M>, Status>>;
 
-/// How a balanced call moves to another member after a refusal.
+/// The progress of reopening a balanced streaming call on another member, after the first member
+/// has refused it.
 #[derive(Default)]
 enum Failover<M: Streaming> {
     #[default]
     None,
     Ready(Box<dyn FnOnce(Status) -> Reopening<M> + Send>),
     Reopening(Reopening<M>),
-    /// No member took the call, for this reason.
+    /// The final error of the call, after no member accepted it.
     Failed(Status),
 }
 
@@ -154,12 +161,13 @@ impl<M: Streaming> CallReader<M> {
         self.incoming.replaced()
     }
 
-    /// Waits for the answer. Chunks that were not taken are dropped.
+    /// Waits for the handler's reply. Unread chunks are dropped.
     ///
     /// # Errors
     /// As [`Client::call`](crate::Client::call).
     pub async fn reply(mut self) -> Result<Reply<M>, Status> {
-        // The first chunk, or the end, shows which member has taken the call.
+        // Read until the first chunk or the end of the stream, after which the call can no longer
+        // move to another member.
         while matches!(self.failover(), Failover::Ready(_) | Failover::Reopening(_)) {
             self.next_with().await;
         }
@@ -213,13 +221,14 @@ impl<M: Streaming> futures_core::Stream for CallReader<M> {
     }
 }
 
-/// Returns whether `status` has ended a call before its handler ran. `SchemaMismatch` does not
-/// count, because a malformed chunk has that code too.
+/// Returns whether `status` shows that the call ended before its handler ran. `SchemaMismatch` does
+/// not count, because a malformed chunk has that code too.
 fn is_refusal(status: &Status) -> bool {
     !status.may_have_run() && status.code != Code::SchemaMismatch
 }
 
-/// The answer of a call that is under way, with all that is around the call.
+/// The awaited reply of an open streaming call, with the statistics, interceptors and span to
+/// update when the call ends.
 struct Pending {
     shared: SharedRef,
     call: Peer,
@@ -255,7 +264,8 @@ impl Pending {
     }
 }
 
-/// The call itself is cancelled by the drop of [`Call`], or here.
+/// Cancels a call to this node, and records an unfinished call as `Cancelled`. A remote call is
+/// cancelled by the drop of its [`Call`].
 impl Drop for Pending {
     fn drop(&mut self) {
         if let Peer::Local(call) = &self.call {
@@ -268,7 +278,8 @@ impl Drop for Pending {
     }
 }
 
-/// Opens a call of `M` on `target`.
+/// Opens a streaming call of `M` to the peer of `target`, which may be this node. Runs the outbound
+/// interceptors first, and does not wait for the peer.
 pub(crate) fn open<M: Streaming>(
     target: &Target,
     mut request: OutboundRequest,

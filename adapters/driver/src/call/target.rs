@@ -1,5 +1,5 @@
-//! [`Target`]: how a call is made, its types forgotten. [`Client`](crate::Client) is the face of
-//! it.
+//! [`Target`]: the untyped code that makes a call. [`Client`](crate::Client) is its typed, public
+//! wrapper.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -38,22 +38,26 @@ use crate::stats::counters::Role;
 use crate::stats::interceptor::{CallInfo, Entered};
 use crate::stats::meter::{Measured, Meter};
 
-/// Whom to call, and how.
+/// The untyped part of a client: the peer to call, and the options for its calls.
 pub(crate) struct Target {
     pub(crate) shared: SharedRef,
     pub(crate) peer: NodeId,
     pub(crate) options: CallOptions,
-    /// Calls around these: 0 if no handler makes them.
+    /// The number of handlers that this client's calls are nested in. It is 0 for a client that was
+    /// not created from a handler's context.
     pub(crate) depth: u8,
-    /// Who calls, among the callers of this node: those whose calls wait take turns.
+    /// The number that identifies this caller within the node. When calls wait for a peer's
+    /// capacity, their callers are served in rotation.
     pub(crate) caller: u64,
-    /// Whether its calls can go to other members, and so outlast no failed dial.
+    /// Whether the calls can be retried on other members. If so, a waiting call fails as soon as a
+    /// dial fails.
     pub(super) is_balanced: bool,
-    /// Since when losses of one-way messages are reported to it.
+    /// The node's count of lost one-way messages when this client was created, cloned or last
+    /// flushed. The next flush reports later losses.
     pub(super) since: Since,
 }
 
-/// One request, ready to go.
+/// An encoded request, with its method's name, its headers and its attachments.
 #[derive(Clone)]
 pub(crate) struct OutboundRequest {
     pub(crate) service: &'static str,
@@ -64,18 +68,19 @@ pub(crate) struct OutboundRequest {
     pub(crate) attachments: Attachments,
 }
 
-/// The streams that a call opens.
+/// The streaming parameters of a call that is being opened.
 #[derive(Clone, Copy)]
 pub(crate) struct Streams<'a> {
     pub(crate) shape: Shape,
-    /// Bytes of its largest chunk.
+    /// The size of the largest chunk of the call, in bytes.
     pub(crate) chunk_len_max: u32,
-    /// Where what comes is waited for; `None` for a call without streams.
+    /// The place where the caller waits for stream events, such as incoming chunks. `None` for a
+    /// call without streams.
     pub(crate) port: Option<&'a Arc<Port>>,
 }
 
 impl Streams<'_> {
-    /// Those of a unary call.
+    /// The parameters of a unary call, which has no streams.
     pub(super) const NONE: Self = Self { shape: Shape::UNARY, chunk_len_max: 0, port: None };
 }
 
@@ -86,21 +91,24 @@ impl OutboundRequest {
     }
 }
 
-/// The handler of a call of the node to itself, before its first poll.
+/// The handler of a call from this node to itself, before its first poll.
 pub(crate) struct LocalHandler {
     pub(crate) future: HandlerFuture,
     pub(crate) meter: Arc<Meter>,
-    /// Whether it needs a task of its own: the caller may run in the task of a connection.
+    /// Whether the handler is expected to be slow, and so must start in its own task. Polling it
+    /// inline could block a connection's task, in which the caller may be running.
     is_long: bool,
 }
 
-/// A call of the node to itself, after the first poll of its handler.
+/// The state of a call from this node to itself once it has started: already ended, or waiting for
+/// its handler's task.
 pub(super) enum Local {
     Ended(Ended),
     Waits(Waiting),
 }
 
-/// A clone answers for the losses from now on, whatever its original is told.
+/// A clone tracks lost one-way messages on its own, starting now. A flush of the original does not
+/// affect the clone.
 impl Clone for Target {
     fn clone(&self) -> Self {
         Self {
@@ -113,7 +121,8 @@ impl Clone for Target {
 }
 
 impl Target {
-    /// For calls of `caller`, a number that the node has given out.
+    /// Creates a target for calls to `peer`, with default options. `caller` is a number from the
+    /// node that identifies the client when waiting callers are served in rotation.
     #[inline]
     pub(crate) fn new(shared: impl Into<SharedRef>, peer: NodeId, caller: u64) -> Self {
         let shared = shared.into();
@@ -129,23 +138,25 @@ impl Target {
         }
     }
 
-    /// The same for another member.
+    /// Returns a clone that calls `peer` instead.
     pub(crate) fn at(&self, peer: NodeId) -> Self {
         Self { peer, ..self.clone() }
     }
 
-    /// Makes all calls end at `deadline`, whenever they begin: they are parts of one call.
+    /// Replaces the timeout and deadline with the fixed `deadline`, so that the attempts or fan-out
+    /// calls of one operation share it, whenever each begins.
     pub(crate) fn end_all_at(&mut self, deadline: Option<Instant>) {
         (self.options.timeout, self.options.deadline) = (Timeout::Never, deadline);
     }
 
-    /// The depth of a call made now: within a handler, also if the client was made outside.
+    /// Returns the number of handlers that a call made now is nested in. The running handler counts
+    /// even if the client was created outside it.
     #[inline]
     pub(super) fn depth_now(&self) -> u8 {
         self.depth.max(depth_here())
     }
 
-    /// When a call made now ends.
+    /// Returns the deadline of a call that begins at `now`, or `None` if it has no time limit.
     #[inline]
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         self.options.ends_at(now, self.shared.call_timeout)
@@ -156,8 +167,9 @@ impl Target {
         self.shared.meters.of(request.service).of(request.method)
     }
 
-    /// Lets `request` pass the interceptors of outbound calls and opens its span, if there is
-    /// anything to pass or somebody wants spans. Returns the deadline that the call then has.
+    /// Runs the outbound interceptors on `request` and opens the call's tracing span. Returns the
+    /// guard that reports the call's end to them, and the deadline, which interceptors may have
+    /// changed. The guard is `None` if there are no interceptors and no tracing.
     ///
     /// # Errors
     /// The status of the interceptor that refused. Nothing was sent.
@@ -193,13 +205,15 @@ impl Target {
 
     // ---- calls ----
 
-    /// Calls, and counts it.
+    /// Returns the future that makes a unary call with the request in `source`, and records it in
+    /// the method's statistics.
     #[inline]
     pub(crate) fn send<'a>(&'a self, source: Source<'a>) -> Sending<'a> {
         Sending::new(self, source, None)
     }
 
-    /// The same for a caller that has a say in how long the call waits for room.
+    /// Returns a future like `send`, which also runs the callback `waiting` on each poll while the
+    /// call may be waiting for the peer's capacity. The callback can withdraw or detach the call.
     #[inline]
     pub(crate) fn send_with<'a>(
         &'a self,
@@ -209,7 +223,8 @@ impl Target {
         Sending::new(self, Source::Kept(request), waiting)
     }
 
-    /// Makes the call inside of interceptors and a span.
+    /// Makes a unary call, local or remote, through the outbound interceptors and inside a tracing
+    /// span. Returns its end time and response.
     pub(super) async fn transfer_watched(
         &self,
         begun: Now,
@@ -242,14 +257,16 @@ impl Target {
         (at, response)
     }
 
-    /// Returns the end of a call that fails now, before it has begun.
+    /// Returns the current time and `status` as the result of a call that failed before it was
+    /// sent.
     #[cold]
     pub(super) fn failed(&self, status: Status) -> Ended {
         (self.shared.node.runtime.now().mono, status.into())
     }
 
-    /// Hands a call to a connection, which sends it when there is room for it. `waker` is that of
-    /// the caller, if it waits for the answer at once.
+    /// Queues a call on the connection to the peer, which sends it once the peer has capacity, and
+    /// returns the call's handle. Dials if necessary, and tries another connection if one is
+    /// closing. `waker` is the caller's waker, if the caller awaits the reply at once.
     #[inline(always)]
     pub(crate) fn place(
         &self,
@@ -307,7 +324,8 @@ impl Target {
         }
     }
 
-    /// The connection to the peer: the one there is, or a new one to where membership says it is.
+    /// Returns the existing connection to the peer, or dials the peer's address from the member
+    /// list. Fails if this node is closed or cannot start a dial.
     #[inline]
     pub(super) fn link(&self, now: Now) -> Result<Arc<Link>, Status> {
         let is_open = !self.shared.node.life.is_closed();
@@ -328,8 +346,8 @@ impl Target {
         };
         let to = Destination::new(member.addr, Some(self.peer));
         if self.shared.node.life.is_draining() && self.shared.links.is_backing_off(now, to) {
-            // It no longer hears who is gone: calls that wait for the next dial, one after the
-            // other, would hold its leave up.
+            // A leaving node no longer learns which members are gone. Successive calls that each
+            // wait for the next dial would delay its leave.
             let peer = self.peer;
             let why = format!("node {peer} could not be connected to, and this node is leaving");
             return Err(Status::unsent(Code::Unavailable, why));
@@ -344,8 +362,9 @@ impl Target {
 
     // ---- calls of the node to itself ----
 
-    /// No socket, the same handler. One that does not wait is done here; any other one goes on as a
-    /// task, whether or not the caller's future is polled (docs/protocol.md §5.12.1).
+    /// Starts a unary call from this node to itself, without a socket. A short handler is polled
+    /// inline if possible, and its result is returned if it is ready. Otherwise the handler runs as
+    /// a task, whether or not the caller's future is polled (docs/protocol.md §5.12.1).
     #[inline]
     pub(super) fn call_locally(
         &self,
@@ -360,7 +379,8 @@ impl Target {
             };
         let runtime = &*self.shared.node.runtime;
         let mut measured = Measured::begin(&meter, runtime, now.mono);
-        // One that waits is polled again as soon as it is a task, and then with that one's waker.
+        // The no-op waker is safe: a pending handler becomes a task, which polls it again at once
+        // with a real waker.
         let polled = match InPlace::enter() {
             Some(_here) if !is_long && runtime.is_here() => {
                 let cx = &mut Context::from_waker(Waker::noop());
@@ -396,7 +416,8 @@ impl Target {
         Ok(LocalHandler { future, meter, is_long })
     }
 
-    /// Checks a request to this node, and finds its method.
+    /// Checks a request from this node to itself as a receiver would. Returns the registered method
+    /// and the inbound request for its handler.
     fn arrive_locally(
         &self,
         now: Now,
@@ -408,7 +429,8 @@ impl Target {
         if shared.node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, shared.node.life.why_closed()));
         }
-        // In the order of a connection's checks: what is too large is so whatever the deadline.
+        // Check the size before the deadline, as a connection does, so that both report the same
+        // error.
         self.check_local(request)?;
         if deadline.is_some_and(|at| at <= now.mono) {
             let why = "the deadline had passed when the call was made";

@@ -16,8 +16,9 @@ use crate::serve::service::Handler;
 /// The method `M` of a [`Client`] or a [`Balanced`] as a `tower::Service`, from
 /// [`Client::into_tower`] or [`Balanced::into_tower`].
 ///
-/// Its error is the call's [`Status`]; behind a layer that boxes errors, `downcast` returns it. It
-/// is always ready, because a call waits for room by itself. Dropping the future cancels the call.
+/// Its error is the call's [`Status`]. Behind a layer that boxes errors, use `downcast` to get the
+/// status. The service is always ready, because each call waits for the peer's capacity by itself.
+/// Dropping the future cancels the call.
 ///
 /// Prefer [`Client::timeout`] to tower's `Timeout`: the handler sees that deadline, the status says
 /// whether the handler may have run, and it works in the simulator.
@@ -29,7 +30,7 @@ pub struct TowerClient<C, M> {
 macro_rules! tower_client {
     ($client:ident) => {
         impl<S> $client<S> {
-            /// Returns calls of `M` as a `tower::Service`.
+            /// Converts this client to a `tower::Service` that calls the method `M`.
             pub fn into_tower<M: Method>(self) -> TowerClient<Self, M>
             where
                 S: Handler<M>,
