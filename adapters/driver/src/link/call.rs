@@ -11,14 +11,16 @@ use chinwag_core::rpc::{CallId, Code, Held, Status, StreamRef};
 use super::handle::{Begun, Link};
 use super::state::{Ended, State};
 
-/// A call that was begun. Dropping it cancels, and the handler feels it.
+/// The future of an outbound call on a link. Dropping it cancels the call, and the peer drops the
+/// handler.
 pub(crate) struct Call {
-    /// The link that it was made on; once the outcome is taken, the one that it ended on.
+    /// The link on which the call was made. Once the outcome is taken, the link on which it ended.
     pub(super) link: Arc<Link>,
     pub(super) id: CallId,
-    /// `None` once the outcome is taken.
+    /// The index of the call's entry in the link's call table; `None` once the outcome is taken.
     entry: Option<u32>,
-    /// Whether it may have had to wait for room when it was begun.
+    /// Whether any call on the link was waiting for the peer's capacity or hello just after this
+    /// call was queued. If not, this call did not have to wait.
     pub(crate) may_wait: bool,
 }
 
@@ -47,13 +49,14 @@ impl Future for Call {
 }
 
 impl Call {
-    /// The call that [`Link::begin`] began.
+    /// Creates the future for a call that [`Link::begin`] has queued on `link`.
     pub(crate) fn new(link: Arc<Link>, Begun { id, entry, may_wait }: Begun) -> Self {
         Self { link, id, entry: Some(entry), may_wait }
     }
 
-    /// Looks again, since the call may have ended while the waker was cloned under no lock. A call
-    /// that has moved is always polled here.
+    /// Takes the outcome, or stores `waker` if there is none yet. The check is repeated because the
+    /// call may have ended while the waker was cloned outside the lock. A call that has moved to
+    /// another link is always polled here.
     fn poll_with_new_waker(&mut self, waker: Waker) -> Poll<Ended> {
         let mut waker = Some(waker);
         let found = self.with_state(|state, _, entry| {
@@ -68,42 +71,48 @@ impl Call {
         Poll::Ready(released.ended.expect("checked under the lock"))
     }
 
-    /// The connection that it has ended on.
+    /// Returns the link on which the call ended. Before the outcome is taken, returns its first
+    /// link.
     pub(crate) fn link(&self) -> &Link {
         &self.link
     }
 
-    /// Nobody waits for it any more: it ends if too many such calls wait for room.
+    /// Marks the call as not awaited by any caller. It fails as `Overloaded` if too many such calls
+    /// already wait for the peer's capacity.
     pub(crate) fn detach(&self) {
         let now = self.link.runtime.now();
         self.change(|state, id, _| state.machine.detach(now, id));
     }
 
-    /// Ends it as never sent if it still waits for room. Returns whether it did.
+    /// Ends the call as never sent if it still waits for the peer's capacity. Returns whether it
+    /// did.
     pub(crate) fn withdraw(&self) -> bool {
         let now = self.link.runtime.now();
         self.change(|state, id, _| state.machine.withdraw(now, id)) == Some(true)
     }
 
-    /// Lets it wait through failed dials.
+    /// Keeps the unsent call queued when a dial fails, until its deadline or, without one, for
+    /// `drain_timeout`.
     pub(crate) fn outlast_dials(&self) {
         let now = self.link.runtime.now();
         self.with_state(|state, id, _| state.machine.outlast_dials(now, id));
     }
 
-    /// Lets it end with any dial that fails.
+    /// Makes the unsent call fail as soon as a dial fails, for a caller that has other peers to
+    /// try.
     pub(crate) fn fail_with_dials(&self) {
         self.with_state(|state, id, _| state.machine.fail_with_dials(id));
     }
 
-    /// Whether it still waits for room.
+    /// Returns whether the call is still unsent, waiting for the peer's capacity.
     pub(crate) fn is_waiting(&self) -> bool {
         let found = self.with_state(|state, id, _| state.machine.number_of(id).is_none());
         found.is_some_and(|(is_waiting, _)| is_waiting)
     }
 
-    /// Locks the link that the call is on, and runs `work` with the call's id and entry there. Also
-    /// returns that link if the call has moved. `None` once the outcome is taken.
+    /// Locks the call's current link, and runs `work` with the call's id and entry index there.
+    /// Returns the result, and that link if the call has moved. Returns `None` once the outcome is
+    /// taken.
     fn with_state<T>(
         &self,
         work: impl FnOnce(&mut State, CallId, u32) -> T,
@@ -118,14 +127,16 @@ impl Call {
         Some((result, Some(link)))
     }
 
-    /// [`Call::with_state`] for a change that the link's task has to see.
+    /// Runs `work` as [`Call::with_state`] does, then wakes the link's task to act on the change.
     fn change<T>(&self, work: impl FnOnce(&mut State, CallId, u32) -> T) -> Option<T> {
         let (result, moved) = self.with_state(work)?;
         moved.as_ref().unwrap_or(&self.link).bell.ring();
         Some(result)
     }
 
-    /// The call's entry is released. If that was on another link, so is the one on the first.
+    /// Forgets the call's entry, which the caller has freed. If the call had `moved` to another
+    /// link, also frees its forwarding entry on the first link, and points `self.link` at the new
+    /// one.
     fn leave_entry(&mut self, moved: Option<Arc<Link>>) {
         if let (Some(entry), Some(link)) = (self.entry.take(), moved) {
             let _forward = self.link.state.with_calls(|calls| calls.release(entry));
@@ -133,7 +144,7 @@ impl Call {
         }
     }
 
-    /// Gives up a call whose outcome was not taken.
+    /// Cancels the call if it is still open, and frees its entry and any unread answer.
     fn abandon(&mut self) {
         let (now, mut wakers) = (self.link.runtime.now(), Vec::new());
         let found = self.with_state(|state, _, entry| {

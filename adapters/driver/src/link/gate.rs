@@ -10,8 +10,9 @@ use chinwag_core::time::Instant;
 
 use crate::base::sync::{Bell, lock};
 
-/// Closed by whoever queues an answer, and opened by the task of the link. Wakers are user code:
-/// they are cloned, dropped and woken while nothing is locked.
+/// Back-pressure on the handlers of one link that give large answers: they do not start while the
+/// gate is closed. Queuing too many answers closes it, and the link's task opens it again. Wakers
+/// are user code, so they are cloned, dropped and woken with no lock held.
 #[derive(Default)]
 pub(crate) struct Gate {
     is_closed: AtomicBool,
@@ -21,17 +22,19 @@ pub(crate) struct Gate {
 
 #[derive(Default)]
 struct Waiting {
-    /// Deadlines and wakers, by age.
+    /// The deadline and waker of each waiting handler, keyed in order of arrival.
     handlers: BTreeMap<u64, (Instant, Waker)>,
     next_place: u64,
-    /// Handlers that were woken.
+    /// The number of wake-ups so far. It selects whether the oldest, the newest or the most urgent
+    /// handler is next.
     admitted: u64,
 }
 
-/// What the gate knows of one handler.
+/// One handler's deadline and queue position, for waiting at the `Gate` until the link's backlog of
+/// answers has shrunk.
 pub(crate) struct Entrant {
     deadline: Instant,
-    /// Its place among those that wait, once it has had to.
+    /// The handler's key in the gate's queue; `None` if it has never had to wait.
     place: Option<u64>,
 }
 
@@ -47,7 +50,7 @@ impl Gate {
         self.is_closed.load(SeqCst)
     }
 
-    /// Called under the lock of the link.
+    /// Closes or opens the gate. Call it under the link's lock.
     #[inline]
     pub(super) fn set(&self, is_closed: bool) {
         if self.is_closed() != is_closed {
@@ -55,8 +58,8 @@ impl Gate {
         }
     }
 
-    /// Ready when the gate is open. `entrant` has to be given to [`Gate::leave`] in the end. `bell`
-    /// is that of the link.
+    /// Returns `Ready` if the gate is open, and otherwise queues the handler. Pass `entrant` to
+    /// [`Gate::leave`] when the handler ends. `bell` wakes the link's task.
     pub(crate) fn poll(&self, cx: &Context<'_>, entrant: &mut Entrant, bell: &Bell) -> Poll<()> {
         if !self.is_closed() {
             return Poll::Ready(());
@@ -82,8 +85,9 @@ impl Gate {
         }
     }
 
-    /// Wakes one handler if the gate is open, and rings `bell` for the next. The oldest, the
-    /// newest and the most urgent take turns, so that a single call does not wait for a whole bulk.
+    /// Wakes one waiting handler if the gate is open, and rings `bell` so that the link's task
+    /// returns for the next one. It picks the oldest, the newest and the most urgent in rotation,
+    /// so that a single call does not wait behind a whole burst.
     #[inline]
     pub(super) fn admit(&self, bell: &Bell) {
         if !self.has_waiting.load(SeqCst) || self.is_closed() {

@@ -1,7 +1,8 @@
 //! [`Link`]: one connection as callers see it. Its task is in [`task`](super::task).
 //!
-//! Callers lock the machine, put a request in, ring the task's bell and leave a waker in a table:
-//! no channel, no timer and no task per call. The task owns the stream, and reads and writes.
+//! A caller locks the connection's state machine, queues a request, wakes the link's task and
+//! stores its waker in a table. A call needs no channel, timer or task of its own. Only the link's
+//! task reads and writes the socket.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -26,32 +27,37 @@ use crate::base::state::NodeState;
 use crate::base::sync::{Bell, WaitList, lock};
 use crate::message::answer::Answer;
 
-/// Links that have stopped taking calls since the table was last used. A link adds itself, also
-/// under its own lock, where it could not take the table's.
+/// The ids of links that have stopped taking new calls since the connection table was last locked.
+/// This list lets a link report itself while it holds its own lock, when it must not lock the
+/// table.
 pub(super) type Retired = Arc<Mutex<Vec<ConnectionId>>>;
 
-/// The half of a connection that everybody shares.
+/// The part of a connection that callers, handlers and the connection's task share. The task alone
+/// owns the socket.
 pub(crate) struct Link {
-    /// Its number in the node; never used again.
+    /// The link's id, unique within the node and never reused.
     pub(crate) key: u64,
-    /// Whom it was dialled for; `None` if it was accepted.
+    /// The address and node that were dialled; `None` if the connection was accepted.
     pub(crate) target: Option<Destination>,
     retired: Retired,
     pub(crate) bell: Bell,
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) peer: OnceLock<PeerHello>,
-    /// Cleared once no new call may be put on it: replaced by another link, going away, or over.
+    /// Whether new calls may use the link. Cleared once it is replaced, going away, or closed.
     is_usable: AtomicBool,
     pub(super) state: Guarded,
     pub(crate) gate: Gate,
-    /// The tasks of the outboxes that use it, or wait for it.
+    /// The wakers of the outbox tasks (senders of one-way messages) that use this link or wait for
+    /// it to open.
     pub(super) outboxes: WaitList,
-    /// The futures that wait until it is no longer usable. Its task wakes them.
+    /// The wakers of futures that wait until the link takes no new calls. The link's task wakes
+    /// them.
     pub(super) listeners: WaitList,
 }
 
 impl Link {
-    /// A link, and the half of its machine that reads the stream: its task's.
+    /// Creates a link that dials `target`, or an accepted one if that is `None`. Also returns the
+    /// `Receiver` into which the link's task reads bytes from the socket.
     pub(super) fn new(
         node: &NodeState,
         key: u64,
@@ -93,19 +99,19 @@ impl Link {
         self.is_usable.load(Ordering::SeqCst)
     }
 
-    /// Whether either side has said that it takes no more calls on it.
+    /// Returns whether either side has announced that it makes no new calls on this connection.
     pub(crate) fn is_leaving(&self) -> bool {
         self.state.lock().machine.is_going_away()
     }
 
-    /// Whether it was established, and has ended.
+    /// Returns whether the connection was established and has since closed, for any reason.
     pub(crate) fn has_broken(&self) -> bool {
         let state = self.state.lock();
         state.machine.was_established() && state.machine.is_closed()
     }
 
-    /// Locks the link that a moved call is on, and runs `work` with the call's id and entry there.
-    /// Returns that link too.
+    /// Locks the link to which a call has moved, and runs `work` with the call's id and entry index
+    /// on that link. Returns the result and the link. Retries if the call moves again meanwhile.
     pub(super) fn follow<T>(
         forward: &Forward,
         work: impl FnOnce(&mut State, CallId, u32) -> T,
@@ -122,14 +128,15 @@ impl Link {
         }
     }
 
-    /// No new calls from here. The dialler closes it once it is quiet.
+    /// Stops new calls from using this link, and wakes its task. The side that dialled closes the
+    /// connection once it is idle.
     pub(crate) fn retire(&self) {
         self.stop_calls();
         self.bell.ring();
     }
 
-    /// [`Link::retire`] without waking the task. The table is told first, so whoever finds the link
-    /// unusable gets another one from it.
+    /// Does the same as [`Link::retire`], but does not wake the task. The connection table is told
+    /// first, so a caller that finds this link unusable gets a different one from the table.
     pub(super) fn stop_calls(&self) {
         if self.is_usable() {
             lock(&self.retired).push(self.id());
@@ -137,11 +144,11 @@ impl Link {
         }
     }
 
-    /// Hands a call over to the connection, which sends it when there is room for it; its future
-    /// only takes the outcome, and cancels when dropped.
+    /// Queues a call, which the connection sends when the peer has capacity. The call's future only
+    /// collects the outcome, or cancels the call when dropped.
     ///
-    /// `waker` is woken at the call's end, as if it had polled the future. `request` is made under
-    /// the lock, where the machine reads it, which spares two copies.
+    /// `waker` is woken when the call ends, as if it had polled the future. `port` receives the
+    /// chunks of a streaming call. `request` runs under the lock, which saves two copies.
     #[inline(always)]
     pub(crate) fn begin<'a>(
         &self,
@@ -168,7 +175,7 @@ impl Link {
         Ok(begun)
     }
 
-    /// Whether calls wait for room on it, or for the peer's hello.
+    /// Returns whether calls are queued until the peer has capacity or its hello arrives.
     pub(crate) fn has_waiting_calls(&self) -> bool {
         self.state.lock().machine.has_waiting_calls()
     }
@@ -184,14 +191,15 @@ impl Link {
         Ok(())
     }
 
-    /// Membership declared the peer dead or restarted: pending calls end at once.
+    /// Closes the connection and fails its pending calls at once. Used when membership reports that
+    /// the peer has died or restarted.
     pub(crate) fn peer_gone(&self, now: Now) {
         self.state.lock().machine.handle_peer_gone(now);
         self.retire();
     }
 
-    /// Closes the connection at once, unless a call or a one-way message is under way on it.
-    /// Returns whether it did.
+    /// Closes the connection at once, unless a call or a one-way message is in flight on it.
+    /// Returns whether it was closed.
     pub(crate) fn close_if_quiet(&self, now: Now) -> bool {
         {
             let machine = &mut self.state.lock().machine;
@@ -204,20 +212,20 @@ impl Link {
         true
     }
 
-    /// Goes away for another connection. Open calls go on for as long as they like
-    /// (docs/protocol.md §5.9.3).
+    /// Stops new calls because another connection replaces this one. Open calls continue with no
+    /// drain timeout (docs/protocol.md §5.9.3).
     pub(super) fn give_way(&self, now: Now) {
         self.state.lock().machine.give_way(now);
         self.retire();
     }
 
-    /// No new calls; those in flight have until the peer closes, or the drain's time is over
-    /// (docs/protocol.md §5.9.5). What is queued, the acknowledgement of the peer's leave, say,
-    /// goes first.
+    /// Starts a graceful close: no new calls, and open calls continue until the peer closes or the
+    /// drain times out (docs/protocol.md §5.9.5). Queued output, such as the acknowledgement of the
+    /// peer's leave, is sent first.
     pub(crate) fn go_away(&self, now: Now) {
         {
             let mut state = self.state.lock();
-            // Before the peer's hello, going away would drop the gossip that waits for it.
+            // Going away before the peer's hello would drop the gossip queued until that hello.
             if state.machine.peer().is_some() {
                 state.machine.go_away(now);
             } else {
@@ -227,13 +235,14 @@ impl Link {
         self.retire();
     }
 
-    /// This node leaves: no new calls either way, those in flight finish (docs/protocol.md §5.9).
-    /// One that is still being dialled stays as it is: what leaves over it is a handler's call,
-    /// or gossip, and what comes is refused by the node.
+    /// Stops new calls in both directions because this node is leaving. Open calls finish
+    /// (docs/protocol.md §5.9). A link without the peer's hello is left unchanged: it sends only
+    /// gossip and handlers' calls, and the node refuses incoming calls.
     pub(crate) fn drain(&self, now: Now) {
         {
             let mut state = self.state.lock();
-            // Whoever waits for the end of a leave drains again each time that a link rings.
+            // A future that awaits the leave calls this whenever a link wakes it, so repeated calls
+            // must do nothing.
             if state.machine.peer().is_none() || state.machine.is_going_away() {
                 return;
             }
@@ -242,12 +251,14 @@ impl Link {
         self.retire();
     }
 
-    /// Whether a call is open either way, or something of one may not have been written; or, if the
-    /// peer is waited for, one may be on its way here (docs/protocol.md §5.9.5).
+    /// Returns whether the link has unfinished work: an open call or one-way message in either
+    /// direction, unwritten output, or a close in progress. With `awaits_peer`, it is also busy
+    /// until the peer's awaited hello or `GoAway` arrives, since a call may be on its way here
+    /// (docs/protocol.md §5.9.5).
     pub(crate) fn is_busy(&self, awaits_peer: bool) -> bool {
         let state = self.state.lock();
         let is_open = state.machine.peer().is_some();
-        // Whoever has this node's hello may send, and takes a connection's end for a loss.
+        // A peer that has our hello may already be sending, and would count a close as a loss.
         let is_greeting = !is_open && state.has_stream && !state.machine.is_closed();
         awaits_peer && (is_greeting || is_open && state.machine.awaits_go_away())
             || state.machine.calls_open() + state.machine.inbound_open() > 0
@@ -258,14 +269,14 @@ impl Link {
             || (is_open && state.machine.queued_len() > 0)
     }
 
-    /// Returns when bytes last came from the peer, if its `GoAway` is awaited.
+    /// Returns when bytes last came from the peer, or `None` unless this side awaits its `GoAway`.
     pub(super) fn awaited_peer_heard_at(&self) -> Option<Instant> {
         let state = self.state.lock();
         state.machine.awaits_go_away().then(|| state.machine.last_received())
     }
 
-    /// Answers a call of the peer. The caller may be gone by now: that changes nothing. Unless this
-    /// is the link's task, which writes next, ring the bell afterwards.
+    /// Queues the answer to the peer's call `id`. It is harmless if the caller has given up.
+    /// Afterwards, wake the link's task through `bell`, unless this runs in that task.
     #[inline]
     pub(crate) fn respond(&self, now: Now, id: InboundId, answer: &Answer) {
         let mut wakers = Vec::new();
@@ -283,7 +294,8 @@ impl Link {
         }
     }
 
-    /// The method that the peer has given this number.
+    /// Returns the names and fingerprint of the method that the peer has numbered `method_id`, or
+    /// `None` if the peer has not announced that number.
     pub(crate) fn method(&self, method_id: u16) -> Option<PeerMethod> {
         let state = self.state.lock();
         let MethodName { service, method, fingerprint } = state.machine.method(method_id)?;
@@ -291,18 +303,20 @@ impl Link {
         Some(PeerMethod { service: service.into(), method: method.into(), fingerprint })
     }
 
-    /// Why the connection was not made, if it was not.
+    /// Returns the text of the latest error in dialling or using the socket, if there is one.
     pub(super) fn trouble(&self) -> Option<String> {
         self.state.lock().trouble.clone()
     }
 
-    /// Where to say that gossip did not leave.
+    /// Returns the dialled destination, or else the address and id in the peer's hello. Used to
+    /// report undelivered gossip and to find a replacement link.
     pub(super) fn destination(&self) -> Option<Destination> {
         let of_peer = |it: &PeerHello| Destination::new(it.addr, Some(it.id));
         self.target.or_else(|| self.peer().map(of_peer))
     }
 
-    /// When it has been quiet for long enough, if that is for this side to say.
+    /// Returns the time at which the link is to be closed as idle. Returns `None` if it is in use,
+    /// going away, not yet established, or was accepted: only the side that dialled decides.
     pub(super) fn idle_at(&self, state: &State) -> Option<Instant> {
         let is_quiet = state.machine.calls_open() + state.machine.inbound_open() == 0
             && !state.machine.has_one_ways()
@@ -320,7 +334,8 @@ impl Link {
         state.machine.calls_open() > 0 || state.mail.is_some()
     }
 
-    /// Accepts calls again: membership holds the peer's run now.
+    /// Undoes `refuse_calls`. Used once the member table lists the peer's run (process lifetime)
+    /// that this link is connected to.
     pub(super) fn accept_calls(&self) {
         self.state.lock().refuses_calls = false;
     }
@@ -330,7 +345,7 @@ impl Link {
         self.state.lock().machine.last_received()
     }
 
-    /// Returns since when it has carried neither call nor gossip, or `None` while it is busy.
+    /// Returns when the link last carried a call or gossip, or `None` while it is busy.
     pub(super) fn idle_since(&self) -> Option<Instant> {
         (!self.is_busy(false)).then(|| self.state.lock().used_at)
     }
@@ -345,14 +360,15 @@ fn log_unsent(error: RespondError) {
     tracing::debug!(target: "chinwag::call", %error, "an answer was not sent");
 }
 
-/// What [`Link::begin`] began: to be made a [`Call`](super::call::Call) at once.
+/// The ids of a call that [`Link::begin`] has queued. Turn it into a [`Call`](super::call::Call) at
+/// once, because only that type cancels the call when dropped.
 pub(crate) struct Begun {
     pub(super) id: CallId,
     pub(super) entry: u32,
     pub(super) may_wait: bool,
 }
 
-/// A method as the peer names it.
+/// The service name, method name and fingerprint that the peer has announced for a method.
 pub(crate) struct PeerMethod {
     service: String,
     method: String,

@@ -22,14 +22,15 @@ use crate::link::state::Ended;
 use crate::message::answer::{HandlerFuture, Response};
 use crate::stats::meter::Meter;
 
-/// What the caller, the handler's task, and both ends of both directions share.
+/// The state of a call from a node to itself. The caller, the handler's task and the halves of its
+/// streams share it.
 pub(crate) struct LocalCall {
     node: Arc<NodeState>,
     to_callee: Pipe,
     to_caller: Pipe,
-    /// Bytes of the largest chunk.
+    /// The maximum size of one chunk, in bytes.
     chunk_len_max: usize,
-    /// As much of one direction may wait to be taken.
+    /// The maximum bytes of unread chunks in each direction before the sender has to wait.
     window: usize,
     bell: Bell,
     ending: Mutex<Ending>,
@@ -56,7 +57,8 @@ impl LocalCall {
         })
     }
 
-    /// Runs the handler in a task of its own, until it is done, its time is over, or nobody waits.
+    /// Counts the call in `meter`, and runs the handler `answer` in a new task until it finishes,
+    /// its deadline passes, or the caller gives up.
     pub(crate) fn spawn(
         self: &Arc<Self>,
         answer: HandlerFuture,
@@ -68,7 +70,8 @@ impl LocalCall {
         self.go_on(answer, meter, deadline, begun);
     }
 
-    /// The same with a handler that has begun, and is counted already.
+    /// Runs the handler `answer` in a new task, like `spawn`, for a call that started at `begun`
+    /// and is already counted in `meter`.
     pub(crate) fn go_on(
         self: &Arc<Self>,
         answer: HandlerFuture,
@@ -82,7 +85,7 @@ impl LocalCall {
         OwnedTask::spawn(&self.node, Box::pin(task));
     }
 
-    /// How it ended.
+    /// Takes the call's outcome, or registers the waker if the call has not ended.
     pub(crate) fn poll_ended(&self, cx: &mut Context<'_>) -> Poll<Ended> {
         let waker = cx.waker().clone();
         let _replaced = {
@@ -95,18 +98,20 @@ impl LocalCall {
         Poll::Pending
     }
 
-    /// Nobody waits any more, or the caller's stream was dropped unfinished.
+    /// Ends the call as `Cancelled`, and wakes its task to drop the handler. Used when the caller
+    /// drops its future or an unfinished stream.
     pub(crate) fn give_up(&self) {
         let at = self.node.runtime.now().mono;
         self.end((at, Status::new(Code::Cancelled, "the caller gave up").into()));
         self.bell.ring();
     }
 
-    /// The first end is the end.
+    /// Stores the call's outcome, ends both stream directions, and wakes their waiters. Does
+    /// nothing if the call has already ended.
     fn end(&self, ended: Ended) {
         let mut wakers = Vec::new();
         let status = ended.1.result.as_ref().err().cloned();
-        // The answer is the user's, and is dropped, if it comes second, while nothing is locked.
+        // A second outcome is dropped after unlocking, because its drop can run user code.
         let mut ended = Some(ended);
         {
             let mut ending = lock(&self.ending);
@@ -122,7 +127,7 @@ impl LocalCall {
     }
 }
 
-/// Waits for a call without streams. Dropped, it gives the call up.
+/// The future of a node's call to itself, without streams. Dropping it cancels the call.
 pub(crate) struct Waiting(pub(crate) Arc<LocalCall>);
 
 impl Future for Waiting {
@@ -140,16 +145,17 @@ impl Drop for Waiting {
 }
 
 thread_local! {
-    /// Handlers that this thread is polling where they were called, each within the one before.
+    /// The nesting depth of the local handlers that this thread is polling inline in their callers.
     static NESTED: Cell<u8> = const { Cell::new(0) };
 }
 
-/// A handler that is polled where it was called. Calls may nest to any depth, and the stack does
-/// not grow with them.
+/// A guard that counts one local handler being polled inline, on its caller's stack. The count is
+/// limited, so that calls can nest to any depth without overflowing the stack.
 pub(crate) struct InPlace(());
 
 impl InPlace {
-    /// `None` within so many others that the handler has to be a task from the start.
+    /// Enters one more level of inline polling. Returns `None` at `NESTED_IN_PLACE_MAX` levels,
+    /// where the handler must be spawned as a task instead.
     pub(crate) fn enter() -> Option<Self> {
         let around = NESTED.get();
         (around < NESTED_IN_PLACE_MAX).then(|| {
@@ -207,17 +213,18 @@ impl LocalTask {
     }
 }
 
-/// Cancelled, or its runtime is gone.
+/// Ends the call as `Cancelled` if the handler has not finished: the call was cancelled, or the
+/// runtime has shut down.
 impl Drop for LocalTask {
     fn drop(&mut self) {
-        // Not `Unavailable`, which says that no handler has run: this one may have begun.
+        // Not `Unavailable`, which promises that no handler ran. This handler may have started.
         let is_closed = self.call.node.life.is_closed();
         let why = if is_closed { "this node has shut down" } else { "the handler was dropped" };
         self.finish(Status::new(Code::Cancelled, why).into());
     }
 }
 
-/// One end of a local stream.
+/// The caller's or the handler's end of a streaming call from a node to itself.
 #[derive(Clone)]
 pub(crate) struct LocalEnd {
     pub(crate) call: Arc<LocalCall>,

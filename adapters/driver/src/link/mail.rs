@@ -17,16 +17,19 @@ use super::outbox::{Address, Outbox};
 use crate::base::state::NodeState;
 use crate::base::sync::lock;
 
-/// The outboxes of a node, to be read by every sender without a lock.
+/// All outboxes (send queues for one-way messages) of a node, by destination. Senders look them up
+/// without a lock.
 #[derive(Default)]
 pub(crate) struct Outboxes {
     by_address: ArcSwap<BTreeMap<Address, Arc<Outbox>>>,
-    /// A number above all that removed outboxes have used. It is locked while the table changes.
+    /// The first message number for a new outbox, above all numbers that removed outboxes have
+    /// used. Its lock also serializes changes to `by_address`.
     floor: Mutex<u64>,
 }
 
 impl Outboxes {
-    /// Runs `work` on the outbox for the latest run of `peer`, if there is one.
+    /// Runs `work` on the outbox for `mailbox` at the latest run (process lifetime) of `peer`.
+    /// Returns `None` if there is no such outbox.
     #[inline]
     pub(crate) fn with_latest<R>(
         &self,
@@ -39,12 +42,13 @@ impl Outboxes {
         work(all.range(..=runs.end()).next_back().filter(|(at, _)| *at >= runs.start())?.1)
     }
 
-    /// Returns the outboxes for all runs of `peer`.
+    /// Returns the outboxes for `mailbox` at all runs (process lifetimes) of `peer`.
     pub(crate) fn of(&self, peer: NodeId, mailbox: MailboxId) -> Vec<Arc<Outbox>> {
         self.by_address.load().range(all_runs(peer, mailbox)).map(|(_, it)| it.clone()).collect()
     }
 
-    /// Returns the outbox for `address`, and whether it is new and needs a task.
+    /// Returns the open outbox for `address`, creating it if necessary. The flag is `true` for a
+    /// new outbox, whose task the caller must start.
     pub(crate) fn open(&self, node: &Arc<NodeState>, address: Address) -> (Arc<Outbox>, bool) {
         let floor = lock(&self.floor);
         let before = self.by_address.load_full();
@@ -52,7 +56,7 @@ impl Outboxes {
         if let Some(outbox) = before.get(&address) {
             match outbox.closed_end() {
                 None => return (outbox.clone(), false),
-                // Its task is about to remove it.
+                // The outbox is closed, and its task is about to remove it.
                 Some(end) => first_number = first_number.max(end),
             }
         }
@@ -60,12 +64,13 @@ impl Outboxes {
         let mut after = BTreeMap::clone(&before);
         after.insert(address, outbox.clone());
         self.by_address.store(Arc::new(after));
-        // First, because `before` may be the last owner of a link, and so of users' bytes.
+        // Unlock first: `before` may be the last owner of a link, whose drop frees user buffers.
         drop(floor);
         (outbox, true)
     }
 
-    /// Closes and removes an outbox, as [`Outbox::close`] does. Returns whether it did.
+    /// Closes `outbox` as [`Outbox::close`] does, unless `is_needed` returns `true`, and removes it
+    /// from the table. Returns whether it is closed.
     pub(crate) fn close(
         &self,
         now: Instant,
@@ -91,20 +96,22 @@ fn all_runs(peer: NodeId, mailbox: MailboxId) -> RangeInclusive<Address> {
     Address { peer, mailbox, run: Epoch::new(0) }..=Address { peer, mailbox, run: Epoch::MAX }
 }
 
-/// The place of an outbox's task among those that a link wakes: for a receipt, for room, and when
-/// the link opens, is retired or ends.
+/// The registration of an outbox's task with a link. The link wakes the task when a receipt or
+/// capacity arrives, and when the link opens, stops taking calls, or closes. Dropping it
+/// unregisters the task.
 pub(crate) struct Watch {
     link: Arc<Link>,
     key: u64,
 }
 
 impl Watch {
-    /// Whether the link's dial found no process at the address.
+    /// Returns whether the link's dial failed with "connection refused".
     pub(crate) fn was_refused(&self) -> bool {
         self.link.state.lock().was_refused
     }
 
-    /// Makes `watch` wake `waker` at the next news of `link`, and no longer of any other link.
+    /// Registers `waker` for the next change of `link`, and stores the registration in `watch`.
+    /// This replaces a registration with any other link.
     pub(crate) fn renew(watch: &mut Option<Self>, link: &Arc<Link>, waker: &Waker) {
         match watch {
             Some(watch) if watch.link.key == link.key => {
@@ -126,18 +133,20 @@ impl Drop for Watch {
 }
 
 impl Link {
-    /// Whether the connection has ended, so that no further receipt comes.
+    /// Returns whether the connection has closed, so that no further receipt can arrive on it.
     pub(crate) fn has_ended(&self) -> bool {
         self.state.lock().machine.is_closed()
     }
 
-    /// Why the last dial to the peer has failed, while the link is not open.
+    /// Returns the error text of the last failed dial to the peer, or `None` once the link is
+    /// established.
     pub(crate) fn dial_trouble(&self) -> Option<String> {
         self.trouble().filter(|_| self.peer().is_none())
     }
 
-    /// Finds the peer's record by `connect`, and tells the peer its token. Returns the record's
-    /// key, and whether the peer numbers its messages.
+    /// Sends the peer the token (id) of the record in which this node tracks the peer's one-way
+    /// message numbers. `connect` finds or creates that record. Returns the record's key and
+    /// whether the peer numbers its messages, or `None` before the peer's hello.
     pub(crate) fn name_record(
         &self,
         connect: impl FnOnce(Origin) -> Token,
@@ -153,14 +162,16 @@ impl Link {
         self.state.lock().machine.take_labels(labels);
     }
 
-    /// Tells the peer how far one of its channels has got.
+    /// Queues a receipt, which tells the peer which of its one-way messages to `mailbox` have
+    /// started or were refused.
     pub(crate) fn send_receipt(&self, now: Now, mailbox: MailboxId, receipt: Receipt) {
         let mut state = self.state.lock();
         state.machine.send_receipt(now, mailbox, receipt);
         state.used_at = now.mono;
     }
 
-    /// Tells a peer without channels that so many of its messages have begun, or were dropped.
+    /// Acknowledges one-way messages to a peer that does not number them: `begun` handlers have
+    /// started, and `dropped` messages will never run.
     pub(crate) fn settle_one_ways(&self, now: Now, begun: u64, dropped: u64) {
         let mut state = self.state.lock();
         state.machine.settle_one_ways(now, begun, dropped);

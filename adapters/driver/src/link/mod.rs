@@ -1,4 +1,5 @@
-//! Connections. Each module imports only those before it in this list:
+//! The driver's end of each connection, called a *link*. Each module imports only the modules
+//! before it in this list:
 //!
 //! | module | holds |
 //! |---|---|

@@ -17,7 +17,8 @@ use crate::base::state::NodeState;
 use crate::base::sync::{Bell, WaitList, lock};
 use crate::base::unfinished::Work;
 
-/// One mailbox of one run of a peer.
+/// The destination of an outbox: one mailbox (receive queue) at one run (process lifetime) of a
+/// peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Address {
     pub(crate) peer: NodeId,
@@ -29,29 +30,33 @@ pub(crate) struct Outbox {
     pub(crate) address: Address,
     node: Arc<NodeState>,
     state: Mutex<State>,
-    /// As [`Channel::settled`] and [`Channel::called`].
+    /// The number below which every message has started its handler or is lost
+    /// ([`Channel::settled`]). The next field likewise publishes [`Channel::called`], the first
+    /// ticket that still waits for capacity. Futures can await both.
     pub(crate) settled: Milestone,
     pub(crate) called: Milestone,
-    /// The senders that are [parked](Channel::park), by the numbers of their tickets.
+    /// The wakers of the senders that are [parked](Channel::park) until there is capacity, keyed by
+    /// ticket number.
     pub(crate) parked: WaitList,
-    /// Rings the outbox's task.
+    /// Wakes the outbox's task.
     pub(crate) bell: Bell,
 }
 
 struct State {
     channel: Channel,
-    /// The link that the channel is attached to. It may take no more messages.
+    /// The link that carries the channel's messages. It may have stopped taking new ones.
     link: Option<Arc<Link>>,
-    /// Once it is set, senders have to look for another outbox.
+    /// Whether the outbox is closed. Senders must then look up or create another one.
     is_closed: bool,
-    /// Held while the channel keeps a message.
+    /// A guard held while any message is unconfirmed, so that a leaving node waits for it.
     work: Option<Work>,
-    /// The values that the milestones have, or are about to get.
+    /// The last values of `Channel::settled` and `Channel::called` that were published to waiting
+    /// futures, or are about to be.
     settled: u64,
     called: u64,
 }
 
-/// The side that uses an outbox.
+/// The kind of code that accesses an outbox: a sender of a message, or the outbox's own task.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum By {
     Sender,
@@ -74,8 +79,9 @@ impl Outbox {
         }
     }
 
-    /// Runs `change` on the channel, sends what has room, and wakes whom that concerns. Returns
-    /// `None` if the outbox is closed. `change` runs under locks, and must not drop a message.
+    /// Runs `change` on the channel, sends the messages for which there is capacity, and wakes the
+    /// affected tasks. Returns `None` if the outbox is closed. `change` runs under locks, so it
+    /// must not drop a message, which can run user code.
     #[inline]
     pub(crate) fn with<R>(
         &self,
@@ -133,7 +139,8 @@ impl Outbox {
         Some(result)
     }
 
-    /// Unlocks, and tells the waiting futures what has changed. Returns whether anything has.
+    /// Unlocks `state`, and wakes the futures that wait for confirmation or capacity if the channel
+    /// has made progress. Returns whether it has.
     #[inline]
     fn publish(&self, now: Instant, mut state: MutexGuard<'_, State>) -> bool {
         let State { channel, work, settled, called, .. } = &mut *state;
@@ -150,7 +157,8 @@ impl Outbox {
 
     fn publish_news(&self, now: Instant, mut state: MutexGuard<'_, State>) {
         let Address { peer, mailbox, .. } = self.address;
-        // Recorded under the lock, so that whoever finds a message settled also finds its loss.
+        // Record losses under the lock, so that a flush that sees a message settled also sees its
+        // loss.
         let losses: Vec<Lost> = std::iter::from_fn(|| state.channel.poll_loss()).collect();
         losses.iter().for_each(|&lost| self.node.losses.add(peer, mailbox, lost));
         let settled = state.channel.settled();
@@ -167,25 +175,25 @@ impl Outbox {
         losses.into_iter().for_each(|lost| self.node.losses.log(now, peer, mailbox, lost));
     }
 
-    /// Reads the channel, also that of a closed outbox.
+    /// Runs `look` on the channel under the lock, even if the outbox is closed.
     pub(crate) fn read<R>(&self, look: impl FnOnce(&Channel) -> R) -> R {
         look(&lock(&self.state).channel)
     }
 
-    /// Returns the number after the channel's last, if the outbox is closed.
+    /// Returns the first unused message number if the outbox is closed, or `None` if it is open.
     pub(super) fn closed_end(&self) -> Option<u64> {
         let state = lock(&self.state);
         state.is_closed.then(|| state.channel.end())
     }
 
-    /// The link that the channel is attached to.
+    /// Returns the link that carries the outbox's messages, if one is attached.
     pub(crate) fn link(&self) -> Option<Arc<Link>> {
         lock(&self.state).link.clone()
     }
 
-    /// Attaches the channel to `next`, if that takes messages and the present link does not. If
-    /// messages would be lost by that, it waits for the end of the present link. Returns whether it
-    /// has moved.
+    /// Switches the outbox to the link `next`, if that link reaches the right peer and takes
+    /// messages while the current link does not. If switching could lose messages, the current link
+    /// must have closed. Returns whether the outbox has switched.
     pub(crate) fn move_to(&self, now: Now, next: &Arc<Link>) -> bool {
         let Address { peer, run, .. } = self.address;
         let is_right = next.peer().is_some_and(|hello| (hello.id, hello.epoch) == (peer, run));
@@ -207,7 +215,8 @@ impl Outbox {
         let moves = linked.takes_messages() && (has_ended || channel.can_move_to(&linked.machine));
         let mut replaced = None;
         if moves {
-            // Under one lock, so that the link cannot drain before it owes the channel a receipt.
+            // Attach and send under one lock, so that the link cannot finish draining before it
+            // expects a receipt for these messages.
             channel.attach(now.mono, &mut linked.machine);
             channel.pump(now, &mut Carrier::Connection(&mut linked.machine));
             replaced = link.replace(next.clone());
@@ -229,9 +238,9 @@ impl Outbox {
         moves
     }
 
-    /// Closes the outbox, unless `is_needed` says no. Its messages are then lost because of `why`.
-    /// `is_needed` also learns whether the link may still bring receipts. Returns the number after
-    /// the channel's last, if it is closed.
+    /// Closes the outbox unless `is_needed` returns `true`. Its unconfirmed messages are then lost,
+    /// with the reason `why`. The flag passed to `is_needed` says whether the link is open and may
+    /// still bring receipts. Returns the first unused message number if the outbox is closed.
     pub(super) fn close(
         &self,
         now: Instant,

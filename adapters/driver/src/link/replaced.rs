@@ -12,9 +12,9 @@ use super::handle::Link;
 /// ready.
 #[must_use = "a future does nothing unless it is awaited"]
 pub struct Replaced {
-    /// `None` for a call of a node to itself.
+    /// The watched link; `None` for a node's call to itself, where the future is never ready.
     link: Option<Arc<Link>>,
-    /// The place among the link's listeners.
+    /// The key of this future's waker in the link's `listeners`; `None` before the first poll.
     key: Option<u64>,
 }
 
@@ -29,7 +29,7 @@ impl Future for Replaced {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let Self { link: Some(link), key } = &mut *self else { return Poll::Pending };
-        // Registered before the flag is read, so that the change is not missed.
+        // Register before reading the flag, so that no change is missed.
         *key = Some(link.listeners.insert(*key, cx.waker()));
         if link.is_usable() { Poll::Pending } else { Poll::Ready(()) }
     }

@@ -8,19 +8,19 @@ use chinwag_core::time::Now;
 
 use crate::link::handle::Link;
 
-/// Whatever answers the calls of peers. A link knows no services: it hands the calls that arrive
-/// to the [`Inbound`] that this makes for it.
+/// The server side of a node. A link knows nothing of services: it passes incoming calls to the
+/// [`Inbound`] that this trait creates for it.
 pub(crate) trait Serve: Send + Sync {
-    /// The inbound calls of `link`, for the link's task to drive.
+    /// Creates the dispatcher for the calls that arrive on `link`. The link's task drives it.
     fn inbound(self: Arc<Self>, link: &Arc<Link>) -> Box<dyn Inbound>;
 }
 
-/// The inbound calls of one connection.
+/// The dispatcher that runs the handlers for the calls arriving on one connection.
 pub(crate) trait Inbound: Send {
-    /// Acts on the requests, one-way messages and cancellations among `events`, in order. It
-    /// may take any event out. Called without a lock.
+    /// Handles the requests, one-way messages and cancellations in `events`, in order. It may
+    /// remove any event from the queue. No lock is held during the call.
     fn handle(&mut self, now: Now, events: &mut VecDeque<Event>);
 
-    /// Ends every call, because the connection is over.
+    /// Cancels the handlers of all open calls, because the connection has closed.
     fn finish(&mut self);
 }

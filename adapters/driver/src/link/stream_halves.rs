@@ -19,14 +19,14 @@ use crate::message::method::{Body, Received, encode_checked};
 use crate::message::width::Check;
 use crate::stats::meter::Meter;
 
-/// One end of the stream of a call, its types forgotten.
+/// The caller's or the handler's end of a streaming call, which carries chunks as untyped bytes.
 pub(crate) enum End {
     Remote(RemoteEnd),
     Local(LocalEnd),
 }
 
 impl End {
-    /// Another handle to the same end.
+    /// Returns a second handle to the same end, so that the reader and the writer each have one.
     pub(crate) fn twin(&self) -> Self {
         match self {
             Self::Remote(end) => Self::Remote(end.twin()),
@@ -68,7 +68,8 @@ impl End {
     }
 }
 
-/// The origin of a stream's deadline, as far as its caller should be told of it.
+/// The source of a stream's deadline. It decides whether a timeout error gets a hint about the
+/// default timeout.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DeadlineOrigin {
     /// The node's default timeout, which the caller may not have expected.
@@ -77,7 +78,8 @@ pub(crate) enum DeadlineOrigin {
 }
 
 impl DeadlineOrigin {
-    /// Adds the remedy to the failure of a stream that has outlasted the default timeout.
+    /// Appends a hint about `without_timeout` to `status` if the node's default timeout has ended
+    /// the stream. Returns any other status unchanged.
     pub(crate) fn explain(self, mut status: Status) -> Status {
         if self == Self::NodeDefault && status.code == Code::DeadlineExceeded {
             status.message += "; the node's default timeout covers a whole stream, so open a long \
@@ -87,12 +89,12 @@ impl DeadlineOrigin {
     }
 }
 
-/// What the other end sends, in order. Taking a chunk is what lets the other end send more: whoever
-/// does not take slows the sender down, and nobody else.
+/// The chunks that the other end of a stream sends, in order. Reading a chunk lets the other end
+/// send more, so a slow reader slows down only this stream's sender.
 ///
-/// It ends when the other end has finished; of [`Never`](crate::Never), at once. When the call
-/// ended before that with a failure, it ends with that, once. Dropping it lets the rest be
-/// dropped as it comes.
+/// The stream ends when the other end has finished, or at once if the chunk type is
+/// [`Never`](crate::Never). If the call fails earlier, the stream yields that error once and ends.
+/// After this value is dropped, further chunks are discarded as they arrive.
 pub struct Incoming<B> {
     end: End,
     meter: Arc<Meter>,
@@ -100,13 +102,13 @@ pub struct Incoming<B> {
     body: PhantomData<fn() -> B>,
 }
 
-/// A chunk with what came beside it.
+/// A received chunk with its attachments.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Chunk<B: Body> {
     /// The body of the chunk.
     pub body: Received<B>,
-    /// Bytes beside it, as [`Outgoing::send_with`] was given them.
+    /// The raw bytes sent with the chunk, as passed to [`Outgoing::send_with`].
     pub attachments: Vec<Bytes>,
 }
 
@@ -115,7 +117,8 @@ impl<B: Body> Incoming<B> {
         Self { end, meter, deadline: DeadlineOrigin::Other, body: PhantomData }
     }
 
-    /// The next chunk; `None` when there are no more. Dropping the future loses nothing.
+    /// Returns the next chunk, or `None` at the end of the stream. Dropping the future loses no
+    /// chunk.
     pub async fn next(&mut self) -> Option<Result<Received<B>, Status>> {
         poll_fn(|cx| self.poll_chunk(cx)).await.map(|chunk| chunk.map(|chunk| chunk.body))
     }
@@ -135,8 +138,8 @@ impl<B: Body> Incoming<B> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Chunk<B>, Status>>> {
-        // Nobody finishes a direction that has no chunks: who takes them all would wait for the end
-        // of the call, and that for it.
+        // No sender finishes a direction that has no chunks. Reading it to its end would wait for
+        // the call to end, while the call waits for the reader.
         if !B::IS_CHUNK {
             return Poll::Ready(None);
         }
@@ -177,15 +180,15 @@ impl<B> Drop for Incoming<B> {
     }
 }
 
-/// What this end sends, in order.
+/// The sending half of a stream. Chunks arrive in the order in which they are sent.
 ///
-/// At the caller, one that is dropped before [`finish`](Outgoing::finish) cancels the call: half of
-/// a stream is never taken for the whole. At the handler, the end of the call is the end of the
-/// stream.
+/// At the caller, dropping it before [`finish`](Outgoing::finish) cancels the call, so that the
+/// handler never mistakes a partial stream for a complete one. At the handler, the stream ends when
+/// the call ends.
 pub struct Outgoing<B> {
     end: End,
     meter: Arc<Meter>,
-    /// Where dropping it unfinished cancels.
+    /// Whether dropping this value cancels the call. It is set for a caller's unfinished stream.
     is_callers: bool,
     check: Check<B>,
     pub(crate) deadline: DeadlineOrigin,
@@ -202,18 +205,18 @@ impl<B: Body> Outgoing<B> {
         }
     }
 
-    /// Sends a chunk, once the other end has room for it. `Ok` says that it was queued. Dropping
-    /// the future before it is ready sends nothing.
+    /// Sends a chunk, waiting until the other end has capacity for it. `Ok` means that the chunk
+    /// was queued. Dropping the future before it is ready sends nothing.
     ///
     /// # Errors
-    /// The status the call ended with, `Cancelled` if it ended well; or `TooLarge`, after which the
-    /// call goes on.
+    /// The status with which the call has failed, or `Cancelled` if it has ended successfully.
+    /// `TooLarge` rejects only this chunk, and the call continues.
     pub async fn send(&mut self, chunk: &B) -> Result<(), Status> {
         self.send_with(chunk, &[]).await
     }
 
-    /// [`Outgoing::send`] with bytes beside the chunk, at most
-    /// [`ATTACHMENTS_MAX`](chinwag_core::rpc::config::ATTACHMENTS_MAX).
+    /// Sends a chunk like [`Outgoing::send`], with up to
+    /// [`ATTACHMENTS_MAX`](chinwag_core::rpc::config::ATTACHMENTS_MAX) attachments of raw bytes.
     ///
     /// # Errors
     /// As [`Outgoing::send`].
@@ -235,7 +238,7 @@ impl<B> Outgoing<B> {
         self.end.replaced()
     }
 
-    /// Says that there are no more chunks. The other end can still send its own.
+    /// Tells the other end that no more chunks follow. The other end can still send its own.
     pub fn finish(&mut self) {
         self.is_callers = false;
         self.end.finish();

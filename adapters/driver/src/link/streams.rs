@@ -18,7 +18,8 @@ use crate::base::pipe::{over, too_large};
 use crate::base::sync::lock;
 use crate::message::answer::Response;
 
-/// One end of a stream over a connection. `link` and `stream` are where its call was made.
+/// This node's end of a streaming call over a connection. `link` and `stream` identify the call
+/// where it was first made, even after it has moved to another link.
 pub(crate) struct RemoteEnd {
     pub(crate) link: Arc<Link>,
     pub(crate) stream: StreamRef,
@@ -26,15 +27,16 @@ pub(crate) struct RemoteEnd {
 }
 
 impl RemoteEnd {
-    /// The end of a call of this node.
+    /// Creates the caller's end of the stream of the outbound `call`.
     pub(crate) fn of_call(call: &Call, port: Arc<Port>) -> Self {
         Self::new(&call.link, StreamRef::Call(call.id), port)
     }
 
-    /// The end of a call of the peer, while that is open.
+    /// Creates the handler's end of the stream of the peer's call `id`. Returns `None` if the call
+    /// has already ended.
     pub(crate) fn of_inbound(link: &Arc<Link>, id: InboundId) -> Option<Self> {
         let stream = StreamRef::Inbound(id);
-        // Under the lock: a call that ends from here on leaves what it brought to this end.
+        // Create the end under the lock, so that a call that ends later keeps its chunks for it.
         let state = link.state.lock();
         state.ports.get(stream).map(|port| Self::new(link, stream, port.clone()))
     }
@@ -44,7 +46,7 @@ impl RemoteEnd {
         Self { link: link.clone(), stream, port }
     }
 
-    /// Another handle to the same end: one for what comes, one for what goes.
+    /// Returns a second handle to the same end, so that the reader and the writer each have one.
     pub(crate) fn twin(&self) -> Self {
         Self::new(&self.link, self.stream, self.port.clone())
     }
@@ -59,12 +61,12 @@ impl RemoteEnd {
         let mut waker = Some(waker);
         let (sent, link) = self.with_state(|state, stream| {
             let sent = state.machine.send(now, stream, sent_as(body), attachments);
-            // The machine ends a call, or sets it aside, before the port hears of that and is
-            // woken.
+            // The state machine may have ended the call, or set it aside to move, before the port
+            // is told. The port wakes this sender once it is told.
             let is_unreported =
                 matches!(sent, Err(StreamError::Ended)) && state.ports.get(stream).is_some();
             if is_unreported || matches!(sent, Err(StreamError::Blocked)) {
-                // Under the lock: what says that there is room comes after this.
+                // Store the waker under the link's lock, so that no wake-up for capacity is missed.
                 swap(&mut *lock(&self.port.writer), &mut waker);
                 return Poll::Pending;
             }
@@ -80,12 +82,12 @@ impl RemoteEnd {
             }
             Err(StreamError::TooLarge { len, len_max }) => Err(too_large(len, len_max)),
             Err(StreamError::Ended) => Err(lock(&self.port.failure).clone().unwrap_or_else(over)),
-            // It was finished from here: blocked sends have returned above.
+            // This side has already finished the stream. Blocked sends have returned above.
             Err(_) => Err(over()),
         })
     }
 
-    /// No further chunks go. Of a call that is over, this says nothing.
+    /// Tells the peer that no more chunks follow. Does nothing if the call has ended.
     pub(crate) fn finish(&self) {
         let now = self.link.runtime.now();
         let (finished, link) = self.with_state(|state, stream| state.machine.finish(now, stream));
@@ -99,7 +101,7 @@ impl RemoteEnd {
         self.with_state(|_, _| ()).1.into_owned()
     }
 
-    /// Gives back the credit of a chunk.
+    /// Returns a consumed chunk's flow-control credit to the peer, so that the peer can send more.
     pub(crate) fn release(&self, held: Held) {
         if !held.is_nothing() {
             let now = self.link.runtime.now();
@@ -107,7 +109,7 @@ impl RemoteEnd {
         }
     }
 
-    /// Ends the call, if it is one of ours and open: its future gets `Cancelled`.
+    /// Cancels the call if it is outbound and still open. Its future gets `Cancelled`.
     pub(crate) fn cancel(&self) {
         let (now, mut wakers) = (self.link.runtime.now(), Vec::new());
         let ((), link) = self.with_state(|state, stream| {
@@ -125,8 +127,8 @@ impl RemoteEnd {
         link.bell.ring();
     }
 
-    /// Locks the link that the call is on, and runs `work` with the stream's name there. Returns
-    /// that link too.
+    /// Locks the call's current link, and runs `work` with the stream's id on that link. Returns
+    /// the result and the link.
     fn with_state<T>(
         &self,
         work: impl FnOnce(&mut State, StreamRef) -> T,
@@ -141,7 +143,8 @@ impl RemoteEnd {
     }
 }
 
-/// Also of an end that was never made a stream's, because an interceptor refused the call or its
+/// Discards the unread chunks and returns their credit when the last handle is dropped. This also
+/// covers an end that never became an `Incoming`, because an interceptor refused the call or its
 /// handler was cancelled first.
 impl Drop for RemoteEnd {
     fn drop(&mut self) {
@@ -151,7 +154,8 @@ impl Drop for RemoteEnd {
     }
 }
 
-/// A body as it is handed to the machine, which copies a short one anyway.
+/// Wraps `body` for the state machine: borrowed if it is short, since the machine copies it anyway,
+/// and otherwise as a shared reference.
 fn sent_as(body: &Bytes) -> Body<'_> {
     match body.len() {
         0..=COPY_LEN_MAX => Body::Borrowed(body),

@@ -1,8 +1,8 @@
 //! [`Links`]: the core's [`Table`] of connections behind a lock, with a [`Link`] for each handle.
 //!
-//! The table decides, and this file carries its actions out. Routes and new links are made under
-//! the lock, so nobody sees a handle without its link. Spawning and closing run user code, so they
-//! wait until nothing is locked. Calls read the routes without a lock.
+//! The table makes the decisions, and this file carries them out. Routes (the link to use for each
+//! peer) and new links are made under the lock, so every connection id has its link. Spawning and
+//! closing run user code, so they wait until no lock is held. Calls read the routes without a lock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -30,32 +30,37 @@ use crate::stats::counters::Counters;
 pub(crate) struct Links {
     pub(crate) node: Arc<NodeState>,
     pub(crate) counters: Counters,
-    /// Balanced calls that wait for a dial. Woken when a connection is established or ends.
+    /// The wakers of load-balanced calls that wait for a dial. Woken when any connection is
+    /// established or ends.
     dials: WaitList,
     pub(crate) mail: Outboxes,
-    /// Peers with another protocol version or archive format, of which the log has warned.
+    /// The rate limiter for log warnings about peers with another protocol version or archive
+    /// format.
     pub(super) warned: Mutex<Warned>,
-    /// Answers the calls of peers. Gone once the node has ended.
+    /// The server side, which answers the calls of peers. It cannot be upgraded once the node is
+    /// dropped.
     serve: Weak<dyn Serve>,
     spawn: Spawn,
     locked: Mutex<Locked>,
-    /// Whether [`Locked::deferred`] has anything.
+    /// Whether [`Locked::deferred`] is non-empty. Readable without the lock.
     has_deferred: AtomicBool,
     retired: Retired,
-    /// The table's routes, to be read by every call without a lock.
+    /// The link to use for each peer: a copy of the table's routes that calls read without a lock.
     routes: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
-    /// Batches of answers that have come, over whichever connection.
+    /// The number of large batches of answers received on all connections. A link uses it to learn
+    /// whether other links had answers since its own last batch.
     batches: AtomicU64,
 }
 
-/// Starts the task of a new link. The task uses the table, so the table is given this function.
+/// The function that starts the task of a new link. It is passed in because the task's module
+/// depends on this one.
 pub(crate) type Spawn = fn(&Arc<Links>, Arc<dyn Serve>, Arc<Link>, Receiver, Origin);
 
-/// Where the stream comes from.
+/// The source of a new link's socket.
 pub(crate) enum Origin {
-    /// Dial the link's target, not before this.
+    /// Dial the link's target, but not before this time.
     Dial(Instant),
-    /// A peer dialled.
+    /// The socket of a connection that a peer has opened.
     Accepted(Box<dyn Stream>),
 }
 
@@ -65,14 +70,14 @@ struct Locked {
     deferred: VecDeque<Deferred>,
 }
 
-/// What is left of an action until nothing is locked.
+/// A table action that may run user code, and is therefore queued until no lock is held.
 enum Deferred {
     Dial(Arc<Link>, Box<Receiver>, Instant),
     Close(Arc<Link>, Close),
 }
 
-/// The table as the node's endpoint reaches it. The endpoint is locked meanwhile, so its user has
-/// to call [`Links::run_deferred`] afterwards.
+/// The node endpoint's access to the connection table. The endpoint is locked during each access,
+/// so dials and closes are only queued: call [`Links::run_deferred`] after unlocking it.
 pub(crate) struct SharedTable(pub(crate) Arc<Links>);
 
 impl Access<Table> for SharedTable {
@@ -106,7 +111,8 @@ impl Links {
         }
     }
 
-    /// Runs `work` on the table, and does all that the table asks for.
+    /// Runs `work` on the locked connection table, then carries out the resulting dials, route
+    /// changes and closes.
     pub(crate) fn table<R>(self: &Arc<Self>, work: impl FnOnce(&mut Table) -> R) -> R {
         self.change(|locked| work(&mut locked.table))
     }
@@ -122,7 +128,7 @@ impl Links {
         let retired = take(&mut *lock(&self.retired));
         for id in retired {
             locked.table.handle_retired(id);
-            // `work` may be the endpoint's poll, which must find no action.
+            // `work` may poll the endpoint, which expects the table to have no pending action.
             self.take_actions(locked);
         }
         let result = work(locked);
@@ -171,7 +177,8 @@ impl Links {
         (link, receiver)
     }
 
-    /// Starts the tasks of new dials, and closes links. Nothing may be locked.
+    /// Carries out the queued actions: starts the tasks of new dials, and closes links. The caller
+    /// must hold no lock, because both can run user code.
     pub(crate) fn run_deferred(self: &Arc<Self>) {
         // One at a time, so that a panic in user code leaves the rest to the next caller.
         while self.has_deferred.load(Ordering::SeqCst)
@@ -205,22 +212,24 @@ impl Links {
         lock(&self.locked).links.values().cloned().collect()
     }
 
-    /// The link to `peer` that is there already. Takes no lock.
+    /// Returns the link to `peer` if one exists and takes new calls. It may still be dialling.
+    /// Takes no lock, and starts no dial.
     pub(crate) fn find(&self, peer: NodeId) -> Option<Arc<Link>> {
         self.routes.load().get(&peer).filter(|link| link.is_usable()).cloned()
     }
 
-    /// Whether a connection to `peer` is established. Takes no lock.
+    /// Returns whether a connection to `peer` is established and takes new calls. Takes no lock.
     pub(crate) fn is_connected(&self, peer: NodeId) -> bool {
         self.find(peer).is_some_and(|link| link.peer().is_some())
     }
 
-    /// A batch of answers has come: its number.
+    /// Counts a received batch of answers, and returns its sequence number among all links of the
+    /// node.
     pub(crate) fn count_batch(&self) -> u64 {
         self.batches.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// The link to `to`, dialled if need be.
+    /// Returns the link to `to`, and starts a dial if there is none.
     pub(crate) fn find_or_dial(
         self: &Arc<Self>,
         now: Now,
@@ -233,8 +242,9 @@ impl Links {
         })
     }
 
-    /// Returns the link that takes the place of `link`, which takes no more calls. It is dialled if
-    /// need be and `may_dial`, while membership holds the peer.
+    /// Returns the link that replaces `link`, which takes no more calls. If there is none, dials
+    /// one, provided that `may_dial` is set and the peer is still a member. Returns `None`
+    /// otherwise, or if this node has shut down.
     pub(super) fn successor(
         self: &Arc<Self>,
         now: Now,
@@ -248,7 +258,8 @@ impl Links {
                 table.handle_answered(link.id());
             }
             table.handle_moving(now.mono, link.id());
-            // A node that leaves no longer hears who is gone, so it waits for no backoff.
+            // A leaving node no longer learns which peers are gone, so it does not wait for a
+            // dial's backoff.
             let is_in_time = |to: &_| !life.is_draining() || !table.is_backing_off(now.mono, *to);
             table.destination(peer).filter(is_in_time)
         });
@@ -258,14 +269,16 @@ impl Links {
         self.find(peer).or_else(|| self.find_or_dial(now, to.filter(|_| may_dial)?).ok())
     }
 
-    /// [`Table::dial_if_due`], without a lock if there is a link.
+    /// Dials `to` unless it has a link or is backing off, as [`Table::dial_if_due`] does. Takes no
+    /// lock if there is a link.
     pub(crate) fn dial_if_due(self: &Arc<Self>, now: Now, to: Destination) {
         if to.id.and_then(|id| self.find(id)).is_none() {
             self.table(|table| table.dial_if_due(now.mono, to));
         }
     }
 
-    /// [`Table::reach`], without a lock if the member is connected.
+    /// Returns whether `to` is connected, or else how recent dials to it went, as [`Table::reach`]
+    /// does. Takes no lock if it is connected.
     pub(crate) fn reach(&self, now: Now, to: Destination) -> Reach {
         if to.id.is_some_and(|id| self.is_connected(id)) {
             return Reach::Connected;
@@ -277,12 +290,14 @@ impl Links {
         lock(&self.locked).table.is_backing_off(now.mono, to)
     }
 
-    /// Whether `link` stays although it is idle.
+    /// Returns whether `link` must stay open while idle, because this node uses it to detect the
+    /// peer's crash.
     pub(super) fn is_lifeline(&self, link: &Link) -> bool {
         link.is_usable() && lock(&self.locked).table.is_lifeline(link.id())
     }
 
-    /// Waits for the dial to `to` that is under way. Returns whether it succeeded before `until`.
+    /// Waits for the dial to `to` that is in progress, at most until `until`. Returns whether `to`
+    /// is then connected. A dial that takes longer is marked as slow.
     pub(crate) async fn wait_for_dial(&self, to: Destination, until: Instant) -> bool {
         let Some(link) = to.id.and_then(|id| self.find(id)) else { return false };
         let mut registration = self.dials.registration();
@@ -296,18 +311,20 @@ impl Links {
         to.id.is_some_and(|id| self.is_connected(id))
     }
 
-    /// No further call is to wait for the dial of `link`.
+    /// Marks the dial of `link` as slow, so that further calls do not wait for it.
     pub(crate) fn note_slow_dial(&self, link: &Link) {
         let now = self.node.runtime.now();
         lock(&self.locked).table.handle_slow_dial(now.mono, link.id());
     }
 
-    /// Closes the stranger's connection that has been idle longest, to free a descriptor.
+    /// Closes the longest-idle connection of a peer that is not a member, to free a file
+    /// descriptor.
     pub(crate) fn close_idle_stranger(self: &Arc<Self>, now: Now) {
         self.change(|it| it.table.close_idle_stranger(now.mono, |id| it.links[&id].idle_since()));
     }
 
-    /// Takes a connection in, or drops it, which closes it.
+    /// Starts a link for an accepted socket. Closes the socket instead if the node has too many
+    /// connections or has shut down.
     pub(crate) fn accept(self: &Arc<Self>, now: Now, stream: Box<dyn Stream>) {
         let (Some(serve), from) = (self.serve.upgrade(), stream.peer_addr().ok()) else { return };
         let added = self.change(|it| {
@@ -324,12 +341,13 @@ impl Links {
         }
     }
 
-    /// The peer of `link` has said who it is. Returns whether the link stays.
+    /// Reports the peer's hello to the table, and wakes the calls that wait for a dial. Returns
+    /// `false` if the link must be closed because it has reached the wrong peer.
     pub(super) fn connected(self: &Arc<Self>, link: &Link, peer: &PeerHello, now: Now) -> bool {
         let local = self.node.hello();
         let wrong = self.table(|table| {
             let wrong = table.handle_hello(now.mono, link.id(), &local, peer).err();
-            // Under the table's lock, so that a later route to it lets calls in again.
+            // Refuse under the table's lock, so that a later route to this link undoes the refusal.
             wrong.filter(|wrong| !wrong.may_gossip || link.refuse_calls())
         });
         if let Some(wrong) = wrong {
@@ -340,7 +358,8 @@ impl Links {
         wrong.is_none()
     }
 
-    /// `link` has ended.
+    /// Removes the closed `link` from the table, counts a failed dial if it was one, and wakes the
+    /// calls that wait for a dial.
     pub(super) fn remove(self: &Arc<Self>, link: &Link, now: Now) {
         let (id, trouble, is_answered) = (link.id(), link.trouble(), link.state.lock().is_answered);
         let has_failed = self.change(|locked| {
@@ -354,13 +373,13 @@ impl Links {
         self.dials.wake_all();
     }
 
-    /// The node leaves: every connection goes away, and closes once it has drained.
+    /// Starts a graceful close of every established connection, because the node is leaving.
     pub(crate) fn drain(&self, now: Now) {
         self.all().iter().for_each(|link| link.drain(now));
     }
 
-    /// Whether a call is in flight over any connection, either way, or may be on its way here from
-    /// a peer that is waited for.
+    /// Returns whether any link has an open call or unwritten output. With `awaits_peers`, a link
+    /// that awaits its peer's hello or `GoAway` counts too, since a call may be on its way here.
     pub(crate) fn is_busy(&self, awaits_peers: bool) -> bool {
         self.all().iter().any(|link| link.is_busy(awaits_peers))
     }
@@ -370,7 +389,8 @@ impl Links {
         self.all().iter().filter_map(|link| link.awaited_peer_heard_at()).max()
     }
 
-    /// The node ends: wakes every connection's task, and takes no more.
+    /// Refuses further connections, and wakes every link's task so that it sees the node's
+    /// shutdown.
     pub(crate) fn close(&self) {
         lock(&self.locked).table.close();
         self.all().iter().for_each(|link| link.bell.ring());

@@ -11,33 +11,35 @@ use chinwag_core::rpc::{CallId, Held};
 use super::Ended;
 use super::forward::{Forward, Place};
 
-/// Entries whose memory is kept however few calls are open.
+/// The number of entries that stay allocated even when few calls are open.
 const KEPT: usize = 1_024;
 
-/// An entry for each call that somebody waits for. It outlives the machine's slot in both
-/// directions: the waiter may not have looked yet when the slot goes to the next call; and the
-/// machine may give the slot away while its word of how the call ended is still in its queue of
-/// events.
+/// A table with the waker and outcome of each outbound call that a future awaits.
+///
+/// It is separate from the state machine's call slots, because a slot can be reused too early:
+/// before the future has taken the outcome, or while the event with that outcome is still queued.
 #[derive(Default)]
 pub(in crate::link) struct Calls {
     entries: Vec<Entry>,
-    /// Free entries. Those beyond the end of `entries` no longer count.
+    /// The indices of free entries. Indices beyond the end of `entries` are stale, and are skipped.
     free: Vec<u32>,
-    /// The entry of the latest call in each of the machine's slots.
+    /// For each call slot of the state machine, the index of the entry of its latest call.
     by_slot: Vec<u32>,
-    /// Entries of calls whose end is in the machine's queue while another call has their slot.
-    /// Those are few: each has an event.
+    /// The entry indices of calls whose slot was reused while their final event is still queued in
+    /// the state machine. There are few: at most one per queued event.
     displaced: BTreeMap<CallId, u32>,
 }
 
-/// A call that waits has `call`, one that has ended has `ended`, and a free entry has neither.
-/// One that has moved has `forward`, both on its first link and on its present one.
-/// Fields are written one by one: replacing all of it would move more than a hundred bytes.
+/// The state of one outbound call. `call` is set while it is pending, and `ended` once it has an
+/// outcome. A free entry has neither. A call that has moved to another link has `forward`, on both
+/// its first link and its current one.
+///
+/// Fields are written one by one, because replacing the entry would copy over a hundred bytes.
 pub(in crate::link) struct Entry {
     pub(in crate::link) call: Option<CallId>,
     waker: Option<Waker>,
     pub(in crate::link) ended: Option<Ended>,
-    /// What the answer holds until it is taken.
+    /// The answer's reservation in the receive budget, released when the future takes the answer.
     pub(in crate::link) held: Held,
     forward: Option<Forward>,
 }
@@ -73,7 +75,7 @@ impl Calls {
         entry
     }
 
-    /// Returns a free entry, which is a new one if there is no other.
+    /// Returns the index of a free entry, and appends one if none is free.
     #[inline(never)]
     fn find_entry(&mut self) -> u32 {
         while let Some(entry) = self.free.pop() {
@@ -93,7 +95,8 @@ impl Calls {
         }
     }
 
-    /// Gives back the memory of the free entries at the end.
+    /// Removes trailing free entries down to `KEPT`, and frees memory if at most a quarter of the
+    /// capacity remains in use.
     #[inline(never)]
     fn trim(&mut self) {
         while self.entries.len() > KEPT && self.entries.pop_if(|it| it.is_free()).is_some() {}
@@ -110,7 +113,8 @@ impl Calls {
         self.by_slot.shrink_to_fit();
     }
 
-    /// Takes the end of a call, if it has come, and frees its entry and what the answer held.
+    /// Takes a call's outcome, and frees its entry and the answer's memory reservation. Returns
+    /// `None` if the call is still pending.
     #[inline(always)]
     pub(in crate::link) fn take(&mut self, entry: u32) -> Option<Ended> {
         let Entry { ended, held, .. } = &mut self.entries[entry as usize];
@@ -122,19 +126,19 @@ impl Calls {
         Some(ended)
     }
 
-    /// Whether the end of this call, which waits, wakes `waker`.
+    /// Returns whether the waker stored for this pending call wakes the same task as `waker`.
     pub(in crate::link) fn will_wake(&self, entry: u32, waker: &Waker) -> bool {
         self.entries[entry as usize].waker.as_ref().is_some_and(|known| known.will_wake(waker))
     }
 
-    /// Has the end of this call, which waits, wake `waker`, and puts the old one in its place.
-    /// Wakers are user code, and are neither cloned nor dropped here.
+    /// Swaps `waker` with the waker stored for this pending call. Wakers are user code, so none is
+    /// cloned or dropped here, under the lock.
     pub(in crate::link) fn swap_waker(&mut self, entry: u32, waker: &mut Option<Waker>) {
         swap(&mut self.entries[entry as usize].waker, waker);
     }
 
-    /// Keeps the end for the call's future, and gives its waker; or gives back what is held, if
-    /// nobody waits.
+    /// Stores the outcome of the call `of` for its future, and returns the waker to wake. If the
+    /// future was dropped, returns `Err(held)`, so that the caller can release that reservation.
     #[inline(always)]
     pub(in crate::link) fn end(
         &mut self,
@@ -149,7 +153,7 @@ impl Calls {
                 Some(entry) => Some(entry),
                 None => self.take_displaced(of),
             };
-        // Without an entry, its future was dropped.
+        // There is no entry if the call's future was dropped.
         let Some(entry) = entry else { return Err(held) };
         entry.call = None;
         entry.ended.get_or_insert(ended);
@@ -159,7 +163,8 @@ impl Calls {
         Ok(entry.waker.take())
     }
 
-    /// Gives the call `of` an entry in `next`, the table of `link`, where its id is `id`.
+    /// Moves the call `of` and its waker to `next`, the call table of `link`, where its id is `id`.
+    /// Returns the shared pointer to the call's new location.
     pub(super) fn move_to(
         &mut self,
         of: CallId,
@@ -184,12 +189,13 @@ impl Calls {
         forward
     }
 
-    /// Where the call is that began with this entry, if it has moved.
+    /// Returns the pointer to the current location of this entry's call, or `None` if the call has
+    /// never moved to another link.
     pub(in crate::link) fn forward(&self, entry: u32) -> Option<Forward> {
         self.entries[entry as usize].forward.clone()
     }
 
-    /// Whether the call has ended.
+    /// Returns whether the entry holds an outcome that its future has not taken yet.
     pub(in crate::link) fn has_ended(&self, entry: u32) -> bool {
         self.entries[entry as usize].ended.is_some()
     }
@@ -200,7 +206,8 @@ impl Calls {
         self.entries.get_mut(entry as usize).filter(|entry| entry.call == Some(of))
     }
 
-    /// What the entry was, to be dropped where nothing is locked: its waker is user code.
+    /// Frees an entry and returns its contents. Drop them with no lock held, because the waker is
+    /// user code.
     #[must_use]
     pub(in crate::link) fn release(&mut self, entry: u32) -> Entry {
         let released = replace(&mut self.entries[entry as usize], Entry::FREE);

@@ -7,18 +7,19 @@ use chinwag_core::rpc::CallId;
 
 use crate::base::sync::lock;
 
-/// The place of one call, shared by its future, its stream and the link that has it. So further
-/// moves leave no chain of links behind. It changes only under the lock of that link.
+/// A pointer to the current location of a call that has moved to another link. The call's future,
+/// its stream and its current link share the pointer, so repeated moves build no chain of links. It
+/// changes only under the current link's lock.
 #[derive(Clone)]
 pub(crate) struct Forward(Arc<Mutex<Place>>);
 
-/// A call on a link.
+/// The location of a call: its link, and its id and entry index on that link.
 #[derive(Clone)]
 pub(crate) struct Place {
-    /// The link, whose type this layer does not know.
+    /// The `Link`, type-erased because this module must not depend on that type.
     pub(crate) link: Arc<dyn Any + Send + Sync>,
     pub(crate) id: CallId,
-    /// Its entry in the link's table of calls.
+    /// The index of the call's entry in the link's call table.
     pub(crate) entry: u32,
 }
 
@@ -31,12 +32,13 @@ impl Forward {
         lock(&self.0).clone()
     }
 
-    /// Whether the call is on the same link as `place`.
+    /// Returns whether the call is still on the link that `place` names.
     pub(crate) fn is_at(&self, place: &Place) -> bool {
         Arc::ptr_eq(&lock(&self.0).link, &place.link)
     }
 
-    /// The caller must hold the link that the call leaves, so that it is not dropped here.
+    /// Records the call's new location. The caller must keep a reference to the old link, so that
+    /// the link is not dropped here, under the lock.
     pub(crate) fn set(&self, place: Place) {
         *lock(&self.0) = place;
     }

@@ -10,11 +10,12 @@ use super::State;
 use super::calls::Calls;
 use crate::base::sync::lock;
 
-/// A link's state. The machine is only reached through [`Guarded::lock`].
+/// The mutex around a link's state. Access such as [`Guarded::lock`] drops the user buffers that
+/// the state machine has discarded only after unlocking, since their drop can run any code.
 pub(in crate::link) struct Guarded(Mutex<State>);
 
-/// The state, locked. Where it is dropped, what the machine has done with is dropped too, after the
-/// lock has been released.
+/// The lock guard of a link's state. Its drop first unlocks, then drops the user buffers that the
+/// state machine has discarded.
 pub(in crate::link) struct Locked<'a>(Option<MutexGuard<'a, State>>);
 
 impl Guarded {
@@ -27,8 +28,8 @@ impl Guarded {
         Locked(Some(lock(&self.0)))
     }
 
-    /// Runs `change` under the lock. Every call comes here, and the drop of a [`Locked`] is not
-    /// inlined.
+    /// Runs `change` under the lock, then drops discarded user buffers after unlocking. Every call
+    /// takes this path, so it avoids the drop of a [`Locked`], which is not inlined, when it can.
     #[inline(always)]
     pub(in crate::link) fn with<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = lock(&self.0);
@@ -39,8 +40,9 @@ impl Guarded {
         result
     }
 
-    /// Runs `change` on this state and on `next`. This link must have stopped taking calls before
-    /// `next` was found to take them, so two links never lock each other in opposite orders.
+    /// Locks this state and `next`, and runs `change` on both. This link must have stopped taking
+    /// calls before `next` was found usable. That rule keeps two links from locking each other in
+    /// opposite orders.
     pub(in crate::link) fn with_next<T>(
         &self,
         next: &Self,
@@ -53,8 +55,8 @@ impl Guarded {
         result
     }
 
-    /// Runs `change` on the table of calls, under the lock. The machine is not touched, so there is
-    /// no trash to look for, which would cost a cache miss.
+    /// Runs `change` on the call table under the lock. It leaves the state machine untouched, so it
+    /// skips the check for discarded user buffers, which would cost a cache miss.
     #[inline(always)]
     pub(in crate::link) fn with_calls<T>(&self, change: impl FnOnce(&mut Calls) -> T) -> T {
         change(&mut lock(&self.0).calls)

@@ -1,10 +1,11 @@
-//! The news that a link has for the outboxes that watch it.
+//! Detects the changes of a link that concern its outboxes, the senders of one-way messages.
 
 use chinwag_core::time::Now;
 
 use super::State;
 
-/// The state of a link that its outboxes have last been woken for.
+/// The link's status when its outboxes (senders of one-way messages) were last woken. A difference
+/// from the current status wakes them again.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::link) struct Mail {
     is_usable: bool,
@@ -14,13 +15,15 @@ pub(in crate::link) struct Mail {
 }
 
 impl State {
-    /// Whether a channel may send over the link, if that is usable.
+    /// Returns whether the connection is ready to send one-way messages. The caller must also check
+    /// `Link::is_usable`.
     #[inline]
     pub(in crate::link) fn takes_messages(&self) -> bool {
         self.machine.takes_channels() && !self.refuses_calls
     }
 
-    /// Returns whether the outboxes that watch the link have something new to look at.
+    /// Returns whether the link's outboxes (senders of one-way messages) must be woken: since the
+    /// last call, the link's status has changed, or a token, a receipt or capacity has arrived.
     #[inline]
     pub(in crate::link) fn poll_mail(&mut self, now: Now, is_usable: bool) -> bool {
         let Some(told) = &mut self.mail else { return false };

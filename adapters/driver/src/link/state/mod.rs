@@ -29,34 +29,40 @@ use crate::base::pipe::Arrival;
 use crate::message::answer::{Answer, Response};
 use crate::message::archive::Packed;
 
-/// How a call ended, and when its connection heard of it.
+/// The outcome of a call: the time at which this node learned of its end, and the response.
 pub(crate) type Ended = (Instant, Response);
 
 pub(super) struct State {
     pub(super) machine: Connection,
-    /// Whom the connection was dialled for; `None` if it was accepted.
+    /// The address and node that were dialled; `None` if the connection was accepted.
     pub(super) target: Option<Destination>,
-    /// What went wrong with the stream, in the system's words: why it was not made, or was lost.
+    /// The text of the error with which the dial failed or the socket was lost. Failed calls quote
+    /// it.
     pub(super) trouble: Option<String>,
     pub(super) calls: Calls,
     pub(super) ports: Ports,
-    /// The last time a call or gossip went over it, either way.
+    /// The last time that the link carried a call or gossip in either direction. The idle timeout
+    /// counts from here.
     pub(super) used_at: Instant,
-    /// A call over it has succeeded (docs/protocol.md §5.9.7).
+    /// Whether an outbound call has succeeded on this link. If so, the connection counts as having
+    /// worked, and causes no dial backoff (docs/protocol.md §5.9.7).
     pub(super) is_answered: bool,
-    /// To go away right after the peer's hello, which has not come yet.
+    /// Whether to send `GoAway` as soon as the peer's hello arrives.
     pub(super) is_to_go_away: bool,
-    /// The stream is open: the peer may have this side's hello.
+    /// Whether the socket has been opened, so that the peer may have received this side's hello.
     pub(super) has_stream: bool,
-    /// Whether the dial found no process at the address.
+    /// Whether the dial failed with "connection refused": no process listens at the address.
     pub(super) was_refused: bool,
-    /// Bytes that the machine gave out are not written yet.
+    /// Whether the link's task holds output from the state machine that it has not fully written.
     pub(super) has_unwritten: bool,
-    /// Gossip was queued after everything queued had last been written.
+    /// Whether gossip was queued since the output was last fully written. If the link closes while
+    /// this is set, the gossip is reported as undelivered.
     pub(super) is_gossip_unflushed: bool,
-    /// `None` until an outbox watches the link.
+    /// The link's status when its outboxes (senders of one-way messages) were last woken; `None`
+    /// until an outbox watches the link.
     pub(super) mail: Option<Mail>,
-    /// The peer is another run than the one that was dialled for, so only gossip goes to it.
+    /// Whether the link carries only gossip, because the peer is a different run (process lifetime)
+    /// of the node than the one dialled.
     pub(super) refuses_calls: bool,
 }
 
@@ -71,7 +77,7 @@ impl State {
             used_at: now.mono,
             is_answered: false,
             is_to_go_away: false,
-            // Whoever accepts has one.
+            // An accepted connection has its socket from the start.
             has_stream: target.is_none(),
             was_refused: false,
             has_unwritten: false,
@@ -81,8 +87,9 @@ impl State {
         }
     }
 
-    /// Takes the machine's events. Responses and what belongs to a stream go where they are waited
-    /// for; their shells may stay in the queue. Returns whether there was any event.
+    /// Moves the state machine's events into `events`, and delivers responses and stream events to
+    /// their calls. Delivered events may stay in `events`, emptied. Adds the wakers to wake after
+    /// unlocking to `wakers`. Returns whether there was any event.
     pub(super) fn take_events(
         &mut self,
         now: Now,
@@ -95,7 +102,8 @@ impl State {
             Some(Event::Closed(reason)) => Some(reason.clone()),
             _ => None,
         };
-        // Where a connection only calls, these are all, and nobody else has to look at them.
+        // Fast path: a connection that only makes calls gets only successful responses. Remove
+        // them, since no later step needs them.
         while let Some(Event::Response { result: Ok(_), .. }) = events.front() {
             if let Some(Event::Response { call, headers, result, attachments, held }) =
                 events.pop_front()
@@ -139,8 +147,8 @@ impl State {
         has_any
     }
 
-    /// Moves the machine's unsent calls, with their wakers and ports, to `next`: the state of
-    /// `link`.
+    /// Moves the calls that were never sent, with their wakers and streams, to `next`, which is the
+    /// state of `link`. Fails if that link takes no calls.
     pub(super) fn move_unsent(
         &mut self,
         now: Now,
@@ -160,7 +168,8 @@ impl State {
         Ok(())
     }
 
-    /// Ends the unsent calls that have not moved. `ending` is why the connection has ended.
+    /// Fails the unsent calls that could not move to another link. `ending` is the reason why the
+    /// connection closed, if it has.
     pub(super) fn fail_unsent(
         &mut self,
         now: Now,
@@ -173,7 +182,8 @@ impl State {
         }
     }
 
-    /// Hands the end of a call to its future.
+    /// Stores a call's response for its future, ends the call's stream if it has one, and adds
+    /// their wakers to `wakers`.
     #[inline(always)]
     fn answered(
         &mut self,
@@ -188,13 +198,14 @@ impl State {
         match self.calls.end(call, (now.mono, response), held) {
             Ok(Some(waker)) => wakers.push(waker),
             Ok(None) => {}
-            // Its future was dropped.
+            // The call's future was dropped, so release the answer's memory reservation here.
             Err(held) => self.machine.release(now, held),
         }
     }
 
-    /// Answers a call of the peer. The answer stays with whoever gave it, and is dropped where
-    /// nothing is locked; a short one is copied anyway. Returns why it was not sent.
+    /// Queues the answer to the peer's call `id`, and ends its stream. Returns the error if the
+    /// answer was not queued. The answer is borrowed so that its owner can drop it with no lock
+    /// held; a short one is copied anyway.
     #[inline(always)]
     pub(super) fn respond(
         &mut self,
@@ -209,7 +220,9 @@ impl State {
         self.machine.respond_with(now, id, headers, attachments, result).err()
     }
 
-    /// The peer's hello has come, and the machine has queued what waited for it.
+    /// Handles the peer's hello: clears the last dial error, and sends a `GoAway` that was
+    /// postponed until now. The state machine has already queued the output that waited for the
+    /// hello.
     fn connected(&mut self, now: Now) {
         self.trouble = None;
         if self.is_to_go_away {
@@ -217,12 +230,14 @@ impl State {
         }
     }
 
-    /// Fails if the caller has to look for another link (docs/protocol.md §4.9.5).
+    /// Fails with `GoingAway` if the link carries only gossip, because it reached another run
+    /// (process lifetime) of the peer. The caller must find another link (docs/protocol.md §4.9.5).
     pub(super) fn admit_call(&self) -> Result<(), RequestError> {
         if self.refuses_calls { Err(RequestError::GoingAway) } else { Ok(()) }
     }
 
-    /// The call is over, and its stream with it.
+    /// Ends the stream of a finished call, if it has one. `status` is the call's failure, or `None`
+    /// after success.
     #[inline(always)]
     pub(super) fn end_stream(
         &mut self,
@@ -231,7 +246,7 @@ impl State {
         status: Option<&Status>,
         wakers: &mut Vec<Waker>,
     ) {
-        // Most connections have unary calls alone.
+        // Most connections carry only calls without streams.
         if !self.ports.is_empty() {
             self.end_port(now, of, status, wakers);
         }
@@ -249,7 +264,7 @@ impl State {
         }
     }
 
-    /// What a call of the peer brought is to be had from now on.
+    /// Creates the buffer for the chunks of the peer's streaming call `id`.
     fn open_inbound(&mut self, id: InboundId) {
         self.ports.open(StreamRef::Inbound(id), Arc::default());
     }

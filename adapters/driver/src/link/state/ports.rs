@@ -11,23 +11,24 @@ use super::forward::Forward;
 use crate::base::pipe::{Arrival, Pipe};
 use crate::base::sync::lock;
 
-/// One streaming call as its connection sees it.
+/// The state of one streaming call that the connection shares with the stream's reader and writer.
 #[derive(Default)]
 pub(crate) struct Port {
-    /// What the peer sends.
+    /// The chunks received from the peer and not yet read.
     pub(crate) incoming: Pipe,
-    /// Who waits to send.
+    /// The waker of the task that waits for capacity to send a chunk.
     pub(in crate::link) writer: Mutex<Option<Waker>>,
-    /// How the call ended, for who still wants to send.
+    /// The status with which the call has failed. Later sends return it.
     pub(in crate::link) failure: Mutex<Option<Status>>,
-    /// Ends of the stream that are left. When the last goes, so does what nobody can take any more.
+    /// The number of live `RemoteEnd` handles. Dropping the last one discards the unread chunks.
     pub(in crate::link) ends: AtomicUsize,
-    /// Where the call is, if it has moved from its first link.
+    /// The call's current location, set if it has moved to another link.
     pub(in crate::link) forward: OnceLock<Forward>,
 }
 
 impl Port {
-    /// The call has moved: a sender that waits has to try its new link.
+    /// Records that the call has moved to another link, and adds a blocked sender's waker to
+    /// `wakers`, so that it retries there.
     pub(super) fn moved(&self, forward: Forward, wakers: &mut Vec<Waker>) {
         self.forward.get_or_init(|| forward);
         wakers.extend(lock(&self.writer).take());
@@ -40,12 +41,14 @@ impl Port {
     }
 }
 
-/// Ports by the slots of their calls. Unary calls have none.
+/// The `Port` of each streaming call on a connection, indexed by the call's slot in the state
+/// machine. Calls without streams have none.
 #[derive(Default)]
 pub(in crate::link) struct Ports {
     ours: Slots,
     theirs: Slots,
-    /// Of calls whose end is in the machine's queue while another call has their slot.
+    /// The ports of calls whose slot was reused while their final event is still queued in the
+    /// state machine.
     displaced: BTreeMap<StreamRef, Arc<Port>>,
 }
 
@@ -91,8 +94,8 @@ impl Ports {
         latest.map(|(_, port)| port).or_else(|| self.displaced.remove(&of))
     }
 
-    /// The call is over. What came for a handler that never was is held by nobody: it is given
-    /// back.
+    /// Removes and ends the port of a finished call. If it is the peer's call and no handler holds
+    /// the stream, discards the unread chunks and returns their credit for the caller to release.
     #[must_use]
     pub(in crate::link) fn end(
         &mut self,
@@ -102,13 +105,14 @@ impl Ports {
     ) -> Vec<Held> {
         let Some(port) = self.remove(of) else { return Vec::new() };
         port.end(status, wakers);
-        // The caller's own end may be about to be made; its drop gives back what is left.
+        // For an outbound call, the `RemoteEnd` may not exist yet. Its drop releases the chunks.
         let is_unclaimed =
             matches!(of, StreamRef::Inbound(_)) && port.ends.load(Ordering::SeqCst) == 0;
         if is_unclaimed { port.incoming.abandon() } else { Vec::new() }
     }
 
-    /// The connection is over, and with it the peer's calls.
+    /// Ends the streams of all the peer's calls with `ConnectionLost`, because the connection has
+    /// closed.
     pub(in crate::link) fn end_theirs(&mut self, wakers: &mut Vec<Waker>) {
         let lost = Status::new(Code::ConnectionLost, "the connection ended");
         self.theirs.drain(..).flatten().for_each(|(_, port)| port.end(Some(&lost), wakers));
@@ -121,8 +125,9 @@ impl Ports {
         });
     }
 
-    /// A chunk, to whom it belongs; or what it holds, if to nobody. Its bytes are the connection's
-    /// own, so that they may be dropped here.
+    /// Queues a received chunk for the reader of stream `of`. If the stream is gone or no longer
+    /// read, returns the chunk's credit for the caller to release. The chunk is not a user's
+    /// buffer, so dropping it under the lock is safe.
     pub(in crate::link) fn push(
         &mut self,
         of: StreamRef,

@@ -1,5 +1,5 @@
-//! What the calls of a connection say when it ends, or is never made: which peer, at which address,
-//! and the system's error.
+//! Error messages for calls whose connection closed or was never made. They name the peer, its
+//! address and the operating system's error.
 
 use std::fmt;
 
@@ -8,7 +8,8 @@ use chinwag_core::rpc::{CloseReason, Code, Status};
 use super::State;
 
 impl State {
-    /// Has the failure of a call that this side ended name the peer and the system's error.
+    /// Adds the peer and the socket error to the message of `status`, if the call failed because
+    /// the connection closed (`ending`), or timed out before the connection was made.
     pub(in crate::link) fn explain(&self, status: &mut Status, ending: Option<&CloseReason>) {
         if let Some(reason) = ending.filter(|reason| reason.to_string() == status.message) {
             status.message = self.end_text(reason);
@@ -20,7 +21,7 @@ impl State {
         }
     }
 
-    /// Why the connection ended, with the name of the peer.
+    /// Returns an error message that names the peer and says why the connection closed.
     pub(in crate::link) fn end_text(&self, reason: &CloseReason) -> String {
         match (reason, &self.trouble) {
             (CloseReason::Lost, Some(trouble)) => trouble.clone(),
@@ -28,7 +29,7 @@ impl State {
         }
     }
 
-    /// The peer's id and address, as far as they are known.
+    /// Formats the peer's id and address for an error message, as far as they are known.
     fn peer_text(&self) -> String {
         let hello = self.machine.peer();
         let id = hello.map(|hello| hello.id).or_else(|| self.target?.id);
@@ -40,7 +41,8 @@ impl State {
         }
     }
 
-    /// Keeps why the stream was not made, or was lost, for the calls that end with it.
+    /// Stores and returns a message that names the peer and the `error` with which the dial or the
+    /// socket failed. The calls that fail as a result quote it.
     pub(in crate::link) fn note_trouble(&mut self, error: &dyn fmt::Display) -> &str {
         let peer = self.peer_text();
         self.trouble.insert(match self.machine.peer() {

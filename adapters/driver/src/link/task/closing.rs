@@ -1,4 +1,4 @@
-//! How a [`LinkTask`] closes its stream: in order after a drain, and at once otherwise
+//! How a [`LinkTask`] closes its socket: gracefully after a drain, and at once otherwise
 //! (`docs/protocol.md` §5.9.4).
 
 use std::io::{self, ErrorKind};
@@ -10,11 +10,13 @@ use super::writing::write;
 use super::{Io, LinkTask};
 use crate::base::limits::TURNS_MAX;
 
-/// Bytes of input that are discarded in one read.
+/// The size in bytes of the buffer into which input is read and discarded while closing.
 const DISCARDED_LEN: usize = 4 * 1024;
 
 impl LinkTask {
-    /// Ready once the stream of a connection that has ended may be dropped.
+    /// Closes gracefully after a drain: writes the remaining output, closes the sending half, and
+    /// discards input until the peer closes or time runs out. Returns `Ready` once the socket may
+    /// be dropped, which is at once if the connection did not drain.
     pub(super) fn close_in_order(&mut self, cx: &mut Context<'_>, now: Now) -> Poll<()> {
         self.wakers.drain(..).for_each(Waker::wake);
         let mut has_moved = false;
@@ -33,8 +35,9 @@ impl LinkTask {
         Poll::Pending
     }
 
-    /// Writes once, or closes the sending half, and discards one read. Returns whether bytes have
-    /// moved, and an error at the end of the stream.
+    /// Writes once, or closes the sending half if no output remains. Then reads once and discards
+    /// the input. Returns whether any bytes were written or read, or an error at the end of the
+    /// stream.
     fn exchange_last_bytes(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let Io::Open(stream) = &mut self.io else { return Err(ErrorKind::NotConnected.into()) };
         let moved = |polled: Poll<usize>| match polled {
@@ -56,8 +59,9 @@ impl LinkTask {
         Ok(written + moved(stream.poll_read(cx, &mut [0; DISCARDED_LEN])?)? > 0)
     }
 
-    /// Writes as much as the stream takes without waiting: a go-away when the node ends, or the
-    /// hello that shows the peer a mismatch (`docs/protocol.md` §5.1.5).
+    /// Writes the last output as far as possible without waiting, and closes the socket. That is a
+    /// `GoAway` at shutdown, or the hello that shows the peer a mismatch (`docs/protocol.md`
+    /// §5.1.5). Does nothing if the node ends abruptly.
     pub(super) fn farewell(&mut self, cx: &mut Context<'_>, now: Now) {
         if self.node.life.ends_abruptly() || self.is_half_closed {
             return;

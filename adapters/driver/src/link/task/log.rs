@@ -1,4 +1,4 @@
-//! The log's line for the end of a connection.
+//! Logging of the end of a connection.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -9,14 +9,15 @@ use crate::base::sync::lock;
 use crate::base::warned::Warned;
 use crate::link::handle::Link;
 
-/// Logs the end of a connection. `ended` is `None` if the connection was dropped while open.
+/// Logs the end of a connection: a rate-limited warning for a version or format mismatch, otherwise
+/// a debug line. `ended` is `None` if the connection was dropped while open.
 pub(super) fn log_end(
     link: &Link,
     remote: Option<SocketAddr>,
     ended: Option<&CloseReason>,
     warned: &Mutex<Warned>,
 ) {
-    // The panic may be the log's own, and a second one would abort the process.
+    // The logger may have caused the panic, and a second panic would abort the process.
     if std::thread::panicking() {
         return;
     }
@@ -35,7 +36,7 @@ pub(super) fn log_end(
     }
     let (link, peer) = (link.key, link.peer().map(|peer| peer.id.get()));
     match ended {
-        // Of a foreign cluster membership says so, once.
+        // No warning for a foreign cluster: membership logs that once.
         Some(reason) => {
             tracing::debug!(target: "chinwag::link", link, ?peer, %reason, "connection closed");
         }

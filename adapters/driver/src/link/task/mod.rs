@@ -1,9 +1,9 @@
 //! [`LinkTask`]: the one task that owns a connection's stream.
 //!
-//! A turn reads once, hands out what the machine made of it, lets handlers answer in place, and
-//! writes what there is. Reading never waits for writing. Whether to write now or after one turn of
-//! the run queue is the machine's decision. The machine is locked for what it does with a batch,
-//! never while the system reads or writes.
+//! Each loop iteration reads once, dispatches the state machine's events, runs short handlers
+//! inline, and writes the pending output. Reading never waits for writing. The state machine
+//! decides whether to write now or to yield to other tasks first. It is locked while it processes a
+//! batch, but never during a socket read or write.
 
 mod closing;
 mod log;
@@ -37,7 +37,8 @@ use crate::base::limits::{CALL_ATTEMPTS_MAX, TURNS_MAX, WAKE_GROUP_MIN, WAKE_GRO
 use crate::base::runtime::{Alarm, BoxFuture, Stream};
 use crate::base::state::NodeState;
 
-/// Events and wakers whose memory is kept from one batch to the next: as many as one read brings.
+/// The capacity, in items, that the event and waker buffers keep between batches. One read brings
+/// about this many.
 const BATCH_KEPT_MAX: usize = 4_096;
 
 pub(crate) struct LinkTask {
@@ -47,29 +48,29 @@ pub(crate) struct LinkTask {
     links: Arc<Links>,
     receiver: Receiver,
     trust: Option<TrustCheck>,
-    /// What the machine gave out and is not written yet.
+    /// The output taken from the state machine and not yet written to the socket.
     out: Transmit,
     turn: FlushTurn,
-    /// The stream holds nothing of what it has taken.
+    /// Whether the socket has been flushed since the last write.
     is_flushed: bool,
-    /// The machine may have something to say.
+    /// Whether the state machine must be polled for events even if no bytes arrive.
     is_due: bool,
-    /// Callers that were woken in this poll.
+    /// The number of callers woken during the current poll.
     woken: usize,
-    /// The number of the last batch of answers, among those of all the node's connections.
+    /// The node-wide sequence number of this link's last large batch of answers.
     batch: u64,
     alarm: Alarm,
     events: VecDeque<Event>,
     wakers: Vec<Waker>,
-    /// The peer's calls.
+    /// The dispatcher that runs handlers for the peer's calls.
     inbound: Box<dyn Inbound>,
-    /// Where the other end is.
+    /// The peer's socket address.
     remote: Option<std::net::SocketAddr>,
     ended: Option<CloseReason>,
-    /// Why the dial came to nothing, in the system's words.
+    /// The text of the first error that occurred before the peer's hello.
     dial_error: Option<String>,
     is_refused: bool,
-    /// Whether the connection broke although neither side had said that it goes away.
+    /// Whether the socket failed after the hello, while neither side was going away.
     is_broken: bool,
     /// Whether the sending half of the stream is closed.
     is_half_closed: bool,
@@ -78,20 +79,21 @@ pub(crate) struct LinkTask {
 }
 
 enum Io {
-    /// Until the peer's last failure is long enough ago.
+    /// No socket: waits until this time, the end of the backoff, before dialling. The time is
+    /// `FAR_FUTURE` after a disconnect.
     Waiting(Instant),
     Dialing(BoxFuture<std::io::Result<Box<dyn Stream>>>),
     Open(Box<dyn Stream>),
 }
 
-/// Where a write stands that lets the run queue turn once, so that callers who are about to add to
-/// it can.
+/// The progress of a write that is delayed by one yield to the scheduler, so that other callers can
+/// add their requests to it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FlushTurn {
     Idle,
-    /// The task has woken itself.
+    /// The task has woken itself in order to yield.
     Asked,
-    /// It has come round: write whatever there is.
+    /// The task has been polled again after the yield, and now writes all queued output.
     Done,
 }
 
@@ -143,7 +145,8 @@ impl LinkTask {
         node.tasks.spawn_driver(task);
     }
 
-    /// Gets closer to an open stream. The machine's time for the peer's hello bounds all of it.
+    /// Starts the dial once its backoff is over, or polls the dial in progress. Returns whether the
+    /// dial has started or ended. The state machine's hello timeout limits both steps.
     fn establish(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         match &mut self.io {
             Io::Waiting(until) if *until <= now.mono => {
@@ -155,7 +158,7 @@ impl LinkTask {
             Io::Waiting(_) | Io::Open(_) => false,
             Io::Dialing(connecting) => match connecting.as_mut().poll(cx) {
                 Poll::Pending => false,
-                // A peer that gets this side's hello may call, and there is nobody to answer.
+                // A peer that gets our hello may send calls, which this node can no longer answer.
                 Poll::Ready(Ok(_)) if self.node.life.has_left() => {
                     self.fail(now, &"this node has left");
                     true
@@ -175,7 +178,8 @@ impl LinkTask {
         }
     }
 
-    /// The stream is of no more use, because of `error`.
+    /// Records `error` as the cause, drops the socket, and tells the state machine that it is
+    /// closed.
     fn fail(&mut self, now: Now, error: &dyn Display) {
         self.note_failure(error);
         self.disconnect(now);
@@ -183,7 +187,7 @@ impl LinkTask {
 
     fn note_failure(&mut self, error: &dyn Display) {
         self.is_broken = self.link.peer().is_some() && !self.link.is_leaving();
-        // User code may put it into words, and record it: nothing is locked then.
+        // Formatting and logging the error can run user code, so both happen with no lock held.
         let error = error.to_string();
         let why = self.link.state.lock().note_trouble(&error).to_owned();
         if self.link.peer().is_none() && self.dial_error.is_none() {
@@ -203,7 +207,8 @@ impl LinkTask {
         self.link.state.lock().machine.handle_closed(now);
     }
 
-    /// How many bytes have come.
+    /// Reads from the socket once, and returns the number of bytes read. Returns 0 if none are
+    /// available. An error or the end of the stream also disconnects.
     fn read(&mut self, cx: &mut Context<'_>, now: Now) -> usize {
         let Io::Open(stream) = &mut self.io else { return 0 };
         if self.ended.is_some() {
@@ -223,8 +228,9 @@ impl LinkTask {
         }
     }
 
-    /// Gives the machine what has come and takes everything it has to say under one lock, then acts
-    /// on it under none.
+    /// Passes the `received` bytes to the state machine and takes its events, under one lock. Then,
+    /// with no lock held, wakes callers and dispatches the peer's calls. Returns whether there were
+    /// any bytes, events or wakers.
     fn handle(&mut self, now: Now, received: usize) -> bool {
         if !take(&mut self.is_due) && received == 0 {
             return false;
@@ -241,14 +247,14 @@ impl LinkTask {
                 state.used_at = now.mono;
             }
             self.link.gate.set(state.machine.are_answers_behind());
-            // The calls of a failed dial move in the end, when its backoff is known.
+            // The calls of a failed dial move later, in `finish`, when the backoff is known.
             is_moving = state.machine.has_unsent() && state.machine.was_established();
             (state.poll_mail(now, self.link.is_usable()), is_used || received > 0)
         };
         self.link.gate.admit(&self.link.bell);
         self.wake_group();
         let mut events = take(&mut self.events);
-        // In place: an event is large, and most of it is not wanted.
+        // Borrow the events: they are large, and few of their fields are needed here.
         for event in &mut events {
             self.handle_event(now, event);
         }
@@ -270,7 +276,8 @@ impl LinkTask {
         has_any
     }
 
-    /// Moves the calls that this link will not send to the next one (docs/protocol.md §5.9.8).
+    /// Stops new calls on this link, and moves its unsent calls to the next link to the same peer,
+    /// if there is one (docs/protocol.md §5.9.8).
     fn move_unsent(&mut self, now: Now) {
         self.link.stop_calls();
         for _ in 0..CALL_ATTEMPTS_MAX {
@@ -292,7 +299,7 @@ impl LinkTask {
         }
     }
 
-    /// Ends the unsent calls that have not moved, and wakes all who wait.
+    /// Fails the unsent calls that could not move to another link, and wakes all collected wakers.
     fn fail_unsent(&mut self, now: Now) {
         self.link.state.lock().fail_unsent(now, self.ended.as_ref(), &mut self.wakers);
         self.wakers.drain(..).for_each(Waker::wake);
@@ -309,10 +316,10 @@ impl LinkTask {
                     self.links.counters.gossip_shed.add(1);
                 }
             }
-            // The machine goes away too, by itself.
+            // The state machine sends its own `GoAway` in reply.
             Event::GoAway => self.link.retire(),
             Event::Closed(reason) => self.ended = Some(reason.clone()),
-            // Taken where the machine is locked, or acted on by `self.inbound`.
+            // `State::take_events` or `self.inbound` handles the other events.
             _ => {}
         }
     }
@@ -338,16 +345,17 @@ impl LinkTask {
             self.reject_peer(now);
         }
         if self.node.is_guest {
-            // It waits for whoever answers at an address.
+            // A guest's task waits to learn which node has answered at the address.
             self.node.inbox.bell.ring();
         }
     }
 
-    /// Wakes some of those who wait to be woken. If all whose answers came together called again
-    /// together, in one write, the two ends of the connection would take turns to work, and
-    /// idle threads be woken for each: so the peer begins with the calls of the first while the
-    /// next are woken. Where other connections have had answers since, there is work meanwhile, and
-    /// all are woken.
+    /// Wakes the callers whose answers have arrived: all of them, or only a first group if the
+    /// batch is large and no other link has had a large batch since this link's last one.
+    ///
+    /// Callers that are woken together call again in one write. The two nodes would then work in
+    /// alternation, and wake idle threads each time. With groups, the peer handles the first calls
+    /// while the next callers are woken. If other links are active, they fill those gaps.
     fn wake_group(&mut self) {
         let mut group = self.wakers.len();
         if group > WAKE_GROUP_MIN {
@@ -360,9 +368,9 @@ impl LinkTask {
         self.wakers.drain(..group).for_each(Waker::wake);
     }
 
-    /// Callers that were woken together call again together, as often as not. So the task comes
-    /// round after them by itself, rather than be woken by the first of them and find one call:
-    /// runtimes poll what was woken last next.
+    /// Schedules this task again if it has woken several callers, or has more to wake. It then runs
+    /// after those callers, and writes their next calls together. Otherwise the first caller would
+    /// wake it to write a single call, because runtimes poll the most recently woken task next.
     fn come_round(&mut self, cx: &Context<'_>) {
         let is_due = take(&mut self.woken) > 1 && self.turn == FlushTurn::Idle;
         if is_due || !self.wakers.is_empty() {
@@ -372,7 +380,8 @@ impl LinkTask {
         }
     }
 
-    /// One timer for the machine's deadlines, the wait before a dial, and idleness.
+    /// Polls the one timer that serves the state machine's deadlines, the dial backoff and the idle
+    /// timeout. If the timer has fired, handles what is due and returns `true`.
     fn tick(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         let deadline = {
             let state = self.link.state.lock();
@@ -404,7 +413,7 @@ impl LinkTask {
             );
             self.link.retire();
         }
-        // Before the next read: requests are refused while many events wait.
+        // Take the events before the next read, because requests are refused while many are queued.
         self.handle(now, 0);
         true
     }
@@ -420,8 +429,9 @@ impl LinkTask {
             .min()
     }
 
-    /// Ends every call and handler, however the task ends. If its runtime drops it, no other task
-    /// can be spawned, so no call `may_move`.
+    /// Cleans up once, however the task ends: removes the link from the table, ends its calls and
+    /// handlers, and reports failures to the node. With `may_move`, unsent calls move to another
+    /// link. It is `false` when the runtime drops the task, since no task can be spawned then.
     fn finish(&mut self, may_move: bool) {
         if std::mem::replace(&mut self.has_finished, true) {
             return;
@@ -443,7 +453,7 @@ impl LinkTask {
         self.link.outboxes.wake_all();
         self.link.listeners.wake_all();
         if self.node.life.is_closed() {
-            // The node task waits for the last one.
+            // During shutdown, the node task waits for the last link to end.
             self.node.inbox.bell.ring();
         }
         if let Some(target) = self.link.target.filter(|_| self.link.peer().is_none()) {
@@ -512,12 +522,12 @@ impl Future for LinkTask {
                 }
                 return Poll::Pending;
             }
-            // Handlers may have taken their time; a write does not.
+            // Read the clock again only after handlers, which can be slow. A write is fast.
             if has_handled {
                 now = this.node.runtime.now();
             }
         }
-        // However much there is to do, time is looked at.
+        // Check the timer even when the loop never runs out of work.
         this.tick(cx, now);
         cx.waker().wake_by_ref();
         Poll::Pending

@@ -15,29 +15,34 @@ use crate::link::handle::Link;
 /// expire. A check takes about 0.1 ms, and an idle connection carries a keepalive this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Repeats the check of a handshake whenever the node's trust has changed.
+/// The state for repeating the handshake's check of one peer: whenever the node's trusted keys or
+/// certificates change, and every `CHECK_INTERVAL`.
 pub(super) struct TrustCheck {
     security: Arc<Security>,
-    /// The changes that the last check has seen.
+    /// The value of `Security::trust_changes` at the last check. A different value triggers a
+    /// check.
     changes: u64,
-    /// When the next check is due without a change; `None` until the peer has said something.
+    /// The time of the next periodic check; `None` until the peer has sent its first bytes.
     due_at: Option<Instant>,
-    /// The renewals that the connection has seen.
+    /// The last seen value of `Security::renewals`. A different value means that the node has a new
+    /// key or certificate, so the connection must be replaced.
     renewals: u64,
-    /// Cleared once it is certain that no better connection has to take this one's place.
+    /// Whether a better protected connection may still have to replace this one.
     may_upgrade: bool,
     is_shut_out: bool,
 }
 
 impl TrustCheck {
-    /// Must be called before the handshake is set up, so that no change is missed.
+    /// Creates the check for one connection. Call it before the handshake is set up, so that no
+    /// change of trust is missed.
     pub(super) fn new(security: Arc<Security>) -> Self {
         let (changes, renewals) = (security.trust_changes(), security.renewals());
         Self { security, changes, due_at: None, renewals, may_upgrade: true, is_shut_out: false }
     }
 
-    /// Shuts the peer out if it would not be let in now. Must be called between each read, of
-    /// `received` bytes, and their handling.
+    /// Checks the peer again if that is due, and stops accepting its calls and gossip if it is no
+    /// longer trusted. Also replaces a connection with outdated security. Call it after each read,
+    /// of `received` bytes, and before those bytes are handled.
     pub(super) fn run(&mut self, now: Now, link: &Link, stream: &dyn Stream, received: usize) {
         let is_handshaking = received == 0 && link.peer().is_none();
         if is_handshaking || self.is_shut_out {
@@ -59,7 +64,8 @@ impl TrustCheck {
         }
     }
 
-    /// Only the dialler decides. It knows how it would dial next, so this cannot repeat.
+    /// Replaces the connection if a new one would be better protected. Only the side that dialled
+    /// decides. It knows how it would dial next, so replacements cannot loop.
     fn upgrade(&mut self, now: Now, link: &Link, stream: &dyn Stream) {
         let Some(peer) = link.peer().filter(|_| self.may_upgrade) else { return };
         let can_upgrade = link.target.and_then(|_| self.security.can_upgrade(stream, peer.id));
@@ -69,7 +75,8 @@ impl TrustCheck {
         }
     }
 
-    /// Waits for the peer's hello, because going away sooner would drop what waits for it.
+    /// Replaces the connection if the node has a new key or certificate. It waits for the peer's
+    /// hello first, because going away sooner would drop the output queued until then.
     fn renew(&mut self, now: Now, link: &Link) {
         let renewals = self.security.renewals();
         if renewals != self.renewals && link.peer().is_some() {

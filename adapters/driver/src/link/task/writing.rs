@@ -1,4 +1,5 @@
-//! Writing, as a [`LinkTask`] does it: when it is time, and as much as the stream takes.
+//! The write path of a [`LinkTask`]: when to take output from the state machine, and how much to
+//! write at once.
 
 use std::io::IoSlice;
 use std::task::{Context, Poll};
@@ -9,25 +10,26 @@ use chinwag_core::time::Now;
 use super::{FlushTurn, Io, LinkTask};
 use crate::base::runtime::Stream;
 
-/// What there is to write now.
+/// The result of asking the state machine for output to write.
 enum Fill {
     Nothing,
-    /// The run queue turns once before.
+    /// The task must yield once first, so that other callers can add to the write.
     Later,
     Some,
-    /// Something else is to be done first.
+    /// The state machine has events that must be handled first.
     Left,
 }
 
-/// Writes in a row, where callers queue as fast as is written.
+/// The maximum number of consecutive writes before the task reads again. It matters when callers
+/// queue output as fast as it is written.
 const WRITES_MAX: usize = 4;
 
-/// A write after which reading has its turn.
+/// The size in bytes from which one write is enough before the task reads again.
 const WRITE_LEN_MUCH: usize = 16 * 1024;
 
 impl LinkTask {
-    /// Writes until nothing is left, or for one write where there is much: reading is not to wait
-    /// for it. Whether there may be more.
+    /// Writes queued output to the socket. Stops after a large or partial write, or after
+    /// `WRITES_MAX` writes, so that reading is not delayed. Returns whether there may be more work.
     pub(super) fn write(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         if !matches!(self.io, Io::Open(_)) {
             return false;
@@ -58,7 +60,8 @@ impl LinkTask {
         true
     }
 
-    /// Lets the stream hand on what it holds. Whether it has failed.
+    /// Flushes the socket if it was written to since the last flush. Returns `true` if the flush
+    /// has failed, which disconnects.
     fn flush(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         let Io::Open(stream) = &mut self.io else { return false };
         if self.is_flushed {
@@ -77,7 +80,8 @@ impl LinkTask {
         }
     }
 
-    /// Takes what the machine has to write, if it is time.
+    /// Moves the state machine's output into `self.out`, unless there is none, events must be
+    /// handled first, or the write is to wait for a yield. The result says which.
     fn fill(&mut self, now: Now) -> Fill {
         {
             let mut state = self.link.state.lock();
@@ -86,7 +90,7 @@ impl LinkTask {
             }
             state.has_unwritten = false;
             match state.machine.flush() {
-                // What waits for the peer's hello is queued, and not to be written yet.
+                // Output is queued, but must not be written before the peer's hello.
                 Flush::Nothing if state.machine.queued_len() > 0 => return Fill::Nothing,
                 Flush::Nothing => {
                     self.turn = FlushTurn::Idle;
@@ -106,8 +110,8 @@ impl LinkTask {
                 return if state.machine.has_events() { Fill::Left } else { Fill::Nothing };
             }
             state.has_unwritten = true;
-            // What leaves the machine makes room. Senders are notified also if the stream takes
-            // nothing.
+            // Taking output frees queue capacity. Blocked senders must learn of that even if the
+            // socket accepts nothing.
             self.is_due |= state.machine.has_events()
                 || state.machine.has_blocked_channels()
                 || self.link.gate.is_closed();
@@ -136,13 +140,13 @@ impl LinkTask {
     }
 }
 
-/// Writes what the stream takes of `out`, in one go.
+/// Makes one vectored write of `out`, and returns the number of bytes that the stream accepted.
 pub(super) fn write(
     stream: &mut dyn Stream,
     cx: &mut Context<'_>,
     out: &Transmit,
 ) -> Poll<std::io::Result<usize>> {
-    // Small messages are all in one slice, and need not pay for clearing a list of many.
+    // Small messages share one slice, so skip initializing the large array of slices.
     if let Some(all) = out.slices().next().filter(|first| first.len() == out.len()) {
         return stream.poll_write_vectored(cx, &[IoSlice::new(all)]);
     }
