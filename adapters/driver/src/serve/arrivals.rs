@@ -19,36 +19,41 @@ use crate::link::handle::PeerMethod;
 pub(super) struct Arrivals {
     shared: SharedRef,
     link: Arc<Link>,
-    /// The key of the peer's record, from its hello until the end of the link.
+    /// The key of the record that holds the peer's mailboxes. It is set from the peer's hello until
+    /// the link closes.
     origin: Option<Origin>,
     has_labels: bool,
     labels: VecDeque<Option<Label>>,
-    /// The mailboxes whose receipts go to this link.
+    /// The mailboxes to which this link has brought messages. They send their receipts over it if
+    /// the peer numbers its messages.
     mailboxes: BTreeMap<MailboxId, Arc<Mailbox>>,
-    /// The names of methods, by the peer's numbers.
+    /// A cache of method names, indexed by the number that the peer has given each method.
     methods: Vec<Option<Arc<PeerMethod>>>,
     visit: Option<Visit>,
-    /// The messages of this batch that have no number, and are settled.
+    /// The unnumbered messages of this batch that have started or were dropped, to be acknowledged
+    /// when the batch ends.
     counts: Counts,
 }
 
-/// The messages of one batch to one mailbox that follow each other. They share one receipt.
+/// The delivery state for consecutive messages of one batch to the same mailbox. One receipt
+/// acknowledges them all.
 struct Visit {
     id: MailboxId,
     mailbox: Arc<Mailbox>,
     has_claim: bool,
     has_dropped: bool,
-    /// The message that began last. It is settled when the mailbox is next locked.
+    /// The number and result of the last message that was started inline. It is recorded for the
+    /// receipt when the mailbox is next locked.
     last: Option<Outcome>,
 }
 
-/// The fate of a message that has arrived.
+/// The result of delivering a received one-way message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Delivery {
-    /// Its handler was polled in the task of the link.
+    /// The handler was polled inline, in the link's task.
     InPlace,
     Queued,
-    /// It is a copy, or was dropped.
+    /// The message was a duplicate, or was dropped.
     NotTaken,
 }
 
@@ -67,7 +72,8 @@ impl Arrivals {
         }
     }
 
-    /// The peer's hello is accepted.
+    /// Finds or creates the record of the peer's mailboxes, and sends the peer its token. Call it
+    /// once the peer's hello is accepted.
     #[cold]
     pub(super) fn connect(&mut self) {
         let named = self.link.name_record(|origin| self.shared.mailboxes.connect(origin));
@@ -75,8 +81,9 @@ impl Arrivals {
         self.has_labels = named.is_some_and(|(_, has_labels)| has_labels);
     }
 
-    /// Begins a message, or puts it into its mailbox. `short` is its method, if that may run in the
-    /// task of the link.
+    /// Starts a one-way message's handler inline, or queues the message in its mailbox. Discards a
+    /// message that is a duplicate, is out of order, or does not fit. `short` is the message's
+    /// method, if its handler may run in the link's task.
     pub(super) fn deliver(
         &mut self,
         now: Now,
@@ -136,7 +143,8 @@ impl Arrivals {
         Delivery::NotTaken
     }
 
-    /// Returns `None` if the peer has too many mailboxes.
+    /// Looks up the peer's mailbox `id` to deliver consecutive messages to it. Returns `None` if
+    /// the peer has too many mailboxes.
     fn begin_visit(&mut self, id: MailboxId) -> Option<Visit> {
         let mailbox = match self.mailboxes.get(&id) {
             Some(mailbox) => mailbox.clone(),
@@ -152,7 +160,9 @@ impl Arrivals {
         Some(Visit { id, mailbox, has_claim: false, has_dropped: false, last: None })
     }
 
-    /// Frees the claim or hands it to a task, and sends the receipt.
+    /// Finishes delivering to the current mailbox, and sends its receipt. If this link holds the
+    /// claim (the right to start the mailbox's messages), it releases the claim, or passes it to a
+    /// new task if messages are queued.
     fn end_visit(&mut self, now: Now) {
         let Some(Visit { mailbox, has_claim, has_dropped, last, .. }) = self.visit.take() else {
             return;
@@ -170,7 +180,8 @@ impl Arrivals {
         });
     }
 
-    /// Confirms the messages of a batch. The link's task writes next.
+    /// Queues the acknowledgements for the batch's messages. It need not wake the link's task,
+    /// which writes next.
     #[inline]
     pub(super) fn end_batch(&mut self, now: Now) {
         if self.visit.is_some() {
@@ -179,7 +190,7 @@ impl Arrivals {
         self.counts.report(&self.link, now);
     }
 
-    /// The link brings no more messages.
+    /// Detaches the closed link from the peer's mailboxes. Queued messages are still handled.
     pub(super) fn finish(&mut self) {
         self.end_visit(self.shared.node.runtime.now());
         std::mem::take(&mut self.mailboxes).into_values().for_each(|it| it.detach(&self.link));
@@ -189,7 +200,8 @@ impl Arrivals {
     }
 }
 
-/// Returns the names of the method that the peer calls by `id`.
+/// Returns the names of the method that the peer has numbered `id`, and caches them in `methods`.
+/// Returns `None` if the peer has not announced that number.
 #[inline]
 fn method_of<'a>(
     methods: &'a mut Vec<Option<Arc<PeerMethod>>>,

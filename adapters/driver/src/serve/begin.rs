@@ -1,4 +1,4 @@
-//! How a call that has arrived becomes a running handler, inside of its interceptors and its span.
+//! Builds the handler future of a received call, wrapped in its interceptors and its tracing span.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use crate::serve::shared::SharedRef;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::CallInfo;
 
-/// Begins the handler of a call, or of a one-way message. `end` is the stream of a call that has
-/// one.
+/// Returns the handler future for a call or a one-way message, without polling it. It includes the
+/// interceptors, and the deadline of a one-way message. `end` is the stream of a streaming call.
 #[inline(always)]
 pub(crate) fn begin(
     shared: &SharedRef,
@@ -28,7 +28,8 @@ pub(crate) fn begin(
     body: Bytes,
     end: Option<End>,
 ) -> HandlerFuture {
-    // A call's deadline is kept by whoever waits for its answer. Nobody waits for this one.
+    // The code that awaits a call's answer enforces its deadline. A one-way message has no such
+    // code, so it needs its own timer.
     let own_deadline = request.deadline.filter(|_| request.is_one_way);
     let depth = request.depth;
     let handling = if shared.inbound.is_watched(None) {
@@ -43,7 +44,8 @@ pub(crate) fn begin(
     HandlerFuture::new(handling, depth)
 }
 
-/// Drops the handler of a one-way message at its deadline (docs/protocol.md §5.6.1).
+/// Wraps the handler of a one-way message, so that it ends with a timeout at `deadline`
+/// (docs/protocol.md §5.6.1).
 fn until(
     shared: SharedRef,
     deadline: Instant,
@@ -59,7 +61,8 @@ fn until(
     })
 }
 
-/// Takes the arguments of [`Endpoint::begin`], so that they are not copied before the choice.
+/// Returns the boxed handler future with its interceptors and span. It takes the same arguments as
+/// [`Endpoint::begin`], so that `begin` need not copy them before it chooses between the two.
 #[inline(never)]
 fn boxed_watched(
     endpoint: Arc<dyn Endpoint>,
@@ -72,7 +75,8 @@ fn boxed_watched(
     Box::pin(begin_watched(shared.clone(), endpoint, *caller, request, body, end))
 }
 
-/// All of it is inside of the future whose panics become statuses.
+/// Runs the inbound interceptors, then the handler in its tracing span, and returns the answer. The
+/// interceptors run inside this future so that their panics also become error statuses.
 async fn begin_watched(
     shared: SharedRef,
     endpoint: Arc<dyn Endpoint>,

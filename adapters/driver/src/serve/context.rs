@@ -18,14 +18,16 @@ use crate::message::attachments::Attachments;
 use crate::serve::shared::SharedRef;
 use crate::stats::trace::TraceContext;
 
-/// The call a handler answers: who calls, until when, with what. A clone is of the same call.
+/// The call that a handler answers: its caller, deadline, headers and attachments. A clone refers
+/// to the same call.
 pub struct Context {
     shared: SharedRef,
     caller: Caller,
     request: InboundRequest,
-    /// What goes back beside the answer; made when it is first asked for.
+    /// The headers and attachments to send with the answer. Allocated on first use.
     beside: OnceLock<Arc<Mutex<Beside>>>,
-    /// As whom the handler calls; chosen when it first does.
+    /// The caller number under which the handler's own calls queue for capacity. Assigned on first
+    /// use.
     number: OnceLock<u64>,
 }
 
@@ -35,21 +37,22 @@ struct Beside {
     attachments: Vec<Bytes>,
 }
 
-/// The other end of a call, as its hello says.
+/// The identity of the calling node, as stated in the hello that opened its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Caller {
     /// The id of the calling node.
     pub id: NodeId,
-    /// The run of it.
+    /// The start time that identifies the caller's run (process lifetime).
     pub epoch: Epoch,
-    /// Where it says it is reached; of a guest, where its connection comes from.
+    /// The caller's advertised address. For a guest, the source address of its connection.
     pub addr: SocketAddr,
-    /// Whether it is a [`Guest`](crate::Guest): it is no member, and cannot be called back.
+    /// Whether the caller is a [`Guest`](crate::Guest), which is not a member and cannot be called
+    /// back.
     pub is_guest: bool,
 }
 
-/// A request as its handler gets it, without its body.
+/// All parts of a received request except its body.
 #[derive(Clone, Debug)]
 pub(crate) struct InboundRequest {
     pub(crate) deadline: Option<Instant>,
@@ -57,10 +60,11 @@ pub(crate) struct InboundRequest {
     pub(crate) attachments: Attachments,
     pub(crate) stamp: Timestamp,
     pub(crate) is_one_way: bool,
-    /// Calls around this one: those that its handler makes are one deeper.
+    /// The number of handlers in which this call is nested. Its handler's calls are one deeper.
     pub(crate) depth: u8,
-    /// The handler's span, or what the caller sent where there is none; `None` where nobody has
-    /// looked. Boxed, because most calls have none and every context has room for it.
+    /// The trace context of the handler's span, or the caller's if the handler has no span; `None`
+    /// if the headers were not searched for one. Boxed to keep requests small, since most have
+    /// none.
     pub(crate) trace: Option<Box<TraceContext>>,
 }
 
@@ -75,7 +79,8 @@ impl Context {
         self.request.is_one_way
     }
 
-    /// The answer, with what goes back beside it. What a clone adds after this is lost.
+    /// Builds the answer from `result` and the headers and attachments that the handler has added.
+    /// Anything that a clone of the context adds later is lost.
     #[inline]
     pub(crate) fn answer(&self, result: Result<Packed, Status>) -> Answer {
         match result {
@@ -96,70 +101,72 @@ impl Context {
         Answer { headers, attachments: attachments.into(), result }
     }
 
-    /// Who calls. Without security this is the caller's own word.
+    /// Returns the identity of the caller. Without security, it is not verified.
     pub fn caller(&self) -> Caller {
         self.caller
     }
 
-    /// When the caller stops waiting, on the runtime's monotonic clock. `None`: it waits without
-    /// end. The handler is dropped then, also that of a one-way message.
+    /// Returns the time at which the caller stops waiting, on the runtime's monotonic clock, or
+    /// `None` if there is no deadline. The handler is dropped at that time, even for a one-way
+    /// message.
     pub fn deadline(&self) -> Option<Instant> {
         self.request.deadline
     }
 
-    /// What is left until the deadline.
+    /// Returns the time left until the deadline, or `None` if there is no deadline.
     pub fn remaining(&self) -> Option<Duration> {
         Some(self.request.deadline?.since(self.shared.node.runtime.now().mono))
     }
 
-    /// The metadata sent with the call.
+    /// Returns the metadata sent with the call.
     pub fn headers(&self) -> &Headers {
         &self.request.headers
     }
 
-    /// What came beside the request: bytes that were copied neither into it nor out of it, in the
-    /// order they were attached.
+    /// Returns the request's attachments in the order in which they were attached. They are raw
+    /// bytes that travel with the request without being copied into it.
     pub fn attachments(&self) -> &[Bytes] {
         &self.request.attachments
     }
 
-    /// Puts bytes beside the answer, at most
-    /// [`ATTACHMENTS_MAX`](chinwag_core::rpc::config::ATTACHMENTS_MAX) times; more make the answer
-    /// `TooLarge`. They are sent if it is a reply.
+    /// Adds an attachment of raw bytes to the answer. More than
+    /// [`ATTACHMENTS_MAX`](chinwag_core::rpc::config::ATTACHMENTS_MAX) attachments make the answer
+    /// `TooLarge`. They are sent only if the handler succeeds.
     pub fn attach(&self, bytes: impl Into<Bytes>) {
-        // What makes bytes of them is user code: it runs before anything is locked.
+        // The conversion is user code, so it runs before the lock is taken.
         let bytes = bytes.into();
         lock(self.beside.get_or_init(Arc::default)).attachments.push(bytes);
     }
 
-    /// Adds metadata to the answer, whether it is a reply or a failure. The answer to a one-way
-    /// message goes nowhere.
+    /// Adds metadata to the answer, whether that is a reply or a failure. For a one-way message,
+    /// nothing is sent.
     ///
     /// # Errors
-    /// [`HeadersError`] when the key is empty or long, or all of it is more than 32 KiB. What is
-    /// more than the caller accepts makes the answer `TooLarge`.
+    /// [`HeadersError`] if the key is empty or too long, or the headers exceed 32 KiB in total.
+    /// Headers beyond the caller's limit make the answer `TooLarge`.
     pub fn set_header(&self, key: &str, value: &[u8]) -> Result<(), HeadersError> {
         lock(self.beside.get_or_init(Arc::default)).headers.push(key, value)
     }
 
-    /// The caller's clock when it sent. Already observed: whatever this node stamps from now on is
-    /// later.
+    /// Returns the caller's hybrid logical clock at the time of sending. This node's clock has
+    /// already advanced past it, so every timestamp that it makes from now on is later.
     pub fn stamp(&self) -> Timestamp {
         self.request.stamp
     }
 
-    /// The trace that the call is part of: the handler's span, or the caller's if this node makes
-    /// none.
+    /// Returns the call's trace context: that of the handler's span, or the caller's if this node
+    /// creates no span.
     pub fn trace(&self) -> Option<TraceContext> {
         self.request.trace.as_deref().copied().or_else(|| TraceContext::of(&self.request.headers))
     }
 
-    /// Calls around those that the handler makes.
+    /// Returns the nesting depth for the calls that this handler makes: one more than its own.
     pub(crate) fn depth_within(&self) -> u8 {
         self.request.depth.saturating_add(1)
     }
 
-    /// The number of the handler among the callers of its node.
+    /// Returns the number that identifies this handler as a caller when its own calls queue for
+    /// capacity. Assigns the number on first use.
     pub(crate) fn caller_number(&self) -> u64 {
         *self.number.get_or_init(|| self.shared.next_caller())
     }
@@ -171,7 +178,7 @@ impl Context {
 
 impl Clone for Context {
     fn clone(&self) -> Self {
-        // So that what one of them adds to the answer, the other does too.
+        // Allocate now, so that both contexts add headers and attachments to the same answer.
         self.beside.get_or_init(Arc::default);
         Self {
             shared: self.shared.clone(),

@@ -15,10 +15,11 @@ use crate::message::method::{Method, Never, Raw, Streaming};
 use crate::serve::context::Context;
 use crate::serve::service::{Methods, Service, StreamHandler};
 
-/// The service.
+/// The built-in service that sends the member list and its changes to guests (non-member clients).
 pub(crate) struct Guests;
 
-/// The method: its chunks are those of [`chinwag_core::guest`].
+/// The streaming method that sends a guest the member list, then its changes.
+/// [`chinwag_core::guest`] defines the chunks.
 pub(crate) struct Follow;
 
 impl Method for Follow {
@@ -41,7 +42,7 @@ impl Service for Guests {
 }
 
 impl StreamHandler<Follow> for Guests {
-    /// Runs until the guest goes, or this node leaves.
+    /// Streams the member list and its changes until the guest cancels or this node has left.
     async fn handle(
         &self,
         cx: &Context,
@@ -56,7 +57,7 @@ impl StreamHandler<Follow> for Guests {
                 outgoing.send(&chunk.into()).await?;
             }
             if feed.local.state == State::Left {
-                // The end of the leave may be among the changes that were lost.
+                // The `LeaveCompleted` event may be among the lost events, so do not wait for it.
                 return Ok(Vec::new().into());
             }
             while let Some(changed) = feed.next().await {
@@ -67,17 +68,18 @@ impl StreamHandler<Follow> for Guests {
                     return Ok(Vec::new().into());
                 }
             }
-            // The guest was too slow, and changes were lost: it is sent everything again.
+            // The guest was too slow and events were lost, so send the whole list again.
         }
     }
 }
 
-/// What one guest has been sent, and what is new since.
+/// The source of the membership changes to send to one guest (non-member client).
 struct GuestFeed<'a> {
     board: &'a Board,
     watch: Watch,
     local: Member,
-    /// This node has left, and the others know: the guest's next source does not call it alive.
+    /// Whether this node's leave is complete. The other members then know of it, so the next member
+    /// that the guest follows does not list this node as alive.
     has_left: bool,
 }
 
@@ -88,8 +90,8 @@ impl<'a> GuestFeed<'a> {
         Self { board, watch, local, has_left: false }
     }
 
-    /// The members that have changed, as they are now; `None` once changes were lost. There are
-    /// none when this node has left.
+    /// Waits for changes, and returns the current records of the changed members. Returns `None` if
+    /// events were lost. The list is empty only if this node has left.
     async fn next(&mut self) -> Option<Vec<Member>> {
         let mut changed = Vec::new();
         poll_fn(|cx| {
@@ -98,11 +100,12 @@ impl<'a> GuestFeed<'a> {
                     Poll::Ready(Some(Event::Lost(_))) => return Poll::Ready(None),
                     Poll::Ready(Some(Event::LeaveCompleted { .. })) => self.has_left = true,
                     Poll::Ready(Some(event)) => changed.extend(event.member().cloned()),
-                    // The node's end drops this handler.
+                    // If the node shuts down, this handler is dropped, so it can stay pending.
                     Poll::Ready(None) | Poll::Pending => break,
                 }
             }
-            // No event is about this node itself. The watch wakes for every new view.
+            // No event reports a change of this node itself, so compare its record. The watch wakes
+            // this task for every new view.
             let members = self.board.members();
             if *members.local() != self.local {
                 self.local = members.local().clone();

@@ -1,5 +1,5 @@
-//! The room that handlers of one-way messages need before they begin: a place among the running
-//! ones, and the turn of a serial one (`docs/protocol.md` §5.6.3).
+//! The limits on starting handlers of one-way messages: how many may run at once, and the lock that
+//! runs serial handlers one at a time (`docs/protocol.md` §5.6.3).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
@@ -11,50 +11,55 @@ use crate::base::state::NodeState;
 use crate::base::sync::{Bell, WaitList, lock};
 use crate::base::unfinished::Work;
 
-/// The names of a service and of its method.
+/// A service name and a method name.
 type Names = (&'static str, &'static str);
 
-/// The one-way handlers of a node that wait. They are counted apart from those of calls, so that
-/// neither kind keeps the other out.
+/// The node-wide count and limits of unfinished one-way handlers. They are counted apart from call
+/// handlers, so that neither kind can starve the other.
 pub(super) struct AllHandlers {
     count: AtomicUsize,
     count_max: usize,
-    /// Bytes that the handlers of one channel of the node to itself may hold. Messages of a peer
-    /// are charged to the request budget of their connection, and have the same share there.
+    /// The limit on the bytes of messages held by the unfinished handlers of one mailbox, for
+    /// messages from the node to itself. It is half of `request_budget`, as for a peer's messages
+    /// on their connection.
     local_len_max: usize,
-    /// The handlers that have ended.
+    /// The number of handlers that have ended. Waiting mailboxes read it to detect progress.
     pub(super) ended: AtomicU64,
-    /// The mailboxes that wait until there are fewer of them.
+    /// The wakers of the mailboxes that wait for `count` to fall below `count_max`.
     pub(super) room: WaitList,
     locks: Mutex<BTreeMap<&'static str, Arc<SerialLock>>>,
 }
 
-/// The handlers of one mailbox that wait. They outlive their connection, but not the node.
+/// The count of one mailbox's one-way handlers that have started and not finished. These handlers
+/// outlive their connection, but not the node.
 pub(super) struct Handlers {
     pub(super) all: Arc<AllHandlers>,
     is_local: bool,
     count: AtomicUsize,
-    /// Bytes of their messages.
+    /// The total bytes of the messages that the unfinished handlers hold.
     len: AtomicUsize,
     by_method: Mutex<BTreeMap<Names, usize>>,
-    /// Rings the mailbox's task when one ends.
+    /// Wakes the mailbox's task when one of its handlers ends.
     pub(super) bell: Bell,
 }
 
-/// Lets the serial handlers of one service run one at a time, in the order in which they ask.
+/// A ticket lock that runs the serial handlers of one service one at a time, first come first
+/// served.
 #[derive(Default)]
 pub(super) struct SerialLock {
     tickets: AtomicU64,
     pub(super) served: Milestone,
 }
 
-/// The right to run a serial handler, once its ticket is served. Its drop lets the next one run.
+/// A ticket for a service's `SerialLock`. Its handler may run once `lock.served` reaches `ticket`.
+/// Dropping it lets the next handler run.
 pub(super) struct Permit {
     pub(super) lock: Arc<SerialLock>,
     pub(super) ticket: u64,
 }
 
-/// One handler among the [`Handlers`] of its mailbox, and among those of its node.
+/// A guard that counts one unfinished one-way handler in the [`Handlers`] of its mailbox and in the
+/// node's total. Dropping it frees that capacity and wakes waiting mailboxes.
 pub(super) struct Running {
     handlers: Arc<Handlers>,
     names: Names,
@@ -75,7 +80,8 @@ impl AllHandlers {
         })
     }
 
-    /// Queues for the serial lock of `service`.
+    /// Takes the next ticket for the serial lock of `service`. The caller must wait until the
+    /// ticket is served.
     pub(super) fn permit(&self, service: &'static str) -> Permit {
         let serial = lock(&self.locks).entry(service).or_default().clone();
         Permit { ticket: serial.tickets.fetch_add(1, SeqCst), lock: serial }
@@ -94,26 +100,29 @@ impl Handlers {
         })
     }
 
-    /// Whether a further one may begin.
+    /// Returns whether both this mailbox's limits and the node's limit allow another handler to
+    /// start.
     #[inline]
     pub(super) fn have_room(&self) -> bool {
         self.have_own_room() && self.all.count.load(SeqCst) < self.all.count_max
     }
 
-    /// Whether a further one may begin as far as this mailbox's own handlers are concerned.
+    /// Returns whether this mailbox's own limits allow another handler to start, ignoring the
+    /// node's limit.
     #[inline]
     pub(super) fn have_own_room(&self) -> bool {
         self.count.load(SeqCst) < ONE_WAYS_MAX
             && (!self.is_local || self.len.load(SeqCst) < self.all.local_len_max)
     }
 
-    /// The method that has most of them, and how many.
+    /// Returns the method with the most unfinished handlers in this mailbox, and their number.
     pub(super) fn busiest(&self) -> Option<(Names, usize)> {
         let by_method = lock(&self.by_method);
         by_method.iter().max_by_key(|&(_, count)| count).map(|(&names, &count)| (names, count))
     }
 
-    /// Counts a handler whose message has `len` bytes, until the result is dropped.
+    /// Counts an unfinished handler whose message has `len` bytes, until the returned guard is
+    /// dropped. The guard also holds `permit` and `work`.
     pub(super) fn add(
         self: &Arc<Self>,
         names: Names,

@@ -1,9 +1,9 @@
 //! [`InboundCalls`]: the handlers of one connection, from the request to the answer.
 //!
-//! A handler that is known to be short is polled once in place. Most are done then, and the answers
-//! of a batch ride on one write; one that waits gets a task. Others get one from the start
-//! ([`Pace`](super::pace::Pace)), and so are those whose request takes long to validate. A
-//! one-way message begins in place only if none waits before it in its sender's mailbox.
+//! A handler that is known to be short is polled once inline, in the connection's task. Most finish
+//! then, and the answers of a batch share one write. A pending handler gets a task. Other handlers
+//! get a task from the start ([`Pace`](super::pace::Pace)), as do requests that are slow to
+//! validate. A one-way message starts inline only if its mailbox is empty.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -37,26 +37,28 @@ const LEAVING: &str = "the called node is leaving";
 struct InboundCalls {
     shared: SharedRef,
     link: Arc<Link>,
-    /// The peer, once its hello is accepted.
+    /// The peer's identity; `None` until its hello is accepted.
     caller: Option<Caller>,
     tasks: Tasks,
-    /// Methods of this node that the peer has named.
+    /// A cache of this node's methods, indexed by the numbers that the peer has given them.
     known: MethodCache,
-    /// Methods whose handlers ran in place in this batch. Few are in it twice.
+    /// The methods whose handlers ran inline in this batch. Consecutive calls of one method share
+    /// an entry, so a method rarely appears twice.
     in_place: Vec<InPlace>,
-    /// Handlers that ran in place in this batch.
+    /// The number of handlers that ran inline in this batch.
     ran_in_place: u32,
-    /// Of the batch, and not yet among the node's.
+    /// The calls and one-way messages received in this batch. Like `handlers_spawned`, it is added
+    /// to the node's counter when the batch ends.
     calls_in: u64,
     handlers_spawned: u64,
     arrivals: Arrivals,
 }
 
-/// Handlers of one method that ran in place, one after the other.
+/// The statistics of consecutive handlers of one method that ran inline in the connection's task.
 struct InPlace {
     /// The peer's number for the method.
     method_id: u16,
-    /// The calls that they have answered there, and the bytes of the answers.
+    /// The number of calls answered inline. `answered_len` is the total bytes of those answers.
     answered: u64,
     answered_len: usize,
 }
@@ -145,7 +147,8 @@ impl InboundCalls {
         }
     }
 
-    /// The answers of a batch are timed by one look at the clock.
+    /// Finishes a batch of events: updates the counters, stops idle tasks if due, and acknowledges
+    /// one-way messages. One clock reading times all calls that were answered inline.
     fn end_batch(&mut self, now: Now) {
         if self.calls_in > 0 {
             self.shared.links.counters.calls_in.add(take(&mut self.calls_in));
@@ -167,8 +170,8 @@ impl InboundCalls {
         }
     }
 
-    /// Returns how long the batch has taken so far. If that is long, the methods that ran in place
-    /// run in tasks of their own from now on, also in the rest of this batch.
+    /// Returns the time since the batch began at `now`. From `LONG_BATCH` on, marks the methods
+    /// that ran inline as slow, so that they get their own tasks, even in the rest of this batch.
     fn time_batch(&self, now: Now) -> Duration {
         let took = self.shared.node.runtime.now().mono.since(now.mono);
         if took >= LONG_BATCH {
@@ -178,7 +181,8 @@ impl InboundCalls {
         took
     }
 
-    /// Why a call is turned away before anybody looks at it.
+    /// Returns the code and message with which to refuse a call before its method is looked up: the
+    /// node is leaving, or runs too many handlers for the nesting `depth`. `None` admits the call.
     #[inline]
     fn refusal(&self, depth: u8) -> Option<(Code, &'static str)> {
         if self.shared.node.life.is_draining() {
@@ -202,7 +206,8 @@ impl InboundCalls {
         shaped(found?, shape)
     }
 
-    /// Whether the handler is short enough to run in place, with a request of `len` bytes.
+    /// Returns whether a request of `len` bytes may be handled inline, in the connection's task. It
+    /// periodically times the batch first, which can mark methods as slow.
     #[inline]
     fn is_short(&self, now: Now, about: &About, len: usize) -> bool {
         if self.ran_in_place % UNTIMED_MAX == 1 {
@@ -279,12 +284,12 @@ impl InboundCalls {
             && let Some(endpoint) = self.known.get(method_id)
         {
             endpoint.about().pace.answered(len);
-            // Long answers take time, so the clock is read after each.
+            // Large answers are slow to produce, so time the batch after each one.
             self.time_batch(now);
         }
     }
 
-    /// Begins a one-way message, or puts it into its sender's mailbox.
+    /// Starts a one-way message's handler inline, or queues the message in its sender's mailbox.
     fn deliver(&mut self, now: Now, method_id: u16, request: InboundRequest, body: Bytes) {
         let Some(caller) = self.caller else { return };
         let endpoint = self.endpoint(method_id, Shape::UNARY).ok();
@@ -298,7 +303,8 @@ impl InboundCalls {
         }
     }
 
-    /// A method whose number is new, or that was not there the last time.
+    /// Looks up a method that is not cached in the registry, by the name that the peer has
+    /// announced for `method_id`, and caches it.
     #[cold]
     fn look_up(&mut self, method_id: u16) -> Result<Arc<dyn Endpoint>, Status> {
         match self.link.method(method_id) {

@@ -12,8 +12,8 @@ use crate::serve::service::{AddServiceError, Methods, Service};
 /// The environment variable that makes [`check_layouts`] write its file.
 const WRITE: &str = "CHINWAG_WRITE_LAYOUTS";
 
-/// Compares the layouts of `S` with those in the file at `path`. Call it in a test, to learn of a
-/// changed message before a deployment does.
+/// Compares the layouts (the structure of the message types) of `S` with the file at `path`. Call
+/// it in a test, to catch an incompatible change to a message before it is deployed.
 ///
 /// If the environment variable `CHINWAG_WRITE_LAYOUTS` is `1`, it writes the file instead. Check
 /// the file in. A relative path starts at the package, where cargo runs tests.
@@ -46,7 +46,7 @@ pub fn check_layouts<S: Service>(path: impl AsRef<Path>) -> Result<(), LayoutsEr
 /// field, variant and element of its bodies.
 ///
 /// # Errors
-/// The service lists its methods wrongly.
+/// [`AddServiceError`] if a name is invalid, or two methods have the same name or fingerprint.
 pub fn layouts_text<S: Service>() -> Result<String, AddServiceError> {
     let mut text = format!("# Written by chinwag's `check_layouts` with {WRITE}=1.\n");
     for (name, method) in Methods::<S>::of_service()?.table {
@@ -70,8 +70,8 @@ pub fn layouts_text<S: Service>() -> Result<String, AddServiceError> {
     Ok(text)
 }
 
-/// One sentence for each line that differs. Hashes follow from the other lines, so they are named
-/// only if nothing else differs.
+/// Returns one sentence for each entry that was changed, removed or added between two layout files.
+/// Hashes derive from the other lines, so they are reported only if nothing else differs.
 fn differences(recorded: &str, current: &str) -> Vec<String> {
     fn entries(text: &str) -> BTreeMap<&str, &str> {
         // Editors add a byte order mark, and spaces at the end of a line.
@@ -98,7 +98,7 @@ fn differences(recorded: &str, current: &str) -> Vec<String> {
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum LayoutsError {
-    /// The layouts are not those in the file.
+    /// The service's layouts differ from the recorded ones.
     #[non_exhaustive]
     #[error(
         "the layouts differ from those in {path}:\n{}Deployed nodes cannot call a changed method: \
@@ -107,7 +107,7 @@ pub enum LayoutsError {
         .differences.iter().map(|sentence| format!("  {sentence}\n")).collect::<String>()
     )]
     Changed {
-        /// The file.
+        /// The path of the layouts file.
         path: PathBuf,
         /// A sentence for each method or field that is changed, gone or new.
         differences: Vec<String>,
@@ -116,12 +116,12 @@ pub enum LayoutsError {
     #[non_exhaustive]
     #[error("{path}: {source} (run the test with {WRITE}=1 to write it)")]
     File {
-        /// The file.
+        /// The path of the layouts file.
         path: PathBuf,
         /// The error of the operating system.
         source: io::Error,
     },
-    /// The service lists its methods wrongly.
+    /// The service has an invalid name, or two methods with the same name or fingerprint.
     #[error("{0}")]
     Service(#[source] AddServiceError),
 }

@@ -24,14 +24,15 @@ use crate::base::warned::Warned;
 use crate::link::handle::Link;
 use crate::link::handle::PeerMethod;
 
-/// The mailboxes of a node. Its records are locked before a mailbox.
+/// All mailboxes (receive queues for one-way messages) of a node, grouped by sender. Lock `records`
+/// before any mailbox.
 pub(crate) struct Mailboxes {
     records: Mutex<Records<Arc<Mailbox>>>,
-    /// Bytes that wait in all mailboxes, and that may.
+    /// The bytes queued in all mailboxes. Above `len_max`, further messages are dropped.
     len: AtomicUsize,
     len_max: usize,
     pub(super) handlers: Arc<AllHandlers>,
-    /// Slow services of which the log has warned.
+    /// The rate limiter for log warnings about services that delay a shared mailbox.
     pub(super) warned: Mutex<Warned>,
 }
 
@@ -47,28 +48,31 @@ pub(super) struct Queue {
     pub(super) is_claimed: bool,
     entries: VecDeque<Queued>,
     len: usize,
-    /// The open links that have brought numbered messages. Each gets every receipt.
+    /// The open links that have brought numbered messages to this mailbox. Every receipt is sent on
+    /// all of them.
     links: Arc<[Arc<Link>]>,
 }
 
-/// A message in its mailbox. It holds no service: that is looked up when the message begins.
+/// A one-way message queued in a mailbox. It names its method, and the service is looked up only
+/// when the message starts.
 pub(super) struct Queued {
     pub(super) method: Arc<PeerMethod>,
     pub(super) parcel: Parcel,
     pub(super) confirm: Confirm,
-    /// Bytes that it counts.
+    /// The bytes charged to the mailbox for this message, including overhead.
     len: usize,
 }
 
-/// The way in which the sender learns that a message is settled.
+/// The way to tell a sender that its one-way message has started or was refused.
 pub(super) enum Confirm {
-    /// By a receipt that covers this number.
+    /// Send a receipt that covers this message number.
     Number(u64),
-    /// By the counts of the link that brought it: the sender has no channels.
+    /// Add to the counts reported on the link that brought the message, because the sender does not
+    /// number its messages.
     Count(Weak<Link>),
 }
 
-/// A numbered message that has begun, or was refused with a code.
+/// The result of starting a one-way message: its number, and the error code if it was refused.
 pub(super) type Outcome = (u64, Option<Code>);
 
 impl Mailboxes {
@@ -90,7 +94,8 @@ impl Mailboxes {
         lock(&self.records).disconnect(origin, |mailbox| lock(&mailbox.queue).is_claimed);
     }
 
-    /// Returns a mailbox of a connected sender; `None` if it has too many.
+    /// Returns the mailbox `id` of the connected sender `origin`, creating it if necessary. Returns
+    /// `None` if the sender has too many mailboxes.
     pub(super) fn of(&self, origin: Origin, id: MailboxId) -> Option<Arc<Mailbox>> {
         let make = || {
             let handlers = Handlers::new(&self.handlers, false);
@@ -99,8 +104,8 @@ impl Mailboxes {
         lock(&self.records).channel(origin, id, make).cloned()
     }
 
-    /// Queues a message. Returns `false` if its sender is far beyond its window, or if the messages
-    /// of all peers have `held_max` bytes.
+    /// Queues a message. Returns `false`, and drops the message, if this mailbox would exceed
+    /// `MAILBOX_LEN_MAX` bytes or all mailboxes together exceed the node's limit (`held_max`).
     pub(super) fn push(
         &self,
         queue: &mut Queue,
@@ -128,8 +133,8 @@ impl Mailboxes {
         true
     }
 
-    /// Settles the last message of the claim's holder, and takes out the next one. After `None` the
-    /// claim is free.
+    /// Records the result `last` of the previous message, and removes and returns the next message.
+    /// If there is none, releases the claim (the right to start this mailbox's messages).
     pub(super) fn pop(&self, mailbox: &Mailbox, last: Option<Outcome>) -> Option<Queued> {
         let mut queue = mailbox.lock(last);
         let Some(next) = queue.entries.pop_front() else {
@@ -144,7 +149,8 @@ impl Mailboxes {
 }
 
 impl Mailbox {
-    /// Locks the queue, and settles the last message of the claim's holder.
+    /// Locks the queue, and records `last`, the result of the message started last, for the next
+    /// receipt.
     #[inline]
     pub(super) fn lock(&self, last: Option<Outcome>) -> MutexGuard<'_, Queue> {
         let mut queue = lock(&self.queue);
@@ -165,8 +171,9 @@ impl Mailbox {
         queue.shrink();
     }
 
-    /// Sends the receipt, as `adapt` makes it for each link. It wakes the tasks of all links but
-    /// `here`, whose task this is.
+    /// Queues the mailbox's receipt on every attached link, and wakes their tasks. `here` is the
+    /// link whose task is calling, and is not woken. `adapt` may change the receipt for each link;
+    /// its flag says whether that link is `here`.
     pub(super) fn report(
         &self,
         now: Now,
@@ -192,7 +199,7 @@ impl Queue {
         self.entries.is_empty()
     }
 
-    /// Gives back the memory of a burst; all of it if the sender has no connection.
+    /// Frees the spare capacity of an empty queue. Keeps four entries if a link is attached.
     fn shrink(&mut self) {
         if self.entries.is_empty() {
             self.entries.shrink_to(if self.links.is_empty() { 0 } else { 4 });
@@ -201,7 +208,8 @@ impl Queue {
 }
 
 impl Confirm {
-    /// Whether a message confirmed by `other` keeps no further link alive.
+    /// Returns whether a message with `other`, queued after one with `self`, keeps no additional
+    /// link allocated. It is then not charged for the overhead of a link.
     fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Count(one), Self::Count(other)) => one.ptr_eq(other),
@@ -210,8 +218,8 @@ impl Confirm {
     }
 }
 
-/// A small body shares its memory with those that came beside it. Copied, it keeps none of them
-/// alive while it waits.
+/// Copies the body and attachments of a small message into buffers of their own. Otherwise the
+/// queued message would keep alive the read buffer that it shares with other messages.
 fn copy_out(parcel: &mut Parcel) {
     for part in std::iter::once(&mut parcel.body).chain(&mut *parcel.request.attachments) {
         let mut copy = AlignedVec::<16>::with_capacity(part.len().max(1));

@@ -13,20 +13,22 @@ use crate::base::owned_task::OwnedTask;
 use crate::base::unfinished::Work;
 use crate::link::handle::Link;
 
-/// The holder of a mailbox's claim until the mailbox is empty.
+/// The task that starts a mailbox's queued one-way messages in order, and ends when the mailbox is
+/// empty. No link starts messages of that mailbox meanwhile.
 pub(super) struct MailboxTask {
     shared: SharedRef,
     mailbox: Arc<Mailbox>,
-    /// The link of the last message without a number, and the counts that its peer lacks.
+    /// The link that brought the last unnumbered message. `counts` is still to be reported on it.
     link: Weak<Link>,
     counts: Counts,
-    /// When a streak of short handlers is confirmed next.
+    /// The earliest time for the next receipt while only short handlers run.
     report_at: Instant,
     has_emptied: bool,
     _work: Work,
 }
 
-/// Messages without a number that have begun or were dropped, of which their sender was not told.
+/// The numbers of unnumbered one-way messages that have started or were dropped since the last
+/// report to their sender.
 #[derive(Default)]
 pub(super) struct Counts {
     begun: u64,
@@ -34,7 +36,8 @@ pub(super) struct Counts {
 }
 
 impl MailboxTask {
-    /// Takes over the claim of the caller.
+    /// Spawns the task for `mailbox`. The caller must hold the claim (the right to start the
+    /// mailbox's messages), which passes to the task.
     pub(super) fn spawn(shared: &SharedRef, mailbox: Arc<Mailbox>) {
         let task = Self {
             shared: shared.clone(),
@@ -77,7 +80,8 @@ impl MailboxTask {
         self.counts.add(refusal);
     }
 
-    /// Tells the sender what has been settled.
+    /// Tells the sender which messages have started or were refused. With `Pause::Moving`, the
+    /// receipt also says that the next message waits behind handlers that make progress.
     fn report(&mut self, pause: Pause) {
         let now = self.shared.node.runtime.now();
         self.report_at = now.mono + RECEIPT_INTERVAL;
@@ -92,7 +96,7 @@ impl MailboxTask {
     }
 }
 
-/// A task that is dropped early ends with its node. Its messages go with it.
+/// Discards the queued messages if the task is dropped early, which happens when its node ends.
 impl Drop for MailboxTask {
     fn drop(&mut self) {
         while !self.has_emptied && self.shared.mailboxes.pop(&self.mailbox, None).is_some() {}
@@ -104,7 +108,8 @@ impl Counts {
         *(if refusal.is_none() { &mut self.begun } else { &mut self.dropped }) += 1;
     }
 
-    /// Hands the counts to `link`. Returns whether there were any.
+    /// Queues the counts on `link` as an acknowledgement, and resets them. Returns whether any was
+    /// nonzero.
     #[inline]
     pub(super) fn report(&mut self, link: &Link, now: Now) -> bool {
         let Self { begun, dropped } = std::mem::take(self);

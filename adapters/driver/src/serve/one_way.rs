@@ -1,5 +1,5 @@
-//! How the handlers of one-way messages begin: in order, and when there is room for them
-//! (`docs/protocol.md` §5.6.3).
+//! Starts the handlers of one-way messages in order, as capacity allows (`docs/protocol.md`
+//! §5.6.3).
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -25,39 +25,43 @@ use crate::base::sync::lock;
 use crate::message::archive::Packed;
 use crate::stats::meter::Meter;
 
-/// How often a sender is told that the handlers before its message still make progress.
+/// The interval at which a sender is told that the handlers ahead of its waiting message still make
+/// progress.
 const MOVING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long one service may hold up a shared mailbox before the log suggests one of its own: the
-/// default timeout of the senders behind it.
+/// How long one service may delay a shared mailbox before a warning suggests a separate mailbox for
+/// it. It equals the default timeout of the senders that wait behind it.
 const HELD_UP_MAX: Duration = Duration::from_secs(5);
 
-/// A request that has arrived, without its method.
+/// A received one-way message: its sender, metadata and body, but not its method.
 pub(crate) struct Parcel {
     pub(crate) caller: Caller,
     pub(crate) request: InboundRequest,
     pub(crate) body: Bytes,
 }
 
-/// An occasion to report to the sender while a message cannot begin.
+/// The reason to send the sender a receipt while its next one-way message cannot start.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pause {
     /// The message is about to wait.
     Begins,
-    /// It waits behind other senders, whose handlers have made progress.
+    /// The message still waits, but the handlers ahead of it have made progress.
     Moving,
 }
 
-/// Begins the messages of one mailbox, one after the other.
+/// Starts the handlers of one mailbox's one-way messages in order, and waits for capacity when
+/// necessary.
 pub(crate) struct Opener {
     shared: SharedRef,
     handlers: Arc<Handlers>,
     method: LastMethod,
-    /// Handlers since the last yield. A long one counts as a whole streak.
+    /// The number of messages processed since the task last yielded. A slow handler sets it to
+    /// `STREAK_MAX`, which forces a yield.
     streak: u32,
     /// Whether the last handler was long, or of a method that is not known to be short.
     pub(super) was_long: bool,
-    /// The service of the last message, and for how long its messages in a row have waited.
+    /// The service of the last message. `waited` is the total time that its consecutive messages
+    /// have waited to start.
     service: &'static str,
     waited: Duration,
 }
@@ -79,12 +83,12 @@ impl Opener {
         }
     }
 
-    /// Whether [`Opener::pace`] is going to yield.
+    /// Returns whether the task has run enough handlers in a row that [`Opener::pace`] will yield.
     pub(super) const fn is_tired(&self) -> bool {
         self.streak >= STREAK_MAX
     }
 
-    /// Lets other tasks run, if this one has kept its thread for long enough.
+    /// Yields to other tasks after `STREAK_MAX` messages in a row, or after one slow handler.
     pub(crate) async fn pace(&mut self) {
         if self.is_tired() {
             self.streak = 0;
@@ -92,13 +96,15 @@ impl Opener {
         }
     }
 
-    /// The mailbox is empty.
+    /// Resets the waiting time behind the warning about a slow service. Call it when the mailbox is
+    /// empty.
     pub(crate) fn rest(&mut self) {
         self.waited = Duration::ZERO;
     }
 
-    /// Waits for room, and makes the first poll of a message's handler. Returns the code with which
-    /// the message was refused, if it was.
+    /// Waits until a one-way message may start, then polls its handler once. A pending handler
+    /// continues as a task. Calls `report` before and during a wait. Returns the error code if the
+    /// message was refused.
     pub(crate) async fn open(
         &mut self,
         name: MethodName<'_>,
@@ -107,7 +113,7 @@ impl Opener {
     ) -> Option<Code> {
         self.streak += 1;
         let mut permit = None;
-        // The service may be replaced during a wait, so each one is followed by a new look-up.
+        // The service may be replaced during a wait, so look the method up again after each wait.
         let endpoint = loop {
             let found = self.method.find(&self.shared.registry, name);
             let endpoint = match found.and_then(|it| shaped(it, Shape::UNARY)) {
@@ -138,7 +144,7 @@ impl Opener {
             return Some(failed(Some(&about.meter), &late));
         }
         let is_long = about.is_long(parcel.body.len());
-        // Two looks at the clock cost as much as a short handler, so only some of those are timed.
+        // Two clock readings cost as much as a short handler, so short handlers are only sampled.
         let is_timed = !is_long && (!about.pace.is_short() || self.streak % UNTIMED_MAX == 1);
         let began = is_timed.then(|| self.now());
         let refusal = start(&self.shared, &self.handlers, &endpoint, parcel, permit);
@@ -156,7 +162,8 @@ impl Opener {
         self.shared.node.runtime.now().mono
     }
 
-    /// Warns if the message of `service` has waited long behind those of another one.
+    /// Records that the current message is for `service`. Warns if the previous messages, for a
+    /// different service, delayed the mailbox by `HELD_UP_MAX` or more.
     fn note_service(&mut self, service: &'static str) {
         if std::ptr::eq(service, self.service) || service == self.service {
             return;
@@ -184,7 +191,7 @@ impl Opener {
             registration.register(cx.waker());
             if handlers.have_room() { Poll::Ready(()) } else { Poll::Pending }
         });
-        // The ends of other senders' handlers do not help a mailbox that is full by itself.
+        // A mailbox at its own limit gains nothing when other senders' handlers end.
         let progress = || handlers.have_own_room().then(|| handlers.all.ended.load(SeqCst));
         let holder = || match handlers.busiest().filter(|_| !handlers.have_own_room()) {
             Some(((service, method), count)) => {
@@ -206,7 +213,9 @@ impl Opener {
         self.wait(served.reach(permit.ticket), || Some(served.reached()), holder, report).await;
     }
 
-    /// Waits for `room`. It reports while `progress` changes, and warns once if that stands still.
+    /// Waits until `room` is ready. Calls `report` at the start, and each second in which
+    /// `progress` has changed. After `MAILBOX_STALL_MAX` without change, logs one warning with the
+    /// cause that `holder` describes.
     async fn wait(
         &mut self,
         mut room: impl Future<Output = ()> + Unpin,
@@ -240,8 +249,8 @@ impl Opener {
 const OWN_MAILBOX: &str = "give the slow service a mailbox of its own, with \
     `#[service(own_mailbox)]` or `Service::HAS_OWN_MAILBOX`";
 
-/// Makes the first poll of a handler, in which its interceptors and its validation run. One that
-/// waits goes on as a task. Returns the code with which the message was refused, if it was.
+/// Polls a one-way message's handler once, which also runs its interceptors and validation. A
+/// pending handler continues as a new task. Returns the error code if the message was refused.
 #[inline]
 pub(super) fn start(
     shared: &SharedRef,
@@ -254,7 +263,7 @@ pub(super) fn start(
     let len = count(&about.meter, &parcel);
     let Parcel { caller, request, body } = parcel;
     let mut future = begin(shared, endpoint.clone(), &caller, request, body, None);
-    // One that waits is polled again as soon as it is a task, and then with that one's waker.
+    // A no-op waker is enough: a pending handler is spawned, and its task polls it again at once.
     let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
     if let Poll::Ready(response) = polled {
         return ended(&about.meter, &response.result);
@@ -271,7 +280,7 @@ pub(super) fn start(
     None
 }
 
-/// Counts a message that has reached its method. Returns its bytes.
+/// Counts a received one-way message in its method's `meter`. Returns the message's size in bytes.
 #[inline]
 fn count(meter: &Meter, parcel: &Parcel) -> usize {
     let len = parcel.len();
@@ -280,7 +289,8 @@ fn count(meter: &Meter, parcel: &Parcel) -> usize {
     len
 }
 
-/// Counts and logs the failure of a handler. Returns its code, unless the handler has begun.
+/// Counts and logs `result` if it is an error. Returns the error code only if the message was
+/// refused before its handler ran.
 #[inline]
 fn ended(meter: &Meter, result: &Result<Packed, Status>) -> Option<Code> {
     let status = result.as_ref().err()?;
@@ -288,7 +298,8 @@ fn ended(meter: &Meter, result: &Result<Packed, Status>) -> Option<Code> {
     (!status.may_have_run()).then_some(code)
 }
 
-/// Counts and logs the failure of a one-way message, of which the method may be unknown.
+/// Logs the failure of a one-way message, counts it in `meter` if the method is known, and returns
+/// its code.
 fn failed(meter: Option<&Meter>, status: &Status) -> Code {
     if let Some(meter) = meter {
         meter.failed(status.code);
@@ -298,7 +309,7 @@ fn failed(meter: Option<&Meter>, status: &Status) -> Code {
 }
 
 impl Parcel {
-    /// Bytes of its body and its attachments.
+    /// Returns the total bytes of the body and the attachments.
     #[inline]
     pub(super) fn len(&self) -> usize {
         self.body.len() + self.request.attachments.bytes_len()

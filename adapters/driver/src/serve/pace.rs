@@ -1,11 +1,10 @@
 //! [`Pace`]: whether a method's handler may run in the task of its connection.
 //!
-//! A handler that is done at its first poll costs least where its request arrives: no task, and its
-//! answer is written with those of the others. A handler that computes for long there holds up
-//! every call of the connection, and its keepalive. So each method begins beside its connection,
-//! each call in a task of its own, and its handler's first poll is timed there. Once
-//! [`SHORT_POLLS`] of them in a row were short, the method runs in place, where only the batch is
-//! timed: once that is long, every method in it runs beside its connection again.
+//! A handler that finishes in its first poll is cheapest inline, in the connection's task: it needs
+//! no task, and its answer shares a write with others. But a slow handler there delays all calls of
+//! the connection, and its keepalive. So at first each call of a method gets its own task, where
+//! the first poll is timed. After [`SHORT_POLLS`] short polls in a row, the method runs inline,
+//! where only whole batches are timed. A slow batch sends all its methods back to tasks.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
@@ -14,14 +13,15 @@ use chinwag_core::rpc::config::COPY_LEN_MAX;
 
 use crate::base::limits::{LONG_POLL, SHORT_POLLS};
 
-/// What is known of one method's handler.
+/// Measurements of one method's handler. They decide whether it may run inline in its connection's
+/// task, and whether it must wait while answers are backlogged.
 #[derive(Debug)]
 pub(crate) struct Pace {
-    /// The program says that it is long.
+    /// Whether the handler is declared slow (`IS_LONG`), so that it never runs inline.
     pub(super) is_long: bool,
-    /// First polls in a row that were short.
+    /// The number of consecutive calls whose first poll took less than `LONG_POLL`.
     short: AtomicU32,
-    /// It has given a large answer at some time.
+    /// Whether the handler has ever given an answer larger than `COPY_LEN_MAX` bytes.
     answers_large: AtomicBool,
 }
 
@@ -30,24 +30,26 @@ impl Pace {
         Self { is_long, short: AtomicU32::new(0), answers_large: AtomicBool::new(false) }
     }
 
-    /// Whether the handler waits to begin while too many answers wait for the socket.
+    /// Returns whether the handler has ever given a large answer. If so, it does not start while
+    /// too many answers are queued for the socket.
     pub(crate) fn answers_large(&self) -> bool {
         self.answers_large.load(Ordering::Relaxed)
     }
 
-    /// The handler has given an answer of `len` bytes.
+    /// Records an answer of `len` bytes, to learn whether the handler gives large answers.
     pub(crate) fn answered(&self, len: usize) {
         if len > COPY_LEN_MAX && !self.answers_large() {
             self.answers_large.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Whether the handler may run in place.
+    /// Returns whether the handler has been fast enough to run inline in its connection's task.
     pub(crate) fn is_short(&self) -> bool {
         !self.is_long && self.short.load(Ordering::Relaxed) >= SHORT_POLLS
     }
 
-    /// The first poll of a handler, beside its connection, took so long.
+    /// Records how long a handler's first poll took. A slow poll resets the count of short polls
+    /// that the method needs to run inline.
     pub(crate) fn polled(&self, took: Duration) {
         if took >= LONG_POLL {
             self.short.store(0, Ordering::Relaxed);
@@ -56,7 +58,8 @@ impl Pace {
         }
     }
 
-    /// Handlers that ran in place, this one among them, took long together.
+    /// Stops the handler from running inline until it has proved fast again. Used when an inline
+    /// batch that included it was slow.
     pub(crate) fn mark_long(&self) {
         self.short.store(0, Ordering::Relaxed);
     }

@@ -35,9 +35,10 @@ use crate::serve::shared::SharedRef;
 use crate::stats::counters::{MethodStats, Role};
 use crate::stats::meter::{Meter, Meters};
 
-/// One method of a service that is offered, its types forgotten.
+/// One method of a registered service, with its request and reply types erased.
 pub(crate) trait Endpoint: Send + Sync {
-    /// `end` is the stream of a call whose [`shape`](About::shape) has one.
+    /// Returns the future that decodes `body`, runs the handler, and encodes its answer. `end` is
+    /// the handler's end of the stream, if the method's [`shape`](About::shape) has one.
     fn begin(
         self: Arc<Self>,
         shared: &SharedRef,
@@ -49,38 +50,43 @@ pub(crate) trait Endpoint: Send + Sync {
     fn about(&self) -> &About;
 }
 
-/// What is known of a method that is offered.
+/// The names, settings and statistics of a registered method.
 pub(crate) struct About {
     pub(crate) shape: Shape,
     pub(crate) service: &'static str,
     pub(crate) method: &'static str,
     pub(crate) fingerprint: Fingerprint,
-    /// As [`Service::IS_STRICT`].
+    /// Whether callers must send the layouts of their message types ([`Service::IS_STRICT`]).
     is_strict: bool,
     pub(crate) meter: Arc<Meter>,
-    /// Whether the handler may run in the task of its connection.
+    /// The measured speed of the handler, which decides whether it may run inline in its
+    /// connection's task.
     pub(crate) pace: Pace,
-    /// As [`Handler::IS_SERIAL`].
+    /// Whether one-way messages are handled one at a time ([`Handler::IS_SERIAL`]).
     pub(crate) is_serial: bool,
-    /// Whether the request is validated before it is handled, which takes time by its length.
+    /// Whether the request's bytes are validated before the handler runs. The time for that grows
+    /// with their length.
     pub(crate) is_validated: bool,
 }
 
 impl About {
-    /// Returns whether a request of `len` bytes is known to take long before its handler is polled.
+    /// Returns whether a request of `len` bytes is known in advance to be too slow to handle
+    /// inline: the handler is declared long, or the request is too large to validate quickly.
     pub(crate) fn is_long(&self, len: usize) -> bool {
         self.pace.is_long || self.is_validated && len > VALIDATED_IN_PLACE_MAX
     }
 }
 
-/// A method as a service lists it, before there is a service to call.
+/// The declaration of one method of the service type `S`: its fingerprint, its layouts, and a
+/// factory that binds it to a service instance.
 pub(crate) struct Enrolment<S> {
     pub(crate) fingerprint: Fingerprint,
     pub(crate) layouts: Layouts,
     offer: Offer<S>,
 }
 
-/// Makes the endpoint. It gets the service, and the place where that is to be dropped.
+/// A factory for a method's `Endpoint`. It takes the service instance, the scope in which the
+/// service must be dropped, and the method's meter.
 type Offer<S> = Box<
     dyn Fn(&Arc<S>, Option<Arc<Scope>>, Arc<Meter>) -> Arc<dyn Endpoint>
         + Send
@@ -140,7 +146,8 @@ impl<S: Service> Enrolment<S> {
         }
     }
 
-    /// The same method of a service that its owner shares with the node.
+    /// Converts this declaration into one for `Arc<S>`, a service that its owner shares with the
+    /// node.
     pub(crate) fn shared(self) -> Enrolment<Arc<S>> {
         let Self { fingerprint, layouts, offer } = self;
         let offer: Offer<Arc<S>> = Box::new(move |outer, home, meter| offer(outer, home, meter));
@@ -155,8 +162,8 @@ struct Offered<S, M> {
 }
 
 impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
-    /// Validates, handles, encodes: all of it where the handler runs, so that a large message does
-    /// not hold up its connection.
+    /// Returns a future that validates the request, runs the handler and encodes the reply. All
+    /// three happen in the future, so that a large message need not block its connection's task.
     fn begin(
         self: Arc<Self>,
         shared: &SharedRef,
@@ -171,8 +178,8 @@ impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
         let future = Box::write(place, async move {
             let result = match M::Request::receive(body) {
                 Ok(request) => {
-                    // The mailbox has learnt that the message is not refused. A long handler goes
-                    // on in a task of its own.
+                    // The first poll has shown the mailbox that the message is not refused. Yield,
+                    // so that the long handler continues in a task of its own.
                     let is_apart = <S as Handler<M>>::IS_LONG && !<S as Handler<M>>::IS_SERIAL;
                     if is_apart && cx.is_one_way() {
                         yield_now().await;
@@ -209,7 +216,7 @@ impl<S: StreamHandler<M>, M: Streaming> Endpoint for Streamed<S, M> {
         let cx = Context::new(shared, caller, request);
         Box::pin(async move {
             let Some(end) = end else {
-                // It ended while it was on its way here.
+                // The call ended before its stream could be opened.
                 return Status::new(Code::Cancelled, "the call is over").into();
             };
             let incoming = Incoming::new(end.twin(), self.about.meter.clone());
@@ -235,9 +242,9 @@ fn not_received(malformed: &Malformed) -> Status {
     Status::never_ran(Code::SchemaMismatch, malformed.to_string())
 }
 
-/// What a handler answers. A failure never says that no handler has run, also where it is passed on
-/// from a nested call, of which that is true: the caller would ask again, and the handler would run
-/// twice (`docs/protocol.md` §5.5.3).
+/// Encodes a handler's reply, or marks its error as "the handler may have run". An error passed on
+/// from a nested call may say that no handler ran. The caller would then retry, and this handler
+/// would run twice (`docs/protocol.md` §5.5.3).
 #[inline]
 fn handled<M: Method>(result: Result<M::Reply, Status>) -> Result<Packed, Status> {
     let not_encoded = |error| Status::new(Code::Internal, format!("reply not encoded: {error}"));
@@ -245,8 +252,8 @@ fn handled<M: Method>(result: Result<M::Reply, Status>) -> Result<Packed, Status
     result.map_err(Status::having_run).and_then(encode)
 }
 
-/// `endpoint`, if calls of `shape` are for it. Fingerprints tell shapes apart, so only a caller
-/// that makes its own up gets here wrongly.
+/// Returns `endpoint` if it streams in the directions that `shape` names, and `SchemaMismatch`
+/// otherwise. Fingerprints cover the shape, so only a hand-written fingerprint can fail here.
 #[inline]
 pub(crate) fn shaped(
     endpoint: Arc<dyn Endpoint>,
@@ -267,12 +274,13 @@ type Services = BTreeMap<&'static str, BTreeMap<&'static str, Arc<dyn Endpoint>>
 #[derive(Default)]
 pub(crate) struct Registry {
     services: ArcSwap<Services>,
-    /// Rises with every change, after it.
+    /// A counter that is incremented after each change of `services`, to invalidate caches.
     version: AtomicU64,
-    /// Held while the table is replaced. True once the node has ended.
+    /// The lock that serializes changes of `services`. Its value is `true` once the node has shut
+    /// down.
     writer: Mutex<bool>,
     meters: Meters,
-    /// Where the services are dropped.
+    /// The node's task scope, in which services are dropped.
     home: Option<Arc<Scope>>,
 }
 
@@ -301,7 +309,8 @@ impl Registry {
         Ok(())
     }
 
-    /// Whether there was one. Calls already begun keep the service alive until they end.
+    /// Removes the service `name`, and returns whether it existed. Calls in progress keep the
+    /// service alive until they end.
     pub(crate) fn remove(&self, name: &str) -> bool {
         let writer = lock(&self.writer);
         let mut services = Services::clone(&self.services.load());
@@ -310,27 +319,28 @@ impl Registry {
         removed.is_some()
     }
 
-    /// Whether there is a service of this name.
+    /// Returns whether a service with this name is registered.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.services.load().contains_key(name)
     }
 
-    /// Forgets every service, so that what they hold is dropped, and takes no more.
+    /// Removes all services, so that their resources are dropped, and rejects new ones.
     pub(crate) fn close(&self) {
         let mut writer = lock(&self.writer);
         *writer = true;
         self.replace(Services::new(), writer);
     }
 
-    /// What was there before is dropped when the lock has been released: a service's drop is user
-    /// code.
+    /// Installs `services` as the new table, and releases the `writer` lock. The old table is
+    /// dropped after that, because a service's drop is user code.
     fn replace(&self, services: Services, writer: MutexGuard<'_, bool>) {
         let _replaced = self.services.swap(Arc::new(services));
         self.version.fetch_add(1, Ordering::Release);
         drop(writer);
     }
 
-    /// The method that `call` names, or the status that says why there is none.
+    /// Returns the method that `call` names. Fails if the service or method is unknown, or if the
+    /// caller's fingerprint or layouts do not match.
     pub(crate) fn find(&self, call: MethodName<'_>) -> Result<Arc<dyn Endpoint>, Status> {
         let services = self.services.load();
         let Some(methods) = services.get(call.service) else {
@@ -360,13 +370,14 @@ impl Registry {
     }
 }
 
-/// The method that a mailbox has looked up last, since most messages are like the one before. It
-/// does not keep a service alive.
+/// A cache of the last method that a mailbox looked up, with the registry's version at that time.
+/// Consecutive messages usually have the same method. It does not keep a service alive.
 #[derive(Default)]
 pub(crate) struct LastMethod(Option<(u64, Weak<dyn Endpoint>)>);
 
 impl LastMethod {
-    /// Returns what [`Registry::find`] does.
+    /// Looks up a method like [`Registry::find`], but returns the cached one if it matches `call`
+    /// and the registry has not changed.
     #[inline]
     pub(crate) fn find(
         &mut self,
@@ -387,8 +398,8 @@ impl LastMethod {
     }
 }
 
-/// What a connection has looked up, by the peer's numbers for its methods, so that a call compares
-/// one number and indexes. It is as long as the peer's table of names, which is limited. It does
+/// A connection's cache of methods, indexed by the numbers that the peer has given them, so that a
+/// call needs no look-up by name. The limit on the peer's method names bounds its length. It does
 /// not keep a service alive.
 #[derive(Default)]
 pub(crate) struct MethodCache {
@@ -399,8 +410,8 @@ pub(crate) struct MethodCache {
 type Met = (Weak<dyn Endpoint>, Arc<Meter>);
 
 impl MethodCache {
-    /// Forgets what may have changed. To be called before each batch of calls, and not within one:
-    /// what is known stays known until the next.
+    /// Clears the cache if the registry has changed. Call it before each batch of calls, never
+    /// within one: a batch relies on its entries staying cached.
     pub(crate) fn refresh(&mut self, registry: &Registry) {
         let version = registry.version.load(Ordering::Acquire);
         if self.version != version {
@@ -409,12 +420,13 @@ impl MethodCache {
         }
     }
 
-    /// The method with this number, if it has been looked up.
+    /// Returns the cached method that the peer has numbered `id`, or `None` if it is not cached or
+    /// its service has been dropped.
     pub(crate) fn get(&self, id: u16) -> Option<Arc<dyn Endpoint>> {
         self.methods.get(usize::from(id))?.as_ref()?.0.upgrade()
     }
 
-    /// Looks up the method with this number, which is the one that `call` names.
+    /// Looks up the method `call` in `registry`, and caches it under the peer's number `id`.
     pub(crate) fn find(
         &mut self,
         registry: &Registry,
@@ -431,7 +443,8 @@ impl MethodCache {
         Ok(endpoint)
     }
 
-    /// The meter of a method that was found in this batch.
+    /// Returns the statistics counters of the cached method `id`, even if its service has been
+    /// dropped.
     pub(crate) fn meter(&self, id: u16) -> Option<&Meter> {
         self.methods.get(usize::from(id))?.as_ref().map(|(_, meter)| &**meter)
     }

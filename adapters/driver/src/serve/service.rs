@@ -1,4 +1,4 @@
-//! What a node offers: [`Service`] and its [`Handler`]s. How calls find them is in
+//! The traits for serving calls: [`Service`] and its [`Handler`]s. Calls find them through the
 //! [`registry`](crate::serve::registry).
 
 use std::collections::BTreeMap;
@@ -43,15 +43,15 @@ use crate::serve::registry::Enrolment;
 /// }
 /// ```
 ///
-/// A service that holds a [`Node`](crate::Node) keeps that node from ending with its last handle;
-/// use [`Context::node`] instead.
+/// A service that holds a [`Node`](crate::Node) keeps that node running after all other handles are
+/// dropped. Use [`Context::node`] instead.
 pub trait Service: Sized + Send + Sync + 'static {
-    /// The service's name on the wire, 1 to 255 bytes. One node has one service of a name.
+    /// The service's name on the wire, 1 to 255 bytes. It must be unique within a node.
     const NAME: &'static str;
 
-    /// Whether to refuse callers that do not send the deep [`Layouts`](crate::Layouts) which a
-    /// method has here. Default `false`: such a call runs if its fingerprint is right, so that
-    /// nodes can adopt layouts one at a time.
+    /// Whether to refuse a call that does not send its [`Layouts`](crate::Layouts) (the full
+    /// structure of its types) when the method has them on this node. Default `false`: such a call
+    /// runs if its fingerprint matches, so that nodes can adopt layouts one at a time.
     const IS_STRICT: bool = false;
 
     /// Whether the service's one-way messages have a mailbox of their own, so that they neither
@@ -60,11 +60,12 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// messages of one sender begin in order across them. The value at the sender decides.
     const HAS_OWN_MAILBOX: bool = false;
 
-    /// Names the methods: one [`Methods::add`] for each message the service handles.
+    /// Registers the service's methods: one [`Methods::add`] for each message that it handles.
     fn methods(methods: &mut Methods<Self>);
 }
 
-/// A service that its owner keeps using: `node.add_service(shop.clone())`. Callers name it as `S`.
+/// Lets the owner of a service keep using it: `node.add_service(shop.clone())`. Callers still name
+/// the service as `S`.
 impl<S: Service> Service for Arc<S> {
     const NAME: &'static str = S::NAME;
     const IS_STRICT: bool = S::IS_STRICT;
@@ -83,12 +84,13 @@ impl<S: Service> Service for Arc<S> {
 /// `M` is a [`Message`](crate::Message), whose request arrives as a [`View`](crate::View) of it, or
 /// any other [`Method`].
 ///
-/// The future is polled once where the request was read; if it waits, it becomes a task. It is
-/// dropped when the caller cancels, the deadline passes, or the connection ends. A panic ends the
-/// call with [`Code::Internal`](crate::Code::Internal), and nothing else. Whatever failure it
-/// returns, its caller is told that it may have run.
+/// A future that is known to be short is first polled in the connection's task, and becomes a task
+/// if it waits. Any other future gets a task from the start. It is dropped when the caller cancels,
+/// the deadline passes, or the connection ends. A panic fails only this call, with
+/// [`Code::Internal`](crate::Code::Internal). Every error that the handler returns tells the caller
+/// that the handler may have run.
 ///
-/// That a message is sent to a service which does not handle it does not compile:
+/// Sending a message to a service that does not handle it is a compile error:
 ///
 /// ```compile_fail
 /// # use chinwag::{Client, Context, Handler, Message, Methods, Service, Status, View};
@@ -105,17 +107,17 @@ impl<S: Service> Service for Arc<S> {
 /// }
 /// ```
 pub trait Handler<M: Method>: Service {
-    /// Whether the handler may compute for more than a tenth of a millisecond before it first
-    /// awaits. It then always runs beside its connection, as a task of its own. Default `false`:
-    /// a handler runs beside its connection until it has been seen to be short, and again once it
-    /// has been seen to be long (`docs/rpc.md`, "Handlers that compute").
+    /// Whether the handler may compute for more than 0.1 ms before it first awaits. If so, it
+    /// always runs in a task of its own. Default `false`: the handler gets its own task until it is
+    /// measured to be fast, then runs in the connection's task until it is measured to be slow
+    /// (`docs/rpc.md`, "Handlers that compute").
     const IS_LONG: bool = false;
 
-    /// Whether one-way messages are handled one at a time, as by an actor: each begins when the one
-    /// before it has ended. All serial methods of the service take turns, whoever sends. Calls do
-    /// not wait for a turn. Default `false`: the messages of one sender begin in order, and their
-    /// handlers overlap when they wait. Those of a method that is [long](Self::IS_LONG) and not
-    /// serial run in parallel from the start, in no certain order.
+    /// Whether one-way messages are handled one at a time, as by an actor: each starts when the
+    /// previous one has ended. This holds across all serial methods of the service and all senders,
+    /// but not for calls. Default `false`: one sender's messages start in order, and their handlers
+    /// overlap when they wait. Messages of a [long](Self::IS_LONG) method that is not serial run in
+    /// parallel from the start, in no fixed order.
     const IS_SERIAL: bool = false;
 
     /// Answers `request`.
@@ -126,13 +128,13 @@ pub trait Handler<M: Method>: Service {
     ) -> impl Future<Output = Result<M::Reply, Status>> + Send;
 }
 
-/// How a [`Service`] answers a method that streams: with `incoming`, what the caller sends;
-/// `outgoing`, what it is sent; and the reply, which ends the call in both directions, whatever is
-/// still under way.
+/// How a [`Service`] answers a streaming method. The handler reads the caller's chunks from
+/// `incoming`, and sends its own through `outgoing`. Its reply ends the call in both directions,
+/// even if chunks are still in flight.
 ///
-/// Otherwise as [`Handler`]. `docs/rpc.md` has an example of each shape.
+/// In all else it behaves like [`Handler`]. `docs/rpc.md` has an example of each shape.
 pub trait StreamHandler<M: Streaming>: Service {
-    /// As [`Handler::IS_LONG`].
+    /// Whether the handler may compute for long before it first awaits. See [`Handler::IS_LONG`].
     const IS_LONG: bool = false;
 
     /// Answers `request`.
@@ -152,7 +154,8 @@ pub struct Methods<S> {
 }
 
 impl<S: Service> Methods<S> {
-    /// What the service lists, or its first mistake.
+    /// Collects the methods that `S` declares. Returns the first error if a name is invalid, or two
+    /// methods have the same name or fingerprint.
     pub(crate) fn of_service() -> Result<Self, AddServiceError> {
         if !is_name(S::NAME) {
             return Err(AddServiceError::Name(S::NAME));
@@ -219,9 +222,9 @@ pub enum AddServiceError {
     /// Two methods of the service have the same name.
     #[error("the service has two methods {0:?}")]
     DuplicateMethod(&'static str),
-    /// Two methods of the service have different names and the same fingerprint. Where it is
-    /// derived, that is a collision of hashes, which another name for one of them undoes; where
-    /// it is written down, it is written down twice.
+    /// Two methods of the service have different names but the same fingerprint. If the
+    /// fingerprints are derived, their hashes collide: rename one method. If they are written by
+    /// hand, the same value was used twice.
     #[error("the methods {0:?} and {1:?} have the same fingerprint")]
     FingerprintCollision(&'static str, &'static str),
     /// The service's or a method's name is empty or longer than 255 bytes.

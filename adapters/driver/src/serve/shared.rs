@@ -30,10 +30,12 @@ use crate::stats::interceptor::{Chain, Interceptor};
 use crate::stats::meter::Meters;
 use crate::stats::trace::TraceIds;
 
-/// A member's endpoint. Its seal and its table have locks of their own.
+/// The core state machine of a member node. Its seal (datagram encryption) and its connection table
+/// have locks of their own.
 pub(crate) type Endpoint = endpoint::Endpoint<Cipher, SharedSeal, SharedTable>;
 
-/// The seal as the endpoint reaches it. Handshakes and changes of keys use it too.
+/// The endpoint's access to the seal, which encrypts and authenticates datagrams. The seal is
+/// shared because handshakes and key changes use it too.
 pub(crate) struct SharedSeal(Arc<Security>);
 
 impl Access<Seal<Cipher>> for SharedSeal {
@@ -42,38 +44,41 @@ impl Access<Seal<Cipher>> for SharedSeal {
     }
 }
 
-/// One node's common state. The node task and the user's verbs lock `endpoint`; calls and
-/// connection tasks never do, so they do not wait for membership. Each lock in here and below is
-/// held for the length of a few statements, and never across an `await`. They nest only in this
-/// order: the endpoint; the seal, the table of links, or that of outboxes; an outbox; a link's
-/// state; a pipe of its streams, the node's losses, or the list of retired links.
+/// The state that a node's handles, tasks and handlers share.
+///
+/// The node task and user-facing methods lock `endpoint`. Calls and connection tasks never do, so
+/// they do not wait for membership. Every lock is held for a few statements, never across an
+/// `await`. Locks nest only in this order: the endpoint; the seal, the table of links, or the table
+/// of outboxes; an outbox; a link's state; a pipe of its streams, the node's losses, or the list of
+/// retired links.
 pub(crate) struct Shared {
     pub(crate) node: Arc<NodeState>,
     pub(crate) links: Arc<Links>,
-    /// A guest has none.
+    /// The state machine that runs membership; `None` on a guest, which is not a member.
     endpoint: Option<Mutex<Endpoint>>,
     pub(crate) board: Board,
     pub(crate) selector: ArcSwap<Box<dyn NodeSelector>>,
     pub(crate) registry: Registry,
     /// One-way messages that wait for their handlers.
     pub(crate) mailboxes: Mailboxes,
-    /// Counters of the methods that are called from here.
+    /// The per-method counters of the calls that this node makes.
     pub(crate) meters: Meters,
     pub(crate) extension_metrics: ExtensionMetrics,
     /// Interceptors and spans of the calls made here.
     pub(crate) outbound: Chain,
     /// Interceptors and spans of the calls handled here.
     pub(crate) inbound: Chain,
-    /// What a call may take unless its client says otherwise.
+    /// The default timeout of a call, used unless its client sets another.
     pub(crate) call_timeout: Duration,
-    /// For the balanced calls of all handlers, which make a new client for each call.
+    /// The retry budget shared by the load-balanced calls of all handlers. Handlers make a new
+    /// client for each call, so a budget per client would limit nothing.
     pub(crate) nested_retries: Arc<RetryBudget>,
     callers: Numbers,
     handle: OnceLock<Weak<Handle>>,
 }
 
-/// A reference to [`Shared`] with a count of its own. Each thread and each connection has one, so
-/// that what is cloned for every call does not write to one count of the whole node.
+/// A reference to [`Shared`] with a separate reference count. Each thread and each connection has
+/// one, so that the clones made for every call do not contend for one node-wide count.
 #[derive(Clone)]
 pub(crate) struct SharedRef(Arc<Apart<Arc<Shared>>>);
 
@@ -91,7 +96,8 @@ impl Deref for SharedRef {
     }
 }
 
-/// What all clones of a node's handle share and no task holds: its drop is the node's end.
+/// The owner of a running node, shared by all clones of the user's handle. No task holds it, so
+/// dropping the last clone shuts the node down.
 pub(crate) struct Handle {
     pub(crate) shared: Arc<Shared>,
     of_threads: Sharded<SharedRef>,
@@ -110,8 +116,8 @@ impl Drop for Handle {
     }
 }
 
-/// Held by the one task that lasts as long as the node. If that task is dropped earlier, the
-/// runtime has ended, and the node ends with it.
+/// A guard that shuts the node down when its runtime ends. The task that lives as long as the node
+/// holds it, and is dropped early only if the runtime has ended.
 pub(crate) struct EndsWithRuntime(pub(crate) Arc<Shared>);
 
 impl Drop for EndsWithRuntime {
@@ -121,10 +127,10 @@ impl Drop for EndsWithRuntime {
     }
 }
 
-/// What [`Shared::new`] is given.
+/// The arguments of [`Shared::new`].
 pub(crate) struct Parts {
     pub(crate) node: NodeParts,
-    /// A guest has none.
+    /// The membership state machine; `None` for a guest, which is not a member.
     pub(crate) membership: Option<Membership>,
     pub(crate) view: Snapshot,
     pub(crate) selector: Box<dyn NodeSelector>,
@@ -169,17 +175,18 @@ impl Shared {
         })
     }
 
-    /// Locks the endpoint of a member.
+    /// Locks the endpoint, the state machine that runs membership. Returns `None` on a guest.
     pub(crate) fn endpoint(&self) -> Option<MutexGuard<'_, Endpoint>> {
         self.endpoint.as_ref().map(lock)
     }
 
-    /// Runs `work` on the membership of a member. No user code may run in it.
+    /// Runs `work` on the membership state machine under the endpoint's lock. Returns `None` on a
+    /// guest. `work` must not run user code.
     pub(crate) fn membership<R>(&self, work: impl FnOnce(&mut Membership) -> R) -> Option<R> {
         Some(work(self.endpoint()?.membership_mut()))
     }
 
-    /// A handle whose drop ends the node. To be called once.
+    /// Creates the handle whose drop shuts the node down. Call it only once.
     pub(crate) fn bind(self: Arc<Self>) -> Arc<Handle> {
         let handle = Arc::new(Handle { shared: self, of_threads: Sharded::default() });
         let bound = handle.shared.handle.set(Arc::downgrade(&handle));
@@ -190,12 +197,13 @@ impl Shared {
         handle
     }
 
-    /// A number for another one who makes calls here (docs/protocol.md §5.12.2).
+    /// Returns a new number that identifies a caller on this node, such as a client or a handler,
+    /// when its calls queue for capacity (docs/protocol.md §5.12.2).
     pub(crate) fn next_caller(&self) -> u64 {
         self.callers.next()
     }
 
-    /// The node's handle, while somebody holds it.
+    /// Returns the node's handle, or `None` once the user has dropped all its clones.
     pub(crate) fn handle(&self) -> Option<Arc<Handle>> {
         self.handle.get()?.upgrade()
     }
@@ -207,7 +215,9 @@ impl Shared {
         }
     }
 
-    /// Publishes a view with the events that led to it, which the seal and the table have seen.
+    /// Publishes a new member list, and the `events` that led to it, to the node's watchers. Also
+    /// updates the security state and the connection table. The seal and the table must have
+    /// processed these events already.
     pub(crate) fn publish(&self, snapshot: Option<Snapshot>, events: &[Event]) {
         if let Some(security) = self.node.security.as_ref().filter(|_| !events.is_empty()) {
             for event in events {
@@ -227,7 +237,8 @@ impl Shared {
         }
     }
 
-    /// Ends the node: every task sees it at its next poll, and each is woken for one.
+    /// Shuts the node down, once: marks it closed, wakes every task so that it ends, and drops the
+    /// services.
     pub(crate) fn close(&self) {
         if !self.node.life.close() {
             return;
@@ -238,15 +249,16 @@ impl Shared {
         self.node.life.leavers.wake_all();
         self.node.life.owned.wake_all();
         self.node.life.hook.signal();
-        // These two run user code, which may panic. Every task has been woken by now.
+        // The next two steps run user code, which may panic, so they come after all wake-ups.
         self.registry.close();
         if !std::thread::panicking() {
             tracing::info!(target: "chinwag::node", local = %self.node.id, "node shuts down");
         }
     }
 
-    /// Runs a part of a task without which the node cannot work. A panic in it, as of a subscriber
-    /// of the log, ends the node before it goes on: otherwise the view would freeze unnoticed.
+    /// Runs `work`, a part of a task that the node depends on. If it panics, for example in a log
+    /// subscriber, shuts the node down and resumes the panic. Otherwise the member list would
+    /// silently stop updating.
     pub(crate) fn close_on_panic<T>(&self, work: impl FnOnce() -> T) -> T {
         catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
             self.close();
@@ -254,12 +266,14 @@ impl Shared {
         })
     }
 
-    /// Wakes every connection, so that it checks its peer again (docs/protocol.md §5.13.6).
+    /// Wakes every connection's task, so that it checks whether its peer is still trusted
+    /// (docs/protocol.md §5.13.6).
     pub(crate) fn check_connections(&self) {
         self.links.all().iter().for_each(|link| link.bell.ring());
     }
 
-    /// Announces the leave to the members and over every connection, once.
+    /// Starts leaving the cluster: announces the leave to the members, and starts a graceful close
+    /// of every connection. Later calls do nothing.
     pub(crate) fn drain(&self) {
         if self.node.life.begin_drain() {
             let now = self.node.runtime.now();
@@ -270,8 +284,9 @@ impl Shared {
         }
     }
 
-    /// Ready with the leave's report once no call is in flight or `is_time_up`, or with `None` when
-    /// the node has ended before that.
+    /// Polls for the end of a leave. Returns its report once no call or one-way message is in
+    /// flight, or `is_time_up`. Returns `None` if the node has shut down first. With
+    /// `awaits_peers`, it also waits for the peers' hellos and `GoAway` frames.
     pub(crate) fn poll_left(
         &self,
         cx: &mut Context<'_>,
@@ -279,8 +294,8 @@ impl Shared {
         is_time_up: bool,
         awaits_peers: bool,
     ) -> Poll<Option<LeaveReport>> {
-        // Connections that were opened since have not gone away. Over them calls of this node's
-        // handlers went, and gossip: they go away now that there are none.
+        // Connections opened since the leave began are still open, for gossip and the calls of this
+        // node's handlers. Drain them too once no work is left.
         let has_drained = || {
             let is_quiet = !self.links.is_busy(awaits_peers) && !self.node.one_ways.is_busy();
             if is_quiet {

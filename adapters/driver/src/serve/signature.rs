@@ -1,5 +1,5 @@
-//! How `#[service]` learns from types, and not from their names, what the parameters and the
-//! result of a function mean.
+//! Traits through which `#[service]` interprets a function's parameters and result by their types,
+//! not by the names of those types.
 
 use std::marker::PhantomData;
 
@@ -14,7 +14,8 @@ use crate::message::method::{Body, Described, Never, Payload, Raw, Received};
 use crate::message::view::View;
 use crate::serve::context::Context;
 
-/// Facts about `T` as constants. Where a fact does not hold, its name resolves to [`Otherwise`].
+/// Compile-time tests on the type `T`, as constants that are `true`. If a test does not apply to
+/// `T`, its name resolves to the `false` constant of [`Otherwise`].
 pub struct Is<T: ?Sized>(PhantomData<T>);
 
 impl Is<Bytes> {
@@ -28,23 +29,24 @@ impl<T: Described> Is<T> {
 }
 
 impl<T, E: Into<Status>> Is<Result<T, E>> {
-    /// The type is a `Result` whose error can end a call.
+    /// The type is a `Result` whose error converts into `Status`.
     pub const FALLIBLE: bool = true;
 }
 
-/// The facts of [`Is`] that do not hold.
+/// The fallback constants, all `false`, for the tests of [`Is`] that a type does not pass.
 pub trait Otherwise {
     /// The type is not [`Bytes`].
     const BYTES: bool = false;
     /// The type cannot be a reply.
     const BODY: bool = false;
-    /// The type is no `Result` whose error can end a call.
+    /// The type is not a `Result` whose error converts into `Status`.
     const FALLIBLE: bool = false;
 }
 
 impl<T: ?Sized> Otherwise for Is<T> {}
 
-/// A type that is a [`Parameter`] in either way.
+/// A marker for the types that a service function can take as its request ([`Parameter`]). It
+/// exists to give a clear compile error for other types.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the request of a call",
     label = "this type cannot be sent",
@@ -57,7 +59,8 @@ pub trait Request {}
 #[diagnostic::do_not_recommend]
 impl<T: Parameter<false>> Request for T {}
 
-/// A type that can stand in the tuple of several parameters.
+/// A marker for the types that can be one of several parameters of a service function, which are
+/// sent as a tuple.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be one of several values of a call",
     label = "this type cannot be sent as it is",
@@ -70,27 +73,28 @@ pub trait Value {}
 #[diagnostic::do_not_recommend]
 impl<T: Payload> Value for T {}
 
-/// Compiles only for a `Request`. Like the next two, it is called in a constant that the
-/// generated types depend on, so that the compiler reports a mistake once.
+/// Compiles only if `T` is a `Request`. The macro calls it, `is_value` and `is_output` in a
+/// constant on which the generated types depend, so that the compiler reports a mistake once.
 pub const fn is_request<T: Request>() {}
 
-/// Compiles only for a `Value`.
+/// Compiles only if `T` is a `Value`: a type that can be one of several parameters.
 pub const fn is_value<T: Value>() {}
 
-/// Compiles only for an [`Output`].
+/// Compiles only if `T` is an [`Output`]: a type that a service function can return.
 pub const fn is_output<T: Output<IS_FALLIBLE>, const IS_FALLIBLE: bool>() {}
 
-/// The type in which a function takes its request. [`Bytes`] can also be archived, so `IS_BYTES`
-/// tells the two implementations apart.
+/// A type that a service function can take as its request parameter. [`Bytes`] can be sent raw or
+/// archived, so `IS_BYTES` tells its two implementations apart.
 pub trait Parameter<const IS_BYTES: bool>: Sized {
-    /// The request.
+    /// The type in which the request is sent.
     type Body: Body;
-    /// What the generated client takes.
+    /// The argument type of the generated client method.
     type Argument<'a>;
-    /// What keeps the request's bytes charged to the node's budgets while the function runs.
+    /// A guard that keeps the request's bytes charged to the node's memory budgets while the
+    /// function runs.
     type Charge: Send;
 
-    /// Returns the function's argument.
+    /// Converts the received request into the function's argument, and the guard for its bytes.
     fn take(request: Received<Self::Body>) -> Result<(Self, Self::Charge), Status>;
 }
 
@@ -109,7 +113,8 @@ impl<T: Payload<Archived: Deserialize<T, HighDeserializer<Error>>>> Parameter<fa
     }
 }
 
-/// `[generics] type, IS_BYTES: its body, how it is made of the received body, [bounds];`
+/// Implements `Parameter` for each row of the form `[generics] type, IS_BYTES: body type,
+/// conversion from the received body, [bounds];`.
 macro_rules! parameters {
     ($([$($generics:tt)*] $type:ty, $is_bytes:literal:
         $body:ty, $make:expr, [$($bounds:tt)*];)*) => {$(
@@ -135,14 +140,14 @@ parameters! {
     [] Never, false: Never, std::convert::identity, [];
 }
 
-/// The type that a function takes by reference.
+/// A type that a service function can take by reference. Only `Context` implements it.
 #[diagnostic::on_unimplemented(
     message = "a call cannot take `&{Self}`",
     label = "only the call's `Context` is taken by reference",
     note = "take the request by value, or as a `View` of it"
 )]
 pub trait Borrowed {
-    /// Returns the function's argument.
+    /// Returns the function's argument, borrowed from the call's context.
     fn of(cx: &Context) -> &Self;
 }
 
@@ -153,7 +158,8 @@ impl Borrowed for Context {
     }
 }
 
-/// The reply of a function that returns this type.
+/// Maps a service function's return type to its reply type: the type itself, or `T` of a `Result<T,
+/// E>` if `IS_FALLIBLE`.
 #[diagnostic::on_unimplemented(
     message = "a call cannot return `{Self}`",
     label = "expected a reply, or a `Result` of one whose error converts into `Status`",
@@ -162,7 +168,7 @@ impl Borrowed for Context {
             and write `.map_err(Status::from_error)`"
 )]
 pub trait Output<const IS_FALLIBLE: bool> {
-    /// The reply.
+    /// The type of the reply that is sent to the caller.
     type Reply;
 }
 
@@ -176,14 +182,15 @@ impl<T: Described, E> Output<true> for Result<T, E> {
     type Reply = T;
 }
 
-/// Has the [`Output::Reply`] of a generated method. A public method may return a private error,
-/// which its own associated types must not name.
+/// Holds the [`Output::Reply`] of a generated method. This indirection lets a public method return
+/// a private error type, which its own associated types must not name.
 pub trait Answers {
-    /// The reply.
+    /// The type of the reply that is sent to the caller.
     type Reply;
 }
 
-/// What a function may return if its method has the reply `R`.
+/// A type that a service function may return if its method's reply is `R`: either `R`, or a
+/// `Result` of `R` whose error converts into `Status`.
 #[diagnostic::on_unimplemented(
     message = "the reply of this method is `{R}`, but its function returns `{Self}`",
     label = "expected `{R}`, or a `Result` of it whose error converts into `Status`",
@@ -192,7 +199,7 @@ pub trait Answers {
     note = "if the whole type is the reply, say so: `reply = ..` beside the method's `name`"
 )]
 pub trait IntoReply<R> {
-    /// Returns the end of the call.
+    /// Converts the function's return value into the call's reply or error status.
     fn into_reply(self) -> Result<R, Status>;
 }
 

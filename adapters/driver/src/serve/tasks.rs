@@ -23,24 +23,25 @@ use crate::message::answer::{Answer, HandlerFuture};
 use crate::serve::registry::Endpoint;
 use crate::serve::shared::SharedRef;
 
-/// The handlers' tasks as their connection sees them.
+/// One connection's pool of reusable tasks, which run the handlers that do not finish inline.
 pub(super) struct Tasks {
     home: Arc<Home>,
     /// Idle tasks that were taken from the [`Home`]. The last one is used next.
     spares: Vec<Idle>,
-    /// The latest call in each slot that has needed a task. It may have ended.
+    /// For each inbound call slot, the latest call that needed a task, and that task. Used for
+    /// cancellation. The call may have ended.
     running: Vec<Option<(InboundId, Arc<Seat>)>>,
-    /// When the idle tasks are ended next.
+    /// The next time at which all idle tasks are stopped.
     dismiss_at: Instant,
 }
 
-/// The handler of a call.
+/// The handler future of an inbound call, with the data that a task needs to run it and answer.
 pub(super) struct Begun {
     pub(super) future: HandlerFuture,
     pub(super) id: InboundId,
     pub(super) endpoint: Arc<dyn Endpoint>,
     pub(super) at: Instant,
-    /// Whether it has been polled, which must have been with [`Tasks::waker`].
+    /// Whether the future has been polled already. That poll must have used [`Tasks::waker`].
     pub(super) is_polled: bool,
     pub(super) entrant: Entrant,
 }
@@ -51,29 +52,30 @@ struct Home {
     shared: SharedRef,
     /// Tasks that have become idle; `None` once the connection has ended.
     idle: Mutex<Option<Vec<Idle>>>,
-    /// Whether `idle` has any. It changes under that lock.
+    /// Whether `idle` is non-empty. Written under that lock, and read without it.
     has_idle: AtomicBool,
     _alive: Alive,
 }
 
-/// A task without a handler, and the waker of its last poll.
+/// A pooled task that has no handler to run, with the waker from its last poll.
 struct Idle {
     seat: Arc<Seat>,
     waker: Waker,
 }
 
-/// The state that one task shares with its connection. Wakers and handlers are user code, so they
-/// only move while it is locked.
+/// The slot through which a connection gives handlers to one pooled task, or stops it. Wakers and
+/// handlers are user code, so under the lock they are only moved, never run or dropped.
 struct Seat(Mutex<SeatState>);
 
 struct SeatState {
-    /// The latest call that the task was given.
+    /// The id of the latest call given to the task.
     call: InboundId,
-    /// That call's handler, until the task takes it.
+    /// The handler given to the task, until the task takes it.
     begun: Option<Begun>,
-    /// The task was polled while it was idle, maybe for the handler that it is about to get.
+    /// Whether the task was polled while idle. That wake-up may have been meant for its next
+    /// handler, so the task must be woken again when it gets one.
     was_woken: bool,
-    /// The task has ended or is to end, and takes no further handler.
+    /// Whether the task has ended or must end. It then accepts no further handler.
     is_ended: bool,
     waker: Option<Waker>,
 }
@@ -90,8 +92,8 @@ impl Tasks {
         Self { home, spares: Vec::new(), running: Vec::new(), dismiss_at: Instant::ZERO }
     }
 
-    /// Returns the waker of the task that gets the next handler. A new task polls its handler at
-    /// once, so it needs no wake-up.
+    /// Returns the waker of the idle task that will get the next handler. If none is idle, returns
+    /// a no-op waker: a new task polls its handler at once anyway.
     #[inline]
     pub(super) fn waker(&mut self) -> &Waker {
         if self.spares.is_empty() && self.home.has_idle.load(Relaxed) {
@@ -140,7 +142,8 @@ impl Tasks {
         seat
     }
 
-    /// Drops the handler of a call that nobody waits for any more, soon.
+    /// Tells the task that runs the handler of the cancelled call `id` to drop it and end. Does
+    /// nothing if no task has that call.
     pub(super) fn cancel(&mut self, id: InboundId) {
         let slot = self.running.get_mut(id.slot());
         if let Some((_, seat)) = slot.and_then(|slot| slot.take_if(|(call, _)| *call == id)) {
@@ -148,7 +151,8 @@ impl Tasks {
         }
     }
 
-    /// Ends the idle tasks now and then, so that a burst is not paid for afterwards.
+    /// Stops all idle tasks, at most once per `IDLE_TASKS_INTERVAL`, to free the memory left by a
+    /// burst of calls.
     #[inline]
     pub(super) fn trim(&mut self, now: Instant) {
         if now >= self.dismiss_at {
@@ -159,7 +163,7 @@ impl Tasks {
         }
     }
 
-    /// Ends all tasks, because the connection is over.
+    /// Stops all tasks and their handlers, because the connection has closed.
     pub(super) fn finish(&mut self) {
         self.running.drain(..).flatten().for_each(|(_, seat)| seat.end_if(|_| true));
         dismiss(take(&mut self.spares));
@@ -173,7 +177,8 @@ fn dismiss(tasks: Vec<Idle>) {
 }
 
 impl Idle {
-    /// Hands a handler to the task. Gives it back if the task has ended.
+    /// Gives a handler to this idle task, and wakes the task if it must poll. Returns the handler
+    /// as the error if the task has ended.
     #[inline(always)]
     fn give(self, begun: Begun) -> Result<Arc<Seat>, Begun> {
         let needs_poll = {
@@ -208,7 +213,8 @@ impl Seat {
 }
 
 impl Home {
-    /// Keeps an idle task. Returns `false` if there are enough, or the connection is over.
+    /// Adds an idle task to the pool. Returns `false` if the pool is full or the connection has
+    /// closed.
     fn keep(&self, task: Idle) -> bool {
         let mut idle = lock(&self.idle);
         let Some(tasks) = idle.as_mut().filter(|tasks| tasks.len() < IDLE_TASKS_MAX) else {
@@ -219,7 +225,9 @@ impl Home {
         true
     }
 
-    /// The first poll of a handler, which shows how long the method's handlers take.
+    /// Polls a handler for the first time, and times the poll to learn whether its method may run
+    /// inline. A method with large answers first waits while the link has a backlog of answers. The
+    /// call is refused if its service has been removed.
     #[inline(never)]
     fn poll_first(&self, cx: &mut Context<'_>, begun: &mut Begun) -> Poll<Answer> {
         let about = begun.endpoint.about();
@@ -229,12 +237,12 @@ impl Home {
         begun.is_polled = true;
         let service = about.service;
         if !self.shared.registry.has(service) {
-            // It was removed meanwhile, so the call is refused like one that came after that.
+            // The service was removed meanwhile, so refuse the call like one that arrives now.
             let why = format!("the service {service:?} was removed before the call began");
             return Poll::Ready(Status::never_ran(Code::UnknownService, why).into());
         }
-        // A call of a short method is here for the length of its request alone, which says nothing
-        // of the method.
+        // A short method runs in a task only because of this call, such as its large request. Its
+        // time says nothing about the method.
         if about.pace.is_short() {
             return Pin::new(&mut begun.future).poll(cx);
         }
@@ -244,7 +252,8 @@ impl Home {
         polled
     }
 
-    /// Gives back the room of a handler that has ended, or is about to be dropped.
+    /// Removes a finished or cancelled handler from the node's handler count, and from the link's
+    /// queue of handlers that wait to start.
     #[inline]
     fn release(&self, begun: &Begun) {
         self.shared.node.end_handler();
@@ -252,7 +261,8 @@ impl Home {
     }
 }
 
-/// Runs handlers to their ends, and puts their answers on the link. It ends if one is cancelled.
+/// A pooled task that runs call handlers one at a time, and queues their answers on the link. It
+/// ends if its call is cancelled or the pool no longer needs it.
 struct HandlerTask {
     begun: Option<Begun>,
     seat: Arc<Seat>,
@@ -260,8 +270,8 @@ struct HandlerTask {
 }
 
 impl HandlerTask {
-    /// Takes the handler that waits in the seat, and leaves the waker there. Returns whether the
-    /// task has to end.
+    /// Takes the next handler from the shared slot if the task has none, and stores `waker` there.
+    /// Returns whether the task must end.
     #[inline]
     fn look(&mut self, waker: &Waker) -> bool {
         {
@@ -270,7 +280,7 @@ impl HandlerTask {
             if self.begun.is_none() {
                 self.begun = state.begun.take();
                 state.was_woken = self.begun.is_none();
-                // The connection has the earlier waker, which may no longer work.
+                // The pool holds an older waker, which may no longer work, so end this idle task.
                 state.is_ended |= state.was_woken && !is_known;
             }
             if is_known || state.is_ended {
@@ -304,7 +314,7 @@ impl Future for HandlerTask {
         about.pace.answered(len);
         home.release(begun);
         let _ended = held.take();
-        // Before the answer, which may bring the next call.
+        // Rejoin the pool before answering, because the answer may trigger the next call.
         let is_kept = home.keep(Idle { seat: seat.clone(), waker: cx.waker().clone() });
         home.link.respond(now, id, &response);
         home.link.bell.ring_after_unlock();
@@ -312,7 +322,8 @@ impl Future for HandlerTask {
     }
 }
 
-/// Dismissed, cancelled, or its runtime is gone.
+/// Counts any unfinished handler as cancelled, and frees its capacity. The task is dropped when the
+/// pool stops it, its call is cancelled, or the runtime shuts down.
 impl Drop for HandlerTask {
     fn drop(&mut self) {
         let (given, _waker) = {
