@@ -1,4 +1,4 @@
-//! [`Gate`]: handlers that wait to begin while too many answers wait for the socket
+//! [`Gate`]: delays the start of handlers while too many answers are queued for the socket
 //! (`docs/protocol.md` §5.12.7).
 
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! [`LocalCall`]: a call of the node to itself that takes a while. No connection, the same handler,
-//! the same semantics.
+//! [`LocalCall`]: a call from a node to itself that does not finish at once. It uses no connection,
+//! but has the same handler and semantics as a remote call.
 
 use std::cell::Cell;
 use std::future::Future;

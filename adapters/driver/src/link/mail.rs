@@ -1,5 +1,5 @@
-//! [`Outboxes`]: the channels of a node; and what a [`Link`] does for one-way messages
-//! (`docs/protocol.md` §5.6).
+//! [`Outboxes`]: a node's send queues for one-way messages, and the methods of [`Link`] for such
+//! messages (`docs/protocol.md` §5.6).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;

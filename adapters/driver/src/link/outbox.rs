@@ -1,8 +1,8 @@
-//! [`Outbox`]: a [`Channel`] behind a lock, with the link that carries it and the futures that
-//! wait for it (`docs/protocol.md` §5.6).
+//! [`Outbox`]: the send queue for one-way messages to one mailbox of a peer. It holds a [`Channel`]
+//! behind a lock, the link that carries it, and the waiting futures (`docs/protocol.md` §5.6).
 //!
-//! Senders hand their messages to the link themselves. The outbox's task does all else: it takes
-//! receipts, keeps the timers, and finds the next link. An outbox is locked before its link.
+//! Senders pass their messages to the link themselves. The outbox's task does the rest: it reads
+//! receipts, runs the timers, and finds the next link. Lock an outbox before its link.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

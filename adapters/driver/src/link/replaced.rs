@@ -1,4 +1,4 @@
-//! [`Replaced`]: the notice that a stream's connection takes no new calls.
+//! [`Replaced`]: a future that is ready once a stream's connection takes no new calls.
 
 use std::fmt;
 use std::future::Future;

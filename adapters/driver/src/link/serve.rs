@@ -1,4 +1,4 @@
-//! [`Serve`]: what a link needs of whatever answers its peer's calls.
+//! [`Serve`]: the interface through which a link passes its peer's calls to the services.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

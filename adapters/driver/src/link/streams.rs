@@ -1,4 +1,4 @@
-//! [`RemoteEnd`]: one end of a stream over a link, and what it does to the machine.
+//! [`RemoteEnd`]: this node's end of a streaming call over a link.
 
 use std::borrow::Cow;
 use std::mem::swap;

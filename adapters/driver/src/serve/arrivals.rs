@@ -1,5 +1,5 @@
-//! [`Arrivals`]: the one-way messages that one link brings, on their way into the mailboxes of its
-//! peer (`docs/protocol.md` §5.6.3).
+//! [`Arrivals`]: delivers the one-way messages that arrive on one link to the mailboxes (receive
+//! queues) kept for its peer (`docs/protocol.md` §5.6.3).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

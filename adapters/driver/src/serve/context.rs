@@ -1,4 +1,4 @@
-//! [`Context`]: what a handler knows about the call it answers.
+//! [`Context`]: a handler's information about the call that it answers.
 
 use std::fmt;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! [`Guests`]: the service of every node that tells guests who the members are (`docs/protocol.md`
-//! §5.15).
+//! [`Guests`]: the built-in service that streams the member list to guests, which are programs that
+//! call members without being one (`docs/protocol.md` §5.15).
 
 use std::future::poll_fn;
 use std::task::Poll;

@@ -1,8 +1,9 @@
-//! [`Mailbox`]: the one-way messages of one channel of a peer that have arrived and not begun
+//! [`Mailbox`]: a queue of one peer's one-way messages whose handlers have not started yet
 //! (`docs/protocol.md` §5.6.3).
 //!
-//! Only the holder of a mailbox's *claim* begins its messages. That is the link which brings them,
-//! for as long as each can begin at once, and then a task until the mailbox is empty.
+//! Only the holder of a mailbox's *claim* may start its messages, which keeps them in order. The
+//! receiving link holds the claim while each message can start at once. Otherwise a task holds it
+//! until the mailbox is empty.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -1,4 +1,5 @@
-//! [`MailboxTask`]: begins the waiting messages of a mailbox, and confirms them to their sender.
+//! [`MailboxTask`]: starts the handlers of a mailbox's queued one-way messages, and acknowledges
+//! them to the sender.
 
 use std::sync::{Arc, Weak};
 

@@ -1,5 +1,5 @@
-//! [`Registry`]: the services of a node, which can come and go while it runs; and what a connection
-//! keeps of it at hand.
+//! [`Registry`]: the services of a node, which can be added and removed while it runs, and caches
+//! for looking up their methods.
 
 use std::collections::BTreeMap;
 use std::error::Error;

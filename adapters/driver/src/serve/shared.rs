@@ -1,4 +1,4 @@
-//! [`Shared`]: what the handles, the node task and the handlers of one node have in common.
+//! [`Shared`]: the state that a node's handles, its node task and its handlers share.
 
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};

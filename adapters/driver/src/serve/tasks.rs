@@ -1,8 +1,8 @@
-//! [`Tasks`]: the tasks in which a connection's handlers wait, one handler at a time.
+//! [`Tasks`]: a connection's pool of tasks for call handlers. Each task runs one handler at a time.
 //!
-//! A task whose handler has ended stays for the next one, because a spawn costs a quarter of a
-//! call. A handler's first poll, in the task of the connection, gets the waker of an idle task. So
-//! a handler that waits is handed to that task, which sleeps on until the handler can go on.
+//! A task is reused after its handler ends, because a spawn costs a quarter of a call. A handler's
+//! first poll, in the connection's task, uses the waker of an idle task. If the handler is pending,
+//! it is handed to that task, which need not wake until the handler can continue.
 
 use std::future::Future;
 use std::mem::{swap, take};

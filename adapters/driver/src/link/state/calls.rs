@@ -1,4 +1,4 @@
-//! [`Calls`]: the calls of one link that somebody waits for.
+//! [`Calls`]: the wakers and outcomes of the outbound calls on one link.
 
 use std::any::Any;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! [`Forward`]: where a call is that has moved from its first link (`docs/protocol.md` §5.9.8).
+//! [`Forward`]: the location of a call that has moved to another link (`docs/protocol.md` §5.9.8).
 
 use std::any::Any;
 use std::sync::{Arc, Mutex};

@@ -1,7 +1,7 @@
-//! [`Guarded`]: a link's state behind its lock, in a way that drops nothing of a user's under it.
+//! [`Guarded`]: the mutex around a link's state. It drops user buffers only after unlocking.
 //!
-//! The drop of bytes that a user gave, of their owner that is, may do anything: call this node over
-//! this very link too. So the machine drops none of them, and hands them out with the lock.
+//! Dropping a user's buffer can run any code, even a call over this same link. So the state machine
+//! collects the buffers that it no longer needs (its *trash*), and this module drops them.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::{Mutex, MutexGuard};

@@ -1,5 +1,5 @@
-//! [`State`]: what the lock of a link guards. That is the core's machine, and the tables that lead
-//! from its events to the futures that wait for them.
+//! [`State`]: the data under a link's lock. It consists of the core's connection state machine, and
+//! the tables that map its events to the waiting futures.
 
 pub(super) mod calls;
 pub(super) mod forward;

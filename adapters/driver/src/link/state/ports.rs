@@ -1,4 +1,5 @@
-//! [`Ports`]: the streams of one connection, and which [`Port`] a chunk belongs to.
+//! [`Ports`]: the streaming calls of one connection. It routes each received chunk to its call's
+//! [`Port`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

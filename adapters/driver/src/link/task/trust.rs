@@ -1,6 +1,6 @@
-//! [`TrustCheck`]: a connection ends when its peer is no longer trusted (`docs/protocol.md`
-//! §5.13.6). It is replaced when the node has a new key or certificate (§5.13.5), and when it could
-//! be protected better (§2.10.4).
+//! [`TrustCheck`]: closes a connection whose peer is no longer trusted (`docs/protocol.md`
+//! §5.13.6). It also replaces the connection when the node has a new key or certificate (§5.13.5),
+//! or when a new connection would be better protected (§2.10.4).
 
 use std::sync::Arc;
 use std::time::Duration;
