@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Times of a store. [`StoreExtension`](crate::StoreExtension) sets them.
+/// The timeouts, intervals and replica counts of a store. The methods of
+/// [`StoreExtension`](crate::StoreExtension) set and document them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Config {
     pub(crate) timeout: Duration,
@@ -10,14 +11,15 @@ pub(crate) struct Config {
     pub(crate) purge_interval: Duration,
     pub(crate) purge_after: Duration,
     pub(crate) forget_after: Duration,
-    /// How many replicas there are, if that is fixed.
+    /// The number of replicas, if the user has fixed it. Overrides `replicas_min`.
     pub(crate) replicas: Option<usize>,
-    /// How many replicas there are at least.
+    /// The minimum number of replicas that `Quorum` and `All` assume, this one included.
     pub(crate) replicas_min: usize,
 }
 
 impl Config {
-    /// Returns the fewest replicas that a level counts.
+    /// Returns the minimum number of replicas that a consistency level assumes, even if fewer are
+    /// known.
     pub(crate) fn counted_min(&self) -> usize {
         self.replicas.unwrap_or(self.replicas_min)
     }

@@ -6,11 +6,12 @@ use chinwag::{Bytes, NodeId, Timestamp};
 
 use crate::model::key::Key;
 
-/// What orders the writes of one key: when, then by whom (docs/protocol.md §6.2.1). No two writes
-/// have the same.
+/// The version of a write: its timestamp, then the writer's id to break ties. Of two writes to one
+/// key, the greater version wins (docs/protocol.md §6.2.1). Every write has a unique version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version {
-    /// When, by the clock of `node` or past it.
+    /// The time of the write by the clock of `node`, raised if necessary to exceed earlier
+    /// versions.
     pub stamp: Timestamp,
     /// The id of the node that made the write.
     pub node: NodeId,
@@ -22,34 +23,37 @@ impl fmt::Display for Version {
     }
 }
 
-/// One write of a key.
+/// The result of one write to a key: a version, and a value or a tombstone (the record of a
+/// delete).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document {
     /// The version of the write that made this document.
     pub version: Version,
-    /// What was written; `None` is a tombstone: the key was deleted.
+    /// The written value, or `None` for a tombstone, which records that the key was deleted.
     pub value: Option<Bytes>,
 }
 
 impl Document {
-    /// Whether the write was a delete.
+    /// Returns whether the write was a delete.
     pub const fn is_tombstone(&self) -> bool {
         self.value.is_none()
     }
 
-    /// What the index keeps of it under `key`.
+    /// Returns the `Entry` for this document under `key`: its version and whether it is a
+    /// tombstone, without the value.
     pub const fn entry(&self, key: Key) -> Entry {
         Entry { key, version: self.version, is_tombstone: self.is_tombstone() }
     }
 }
 
-/// A document without its value.
+/// The key and version of a document, without its value. Storage scans and the in-memory index use
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The key of the document.
     pub key: Key,
     /// The version of the latest write to the key.
     pub version: Version,
-    /// Whether that was a delete.
+    /// Whether the latest write was a delete.
     pub is_tombstone: bool,
 }

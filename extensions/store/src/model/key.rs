@@ -7,20 +7,20 @@ use chinwag::Bytes;
 
 use crate::model::limits::KEY_LEN_MAX;
 
-/// The key of a document: 1 to [`KEY_LEN_MAX`] bytes, ordered as bytes are. A `u64` is its eight
-/// bytes, big-endian, so that numbers keep their order.
+/// The key of a document: 1 to [`KEY_LEN_MAX`] bytes, ordered lexicographically. A `u64` is encoded
+/// as eight big-endian bytes, so that numbers keep their order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(Bytes);
 
 impl Key {
-    /// No key is less.
+    /// The smallest possible key: one zero byte.
     pub(crate) const LEAST: Self = Self(Bytes::from_static(&[0]));
 
-    /// The key of these bytes, which are copied: a key stays in memory for as long as there is a
-    /// document, and must not keep the buffer that it was cut out of.
+    /// Creates a key from a copy of `bytes`. A key stays in memory as long as its document exists,
+    /// so it must not keep alive a larger buffer that `bytes` is a slice of.
     ///
     /// # Errors
-    /// [`KeyError`] if there are none or too many.
+    /// [`KeyError`] if `bytes` is empty or longer than `KEY_LEN_MAX`.
     pub fn new(bytes: impl Into<Bytes>) -> Result<Self, KeyError> {
         Self::copied(&bytes.into())
     }
@@ -38,7 +38,8 @@ impl Key {
         &self.0
     }
 
-    /// The number that it was made of, if it may have been.
+    /// Decodes the key as a big-endian `u64`. Returns `None` unless the key has exactly eight
+    /// bytes.
     pub fn as_u64(&self) -> Option<u64> {
         Some(u64::from_be_bytes(self.0[..].try_into().ok()?))
     }
@@ -50,12 +51,12 @@ impl From<u64> for Key {
     }
 }
 
-/// What a key can be made of: a `u64`, text, bytes, or a [`Key`].
+/// A type that converts into a key: a `u64`, a string, bytes, or a [`Key`].
 pub trait IntoKey: sealed::Sealed {
     /// Converts the value into a key.
     ///
     /// # Errors
-    /// [`KeyError`] if there are no bytes or too many.
+    /// [`KeyError`] if the value is empty or longer than `KEY_LEN_MAX` bytes.
     fn into_key(self) -> Result<Key, KeyError>;
 }
 
@@ -103,7 +104,7 @@ impl TryFrom<&str> for Key {
     }
 }
 
-/// Keys are ordered and equal as their bytes are.
+/// A key compares and hashes like its bytes, so maps can be searched with a byte slice.
 impl Borrow<[u8]> for Key {
     fn borrow(&self) -> &[u8] {
         &self.0
@@ -116,7 +117,7 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Bytes that are no key: none, or more than [`KEY_LEN_MAX`].
+/// The error for a key that is empty or longer than [`KEY_LEN_MAX`] bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a key has 1 to {KEY_LEN_MAX} bytes, not {len}")]
 pub struct KeyError {
@@ -128,7 +129,7 @@ pub struct KeyError {
 mod tests {
     use super::*;
 
-    /// Otherwise the index would keep a whole request for a few bytes of it.
+    /// Otherwise a short key in the index would keep a whole request's buffer in memory.
     #[test]
     fn a_key_does_not_keep_what_it_was_cut_from() {
         let whole = Bytes::from(vec![7; 1 << 20]);

@@ -11,16 +11,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No user code runs under these locks, so what they guard is whole even after a panic.
+    // No user code runs under these locks, so the guarded data is consistent even after a panic.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether the log has said that a condition holds, so that it says so once.
+/// A flag that is set once a condition has been logged, so that the condition is logged only once
+/// until it clears.
 #[derive(Debug, Default)]
 pub(crate) struct Logged(AtomicBool);
 
 impl Logged {
-    /// Notes that the condition holds, and returns whether that is news.
+    /// Sets the flag. Returns `true` if it was clear, in which case the caller logs the condition.
     pub(crate) fn raise(&self) -> bool {
         !self.0.swap(true, Ordering::Relaxed)
     }

@@ -6,12 +6,14 @@ use chinwag::protocol::rng::mix;
 use crate::model::document::Version;
 use crate::model::key::Key;
 
-/// Children of a range: one for each value of the next four bits.
+/// The number of subranges of a range: one for each value of the next four bits of the hash.
 pub(crate) const CHILDREN: usize = 16;
-/// How deep ranges go: at 16 times four bits a range is one hash.
+/// The greatest depth of a range. Each level fixes four bits, so a range at this depth is one
+/// 64-bit hash.
 pub(crate) const DEPTH_MAX: u8 = 16;
 
-/// The hashes that agree with `start` in their first `4 * depth` bits. Its other bits are 0.
+/// The key hashes that share their first `4 * depth` bits with `start`: one node of the Merkle tree
+/// that replicas compare. The remaining bits of `start` are 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Range {
     pub(crate) depth: u8,
@@ -19,30 +21,31 @@ pub(crate) struct Range {
 }
 
 impl Range {
-    /// All hashes.
+    /// The range of all key hashes: the root of the tree.
     pub(crate) const ALL: Self = Self { depth: 0, start: 0 };
 
-    /// One hash.
+    /// Returns the range that contains only `hash`.
     pub(crate) const fn one(hash: u64) -> Self {
         Self { depth: DEPTH_MAX, start: hash }
     }
 
-    /// The range of that depth that `hash` is in; `depth` is at most [`DEPTH_MAX`].
+    /// Returns the range at `depth` that contains `hash`. `depth` must be at most [`DEPTH_MAX`].
     pub(crate) const fn around(hash: u64, depth: u8) -> Self {
         Self { depth, start: hash & !below(depth) }
     }
 
-    /// The range as a peer gives it, if it is one.
+    /// Validates a range received from a peer. Returns `None` if `depth` is too great, or if
+    /// `start` has a bit set after its first `4 * depth` bits.
     pub(crate) fn from_wire(depth: u8, start: u64) -> Option<Self> {
         (depth <= DEPTH_MAX && start & below(depth) == 0).then_some(Self { depth, start })
     }
 
-    /// The last hash in it.
+    /// Returns the greatest hash in the range.
     pub(crate) const fn end(self) -> u64 {
         self.start | below(self.depth)
     }
 
-    /// Its sixteen parts, in order; none if it is one hash.
+    /// Returns the sixteen subranges in ascending order, or none if the range is a single hash.
     pub(crate) fn children(self) -> impl Iterator<Item = Self> {
         let depth = self.depth + 1;
         let shift = 64 - 4 * u32::from(depth.min(DEPTH_MAX));
@@ -51,18 +54,19 @@ impl Range {
     }
 }
 
-/// The bits that a range of that depth leaves open.
+/// Returns the mask of the low bits in which the hashes of one range at `depth` can differ.
 const fn below(depth: u8) -> u64 {
     if depth >= DEPTH_MAX { 0 } else { u64::MAX >> (4 * depth as u32) }
 }
 
-/// Where a key is in the index. Mixed, so that similar keys are spread over all ranges.
+/// Returns the hash that positions `key` in the Merkle tree. Its bits are mixed, so that similar
+/// keys are spread over all ranges.
 pub(crate) fn hash_of(key: &Key) -> u64 {
     mix(fnv1a(key.as_bytes()))
 }
 
-/// What a key's latest write adds to the sums of the ranges that it is in. Never 0, the sum of
-/// nothing.
+/// Returns the checksum of one key, from the key's `hash` and its latest `version`. A range's
+/// checksum is the sum of these. The result is never 0, which is the sum of an empty range.
 pub(crate) fn sum_of(hash: u64, version: Version) -> u64 {
     mix(mix(hash ^ version.stamp.get()) ^ version.node.get()).max(1)
 }

@@ -1,55 +1,60 @@
 //! [`Stats`]: what a replica has counted.
 
-/// What a replica holds, and what it has counted since it started.
+/// A replica's current key counts, and its counters since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
-    /// Keys with a document.
+    /// The number of keys that have a value.
     pub documents: u64,
-    /// Keys with a tombstone.
+    /// The number of keys that have a tombstone (the record of a delete).
     pub tombstones: u64,
-    /// Writes of users of this node, by key.
+    /// Keys written or deleted through this node's API. Each key of a batch counts.
     pub written: u64,
-    /// Documents sent to replicas that were waited for, and kept by them.
+    /// Documents that other replicas acknowledged while a write waited for them, counted once per
+    /// replica.
     pub replicated: u64,
-    /// Documents sent in the background, and kept.
+    /// Documents sent to other replicas in the background and acknowledged.
     pub spread: u64,
-    /// Documents that were to be sent in the background and were not: exchanges make up for them.
+    /// Documents whose background send was given up, because the queue was full or the send failed.
+    /// A later exchange (a comparison of two replicas) delivers them.
     pub shed: u64,
-    /// Documents that reads found newer elsewhere, and replicas that reads found behind.
+    /// Read repairs: documents that a read found to be newer or older on another replica than here.
     pub repaired: u64,
-    /// Exchanges that this replica began and finished.
+    /// Exchanges (comparisons with another replica) that this replica began and finished.
     pub exchanges: u64,
-    /// Exchanges that it began and that failed.
+    /// Exchanges (comparisons with another replica) that this replica began and that failed.
     pub exchanges_failed: u64,
-    /// Documents that exchanges brought here.
+    /// Documents that this replica fetched in exchanges (comparisons with another replica).
     pub fetched: u64,
-    /// Documents that exchanges brought to others.
+    /// Documents that this replica sent in its exchanges (comparisons with another replica).
     pub pushed: u64,
-    /// Whether the replica is new, emptied or was removed, and does not vote yet.
+    /// Whether the replica does not count for quorums yet, because it is new, has an emptied
+    /// storage or was removed.
     pub is_joining: bool,
-    /// Documents and tombstones that it has copied while it was joining.
+    /// Documents and tombstones that this replica copied from others while it was joining.
     pub copied: u64,
-    /// Documents and tombstones of the replica that it has copied from last; 0 before the first
-    /// answer. Divide [`documents`](Self::documents) plus [`tombstones`](Self::tombstones) by this
-    /// for the progress of a joining replica.
+    /// The number of documents and tombstones on the replica that this one last copied from; 0
+    /// before the first reply. Divide [`documents`](Self::documents) plus
+    /// [`tombstones`](Self::tombstones) by this for the progress of a joining replica.
     pub source_keys: u64,
     /// The number of tombstones purged.
     pub purged: u64,
-    /// Purges that did not come about, because somebody is away or did not confirm.
+    /// Attempts to purge tombstones that failed, because a replica was absent or did not confirm.
     pub purges_failed: u64,
-    /// Documents dropped because they were purged, or may have been, while this replica was no
-    /// voter.
+    /// Documents that this replica dropped on joining, because their keys were or may have been
+    /// deleted and purged while it was not a voter (a replica that counts for quorums).
     pub dropped: u64,
-    /// Messages refused because something in them is not allowed.
+    /// Messages from peers that were refused because of an invalid field.
     pub refused: u64,
     /// Calls refused because the caller is not a replica in this node's membership.
     pub strangers: u64,
-    /// Messages refused because they were read before their sender confirmed a purge.
+    /// Messages refused because the sender read their documents before it confirmed a purge, so
+    /// that they could bring back deleted keys.
     pub stale: u64,
-    /// Messages of which old documents were refused, because their sender was no voter.
+    /// Messages whose old documents were refused, because the sender was not a voter (a replica
+    /// that counts for quorums) and may have missed a purge.
     pub forgotten: u64,
-    /// Failures of the storage.
+    /// Calls to the storage that failed.
     pub storage_errors: u64,
     /// Bytes of bodies of the store's messages received by this node.
     pub bytes_in: u64,
