@@ -19,54 +19,59 @@ use crate::sync::shared::Shared;
 use crate::sync::spread::Spread;
 use crate::sync::{departure, upkeep};
 
-/// A replica of the store, to be added to a node:
-/// `node.add_extension(StoreExtension::new(storage)).await?` gives the [`Store`].
+/// The builder of a replica. `node.add_extension(StoreExtension::new(storage)).await?` starts the
+/// replica and returns its [`Store`].
 pub struct StoreExtension {
     storage: Arc<dyn AnyStorage>,
     config: Config,
 }
 
 impl StoreExtension {
-    /// A replica that keeps its documents in `storage`, which is its alone.
+    /// Creates a builder with default settings for a replica that keeps its documents in `storage`.
+    /// Nothing else may write to that storage.
     pub fn new(storage: impl Storage) -> Self {
         Self { storage: Arc::new(Arc::new(storage)), config: Config::default() }
     }
 
-    /// How long a read or write waits for other replicas. Default 5 s. A message of an exchange, of
-    /// about 4 MiB at most, may take twelve times as long: raise it for links below 1 Mbit/s.
+    /// Sets how long a read or write waits for other replicas. Default 5 s.
+    ///
+    /// A message of an exchange (a comparison of two replicas) has up to about 4 MiB and may take
+    /// twelve times as long. Raise the timeout for links below 1 Mbit/s.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.config.timeout = timeout;
         self
     }
 
-    /// How often the replica compares itself with another one, drawn by chance, half of that more
-    /// or less. Default 10 s: when nothing differs, an exchange is two messages of a few
-    /// hundred bytes.
+    /// Sets how often the replica runs an exchange: it compares itself with a random peer and
+    /// repairs the differences. Each wait varies randomly by up to half of `interval`.
+    ///
+    /// Default 10 s. When nothing differs, an exchange is two messages of a few hundred bytes.
     #[must_use]
     pub fn exchange_interval(mut self, interval: Duration) -> Self {
         self.config.exchange_interval = interval;
         self
     }
 
-    /// How often tombstones are purged. Default 1 min.
+    /// Sets how often old tombstones (records of deletes) are purged. Default 1 min.
     #[must_use]
     pub fn purge_interval(mut self, interval: Duration) -> Self {
         self.config.purge_interval = interval;
         self
     }
 
-    /// How old tombstones must be before they may be purged. Default 1 h: time for a new member to
-    /// become known, and for whoever asks why something is gone.
+    /// Sets how old a tombstone (the record of a delete) must be before it may be purged. Default 1
+    /// h, which leaves time for a new member to become known, and for an operator to find out why a
+    /// key is gone.
     #[must_use]
     pub fn purge_after(mut self, age: Duration) -> Self {
         self.config.purge_after = age;
         self
     }
 
-    /// For how long a replica that is away without having left counts for levels and holds back all
-    /// purges (docs/protocol.md §6.8.6), unless [`Store::forget`] removes it sooner. Default a
-    /// week.
+    /// Sets how long a replica may be absent, without having left, before it is removed. Until then
+    /// it counts for consistency levels and blocks all purges (docs/protocol.md §6.8.6), unless
+    /// [`Store::forget`] removes it sooner. Default one week.
     #[must_use]
     pub fn forget_after(mut self, time: Duration) -> Self {
         self.config.forget_after = time;
@@ -75,17 +80,18 @@ impl StoreExtension {
 }
 
 impl StoreExtension {
-    /// Says how many replicas there are, this one included. It acts as
-    /// [`replicas_at_least`](Self::replicas_at_least), and overrides that.
+    /// Sets the number of replicas, this one included. It has the same effect as
+    /// [`replicas_at_least`](Self::replicas_at_least), and overrides that setting.
     #[must_use]
     pub fn replicas(mut self, count: usize) -> Self {
         self.config.replicas = Some(count);
         self
     }
 
-    /// Says how many replicas there are at least, this one included: `Quorum` and `All` count so
-    /// many even if the roster has fewer voters (docs/protocol.md §6.3.8). Default 1: a replica
-    /// that starts first, and alone, is all there is.
+    /// Sets the minimum number of replicas, this one included. `Quorum` and `All` assume at least
+    /// `count` replicas, even if fewer have joined (docs/protocol.md §6.3.8).
+    ///
+    /// Default 1: a replica that starts first and alone is a quorum by itself.
     #[must_use]
     pub fn replicas_at_least(mut self, count: usize) -> Self {
         self.config.replicas_min = count;
@@ -118,7 +124,7 @@ impl ClusterExtension for StoreExtension {
         node.spawn(async move { _ = Janitor::new(replica).run().await });
         node.spawn(Exchanger::new(shared.clone(), runtime.rng(), watch, bell).run());
         node.spawn(async move { _ = proposer.run().await });
-        // It fails only if the node is leaving already.
+        // `leave_guard` fails only if the node is already leaving.
         if let Ok(guard) = node.leave_guard("chinwag-store") {
             let shared = shared.clone();
             node.spawn(async move { _ = departure::on_leave(&shared, guard).await });

@@ -1,4 +1,4 @@
-//! The store's errors as a `Status`, so that `?` works on them in a handler.
+//! Converts the store's errors into a `Status`, so that `?` works on them in a handler.
 
 use chinwag::protocol::__into_status;
 

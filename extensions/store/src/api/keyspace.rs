@@ -20,10 +20,10 @@ pub use looking::Page;
 pub use watching::{Update, Watcher};
 pub use writing::Written;
 
-/// The documents of one name on all replicas. Cheap to clone.
+/// A handle to a named set of documents, which every replica holds. Cheap to clone.
 ///
-/// The levels are [`Consistency`]'s: the local replica always takes part and counts as one, so
-/// `One` is the local replica and one other, and `None` the local one alone.
+/// Reads and writes take a [`Consistency`] level. The local replica always takes part, so `One`
+/// means the local replica and one other, and `None` means the local replica alone.
 #[derive(Clone)]
 pub struct Keyspace {
     shared: Arc<Shared>,
@@ -40,10 +40,11 @@ impl Keyspace {
         &self.name
     }
 
-    /// Writes a value.
+    /// Writes `value` under `key`, and waits until the replicas that `level` requires have stored
+    /// it.
     ///
     /// # Errors
-    /// [`WriteError`], which says whether the write may be seen all the same.
+    /// [`WriteError`], which says whether the write may become visible despite the error.
     pub async fn put(
         &self,
         key: impl IntoKey,
@@ -54,8 +55,8 @@ impl Keyspace {
         self.write(vec![(key, Some(value.into()))], level).await
     }
 
-    /// Writes several values, which the local replica keeps all or none; on others some may be seen
-    /// before others.
+    /// Writes several values. The local replica stores them atomically; on other replicas some may
+    /// become visible before the rest.
     ///
     /// # Errors
     /// As [`Keyspace::put`].
@@ -69,7 +70,8 @@ impl Keyspace {
         self.write(limited(values)?, level).await
     }
 
-    /// Deletes a key. That nothing was there is no error: who else writes it is not known.
+    /// Deletes a key by writing a tombstone. Deleting an absent key is not an error, because
+    /// another replica may hold a write that has not arrived yet.
     ///
     /// # Errors
     /// As [`Keyspace::put`].
@@ -82,7 +84,7 @@ impl Keyspace {
         self.write(vec![(key, None)], level).await
     }
 
-    /// Deletes several keys, as [`Keyspace::put_many`].
+    /// Deletes several keys, with the same atomicity as [`Keyspace::put_many`].
     ///
     /// # Errors
     /// As [`Keyspace::put`].
@@ -95,7 +97,8 @@ impl Keyspace {
         self.write(limited(keys)?, level).await
     }
 
-    /// The value of a key; `None` if there is none.
+    /// Returns the newest value of `key` among the replicas that `level` requires, or `None` if the
+    /// key is absent or deleted.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -109,7 +112,7 @@ impl Keyspace {
         Ok(documents.into_iter().flatten().find_map(|document| document.value))
     }
 
-    /// The values of several keys, in the order asked.
+    /// Returns the values of `keys` in the same order, with `None` for an absent or deleted key.
     ///
     /// # Errors
     /// As [`Keyspace::get`].
@@ -122,8 +125,9 @@ impl Keyspace {
         Ok(documents.into_iter().map(|document| document?.value).collect())
     }
 
-    /// The latest writes of several keys, tombstones included, in the order asked. `None`: never
-    /// written, or purged.
+    /// Returns the latest document of each of `keys` in the same order, including tombstones
+    /// (records of deletes). `None` means that the key was never written, or its tombstone was
+    /// purged.
     ///
     /// # Errors
     /// As [`Keyspace::get`].
@@ -147,7 +151,8 @@ fn refused(why: &str) -> Status {
     Status::new(chinwag::Code::AppError, why)
 }
 
-/// No more than a batch, whatever the iterator gives.
+/// Collects `items` into a batch. Fails on the first error or beyond `BATCH_MAX` items, without
+/// consuming the rest of the iterator.
 fn limited<T>(items: impl Iterator<Item = Result<T, LimitError>>) -> Result<Vec<T>, LimitError> {
     let items: Vec<T> = items.take(BATCH_MAX + 1).collect::<Result<_, _>>()?;
     if items.len() > BATCH_MAX { Err(LimitError::Batch(items.len())) } else { Ok(items) }

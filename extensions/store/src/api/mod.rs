@@ -1,4 +1,4 @@
-//! The highest layer: what users hold.
+//! The highest layer: the types that users call.
 
 pub(crate) mod extension;
 mod failure;

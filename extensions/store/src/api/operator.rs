@@ -1,4 +1,4 @@
-//! The service by which tools look into a replica. The command `chinwag store` uses it.
+//! The RPC service through which tools inspect a replica. The command `chinwag store` uses it.
 
 use chinwag::{
     Bytes, Code, Context, Handler, Layout, Layouts, Message, Method, Methods, NodeId, Raw, Service,
@@ -8,7 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::store::Store;
 
-/// The service that every replica has for tools. Clients name it as their type:
+/// The RPC service that every replica offers to tools. Create a client with
 /// `guest.client::<Operator>(id)`.
 #[derive(Debug)]
 pub struct Operator {
@@ -23,7 +23,8 @@ impl Service for Operator {
     }
 }
 
-/// The question for a replica's [`Report`]. Every caller gets an answer.
+/// The request for a replica's [`Report`]. Any caller may send it, including one that is not a
+/// member.
 #[derive(Clone, Copy, Debug, Archive, Serialize)]
 #[rkyv(derive(Layout))]
 pub struct Describe;
@@ -35,7 +36,7 @@ impl Message for Describe {
     const IDEMPOTENT: bool = true;
 }
 
-/// What a replica says of itself and of the others.
+/// The reply to `Describe`: a replica's key counts, and the state of every replica that it knows.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[rkyv(derive(Layout))]
 #[non_exhaustive]
@@ -62,9 +63,11 @@ impl Handler<Describe> for Operator {
     }
 }
 
-/// [`Store::forget`] of an id in eight bytes, little-endian. Only the node itself may call it: the
-/// extension `Admin` decides whose commands a node takes, and passes this one on. The bytes are
-/// raw, so that neither crate depends on the other.
+/// The RPC method that calls [`Store::forget`] to remove a lost replica. The request is that
+/// replica's id as eight little-endian bytes.
+///
+/// Only the local node may call it: the extension `Admin` authorizes the operator's command and
+/// forwards it. The bytes are raw, so that neither crate depends on the other.
 struct Forget;
 
 impl Method for Forget {

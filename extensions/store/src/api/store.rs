@@ -16,17 +16,17 @@ use crate::sync::departure;
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 
-/// A node's store, from `node.add_extension(StoreExtension::new(storage))`. Cheap to clone; it does
-/// not keep the node alive, and the node's replica is there as long as the node is, with or without
-/// it.
+/// A handle to a node's replica, returned by `node.add_extension(StoreExtension::new(storage))`.
+///
+/// It is cheap to clone and does not keep the node alive. Dropping it does not stop the replica.
 #[derive(Clone)]
 pub struct Store {
     pub(crate) shared: Arc<Shared>,
 }
 
 impl Store {
-    /// The documents under one name. Keyspaces need not be made: one is there while something is in
-    /// it.
+    /// Returns a handle to the keyspace (a named set of documents) called `name`. A keyspace needs
+    /// no creation: it exists while it holds a document or a tombstone.
     ///
     /// # Errors
     /// [`LimitError::Keyspace`] if the name is empty or longer than [`KEYSPACE_LEN_MAX`].
@@ -37,17 +37,19 @@ impl Store {
         Ok(Keyspace::new(self.shared.clone(), name))
     }
 
-    /// The names of the keyspaces that the local replica has something in, in order.
+    /// Returns the sorted names of the keyspaces in which the local replica holds a document or a
+    /// tombstone.
     pub fn keyspaces(&self) -> Vec<String> {
         self.shared.replica.roots().into_keys().collect()
     }
 
-    /// The other live replicas, in the order of their ids.
+    /// Returns the ids of the other live replicas, in ascending order.
     pub fn replicas(&self) -> Vec<NodeId> {
         self.shared.replica.peers()
     }
 
-    /// Every replica that this one knows of, itself included, with its state as seen from here.
+    /// Returns every replica that this one knows of, itself included, with its state as seen from
+    /// here.
     pub fn roster(&self) -> BTreeMap<NodeId, ReplicaState> {
         let replica = &self.shared.replica;
         let Ok(mut states) = replica.census(|census| census.states()) else {
@@ -58,18 +60,19 @@ impl Store {
         states
     }
 
-    /// The replicas that `Quorum` counts and that are not live. When a read or write finds too few
-    /// replicas, start these, or [`forget`](Self::forget) those that are gone for good.
+    /// Returns the replicas that `Quorum` counts but that are not live. When a read or write finds
+    /// too few replicas, start these, or [`forget`](Self::forget) the ones that are gone for good.
     pub fn missing(&self) -> Vec<NodeId> {
         self.shared.replica.census(|census| census.missing()).unwrap_or_default()
     }
 
-    /// Removes a replica that is gone for good, so that it no longer counts for levels or holds
-    /// back purges. A replica that comes back after all joins again.
+    /// Removes a replica that is gone for good, so that it no longer counts for consistency levels
+    /// or blocks purges. If that replica returns after all, it joins again.
     ///
-    /// If a majority of the voters is live, one call is enough, and it waits for the removal for up
-    /// to the [`timeout`](crate::StoreExtension::timeout). Otherwise this replica saves the mark,
-    /// and the removal follows once every missing voter is forgotten here.
+    /// If a majority of the voters (the replicas that count for quorums) is live, one call is
+    /// enough. It waits up to the [`timeout`](crate::StoreExtension::timeout) for the removal.
+    /// Otherwise this replica saves `id` as forgotten, and the removal follows once every missing
+    /// voter has been forgotten on this replica.
     ///
     /// Forgetting half of the voters or more can lose `Quorum` writes, and splits the store if they
     /// still run. So never forget a replica that may be running.
@@ -78,13 +81,14 @@ impl Store {
     /// [`ForgetError`] if the replica is live or unknown, or the storage fails.
     pub async fn forget(&self, id: impl Into<NodeId>) -> Result<(), ForgetError> {
         drop(self.shared.replica.node_for_user().await?);
-        // In a task: it locks the state, and the user may stop polling this future.
+        // Run in a task, because the work holds a lock and the user may stop polling this future.
         self.shared.replica.to_the_end(departure::forget(self.shared.clone(), id.into())).await?
     }
 
-    /// Removes this replica for good, and [closes](Self::close) the store. It first hands its
-    /// documents to a voter. Any number of replicas may retire at once, and no `Quorum` write is
-    /// lost. The storage may be deleted afterwards; a store that is opened on it joins again.
+    /// Removes this replica for good, and [closes](Self::close) the store. It first sends its
+    /// documents to a voter (a replica that counts for quorums). Any number of replicas may retire
+    /// at once, and no `Quorum` write is lost. The storage may be deleted afterwards; a store that
+    /// is opened on it joins again.
     ///
     /// It has no deadline, and waits while no majority of the other voters is live. If the future
     /// is dropped, the replica stays.
@@ -103,11 +107,13 @@ impl Store {
         retired.await?
     }
 
-    /// Waits until this replica has caught up once since it started: then it has whatever was
-    /// acknowledged at `Quorum` before, also if its storage was empty (docs/protocol.md §6.3.10). A
-    /// replica that finds no other one is ready, too: at once if its node has no seeds, else after
-    /// the [`timeout`](crate::StoreExtension::timeout). Say with
-    /// [`replicas_at_least`](crate::StoreExtension::replicas_at_least) that there are some.
+    /// Waits until this replica has caught up once since it started. It then has every write
+    /// acknowledged at `Quorum` before its start, even if its storage was empty (docs/protocol.md
+    /// §6.3.10).
+    ///
+    /// A replica that finds no other replica is also ready: at once if its node has no seeds,
+    /// otherwise after the [`timeout`](crate::StoreExtension::timeout). Set
+    /// [`replicas_at_least`](crate::StoreExtension::replicas_at_least) to make it wait for others.
     ///
     /// # Errors
     /// [`ReadError::Closed`] if the node ended first.
@@ -122,13 +128,14 @@ impl Store {
         }
     }
 
-    /// Returns whether [`Store::ready`] would not wait.
+    /// Returns whether this replica has caught up, so that [`Store::ready`] would return at once.
     pub fn is_ready(&self) -> bool {
         self.shared.readiness.check();
         self.shared.replica.is_ready()
     }
 
-    /// A replica that is alone has nothing to catch up with, although it does not vote yet.
+    /// Returns whether to report this replica to users as joining (not yet counted for quorums). A
+    /// replica that is ready and alone is not reported so, because it has nothing to catch up with.
     fn is_joining(&self) -> bool {
         let replica = &self.shared.replica;
         replica.is_joining()
@@ -140,11 +147,12 @@ impl Store {
         node.remove_service::<Operator>();
     }
 
-    /// Ends the replica, while its node goes on: to open a storage again that has failed for good,
-    /// or another one. What is under way is finished or given up, the other replicas take this one
-    /// for one that is away (docs/protocol.md §6.3.8), and once this returns, the storage has been
-    /// dropped, so its file is free.
-    /// Then `add_extension` may add a store again. Other handles of this store answer
+    /// Stops the replica while its node keeps running, for example to reopen a failed storage or to
+    /// switch to another one.
+    ///
+    /// Operations in progress finish or are abandoned. The other replicas treat this one as absent
+    /// (docs/protocol.md §6.3.8). When this returns, the storage has been dropped, so its file is
+    /// free and `add_extension` may add a store again. Other handles of this store return
     /// [`ReadError::Closed`] and [`WriteError::Closed`](crate::WriteError::Closed).
     pub async fn close(self) {
         let Shared { replica, spread, .. } = &*self.shared;
@@ -155,7 +163,7 @@ impl Store {
         replica.close(|| spread.wake()).await;
     }
 
-    /// What the replica holds and has counted.
+    /// Returns the replica's current key counts and its counters.
     pub fn stats(&self) -> Stats {
         let replica = &self.shared.replica;
         let (documents, tombstones) = replica.held();
@@ -164,7 +172,7 @@ impl Store {
         stats.is_joining = self.is_joining();
         if let Ok(node) = replica.node() {
             let methods = node.stats().methods;
-            // A node that asks itself would count twice; a store never does.
+            // A call from the node to itself would count twice, but a store makes no such calls.
             for method in methods.iter().filter(|method| method.service == StoreService::NAME) {
                 stats.bytes_in += method.bytes_in;
                 stats.bytes_out += method.bytes_out;
@@ -173,8 +181,8 @@ impl Store {
         stats
     }
 
-    /// The sum over each keyspace: equal sums on two replicas are equal contents (docs/protocol.md
-    /// §6.4.1).
+    /// Returns the name and checksum of each non-empty local keyspace. Equal checksums on two
+    /// replicas mean equal contents (docs/protocol.md §6.4.1).
     pub fn digests(&self) -> Vec<(String, u64)> {
         self.shared.replica.roots().into_iter().collect()
     }

@@ -1,4 +1,4 @@
-//! Looking into what the local replica holds (docs/protocol.md §6.3.7).
+//! Counts and lists the documents of the local replica (docs/protocol.md §6.3.7).
 
 use std::ops::{Bound, RangeBounds};
 
@@ -8,13 +8,13 @@ use crate::model::key::Key;
 use crate::model::limits::BATCH_MAX;
 use crate::replica::error::ReadError;
 
-/// A part of a keyspace, in the order of keys.
+/// One page of a listing of a keyspace, in key order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
-    /// What was found. It can be empty although more follows.
+    /// The items of this page. It can be empty even if more pages follow.
     pub items: Vec<T>,
-    /// The key after which the next page begins: ask for
-    /// `(Bound::Excluded(next), end of the range)`. `None`: this is the last page.
+    /// The key after which the next page begins, or `None` on the last page. Request the next page
+    /// with the range `(Bound::Excluded(next), end of the range)`.
     pub next: Option<Key>,
 }
 
@@ -29,8 +29,9 @@ impl Keyspace {
         self.len() == 0
     }
 
-    /// Returns keys in `range` that have a document in the local replica, in their order, at most
-    /// `max` of them and at most [`BATCH_MAX`]. [`Page::next`] is the cursor for the rest.
+    /// Returns the keys in `range` that have a value in the local replica, in ascending order. A
+    /// page has at most `max` keys, with `max` clamped between 1 and [`BATCH_MAX`]. [`Page::next`]
+    /// is the cursor for the rest.
     ///
     /// ```
     /// # use std::ops::Bound;
@@ -62,9 +63,10 @@ impl Keyspace {
         Ok(Page { items, next: found.next })
     }
 
-    /// Returns documents in `range` of the local replica, in the order of their keys, at most `max`
-    /// of them and at most [`BATCH_MAX`]; fewer if their values are long. Deleted keys are left
-    /// out. [`Page::next`] is the cursor for the rest, as with [`Keyspace::keys`].
+    /// Returns the local replica's documents in `range`, in key order, without deleted keys. A page
+    /// has at most `max` documents, with `max` clamped between 1 and [`BATCH_MAX`], and fewer if
+    /// their values are long. [`Page::next`] is the cursor for the rest, as with
+    /// [`Keyspace::keys`].
     ///
     /// # Errors
     /// [`ReadError::Storage`] if the local storage failed, [`ReadError::Closed`] if the store was
@@ -87,7 +89,8 @@ impl Keyspace {
         Ok(Page { items, next })
     }
 
-    /// Entries in a range, tombstones included.
+    /// Returns one page of the local entries (keys and versions) between `start` and `end`,
+    /// including those of deleted keys. `max` is the page size, clamped between 1 and `BATCH_MAX`.
     async fn entries(
         &self,
         start: Bound<Key>,

@@ -1,4 +1,4 @@
-//! Reading at a level (docs/protocol.md §6.3.5).
+//! Reads at a consistency level, with read repair (docs/protocol.md §6.3.5).
 
 use std::collections::BTreeMap;
 
@@ -19,24 +19,29 @@ use crate::sync::peers;
 use crate::sync::selection::{Access, Plan};
 use crate::sync::service::StoreService;
 
-/// One attempt to read.
+/// The parameters of one attempt to read keys from other replicas, shared by its requests to each
+/// peer.
 struct Reading<'a> {
     keyspace: &'a Keyspace,
     node: &'a Node,
     plan: &'a Plan,
     until: Instant,
-    /// The keys, each with the version that the local replica has if that counts.
+    /// The keys to read, each with its local version. The version is `None` if the local replica
+    /// lacks the key or `is_remote` is set.
     asked: &'a [(Key, Option<Version>)],
-    /// Whether the result is made of the voters' answers alone. A joining replica may hold deleted
-    /// documents (docs/protocol.md §6.8.2).
+    /// Whether the result ignores the local storage and uses only the replies of voters (replicas
+    /// that count for quorums). Set on a joining replica, which may still hold documents that were
+    /// deleted elsewhere (docs/protocol.md §6.8.2).
     is_remote: bool,
 }
 
-/// The newer documents of one replica.
+/// One peer's result for a read: whether it had documents newer than the local ones, and those
+/// documents if they were not stored locally.
 #[derive(Default)]
 struct Answer {
     is_newer: bool,
-    /// The documents, if the local replica has not taken them in.
+    /// The peer's documents. Filled only if `Reading::is_remote` is set; otherwise they go straight
+    /// into the local storage.
     documents: Vec<(Key, Document)>,
 }
 
@@ -64,7 +69,11 @@ impl Keyspace {
         }
     }
 
-    /// Returns the documents, or how many answers were lacking.
+    /// Makes one attempt to read `keys` from the replicas that `plan` selects, by the deadline
+    /// `until`. Returns the newest document of each key.
+    ///
+    /// The inner error means that too few replicas replied, or that the roster (the list of voting
+    /// replicas) changed meanwhile. The outer error is a failure of the local storage.
     async fn read_by(
         &self,
         node: &Node,
@@ -103,7 +112,10 @@ impl Keyspace {
         Ok(if gathered.lacking == 0 && !is_void() { Ok(held) } else { Err(plan.too_few(gathered)) })
     }
 
-    /// Repairs the asked replicas, which may lack documents that came from another one.
+    /// Queues the keys whose local version changed during a read, for background sending to each
+    /// peer in `answered`. Those peers may lack a newer document that came from another peer.
+    ///
+    /// `asked` has the local versions before the read, and `held` the documents after it.
     fn repair(
         &self,
         answered: impl Iterator<Item = NodeId>,
@@ -123,7 +135,9 @@ impl Keyspace {
 }
 
 impl Reading<'_> {
-    /// Asks one replica for what is newer there, and takes it in here (docs/protocol.md §6.3.5).
+    /// Requests from `peer` the documents that are newer than the local ones, and stores them
+    /// locally, or returns them if `is_remote` is set. Keys that are older on `peer` are queued for
+    /// sending to it (docs/protocol.md §6.3.5).
     async fn ask(&self, peer: NodeId) -> Result<Answer, Status> {
         let Self { keyspace: Keyspace { shared, name }, node, plan, until, asked, .. } = *self;
         let (client, replica) = (node.client::<StoreService>(peer).until(until), &shared.replica);
@@ -167,9 +181,11 @@ impl Reading<'_> {
         shared.replica.counters().repaired += documents.len() as u64;
         match shared.replica.take(from, name, documents).await? {
             ReplicateReply::Kept { .. } => Ok(()),
-            // The documents that were left out may be deleted ones.
+            // Old documents were refused because they may have been deleted. A level that does not
+            // count voters can do without them.
             ReplicateReply::Forgotten if self.plan.counted != Counted::Voters => Ok(()),
-            // The answer was under way during a purge, or comes from one that may not give any.
+            // The reply predates a purge, the peer may not supply old documents, or the local
+            // replica has too many keyspaces.
             ReplicateReply::Stale { .. } | ReplicateReply::Forgotten | ReplicateReply::Full => {
                 Err(refused("its answer may not be taken in"))
             }

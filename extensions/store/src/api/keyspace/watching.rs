@@ -1,4 +1,4 @@
-//! Following what the local replica holds (docs/protocol.md §6.3.11).
+//! Watches the local replica for changes (docs/protocol.md §6.3.11).
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::model::key::Key;
 use crate::replica::error::ReadError;
 use crate::replica::watchers::{Interest, Turn};
 
-/// The state of one key, from [`Watcher::next`].
+/// The current value or the deletion of one key, returned by [`Watcher::next`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Update {
@@ -20,19 +20,21 @@ pub struct Update {
     pub value: Option<Bytes>,
 }
 
-/// The documents under a prefix, and then their changes. See [`Keyspace::watch`].
+/// A subscription that yields the current documents under a key prefix, and then their changes. See
+/// [`Keyspace::watch`].
 pub struct Watcher {
     keyspace: Keyspace,
     interest: Arc<Interest>,
-    /// The key whose value is being read. It stays here if that read fails or is dropped.
+    /// The key whose value `next` is reading. It stays set if that read fails or is cancelled, so
+    /// that the next call retries the key.
     turn: Option<Turn>,
 }
 
 impl Keyspace {
     /// Watches the keys that begin with `prefix`, which may be empty.
     ///
-    /// The watcher first gives the documents that the local replica has now, in the order of their
-    /// keys. It then gives each change that this replica takes, whichever replica wrote it. Call
+    /// The watcher first yields the documents that the local replica has now, in key order. It then
+    /// yields each change that this replica stores, whichever replica wrote it. Call
     /// [`Store::ready`](crate::Store::ready) first, so that the documents are not stale.
     ///
     /// A slow watcher delays no write and never fails. It skips to the newest value of each key,
@@ -61,8 +63,8 @@ impl Keyspace {
 }
 
 impl Watcher {
-    /// Returns the next document or change, and waits if there is none. Dropping the future loses
-    /// nothing.
+    /// Returns the next document or change, and waits if there is none. It is cancel-safe: dropping
+    /// the future loses no update.
     ///
     /// # Errors
     /// [`ReadError::Closed`] once the store is closed or its node has ended.
@@ -86,8 +88,8 @@ impl Watcher {
         }
     }
 
-    /// Returns whether [`Watcher::next`] has given every key that had a document when the watch
-    /// began. Until then it does not wait for changes.
+    /// Returns whether [`Watcher::next`] has yielded every key that had a document when the watch
+    /// began. Until then, `next` does not wait for changes.
     pub fn is_loaded(&self) -> bool {
         self.interest.has_passed_initial() && self.turn.as_ref().is_none_or(|turn| !turn.is_initial)
     }

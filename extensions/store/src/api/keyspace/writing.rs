@@ -1,4 +1,4 @@
-//! Writing at a level (docs/protocol.md §6.3.1 to §6.3.4).
+//! Writes at a consistency level (docs/protocol.md §6.3.1 to §6.3.4).
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Consistency, Node, NodeId, Status};
@@ -17,29 +17,31 @@ use crate::sync::peers;
 use crate::sync::selection::{Access, Plan};
 use crate::sync::service::StoreService;
 
-/// A write that succeeded.
+/// The result of a successful write or delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Written {
-    /// Its version; of several keys, that of the last.
+    /// The version of the write. For a batch, the version of its last key.
     pub version: Version,
-    /// Which replicas are known to have it durably, or something newer: the local one first, then
-    /// others in the order of their answers. At least as many as the level names.
+    /// The replicas known to have durably stored the write or a newer version: the local one first,
+    /// then the others in the order of their replies. There are at least as many as the consistency
+    /// level requires.
     pub replicas: Vec<NodeId>,
-    /// Keys for which a replica had something newer, on the one of these that had most: by the
-    /// order of versions the write came before it. A clock ran behind.
+    /// The number of written keys for which another replica already had a newer version, which
+    /// stays. It is the maximum over `replicas`. A count above 0 means that a clock ran behind.
     pub superseded: usize,
 }
 
 impl Written {
-    /// Whether something newer was there already, for the key or for one of the keys.
+    /// Returns whether a replica already had a newer version of any written key.
     pub const fn is_superseded(&self) -> bool {
         self.superseded > 0
     }
 }
 
-/// Replicas that are not known to have a write: they get it in the background (docs/protocol.md
-/// §6.3.3) when this is dropped. That is at the end, or when the caller stops waiting.
+/// A guard that holds the peers that have not acknowledged a write. On drop it queues the written
+/// keys for background sending to them (docs/protocol.md §6.3.3), whether the write has finished or
+/// its caller has stopped waiting.
 struct Rest {
     keyspace: Keyspace,
     others: Vec<NodeId>,
@@ -72,7 +74,7 @@ impl Keyspace {
         let (shared, replica) = (&self.shared, &self.shared.replica);
         let node = replica.node_for_user().await?;
         let plan_by = |until| shared.plan(&node, (level, Access::Write), until);
-        // Before anything is written: too few replicas is an error that leaves nothing behind.
+        // Select the replicas before writing, so that an error for too few replicas has no effect.
         let mut plan =
             plan_by(node.now().mono + shared.config.timeout).await.map_err(WriteError::Select)?;
         let keyspace = self.clone();
@@ -93,26 +95,30 @@ impl Keyspace {
             let repeats =
                 plan.is_worth_repeating(replica, &few.failures) && node.now().mono < until;
             let next = if repeats { Box::pin(plan_by(until)).await.ok() } else { None };
-            // The plan of a closed store asks no replica.
+            // Do not retry on a closed store: its plan would ask no replica.
             let next = next.filter(|_| replica.node().is_ok());
             plan = next.ok_or(WriteError::Replicas { version, few })?;
         }
     }
 }
 
-/// A write on its way to replicas that are waited for.
+/// A write that is stored locally and is being sent to the replicas that its consistency level
+/// requires.
 struct Sending<'a> {
     keyspace: &'a Keyspace,
     node: &'a Node,
-    /// When its user has waited for long enough.
+    /// The deadline for the replicas' acknowledgements.
     until: Instant,
-    /// The sender as it was before the versions were chosen.
+    /// This replica's sequence number and roster status, captured before the write's versions were
+    /// chosen. Receivers use them to refuse documents that predate a purge.
     origin: (OriginClaim, Badge),
     documents: &'a [(Key, Document)],
 }
 
 impl Sending<'_> {
-    /// Waits until as many have the write as the plan needs. All others get it in the background.
+    /// Sends the write to peers until as many have acknowledged it as `plan` requires, or fails
+    /// with `TooFew`. Removes the peers that acknowledged from `rest`, which sends the write to the
+    /// others in the background.
     async fn replicate(
         &self,
         plan: &Plan,
@@ -120,7 +126,8 @@ impl Sending<'_> {
         version: Version,
     ) -> Result<Written, TooFew> {
         let (shared, replica) = (&self.keyspace.shared, &self.keyspace.shared.replica);
-        // The local copy counts only under the roster that this replica held after storing it.
+        // The local copy counts only if the roster (the list of voting replicas) has not changed
+        // since the plan was made.
         if plan.is_void(replica) {
             return Err(TooFew {
                 answered: 1,
@@ -143,7 +150,11 @@ impl Sending<'_> {
         Ok(Written { version, replicas, superseded })
     }
 
-    /// Has one replica keep the documents. Says for how many of them it has something newer.
+    /// Sends the documents to `peer` and waits for its acknowledgement. Returns the number of keys
+    /// for which the peer already had a newer version.
+    ///
+    /// If the peer refuses the message as predating a purge, rereads the documents and retries
+    /// once.
     async fn send(&self, plan: &Plan, peer: NodeId) -> Result<usize, Status> {
         let Keyspace { shared, name } = self.keyspace;
         let (replica, begun) = (&shared.replica, self.node.now().mono);
@@ -182,8 +193,10 @@ impl Sending<'_> {
         }
     }
 
-    /// What this replica holds now of the keys. What it wrote may be from before a purge that it
-    /// has confirmed, and that the receiver has or has not taken part in (docs/protocol.md §6.5.2).
+    /// Rebuilds the message from the current local documents of the written keys, after a peer has
+    /// refused it as stale. The original documents may predate a purge that this replica has
+    /// confirmed, with or without that peer. `ticket` comes from the refusal, and proves that the
+    /// documents were read after it (docs/protocol.md §6.5.2).
     async fn read_again(&self, ticket: Ticket) -> Result<Replicate, Status> {
         let replica = &self.keyspace.shared.replica;
         let origin = replica.origin(Some(ticket))?;
