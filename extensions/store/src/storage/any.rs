@@ -15,7 +15,7 @@ use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
 use crate::storage::Storage;
 
-/// What a [`Storage`] said when it failed.
+/// The type-erased error of a failed [`Storage`] call. Cheap to clone.
 #[derive(Clone)]
 pub struct StorageError(Arc<dyn std::error::Error + Send + Sync>);
 
@@ -45,7 +45,8 @@ impl std::error::Error for StorageError {
 
 type Future<T> = BoxFuture<Result<T, StorageError>>;
 
-/// As [`Storage`], with futures that own what they need.
+/// The object-safe form of [`Storage`]. Its futures are boxed and own their arguments, and a panic
+/// in the storage becomes an error.
 pub(crate) trait AnyStorage: Send + Sync {
     fn keyspaces(&self) -> Future<Vec<String>>;
     fn scan(&self, keyspace: String, after: Option<Key>, max: usize) -> Future<Vec<Entry>>;
@@ -56,10 +57,11 @@ pub(crate) trait AnyStorage: Send + Sync {
     fn save_mark(&self, name: &'static str, mark: Bytes) -> Future<()>;
 }
 
-/// A storage that is in use. The channel closes when the last handle has been dropped, and with it
-/// the storage, unless its owner shares it.
+/// A storage that a replica has open, with a channel that closes when the last `Arc` of this value
+/// is dropped. Closing the store waits on that channel. By then the storage has been dropped too,
+/// unless the user holds a clone of it.
 pub(crate) struct Opened {
-    // Dropped before the sender.
+    // Declared first, so that the storage is dropped before the channel closes.
     storage: Arc<dyn AnyStorage>,
     _open: Sender<()>,
 }
@@ -79,8 +81,8 @@ impl Deref for Opened {
     }
 }
 
-/// What `work` of a storage gives. A panic of it is an error, as any other failure is: the tasks of
-/// the store go on.
+/// Boxes the storage call `work` and converts its error or panic into a `StorageError`, so that a
+/// panicking storage does not end the store's tasks.
 fn guarded<T, E>(
     work: impl std::future::Future<Output = Result<T, E>> + Send + 'static,
 ) -> Future<T>
@@ -143,17 +145,17 @@ impl<S: Storage> AnyStorage for Arc<S> {
     }
 }
 
-/// A storage panicked, with these words.
+/// The error for a storage call that panicked, with the panic's message.
 #[derive(Debug, thiserror::Error)]
 #[error("it panicked: {0}")]
 struct Panicked(String);
 
-/// The store was closed.
+/// The error for a storage call made after the store was closed.
 #[derive(Debug, thiserror::Error)]
 #[error("the store was closed")]
 pub(crate) struct Closed;
 
-/// A storage gave another number of documents than it was asked for keys.
+/// The error for a `Storage::get` that did not return exactly one result per key.
 #[derive(Debug, thiserror::Error)]
 #[error("it gave another number of documents than it was asked for keys")]
 struct WrongCount;

@@ -1,4 +1,4 @@
-//! [`MemoryStorage`].
+//! [`MemoryStorage`]: a storage in memory.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,9 +12,10 @@ use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
 use crate::storage::Storage;
 
-/// Documents in memory. A clone is the same storage, so whoever keeps one outlives the node that it
-/// was given to; the process it does not outlive: as a replica's only storage, it is one that
-/// starts empty each time.
+/// A storage that keeps documents in memory, so they are lost when the process ends.
+///
+/// Clones share their contents. Keep a clone to carry the documents over to a new node in the same
+/// process.
 #[derive(Clone, Default)]
 pub struct MemoryStorage {
     held: Arc<Mutex<MemoryContents>>,
@@ -27,14 +28,13 @@ struct MemoryContents {
 }
 
 impl MemoryStorage {
-    /// An empty one.
+    /// Creates an empty storage.
     pub fn new() -> Self {
         Self::default()
     }
 
     fn held(&self) -> MutexGuard<'_, MemoryContents> {
-        // Nothing that holds the lock runs foreign code, so what it guards is whole even after a
-        // panic.
+        // No user code runs under the lock, so the contents are consistent even after a panic.
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -73,7 +73,8 @@ impl Storage for MemoryStorage {
         if documents.is_empty() {
             return Ok(());
         }
-        // What is dropped has bytes of users, whose owner may do anything: nothing is locked then.
+        // Dropping a value can run user code (`Bytes::from_owner`), so discarded documents are
+        // dropped only after the lock is released.
         let mut dropped = Vec::new();
         let mut held = self.held();
         let stored = held.keyspaces.entry(keyspace.to_owned()).or_default();
@@ -114,7 +115,7 @@ impl Storage for MemoryStorage {
     }
 }
 
-/// How much is held: documents may be large.
+/// Shows only the number of documents, because they may be large.
 impl fmt::Debug for MemoryStorage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let held = self.held();
@@ -132,7 +133,7 @@ mod tests {
 
     use super::*;
 
-    /// What a storage in memory answers at once.
+    /// Polls `future` once and returns its result. A `MemoryStorage` call never waits.
     fn now<T>(future: impl Future<Output = Result<T, Infallible>>) -> T {
         match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(Ok(done)) => done,
@@ -140,7 +141,7 @@ mod tests {
         }
     }
 
-    /// The owner of a value, whose drop looks into the storage.
+    /// The owner of a value's bytes. Its drop reads the storage and increments the counter.
     struct Owner(MemoryStorage, Arc<AtomicUsize>);
 
     impl AsRef<[u8]> for Owner {
@@ -156,7 +157,7 @@ mod tests {
         }
     }
 
-    /// Under the lock it would wait for itself.
+    /// Dropping an `Owner` under the storage's lock would deadlock.
     #[test]
     fn values_are_dropped_while_nothing_is_locked() {
         let (storage, dropped) = (MemoryStorage::new(), Arc::<AtomicUsize>::default());

@@ -15,31 +15,34 @@ use chinwag::Bytes;
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
 
-/// Where one replica keeps its documents: memory, a file, a database.
-/// [`MemoryStorage`](crate::MemoryStorage) is one; `chinwag_store::suite` is the tests that every
-/// other one must pass.
+/// The backend in which one replica keeps its documents, such as memory, a file or a database.
+/// [`MemoryStorage`](crate::MemoryStorage) is one implementation. `chinwag_store::suite` has the
+/// tests that every implementation must pass.
 ///
-/// All methods take `&self` and may run at once. What the store asks of an implementation:
+/// All methods take `&self` and may run concurrently. An implementation must guarantee:
 ///
-/// * **Durable.** When [`merge`](Self::merge), [`purge`](Self::purge) or
-///   [`save_mark`](Self::save_mark) is ready with `Ok`, its effect survives the death of the
-///   process, and whoever asks afterwards sees it. That is what a replica acknowledges.
-/// * **Whole.** Each of them happens entirely or not at all, also when the process dies in the
-///   middle.
-/// * **Unsure errors.** After an error, or when the future is dropped, it may have happened or not;
-///   the store looks. It must not happen later than that.
-/// * **The maximum.** `merge` keeps the greater [`Version`] of each key, of what is stored and all
-///   that is given. So neither order nor repetition matters, and no write is lost to a race.
+/// * **Durability.** Once [`merge`](Self::merge), [`purge`](Self::purge) or
+///   [`save_mark`](Self::save_mark) returns `Ok`, its effect survives a crash of the process, and
+///   later calls see it. A replica's acknowledgements rely on this.
+/// * **Atomicity.** Each of these writes happens entirely or not at all, even if the process dies
+///   in the middle.
+/// * **No late effects.** After an error, or when its future is dropped, a write may or may not
+///   have happened; the store reads the storage to find out. The write must not take effect later
+///   than that.
+/// * **The greatest version wins.** For each key, `merge` keeps the greatest [`Version`] among the
+///   stored and the given documents. So neither order nor repetition matters, and no write is lost
+///   to a race.
 pub trait Storage: Send + Sync + 'static {
-    /// Why it failed: the message that the user sees in `WriteError` and `ReadError`.
+    /// The error of a failed call. Users see its message in `WriteError` and `ReadError`.
     type Error: std::error::Error + Send + Sync + 'static;
 
-    /// The names of the keyspaces that hold a document or a tombstone, in order.
+    /// Returns the sorted names of the keyspaces that hold a document or a tombstone.
     fn keyspaces(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>> + Send;
 
-    /// The first `max` entries of a keyspace with a key after `after`, or from the start, in the
-    /// order of their keys. Fewer than `max` are the last. Of a keyspace that is not there:
-    /// none.
+    /// Returns the first `max` entries of `keyspace` in key order, tombstones included. They begin
+    /// after the key `after`, or at the start if it is `None`.
+    ///
+    /// Fewer than `max` entries mean that no more follow. An unknown keyspace has no entries.
     fn scan(
         &self,
         keyspace: &str,
@@ -47,41 +50,42 @@ pub trait Storage: Send + Sync + 'static {
         max: usize,
     ) -> impl Future<Output = Result<Vec<Entry>, Self::Error>> + Send;
 
-    /// The documents of `keys`, tombstones included, in the order asked: as many as keys. `None`:
-    /// never written, or purged.
+    /// Returns one result for each of `keys`, in the same order: its document or tombstone, or
+    /// `None` if the key was never written or was purged.
     fn get(
         &self,
         keyspace: &str,
         keys: &[Key],
     ) -> impl Future<Output = Result<Vec<Option<Document>>, Self::Error>> + Send;
 
-    /// Keeps, for each key, the document with the greater version of what is stored and what is
-    /// given, all of them in one step. A key may be given more than once. Of two documents with
-    /// the same version the stored one stays.
+    /// Atomically stores each of `documents` whose version is greater than the stored version of
+    /// its key. A key may occur more than once. If the versions are equal, the stored document
+    /// stays.
     fn merge(
         &self,
         keyspace: &str,
         documents: Vec<(Key, Document)>,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Forgets those of `entries` that are stored with exactly that version, documents and
-    /// tombstones alike, all in one step. A keyspace that is empty afterwards is no longer
-    /// there.
+    /// Atomically removes each key of `entries` that is stored with exactly the given version,
+    /// whether as a document or a tombstone. A keyspace that becomes empty ceases to exist.
     fn purge(
         &self,
         keyspace: &str,
         entries: &[(Key, Version)],
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// What the store has saved under `name` last; `None`: nothing yet. Marks have nothing to do
-    /// with keyspaces: they are how the store remembers which replicas have spoken to it, and what
-    /// it has purged.
+    /// Returns the mark last saved under `name`, or `None` if there is none.
+    ///
+    /// A mark is a named record of the store's own metadata, outside all keyspaces. Marks record
+    /// which replicas are known and how far tombstones were purged.
     fn load_mark(
         &self,
         name: &str,
     ) -> impl Future<Output = Result<Option<Bytes>, Self::Error>> + Send;
 
-    /// Replaces the mark `name`.
+    /// Durably saves `mark` (a record of the store's own metadata) under `name`, replacing any
+    /// earlier one.
     fn save_mark(
         &self,
         name: &str,
@@ -89,8 +93,8 @@ pub trait Storage: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 }
 
-/// A storage that is shared: whoever keeps a clone can look into what the store holds. It must not
-/// be written to beside the store.
+/// A shared storage. A program can keep a clone to read the store's contents, but only the store
+/// may write to it.
 impl<S: Storage> Storage for Arc<S> {
     type Error = S::Error;
 

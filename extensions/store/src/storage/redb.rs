@@ -8,8 +8,8 @@
 //!                                        redb::Database, one file
 //! ```
 //!
-//! A disk makes its caller wait, and a runtime's threads may not wait: so writes have a thread of
-//! their own, and reads a thread of the pool. This is where the crate meets the outside world.
+//! Disk I/O blocks, and an async runtime's threads must not block. So writes run on a dedicated
+//! thread, and reads on a thread pool. This module is the only one in the crate that does real I/O.
 
 mod error;
 mod held;
@@ -39,52 +39,54 @@ use held::Held;
 use layout::Reader;
 use writer::{Job, Write};
 
-/// Bytes of the file that redb keeps in memory, at most, unless [`RedbStorage::open_with`] says
-/// otherwise: the inner nodes of a few million keys. Its own default, a gibibyte, is more than a
-/// library may take.
+/// The default size of redb's page cache, in bytes; [`RedbStorage::open_with`] sets another. It
+/// holds the inner tree nodes of a few million keys. redb's own default of 1 GiB is too much for a
+/// library to take.
 pub const CACHE_LEN_DEFAULT: usize = 64 << 20;
-/// Writes that wait for the thread. Whoever comes then waits for room, so what waits is bounded by
-/// the callers' own batches.
+/// The capacity of the writer thread's queue, in writes. Further callers wait for space, so the
+/// memory of pending writes is bounded by the callers' own batches.
 const JOBS_MAX: usize = 256;
 
-/// Documents in one file, by redb, an embedded database: feature `redb`.
+/// A storage in one file of redb, an embedded database. Requires the feature `redb`.
 ///
-/// What a write's future has said `Ok` to survives `kill -9` at any moment, and, as far as the disk
-/// keeps its word about a sync, the loss of power. Writes that come while the disk is busy share
-/// the next transaction, so a hundred writers pay for one commit, not for a hundred. The file
-/// belongs to one storage at a time.
+/// A write that has returned `Ok` survives `kill -9` at any moment. It also survives power loss if
+/// the disk honours syncs. Writes that arrive while the disk is busy share the next transaction, so
+/// a hundred writers pay for one commit. Only one storage can have the file open at a time.
 ///
-/// After an error of the disk (it is full, say) the storage does nothing more until it is opened
-/// again, and every call says so: what the disk kept is known then, and not before.
-/// [`Store::close`](crate::Store::close) says how to do that while the node goes on.
+/// After a disk error, such as a full disk, every call fails until the storage is reopened, because
+/// only reopening shows which writes the disk has kept. [`Store::close`](crate::Store::close) says
+/// how to do that while the node keeps running.
 ///
-/// A start reads the whole file once and checks it, so what is damaged is an error then, and not a
-/// wrong answer later. That holds for the last commit before a crash, too: a commit has two phases,
-/// and so two syncs, or redb would take a damaged one for unfinished and drop it.
+/// Opening reads and checks the whole file, so damage is an error then and not a wrong result
+/// later. That includes the last commit before a crash. For this, each commit has two phases and
+/// two syncs; otherwise redb would treat a damaged commit as unfinished and discard it.
 ///
-/// Dropping it waits, without a runtime, until the transaction that is open is done and the file is
-/// closed.
+/// Dropping the storage blocks the thread until the open transaction is done and the file is
+/// closed. It needs no runtime.
 pub struct RedbStorage {
-    /// `None` in the simulator, where every call does its work in place.
+    /// The writer thread's queue. `None` in the simulator, where calls run on the caller's thread.
     jobs: Option<Sender<Job>>,
     lease: Option<Lease>,
-    /// Closed when nobody has the file any more.
+    /// A channel that closes when the last `Lease` is dropped, and so the file is closed. `drop`
+    /// waits on it.
     closed: Receiver<Infallible>,
     path: PathBuf,
 }
 
-/// A share of the open file.
+/// A shared handle that keeps the database file open. The storage, its writer thread and each
+/// running read hold one.
 #[derive(Clone)]
 struct Lease {
-    // In this order: who sees `closed` finds the file closed.
+    // Declared before `_open`, so that the file is closed before `RedbStorage::closed` signals it.
     database: Arc<Database>,
     _open: Sender<Infallible>,
     has_failed: Arc<AtomicBool>,
 }
 
 impl Lease {
-    /// Runs `work`, unless the disk has failed before. redb alone would still answer from its
-    /// cache, which may lack a commit that the disk has kept.
+    /// Runs `work` on the database, or returns `RedbError::Failed` if any earlier call had a disk
+    /// error. redb alone would still serve reads from its cache, which may lack a commit that the
+    /// disk has kept.
     fn run<T>(&self, work: impl FnOnce(&Database) -> Result<T, RedbError>) -> Result<T, RedbError> {
         if self.has_failed.load(Ordering::Acquire) {
             return Err(RedbError::Failed);
@@ -98,15 +100,15 @@ impl Lease {
 }
 
 impl RedbStorage {
-    /// Opens the file, and creates it if there is none. Its directory has to be there.
+    /// Opens the file at `path`, and creates it if it does not exist. Its directory must exist.
     ///
     /// # Errors
-    /// See [`RedbError`]. A file that is refused is left as it is.
+    /// See [`RedbError`]. A file that is refused is not modified.
     pub async fn open(path: impl Into<PathBuf>) -> Result<Self, RedbError> {
         Self::open_with(path, CACHE_LEN_DEFAULT).await
     }
 
-    /// [`RedbStorage::open`] with so many bytes of the file in memory, at most.
+    /// Opens the file like [`RedbStorage::open`], with a page cache of at most `cache_len` bytes.
     ///
     /// # Errors
     /// As [`RedbStorage::open`].
@@ -133,7 +135,8 @@ impl RedbStorage {
         .await
     }
 
-    /// Takes a database into use, if it has opened.
+    /// Builds the storage from the result of opening the database, and starts its writer thread.
+    /// Fails if opening failed or the file is not a store of this format.
     fn start(opened: Result<Database, DatabaseError>, path: PathBuf) -> Result<Self, RedbError> {
         let mut storage = Self::without_threads(opened.map_err(RedbError::at_open)?, path)?;
         storage.jobs = storage.lease.clone().map(|it| writer::start(it, JOBS_MAX)).transpose()?;
@@ -168,7 +171,8 @@ impl RedbStorage {
     ) -> Result<T, RedbError> {
         let lease = self.lease.clone().expect("taken by `drop` alone");
         let read = move || {
-            // The transaction before the lease, which is to be the last of the file.
+            // The read transaction must end before the lease is dropped, because dropping the last
+            // lease signals that the file is closed.
             let read = lease.run(|database| read(&Reader::new(database)?));
             drop(lease);
             read
@@ -226,7 +230,7 @@ impl Drop for RedbStorage {
     fn drop(&mut self) {
         self.jobs = None;
         self.lease = None;
-        // Nothing is ever sent: it ends when the last share is gone.
+        // Nothing is ever sent, so this blocks until the last `Lease` is dropped.
         let closed: Result<Infallible, _> = self.closed.recv_blocking();
         debug_assert!(closed.is_err());
     }
@@ -240,29 +244,30 @@ impl fmt::Debug for RedbStorage {
 
 fn builder(cache_len: usize) -> Builder {
     let mut builder = Database::builder();
-    // All of the file is read at a start, and checked. Otherwise what is damaged shows as a wrong
-    // answer later, or a panic.
+    // Read and check the whole file on opening. Otherwise damage would show later as a wrong result
+    // or a panic.
     builder.set_cache_size(cache_len).set_check_integrity_on_open(true);
     builder
 }
 
-/// Makes an empty store beside `path`, and gives it that name when it is whole: a process that is
-/// killed on the way leaves nothing there that the next start would stumble over.
+/// Creates an empty store under a temporary name and then moves it to `path`, so that a killed
+/// process leaves no partial file there. If another opener creates `path` first, its file is kept,
+/// provided that the file system has hard links.
 fn create(path: &Path) -> Result<(), RedbError> {
-    /// Makes names of one process differ.
+    /// A counter that makes temporary file names unique within this process.
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let mut new = path.as_os_str().to_owned();
     new.push(format!(".new.{}.{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed)));
-    // Of an earlier process with the same number.
+    // An earlier process with the same process id may have left a file of this name.
     ignore_missing(fs::remove_file(&new))?;
     let database = builder(0).create(&new).map_err(RedbError::at_open)?;
     layout::prepare(&database)?;
     drop(database);
     match fs::hard_link(&new, path) {
         Ok(()) => {}
-        // Somebody else was faster; a rename would take the file from under them.
+        // Another opener created the file first. A rename would replace the file that it is using.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-        // Not every file system has links.
+        // Not every file system supports hard links.
         Err(_) => fs::rename(&new, path)?,
     }
     ignore_missing(fs::remove_file(&new))?;
@@ -276,10 +281,11 @@ fn ignore_missing(done: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// A new file survives the loss of power only once its directory has been synced too.
+/// Syncs the directory that contains `path`, so that a newly created file survives power loss. Does
+/// nothing on systems other than Unix.
 fn sync_directory_of(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    // Elsewhere a directory cannot be opened to be synced.
+    // Only Unix can open a directory to sync it.
     if cfg!(unix) { fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all() } else { Ok(()) }
 }
 

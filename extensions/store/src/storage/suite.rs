@@ -15,11 +15,10 @@
 //! futures_lite::future::block_on(suite::run(&mut Memory::default()));
 //! ```
 //!
-//! A case that fails panics and names what does not hold. That the cases can fail is tested too:
-//! `tests/suite.rs` breaks a storage in one way after the other.
+//! A failing case panics with the property that was violated. `tests/suite.rs` checks that the
+//! cases can fail, by running them on storages with deliberate bugs.
 //!
-//! What it is not: a test of what survives the loss of power, which only the storage's own author
-//! can pull.
+//! The suite does not test power loss. The author of a storage has to test that.
 
 mod contents;
 mod merging;
@@ -37,17 +36,17 @@ pub trait Factory {
     /// The storage under test.
     type Storage: Storage;
 
-    /// Opens the storage `name`, as a process does that starts: empty the first time, and with all
-    /// that was done to it afterwards. The suite has dropped what it had of `name` before it
-    /// asks again.
+    /// Opens the storage called `name`, as a starting process would. It is empty the first time,
+    /// and later contains everything written to it. The suite drops its previous storage of that
+    /// name before it calls this again.
     fn open(&mut self, name: &str) -> impl Future<Output = Self::Storage>;
 }
 
-/// Runs every case, each on a storage of its own, and opens each a second time to see that nothing
-/// was lost.
+/// Runs every test case, each on a fresh storage from `factory`. Most cases also reopen their
+/// storage to check that nothing was lost.
 ///
 /// # Panics
-/// When something does not hold.
+/// If the storage fails a case.
 pub async fn run(factory: &mut impl Factory) {
     contents::an_empty_one_is_empty(factory).await;
     contents::what_is_merged_is_there(factory).await;
@@ -61,13 +60,13 @@ pub async fn run(factory: &mut impl Factory) {
     merging::only_the_exact_version_is_purged(factory).await;
 }
 
-/// A write at `stamp` by `node`.
+/// Returns a document with `value`, written at timestamp `stamp` by `node`.
 fn written(stamp: u64, node: u64, value: &[u8]) -> Document {
     let version = version(stamp, node);
     Document { version, value: Some(Bytes::copy_from_slice(value)) }
 }
 
-/// A delete at `stamp` by `node`.
+/// Returns the tombstone of a delete at timestamp `stamp` by `node`.
 fn deleted(stamp: u64, node: u64) -> Document {
     Document { version: version(stamp, node), value: None }
 }
@@ -95,7 +94,8 @@ async fn keyspaces(storage: &impl Storage) -> Vec<String> {
     storage.keyspaces().await.unwrap_or_else(|error| panic!("keyspaces: {error}"))
 }
 
-/// All documents of a keyspace by a scan in steps of `step`, and what is stored for each.
+/// Returns all documents of `keyspace`, scanned in pages of `step` entries. Panics if the scan is
+/// out of order or disagrees with `get`.
 async fn contents(storage: &impl Storage, keyspace: &str, step: usize) -> Vec<(Key, Document)> {
     let mut all = Vec::new();
     let mut after: Option<Key> = None;

@@ -1,21 +1,21 @@
-//! [`RedbError`].
+//! [`RedbError`], and its conversions from redb's errors.
 
 use std::fmt;
 use std::io;
 use std::sync::Arc;
 
-/// Why a [`RedbStorage`](super::RedbStorage) did not open, or a call of it failed.
+/// The error from opening or calling a [`RedbStorage`](super::RedbStorage).
 ///
-/// Writes that share a transaction share its error, so it is cheap to clone.
+/// It is cheap to clone, because all writes of a failed transaction get the same error.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum RedbError {
     /// Another process, or this one, has the file open.
     InUse,
-    /// The file is no store's: it is not redb's, or another program keeps other things in it. They
-    /// were not touched.
+    /// The file is not a store: it is not a redb database, or it holds another program's data. It
+    /// was not modified.
     NotAStore,
-    /// The file is of another version of the store's format. It was not touched.
+    /// The file has another version of the store's format. It was not modified.
     Format {
         /// The format version found in the file.
         found: u64,
@@ -27,24 +27,25 @@ pub enum RedbError {
         /// The version of redb's format that the file states.
         found: u8,
     },
-    /// What is in the file contradicts itself.
+    /// The file is damaged. The text describes the inconsistency.
     Corrupt(Arc<str>),
-    /// The disk said no: it is full, or gone. Whether the write is in the file is known once it is
-    /// opened again.
+    /// A disk operation failed, for example because the disk is full or gone. Only reopening the
+    /// storage shows whether a failed write reached the file.
     Io(Arc<io::Error>),
-    /// An earlier call had an error of the disk: open the storage again.
+    /// An earlier call had a disk error. All calls fail until the storage is reopened.
     Failed,
-    /// The thread that writes is gone.
+    /// The writer thread has ended, so the storage cannot write.
     Stopped,
-    /// Anything else that redb says.
+    /// Any other error from redb.
     Other(Arc<redb::Error>),
 }
 
 impl RedbError {
-    /// Of what went wrong at opening.
+    /// Converts an error from opening the database. A file that is not a redb database gives
+    /// `NotAStore`.
     pub(super) fn at_open(error: redb::DatabaseError) -> Self {
         match redb::Error::from(error) {
-            // So redb says that its magic number is not there.
+            // redb reports a missing magic number as `InvalidData`.
             redb::Error::Io(error) if error.kind() == io::ErrorKind::InvalidData => Self::NotAStore,
             error => error.into(),
         }
@@ -56,7 +57,7 @@ impl From<redb::Error> for RedbError {
         match error {
             redb::Error::DatabaseAlreadyOpen | redb::Error::LockProtocolMismatch => Self::InUse,
             redb::Error::UpgradeRequired(found) => Self::RedbFormat { found },
-            // redb reports a later format as damage, and only its words tell the two apart.
+            // redb reports a newer format as corruption. Only the message tells the two apart.
             redb::Error::Corrupted(what) => what
                 .strip_prefix("Expected file format version")
                 .and_then(|rest| rest.rsplit(' ').next()?.parse().ok())
@@ -66,7 +67,7 @@ impl From<redb::Error> for RedbError {
                 ),
             redb::Error::Io(error) => error.into(),
             redb::Error::PreviousIo => Self::Failed,
-            // The store makes its tables when it makes the file.
+            // A store's file has all its tables from its creation, so this file is not one.
             redb::Error::TableDoesNotExist(_)
             | redb::Error::TableTypeMismatch { .. }
             | redb::Error::TypeDefinitionChanged { .. }
@@ -82,7 +83,7 @@ impl From<io::Error> for RedbError {
     }
 }
 
-/// redb has an error type a function; each turns into the one above.
+/// Implements `From` for each of redb's specific error types, by way of `redb::Error`.
 macro_rules! from_redb {
     ($($error:ident)*) => {
         $(impl From<redb::$error> for RedbError {

@@ -9,11 +9,13 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use redb::{BackendError, StorageBackend};
 
-/// A backend whose changes wait in memory until [`Held::release`].
+/// A redb backend that buffers all changes in memory until [`Held::release`], so that a file that
+/// turns out not to be a store stays unmodified. Reads see the buffered changes.
 #[derive(Clone, Debug)]
 pub(super) struct Held {
     below: Arc<dyn StorageBackend>,
-    /// `None` once they were released.
+    /// The buffered changes, oldest first. `None` after `release`, when changes go straight to the
+    /// file.
     changes: Arc<RwLock<Option<Vec<Change>>>>,
 }
 
@@ -29,7 +31,7 @@ impl Held {
         Self { below: Arc::new(below), changes: Arc::new(RwLock::new(Some(Vec::new()))) }
     }
 
-    /// Makes the changes in their order, with their syncs, and lets all later ones through.
+    /// Applies the buffered writes, resizes and syncs to the file in order, and stops buffering.
     pub(super) fn release(&self) -> io::Result<()> {
         let mut changes = self.changes.write().unwrap_or_else(PoisonError::into_inner);
         for change in changes.iter().flatten() {
@@ -47,7 +49,8 @@ impl Held {
         self.changes.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps a change for later, and returns whether it did.
+    /// Buffers the change that `change` builds and returns `true`. After `release` it returns
+    /// `false`, and the caller must apply the change to the file itself.
     fn hold(&self, change: impl FnOnce() -> Change) -> bool {
         if self.changes().is_none() {
             return false;
@@ -66,7 +69,7 @@ fn len_after(len: u64, changes: &[Change]) -> u64 {
     })
 }
 
-/// Returns how many of `len` bytes from `offset` on lie before `end`.
+/// Returns how many of the `len` bytes that start at `offset` lie before the position `end`.
 fn before(end: u64, offset: u64, len: usize) -> usize {
     usize::try_from(end.saturating_sub(offset)).map_or(len, |count| count.min(len))
 }

@@ -1,7 +1,7 @@
-//! What is where in the file: four tables, read by [`Reader`] and written by [`Tables`].
+//! The layout of the file: four tables, read by [`Reader`] and written by [`Tables`].
 //!
-//! Versions and values are apart, so that the scan at a start, and the look before a write, do not
-//! read values.
+//! Versions and values are in separate tables, so that the scan at startup and the version check
+//! before a write read no values.
 
 use std::ops::Bound;
 
@@ -15,23 +15,25 @@ use super::error::RedbError;
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
 
-/// The version of this layout, in the table [`HEAD`].
+/// The version of this file layout, stored in the table [`HEAD`].
 pub(super) const FORMAT: u64 = 1;
 
-/// Keyspace and key, in this order.
+/// The table key of a document: its keyspace's name, then its key.
 type Place = (&'static str, &'static [u8]);
-/// Stamp, node, and whether it is a tombstone.
+/// A document's row in the versions table: its timestamp, its writer's node id, and whether it is a
+/// tombstone.
 type StoredVersion = (u64, u64, bool);
 
 const HEAD: TableDefinition<'static, &str, u64> = TableDefinition::new("chinwag-store");
 const VERSIONS: TableDefinition<'static, Place, StoredVersion> = TableDefinition::new("versions");
-/// Of those that are no tombstones.
+/// The table of document values. A tombstone (a deleted key) has no row here.
 const VALUES: TableDefinition<'static, Place, &[u8]> = TableDefinition::new("values");
 const MARKS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("marks");
 
 const FORMAT_ENTRY: &str = "format";
 
-/// Makes the tables of a new file, and looks whether this layout is that of an old one.
+/// Creates the store's tables in an empty database, or checks the format version of an existing
+/// one. Fails if the version differs or the tables belong to another program.
 pub(super) fn prepare(database: &Database) -> Result<(), RedbError> {
     let reads = database.begin_read()?;
     let mut tables = reads.list_tables()?;
@@ -52,7 +54,7 @@ pub(super) fn prepare(database: &Database) -> Result<(), RedbError> {
     Ok(writes.commit()?)
 }
 
-/// The file at one moment.
+/// A read-only snapshot of the store's tables, from one read transaction.
 pub(super) struct Reader {
     versions: ReadOnlyTable<Place, StoredVersion>,
     values: ReadOnlyTable<Place, &'static [u8]>,
@@ -69,14 +71,15 @@ impl Reader {
         })
     }
 
-    /// Jumps from the first key of one keyspace to the first past all of it.
+    /// Returns the sorted names of the keyspaces. It seeks past each keyspace, so it reads one row
+    /// per name.
     pub(super) fn keyspaces(&self) -> Result<Vec<String>, RedbError> {
         let mut names: Vec<String> = Vec::new();
         let mut from = String::new();
         while let Some(first) = self.versions.range((from.as_str(), &[][..])..)?.next() {
             let (place, _) = first?;
             let name = place.value().0.to_owned();
-            // The next name there can be.
+            // The smallest string greater than `name`.
             from = name.clone() + "\0";
             names.push(name);
         }
@@ -126,7 +129,7 @@ impl Reader {
     }
 }
 
-/// The tables of a transaction that writes.
+/// The store's tables, opened in one write transaction.
 pub(super) struct Tables<'a> {
     versions: Table<'a, Place, StoredVersion>,
     values: Table<'a, Place, &'static [u8]>,

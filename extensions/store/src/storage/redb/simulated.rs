@@ -1,4 +1,4 @@
-//! [`RedbStorage`] on a disk of the simulator: the same file, and no thread.
+//! [`RedbStorage`] on a simulated disk, with the same file format but no threads.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,11 @@ use super::held::Held;
 use super::{CACHE_LEN_DEFAULT, RedbError, RedbStorage, builder, layout};
 
 impl RedbStorage {
-    /// [`RedbStorage::open`] on a disk of the simulator: feature `sim`.
+    /// Opens the file like [`RedbStorage::open`], but on a simulated disk. Requires the feature
+    /// `sim`.
     ///
-    /// A simulation has one thread, so every call does its work in place. Each write is a
-    /// transaction of its own, and a slow disk blocks the whole process.
+    /// A simulation has one thread, so every call does its work on the caller's thread. Each write
+    /// is a transaction of its own, and a slow disk blocks the whole process.
     ///
     /// # Errors
     /// As [`RedbStorage::open`].
@@ -22,7 +23,7 @@ impl RedbStorage {
         if !disk.exists(&path)? {
             create(disk, &path)?;
         }
-        // At every start: the process that created the file may have died before this.
+        // Sync at every start: the process that created the file may have died before syncing it.
         disk.sync_dir(path.parent().unwrap_or(Path::new("")))?;
         let held = Held::new(Backend::new(disk.open(&path)?)?);
         if held.len()? == 0 {
@@ -34,7 +35,8 @@ impl RedbStorage {
     }
 }
 
-/// Makes an empty store, and gives it its name when it is whole.
+/// Creates an empty store under a temporary name and then renames it to `path`, so that a crash
+/// leaves no partial file there.
 fn create(disk: &Disk, path: &Path) -> Result<(), RedbError> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
@@ -46,7 +48,7 @@ fn open(backend: impl StorageBackend) -> Result<Database, RedbError> {
     builder(CACHE_LEN_DEFAULT).create_with_backend(backend).map_err(RedbError::at_open)
 }
 
-/// A file whose lock this process holds.
+/// A redb backend on a simulated file, which this process has locked.
 #[derive(Debug)]
 struct Backend(File);
 

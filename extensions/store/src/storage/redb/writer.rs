@@ -1,4 +1,4 @@
-//! The thread that writes: whatever waits becomes one transaction.
+//! The writer thread, which commits the queued writes together in one transaction.
 
 use std::thread;
 
@@ -12,11 +12,11 @@ use super::layout::Tables;
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 
-/// Bytes of values in one transaction, before further jobs wait for the next: what a transaction
-/// holds in memory, and how long the first of its jobs waits for the others.
+/// The bytes of values at which a transaction takes no further jobs. It bounds a transaction's
+/// memory, and how long its first job waits for the others.
 const GROUP_LEN_MAX: usize = 16 << 20;
 
-/// A write, and who waits for it.
+/// A write queued for the writer thread, with the channel that returns its result to the caller.
 pub(super) struct Job {
     pub(super) write: Write,
     pub(super) answers: Sender<Result<(), RedbError>>,
@@ -29,7 +29,8 @@ pub(super) enum Write {
 }
 
 impl Write {
-    /// Bytes of values.
+    /// Returns the bytes of document values, or of the mark, that this write stores. Keys do not
+    /// count.
     fn len(&self) -> usize {
         match self {
             Self::Merge { documents, .. } => documents
@@ -51,10 +52,11 @@ impl Write {
     }
 }
 
-/// Starts the thread. It ends when the last sender is gone and every job that was sent is done.
+/// Starts the writer thread and returns the sender of its queue, which holds `jobs_max` jobs. The
+/// thread ends when all senders are dropped and the queue is empty.
 pub(super) fn start(lease: Lease, jobs_max: usize) -> Result<Sender<Job>, RedbError> {
     let (sends, jobs) = async_channel::bounded(jobs_max);
-    // A thread, since no `Runtime` has work that blocks. It lives as long as the storage does.
+    // A dedicated thread, because `Runtime` cannot run blocking work. It ends with the storage.
     thread::Builder::new().name("chinwag-redb".to_owned()).spawn(move || run(&lease, &jobs))?;
     Ok(sends)
 }
@@ -64,13 +66,14 @@ fn run(lease: &Lease, jobs: &Receiver<Job>) {
         let group = gather(first, jobs);
         let done = lease.run(|database| commit(database, &group));
         for job in group {
-            // Nobody waits any more: it is done all the same.
+            // Sending fails if the caller has stopped waiting. The write's outcome stands anyway.
             let _ = job.answers.try_send(done.clone());
         }
     }
 }
 
-/// The first job and those that wait behind it, but for those that nobody waits for.
+/// Returns the jobs for one transaction: `first` and the jobs already queued, until their values
+/// reach `GROUP_LEN_MAX` bytes. Discards jobs whose callers have stopped waiting.
 fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
     let mut len = 0;
     let mut group = Vec::new();
@@ -85,14 +88,14 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
     group
 }
 
-/// All of them or, when one fails, none: what makes one fail is the disk, which none of the others
-/// has fared better with.
+/// Commits all jobs of `group` in one transaction. If one job fails, none is committed: the cause
+/// is the disk, so the others would fail too.
 pub(super) fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
     if group.is_empty() {
         return Ok(());
     }
     let mut writes = database.begin_write()?;
-    // After a crash, redb silently rolls back a damaged commit of one phase.
+    // After a crash, redb would silently roll back a damaged one-phase commit.
     writes.set_two_phase_commit(true);
     {
         let mut tables = Tables::open(&writes)?;

@@ -1,4 +1,4 @@
-//! What is put in is there, and where it was put.
+//! Cases that check that documents and marks are read back as they were written.
 
 use chinwag::Bytes;
 
@@ -45,7 +45,7 @@ pub(super) async fn what_is_merged_is_there(factory: &mut impl Factory) {
 
 pub(super) async fn keyspaces_are_apart(factory: &mut impl Factory) {
     let storage = factory.open("apart").await;
-    // Names that run together where keys are joined to them without care.
+    // These names collide if a storage simply concatenates keyspace and key.
     let names = ["", "a", "a\0", "ab", "b", "é"];
     for (at, name) in names.iter().enumerate() {
         let document = written(at as u64 + 1, 1, name.as_bytes());

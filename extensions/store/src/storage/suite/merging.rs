@@ -1,4 +1,5 @@
-//! A merge keeps the maximum, and a purge takes exactly what it names.
+//! Cases that check that a merge keeps the greatest version, and that a purge removes only the
+//! exact versions given.
 
 use std::pin::pin;
 
@@ -10,7 +11,7 @@ use crate::model::key::Key;
 
 pub(super) async fn the_greater_version_stays(factory: &mut impl Factory) {
     let key = Key::from(1);
-    // What is stored, what is merged, what is there then.
+    // Each case is the stored document, the merged document, and the expected result.
     let cases = [
         (written(5, 1, b"a"), written(6, 1, b"b"), written(6, 1, b"b")),
         (written(6, 1, b"a"), written(5, 1, b"b"), written(6, 1, b"a")),
@@ -21,7 +22,7 @@ pub(super) async fn the_greater_version_stays(factory: &mut impl Factory) {
         (deleted(6, 1), written(5, 1, b"a"), deleted(6, 1)),
         (deleted(5, 1), written(6, 1, b"a"), written(6, 1, b"a")),
         (written(5, 1, b"a"), written(5, 1, b"a"), written(5, 1, b"a")),
-        // Stamps are unsigned, and ids too.
+        // Timestamps and node ids compare as unsigned numbers.
         (written(1, 1, b"a"), written(u64::MAX, 1, b"b"), written(u64::MAX, 1, b"b")),
         (written(5, u64::MAX, b"a"), written(5, 1, b"b"), written(5, u64::MAX, b"a")),
         (written(255, 1, b"a"), written(256, 1, b"b"), written(256, 1, b"b")),
@@ -46,7 +47,7 @@ pub(super) async fn the_greater_version_stays(factory: &mut impl Factory) {
     }
 }
 
-/// Every order of the same writes, in one merge or in several, gives the same.
+/// Checks that the same writes give the same contents in any order, in one merge or in several.
 pub(super) async fn the_order_of_merges_does_not_matter(factory: &mut impl Factory) {
     let writes = [
         (Key::from(1), written(5, 1, b"a")),
@@ -111,8 +112,8 @@ pub(super) async fn only_the_exact_version_is_purged(factory: &mut impl Factory)
     drop(storage);
     let storage = factory.open("purge").await;
     assert_eq!(contents(&storage, "k", 2).await, want, "opened again");
-    // What was purged is as if never written: an older write comes in again, which is for the store
-    // to prevent.
+    // A purged key leaves no trace, so the storage accepts an older write again. Preventing that is
+    // the store's job.
     merge(&storage, "k", vec![(Key::from(1), written(4, 1, b"old"))]).await;
     assert_eq!(get(&storage, "k", &[Key::from(1)]).await, [Some(written(4, 1, b"old"))]);
 }
