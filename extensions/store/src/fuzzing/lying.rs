@@ -25,14 +25,15 @@ mod tests;
 
 pub use honest::Honest;
 
-/// The liar speaks of as many keys, `0..KEYS`. It never deletes them.
+/// The number of keys, `0..KEYS`, that the lying replica writes but never deletes.
 pub const KEYS: u64 = 6;
-/// The first of three keys that it deletes, too: whoever purges has work.
+/// The first of three consecutive keys that the lying replica also deletes, so that there are
+/// tombstones to purge.
 const DELETED_KEYS: u64 = 100;
-/// Time between two of its questions.
+/// The pause between two requests of the lying replica.
 const QUESTION_EVERY: Duration = Duration::from_millis(40);
 const HOUR: Duration = Duration::from_secs(3_600);
-/// How long it waits for an answer.
+/// How long the lying replica waits for the reply to a request.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 fn deleted_key(at: u64) -> Vec<u8> {
@@ -43,16 +44,19 @@ fn is_deleted(key: &[u8]) -> bool {
     (0..3).any(|at| key == deleted_key(at))
 }
 
-/// A replica of which every answer is drawn, and every question, too.
+/// A fake replica that sends random requests and replies, to test that honest replicas survive bad
+/// input.
 #[derive(Clone)]
 struct Liar(Arc<Mutex<Lies>>);
 
-/// Draws a number below the one that it is given.
+/// A source of random choices: given `n`, it returns a number in `0..n`.
 type Draw = Box<dyn FnMut(u64) -> u64 + Send>;
 
 impl Liar {
-    /// Makes `node` a replica, as all others see it, that answers what `draw` says: a number below
-    /// the one that it is given. `honest` are those whom it asks and speaks of.
+    /// Makes `node` appear as a replica and answer the store's requests with random replies.
+    ///
+    /// `draw(n)` supplies each random choice, in `0..n`. `honest` lists the real replicas, to which
+    /// the liar later sends requests.
     fn join(
         node: &Node,
         honest: impl IntoIterator<Item = NodeId>,
@@ -67,7 +71,7 @@ impl Liar {
         Ok(liar)
     }
 
-    /// Asks questions, too, from now on.
+    /// Spawns a task that keeps sending random requests to the honest replicas.
     fn speak(&self, node: &Node) {
         let (liar, speaker) = (self.clone(), node.clone());
         node.spawn(async move {
@@ -78,7 +82,7 @@ impl Liar {
         });
     }
 
-    /// Sends one message, whatever it is, to one honest replica.
+    /// Sends one random request to a random honest replica, and ignores the reply.
     async fn ask(&self, node: &Node) {
         let (to, what, keyspace) = self.draw(|lies| {
             lies.wall = node.now().wall;
@@ -107,7 +111,8 @@ impl Liar {
         };
     }
 
-    /// Draws a lie, and holds nothing while it is sent.
+    /// Runs `draw` on the locked generator and returns its result. The lock is released on return,
+    /// so it is not held while a message is sent.
     fn draw<T>(&self, draw: impl FnOnce(&mut Lies) -> T) -> T {
         draw(&mut lock(&self.0))
     }
@@ -145,7 +150,8 @@ impl Lies {
         }
     }
 
-    /// A time about now, or about the bounds.
+    /// Returns a random raw timestamp near the current time, or near the limits of 12 and 24 hours
+    /// ahead that receivers enforce.
     fn stamp(&mut self) -> u64 {
         let ahead = [0, 1, 11, 12, 13, 23, 24, 25][self.index(8)];
         let micros = later(self.wall, HOUR * ahead).micros();
@@ -193,14 +199,16 @@ impl Lies {
     }
 
     fn version(&mut self) -> (StampClaim, u64) {
-        // Half of them are such that they are taken, and then win.
+        // Half of the timestamps are plausible, so that receivers may accept them and they win.
         let stamp = if self.is() { self.stamp() } else { self.number() };
         (stamp.into(), self.node())
     }
 
-    /// Of one version there is one value: two of them are a lie that no replica can see
-    /// (docs/protocol.md §6.6.3). Only keys that users delete are deleted by the liar: of the
-    /// others an honest replica has something in the end.
+    /// Returns a random document. Its value is derived from its version, because replicas cannot
+    /// detect two values under one version (docs/protocol.md §6.6.3).
+    ///
+    /// Only the three keys from `DELETED_KEYS` on get tombstones, so the test can require that the
+    /// other keys survive.
     fn doc(&mut self) -> Doc {
         let raw = if self.is() { self.stamp() } else { self.number() };
         let (key, node) = (self.key(), self.node());
@@ -210,7 +218,7 @@ impl Lies {
         Doc { key, stamp: raw.into(), node, value }
     }
 
-    /// A tombstone of a key that users delete.
+    /// Returns a random version of one of the three deletable keys, to be sent as a tombstone.
     fn deleted(&mut self) -> Named {
         let named = self.named();
         if is_deleted(&named.key) { named } else { Named { key: deleted_key(0), ..named } }
@@ -227,7 +235,7 @@ impl Lies {
 
     fn roster(&mut self) -> LedgerClaim {
         if self.is() {
-            // Within all bounds, and a lie all the same.
+            // A false claim that passes every bounds check.
             let stamp = self.stamp().min(later(self.wall, HOUR).get());
             let generation = 1 + self.below(9);
             let lie = AbsenceClaim { generation: generation.into(), horizon: stamp.into() };
@@ -248,7 +256,8 @@ impl Lies {
         }
     }
 
-    /// Any phase with any leavers, perhaps cut short.
+    /// Returns a random `store` header, possibly truncated: a byte for the sender's phase, then the
+    /// ids of replicas that have supposedly left.
     fn header(&mut self) -> Vec<u8> {
         let mut header = vec![b"jfe111"[self.index(6)]];
         header.extend(self.some(3, Self::node).into_iter().flat_map(u64::to_le_bytes));

@@ -14,24 +14,28 @@ use crate::{Document, Key, Keyspace, MemoryStorage, Store, StoreExtension, Versi
 
 const MOMENT: Duration = Duration::from_millis(50);
 const SECOND: Duration = Duration::from_secs(1);
-/// So often a key is tried: the liar may have written it at the end of what clocks allow.
+/// The maximum number of attempts to write one key. A write can fail for a while if the lying
+/// replica gave the key the latest timestamp that receivers accept.
 const TRIES: usize = 30;
 
-/// Replicas that follow the protocol, and the writes that they have acknowledged to their users.
+/// A test cluster of real replicas beside one lying replica, with a record of the writes that they
+/// have acknowledged.
 pub struct Honest {
     pub(crate) stores: Vec<Store>,
-    /// One of their nodes, for its clock.
+    /// The node of one honest replica, used to read the time and to sleep.
     node: Node,
-    /// Of each key the latest write that was acknowledged.
+    /// The version and value of each key's newest acknowledged write. The value is `None` for a
+    /// delete.
     acknowledged: BTreeMap<u64, (Version, Option<Bytes>)>,
 }
 
 impl Honest {
-    /// Opens a store on each of `nodes` but the one at `lying`, which says what `draw` draws: a
-    /// number below the one that it is given. Ready once all know each other.
+    /// Starts a lying replica on `nodes[lying]` and a real store on every other node. Returns once
+    /// each store sees all other replicas. `draw(n)` supplies each of the liar's random choices, in
+    /// `0..n`.
     ///
     /// # Panics
-    /// If they do not.
+    /// If the stores do not see all replicas within 30 seconds.
     pub async fn beside_a_liar(
         mut nodes: Vec<Node>,
         lying: usize,
@@ -47,7 +51,8 @@ impl Honest {
                 .purge_after(2 * SECOND);
             stores.push(node.add_extension(extension).await.expect("the node has no store"));
         }
-        // The only voter of a store may erase it, so the honest replicas found the store.
+        // A store's only voter could erase it, so the honest replicas form the store before the
+        // liar joins.
         for store in &stores {
             store.ready().await.expect("the node runs");
         }
@@ -66,7 +71,8 @@ impl Honest {
         self.stores[at].keyspace("k").expect("a name")
     }
 
-    /// A user of the replica at `at` writes, or deletes if there is no value.
+    /// Writes `value` to `key` through the honest replica with index `at`, or deletes the key if
+    /// `value` is `None`. Records the write for later checks if it succeeds.
     pub async fn write(&mut self, at: usize, key: u64, value: Option<Bytes>, level: Consistency) {
         let keyspace = self.keyspace(at);
         let written = match value.clone() {
@@ -80,10 +86,11 @@ impl Honest {
         }
     }
 
-    /// Waits until all have the same.
+    /// Waits until all honest replicas hold the same documents, then checks that no acknowledged
+    /// write is lost.
     ///
     /// # Panics
-    /// If they stay different for a minute, or have lost what was acknowledged.
+    /// If the replicas still differ after a minute, or have lost an acknowledged write.
     pub async fn become_equal(&self) {
         let until = self.node.now().mono + 60 * SECOND;
         loop {
@@ -99,8 +106,8 @@ impl Honest {
         }
     }
 
-    /// What was acknowledged is there, or something newer; of a key that is deleted, perhaps
-    /// nothing.
+    /// Asserts that `held` contains each acknowledged write or a newer version. A key from
+    /// `DELETED_KEYS` on may be missing, because it may have been deleted and purged.
     fn check_kept(&self, held: &BTreeMap<Key, Document>) {
         for (key, (version, value)) in &self.acknowledged {
             let Some(document) = held.get(&Key::from(*key)) else {
@@ -114,10 +121,11 @@ impl Honest {
         }
     }
 
-    /// Writes each key on each replica.
+    /// Checks that the store still accepts writes, by writing each key of `0..KEYS` through each
+    /// honest replica at `Quorum`.
     ///
     /// # Panics
-    /// If one takes no more writes.
+    /// If a write still fails after `TRIES` attempts.
     pub async fn take_writes(&self) {
         for at in 0..self.stores.len() {
             for key in 0..KEYS {
@@ -132,7 +140,7 @@ impl Honest {
     }
 }
 
-/// What a replica itself has, tombstones included.
+/// Returns the documents and tombstones of the test keyspace in the local storage of `store`.
 async fn contents(store: &Store) -> BTreeMap<Key, Document> {
     let replica = &store.shared.replica;
     let entries = replica.scan("k", None, usize::MAX).await.expect("it is in memory");
@@ -141,7 +149,7 @@ async fn contents(store: &Store) -> BTreeMap<Key, Document> {
     keys.into_iter().zip(got).filter_map(|(key, document)| Some((key, document?))).collect()
 }
 
-/// The latest document of each key.
+/// Merges the replicas' contents in `held`, and returns the newest document of each key.
 fn latest(held: Vec<BTreeMap<Key, Document>>) -> BTreeMap<Key, Document> {
     let mut latest = BTreeMap::<Key, Document>::new();
     for (key, document) in held.into_iter().flatten() {
@@ -152,8 +160,9 @@ fn latest(held: Vec<BTreeMap<Key, Document>>) -> BTreeMap<Key, Document> {
     latest
 }
 
-/// A document at the end of what receivers allow is not sent on yet (docs/protocol.md §6.2.3), so
-/// the replicas may differ in it.
+/// Returns whether all replicas' contents in `held` are equal. Ignores a key with a timestamp more
+/// than `STAMP_SENT_MAX` ahead of `wall`, because replicas do not forward such a document yet
+/// (docs/protocol.md §6.2.3).
 fn are_equal(held: &[BTreeMap<Key, Document>], wall: WallTime) -> bool {
     let latest = later(wall, STAMP_SENT_MAX);
     let waits =
