@@ -4,11 +4,11 @@
 //!
 //! # Where to look
 //!
-//! [`StoreExtension`] is added to a node and has the settings. It gives a [`Store`], whose
-//! [`Keyspace`]s are read and written at a [`Consistency`]. [`rules`] says what is promised.
+//! Configure a [`StoreExtension`] and add it to a node to get a [`Store`]. Read and write the
+//! store's [`Keyspace`]s at a [`Consistency`] level. [`rules`] lists the guarantees.
 #![forbid(unsafe_code)]
 
-/// What the store promises, rule by rule.
+/// The guide to the store and its guarantees.
 #[doc = include_str!("../docs/store.md")]
 pub mod rules {}
 
