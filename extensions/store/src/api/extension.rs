@@ -1,4 +1,4 @@
-//! [`StoreExtension`]: the store as it is added to a node.
+//! [`StoreExtension`]: configures a replica and starts it on a node.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! [`Keyspace`]: documents of one name, and what users do with them.
+//! [`Keyspace`]: reads and writes a named set of documents.
 
 mod looking;
 mod reading;

@@ -1,4 +1,4 @@
-//! [`Store`]: what users hold of a replica.
+//! [`Store`]: the user's handle to a replica.
 
 use std::collections::BTreeMap;
 use std::fmt;

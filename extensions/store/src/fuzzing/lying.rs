@@ -1,5 +1,6 @@
-//! [`Liar`]: a replica that lies in every field of every message (docs/protocol.md §6.6). What it
-//! says is drawn: from a seed in the tests here, from a fuzzer's bytes in the target `store_lies`.
+//! [`Liar`]: a fake replica that sends arbitrary values in every field of every message
+//! (docs/protocol.md §6.6). The values come from a seed in the tests here, and from the fuzzer's
+//! input in the target `store_lies`.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! [`Config`]: how often and how long.
+//! [`Config`]: the settings of a replica.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! [`Key`]: what a document is found by.
+//! [`Key`]: the name of a document within a keyspace.
 
 use std::borrow::Borrow;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! [`Range`]: all hashes of keys that begin with the same bits, and the hashes themselves.
+//! [`Range`]: a node of the Merkle tree over key hashes, and the hash functions of that tree.
 
 use chinwag::protocol::id::fnv1a;
 use chinwag::protocol::rng::mix;

@@ -1,4 +1,4 @@
-//! [`Stats`]: what a replica has counted.
+//! [`Stats`]: the counters of a replica.
 
 /// A replica's current key counts, and its counters since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! [`AnyStorage`]: a [`Storage`] whose type is forgotten, so that stores have no type parameter.
+//! [`AnyStorage`]: a type-erased [`Storage`], so that a store needs no type parameter.
 
 use std::any::Any;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! [`Honest`]: replicas with users beside a [`Liar`], and what must hold of them
+//! [`Honest`]: real replicas that run beside a [`Liar`], and the checks that they must pass
 //! (docs/protocol.md §6.6).
 
 use std::collections::{BTreeMap, BTreeSet};

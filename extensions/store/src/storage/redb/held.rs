@@ -1,7 +1,7 @@
-//! [`Held`]: keeps redb from changing a file before it is known to be a store's.
+//! [`Held`]: keeps redb from changing a file until the file is known to be a store.
 //!
-//! redb commits to a file as it checks or recovers it. Opening it read-only first would not do:
-//! that refuses a file that was not closed, and may panic on a damaged one.
+//! redb writes to a file while it checks or recovers it. Opening the file read-only first does not
+//! work: redb then refuses a file that was not closed cleanly, and may panic on a damaged one.
 
 use std::io;
 use std::ops::Bound;
