@@ -8,10 +8,10 @@ use chinwag::{CallOptions, Code, Handler, Message, Method, Received, Service, St
 use crate::error::NotHolder;
 use crate::slots::Slots;
 
-/// Calls to the service `S` of the node that holds one slot; see [`Slots::client`].
+/// A client for the service `S` on whichever node holds one slot; see [`Slots::client`].
 ///
-/// A call follows the slot: it is repeated while the handler answers [`NotHolder`], or its node is
-/// gone or leaving. A call that may have run is repeated only if its method is idempotent.
+/// A call is retried at the current holder while the handler returns [`NotHolder`], or the called
+/// node is gone or leaving. A call that may have run is retried only if its method is idempotent.
 #[derive(Debug)]
 pub struct SlotClient<S> {
     slots: Slots,
@@ -28,8 +28,8 @@ impl<S: Service> SlotClient<S> {
         Self { slots, slot, timeout, options, service: PhantomData }
     }
 
-    /// Sets how long a call may take with all its attempts. The default outlasts the death of a
-    /// holder: 10 s, or 2.5 terms if that is longer.
+    /// Sets the time limit of a call, including all retries. The default is long enough for a dead
+    /// holder to be replaced: 10 s, or 2.5 terms if that is longer.
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
@@ -41,7 +41,7 @@ impl<S: Service> SlotClient<S> {
         Self { options, ..self }
     }
 
-    /// Calls the holder, and waits for the answer.
+    /// Calls the node that holds the slot, and returns its reply.
     ///
     /// # Errors
     /// The status of the last attempt, or `Unavailable` if no holder was found in time.
@@ -53,7 +53,7 @@ impl<S: Service> SlotClient<S> {
         self.call_method::<M>(message).await
     }
 
-    /// [`SlotClient::call`] of any [`Method`].
+    /// Calls the slot's holder like [`SlotClient::call`], but accepts any [`Method`].
     ///
     /// # Errors
     /// As [`SlotClient::call`].
@@ -71,7 +71,8 @@ impl<S: Service> SlotClient<S> {
         let mut last = String::new();
         let failure = loop {
             let own = set.held(slot).map(|_| runtime.id());
-            // Only the first owner's hint is followed, so that stale views cannot form a circle.
+            // Follow at most one redirect in a row, so that nodes with outdated member lists cannot
+            // redirect the call in a circle.
             let (hinted, first) = (hint.take(), self.slots.holder(slot));
             if let Some(peer) = own.or(hinted).or(first) {
                 let Some(client) = set.shared.node.upgrade().map(|node| node.client::<S>(peer))
@@ -90,7 +91,8 @@ impl<S: Service> SlotClient<S> {
                 }
                 last = format!("; the last attempt was at node {peer}: {status}");
             }
-            // An attempt needs time for its answer, or nobody knows whether it has run.
+            // Stop if too little time is left for a reply. After a timeout, the caller could not
+            // know whether the call has run.
             if runtime.now().mono + pause + pause_max.min(self.timeout / 4) >= deadline {
                 let message = format!(
                     "no holder of slot {slot} of {:?} was found: one needs a node that competes \

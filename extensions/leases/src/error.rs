@@ -8,7 +8,7 @@ use chinwag::{AddServiceError, Malformed, MetadataError, MetricError, NodeId, St
 
 use crate::limits::{NAME_LEN_MAX, NAMES_MAX, SLOTS_MAX, TERM_RANGE, VOTERS_MAX};
 
-/// The reason why the extension, or a name, was not added. Nothing has changed then.
+/// The reason why adding the extension or opening a lease name has failed. Nothing has changed.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum LeasesError {
@@ -21,10 +21,10 @@ pub enum LeasesError {
     /// The node has the extension already.
     #[error("the node has leases already; clone their handle")]
     Service(#[from] AddServiceError),
-    /// The node has another metric under a name of the extension.
+    /// The node already has another metric with a name that the extension needs.
     #[error("leases cannot be added: {0}")]
     Metric(#[from] MetricError),
-    /// The name has this many bytes, which are none or too many.
+    /// The lease name is empty or too long. The value is its length in bytes.
     #[error("the name of a lease has 1 to {NAME_LEN_MAX} bytes, not {0}")]
     Name(usize),
     /// The number of slots is 0 or too large.
@@ -36,7 +36,7 @@ pub enum LeasesError {
     /// The node competes for too many names.
     #[error("a node competes for at most {NAMES_MAX} names; use more slots under one name")]
     TooManyNames,
-    /// The node's metadata has no room for the announcement.
+    /// The node cannot announce the lease name in its metadata, for example because that is full.
     #[error("the name cannot be announced: {0}")]
     Metadata(#[from] MetadataError),
     /// The node is leaving, or has ended.
@@ -45,7 +45,7 @@ pub enum LeasesError {
 }
 
 /// The reason why [`Lease::hand_over`](crate::Lease::hand_over) did not move the state. The lease
-/// is released all the same.
+/// is released anyway.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum HandOverError {
@@ -55,7 +55,7 @@ pub enum HandOverError {
     /// No node competes for the slot any more.
     #[error("the state was not handed over: no node is left to take the slot")]
     NoSuccessor,
-    /// The lease was over first, so another node may have held the slot since.
+    /// The lease ended before the hand-over, so another node may have held the slot since.
     #[error("the state was not handed over: the lease was over first")]
     Lapsed,
     /// The last call to a successor has failed. If it may have run, the state may have arrived.
@@ -68,7 +68,8 @@ pub enum HandOverError {
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum InheritError {
-    /// The state was sent as a type with another layout than the one named here.
+    /// The state was sent as a type whose layout differs from that of the requested type, named
+    /// here.
     #[error("the inherited state has another layout than `{0}`")]
     Layout(&'static str),
     /// The state's bytes are not valid.
@@ -76,8 +77,8 @@ pub enum InheritError {
     Malformed(#[from] Malformed),
 }
 
-/// A handler's answer that its node does not hold the key's slot, and that it has done nothing.
-/// A [`SlotClient`](crate::SlotClient) then calls again.
+/// The error that a handler returns if its node does not hold the key's slot. The handler must have
+/// had no effect, because a [`SlotClient`](crate::SlotClient) retries the call.
 #[message(app_error = "chinwag.leases.not_holder")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error("the node does not hold the slot of this key")]
@@ -86,7 +87,8 @@ pub struct NotHolder {
     pub(crate) hint: Option<NodeId>,
 }
 
-/// Lets `?` return these errors from a handler, and from `main`, which prints them with `Debug`.
+/// Implements `From<_> for Status` and a `Debug` that prints the message, so that `?` works well on
+/// these errors in a handler and in `main`.
 macro_rules! returnable {
     ($($error:ty),*) => {$(
         impl fmt::Debug for $error {

@@ -27,8 +27,9 @@ pub struct LeasesExtension {
 }
 
 impl LeasesExtension {
-    /// Sets how long a grant lasts; the default is [`TERM_DEFAULT`]. A holder survives a pause or
-    /// an outage of over half a term. A dead holder's slots, and a new voter, wait for one term.
+    /// Sets how long a voter's grant lasts; the default is [`TERM_DEFAULT`]. A holder keeps its
+    /// leases through a pause or an outage of a little over half a term. A dead holder's slots stay
+    /// vacant for one term, and a newly started voter grants no new lease for one term.
     pub fn term(self, term: Duration) -> Self {
         Self { term, ..self }
     }
@@ -53,22 +54,24 @@ impl ClusterExtension for LeasesExtension {
     }
 }
 
-/// A node's leases. It is cheap to clone, and does not keep the node alive. A voter goes on voting
-/// when this handle is dropped.
+/// The handle through which a node competes for leases. It is cheap to clone, and does not keep the
+/// node alive. A voter keeps voting after this handle is dropped.
 #[derive(Clone)]
 pub struct Leases {
     shared: Arc<Shared>,
 }
 
 impl Leases {
-    /// Returns the extension, with the ids of the nodes that grant leases. A majority of them must
-    /// run, so name three or five. For a node with a name, use [`NodeId::from_name`].
+    /// Returns the extension's settings, with `voters` as the nodes that grant leases. A majority
+    /// of them must be running, so choose three or five. For a named node, use
+    /// [`NodeId::from_name`].
     pub fn voters(voters: impl IntoIterator<Item = impl Into<NodeId>>) -> LeasesExtension {
         LeasesExtension { voters: voters.into_iter().map(Into::into).collect(), term: TERM_DEFAULT }
     }
 
-    /// Competes for the `count` slots of `name`, which are spread over all nodes that do so. They
-    /// must agree on `count`: the voters refuse another one while any slot is held.
+    /// Starts competing for the `count` slots of `name`, and returns their handle. The slots are
+    /// spread over all competing nodes. These nodes must agree on `count`: the voters refuse a
+    /// different count while any slot is held.
     ///
     /// A second call returns the same slots, and competes again after [`Slots::withdraw`]. To
     /// change the count, drop the slots and their leases on all nodes first.
@@ -79,8 +82,8 @@ impl Leases {
         self.open(name, count, true)
     }
 
-    /// Competes for the only slot of `name`. The leadership moves when a node joins that ranks
-    /// higher for the name.
+    /// Competes for `name` with a single slot, whose holder is the leader. The leadership moves
+    /// when a node joins that ranks higher for the name.
     ///
     /// # Errors
     /// As [`Leases::spread`].
@@ -126,8 +129,8 @@ impl Leases {
         Ok(slots)
     }
 
-    /// Waits until a majority of the voters grants new leases, this node among them if it is one.
-    /// In a rolling restart, wait for this before you stop the next voter.
+    /// Waits until a majority of the voters is ready to grant new leases. If this node is a voter,
+    /// it must be ready too. In a rolling restart, wait for this before you stop the next voter.
     ///
     /// # Errors
     /// `AppError` at once if a voter has other settings, or another count for a name that this node

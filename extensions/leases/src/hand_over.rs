@@ -1,4 +1,4 @@
-//! [`Passing`]: a lease on its way to the next holder.
+//! [`Passing`]: the hand-over of a lease to the next holder.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use crate::machine::Ticket;
 use crate::service::{Cargo, Offer, Voting};
 use crate::set::{Set, State};
 
-/// A lease that is no longer held, and whose slot is kept for an heir until this is dropped.
+/// A lease that is being handed over. It is no longer held, but its slot stays reserved for the
+/// next holder until this value is dropped.
 pub(crate) struct Passing {
     set: Arc<Set>,
     ticket: Ticket,
@@ -26,8 +27,11 @@ impl Passing {
         Self { set, ticket }
     }
 
-    /// Gives the slot up without state. It is offered to `told`, the next owner that the user
-    /// knows, or else to the first owner. That is faster than waiting for the node to ask.
+    /// Gives up the slot without state, and offers it to the next holder in a background task. That
+    /// is faster than waiting for that node to request it.
+    ///
+    /// `told` is the next holder that `Lease::ending` reported to the application. Without it, the
+    /// offer goes to the highest-ranked node, unless that is this node.
     pub(crate) fn finish(self, told: Option<NodeId>) {
         let next = told.or_else(|| self.set.next_owner(&self.set.state(), self.ticket.slot));
         let cargo = if told.is_some() { Cargo::Pushed } else { Cargo::Nothing };
@@ -36,8 +40,9 @@ impl Passing {
         }
     }
 
-    /// Offers the slot to `first` and then to the candidates in their order, this node among them.
-    /// Returns the one that holds it now.
+    /// Offers the slot with `cargo` to `first`, then to the competing nodes by rank, including this
+    /// node. Returns the node that took it. Failed calls are retried until the lease expires or
+    /// `Term::ending_max` has passed.
     pub(crate) async fn offer(
         &self,
         mut first: Option<NodeId>,
@@ -45,13 +50,14 @@ impl Passing {
     ) -> Result<NodeId, HandOverError> {
         let (Self { set, ticket }, shared) = (self, &*self.set.shared);
         let len = if let Cargo::State { bytes, .. } = &cargo { bytes.len() as u64 } else { 0 };
-        // An heir tries for two windows. The state gets a second for each megabyte.
+        // The next holder tries for two windows. Add one second per megabyte of state.
         let timeout = (shared.term.window() * 4).max(Duration::from_secs(2));
         let timeout = timeout + Duration::from_micros(len);
         let deadline = shared.runtime.now().mono + shared.term.ending_max();
         let offer =
             Offer { name: set.name.clone(), mark: set.mark.clone(), ticket: *ticket, cargo };
-        // An offer to a voter that is out of reach would use up what is left of the lease.
+        // Skip unreachable voters at first: an offer to one would use up the lease's remaining
+        // time.
         let silent =
             |state: &State| state.holder.silent_voters().map(|at| shared.voters[at]).collect();
         let (mut declined, mut failed, mut error): (_, Vec<_>, _) =

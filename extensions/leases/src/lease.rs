@@ -15,14 +15,14 @@ use crate::set::Signal;
 use crate::shared::LOG;
 use crate::slots::Slots;
 
-/// The right to act for one slot. It is renewed until it is dropped or handed over.
+/// The exclusive right to act for one slot. It is renewed until it is dropped or handed over.
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {
     slots: Slots,
     ticket: Ticket,
     cargo: Cargo,
     signal: Arc<Signal>,
-    /// Whether `ending` has returned the next owner.
+    /// Whether a future from `ending` has completed, so that the application knows the next holder.
     is_told: Arc<AtomicBool>,
     is_handed_over: bool,
 }
@@ -38,23 +38,24 @@ impl Lease {
     }
 
     /// Returns the fencing token, which is higher than that of every earlier lease of the slot. A
-    /// resource that refuses lower tokens than it has seen is safe from a paused holder.
+    /// resource is safe from a paused holder if it refuses tokens below the highest one it has
+    /// seen.
     pub fn token(&self) -> u64 {
         self.ticket.token
     }
 
-    /// Returns whether the lease is held now, by the clock. That is never true for two leases of
-    /// one slot, and once it is false it stays false.
+    /// Returns whether the lease is held now, according to the local clock. This is never true for
+    /// two leases of one slot at once. Once it is false, it stays false.
     pub fn is_held(&self) -> bool {
         self.slots.set().held(self.ticket.slot) == Some(self.ticket)
     }
 
-    /// Waits until the lease should be given up: the slot has another first owner, the node leaves
-    /// or withdraws, or renewals fail and under a quarter of the term remains.
+    /// Waits until the lease should be given up: another node should hold the slot, this node
+    /// leaves or withdraws, or renewals fail and less than a quarter of the term remains.
     ///
     /// Returns the next owner, if that is another node. Dropping the lease then offers the slot to
-    /// that node first, so you can send it state of any size before. The lease is renewed for at
-    /// most 5 s more, or for 1.25 terms if that is longer.
+    /// that node first, so you can send it state of any size beforehand. The lease is renewed for
+    /// at most 5 s more, or for 1.25 terms if that is longer.
     pub fn ending(&self) -> impl Future<Output = Option<NodeId>> + Send + use<> {
         let (signal, is_told) = (self.signal.clone(), self.is_told.clone());
         async move {
@@ -67,11 +68,11 @@ impl Lease {
         }
     }
 
-    /// Takes the state that the lease directly before this one has handed over. Returns `None` if
-    /// there is none, as after a crash, or if it was taken.
+    /// Takes the state that the slot's previous holder has handed over. Returns `None` if there is
+    /// no state, as after a crash, or if it was already taken.
     ///
     /// # Errors
-    /// [`InheritError`] if the state is no `B`.
+    /// [`InheritError`] if the state is not a valid `B`.
     pub fn inherit<B: Described>(&mut self) -> Result<Option<Received<B>>, InheritError> {
         let Cargo::State { fingerprint, bytes } = &self.cargo else { return Ok(None) };
         if *fingerprint != body::fingerprint::<B>() {

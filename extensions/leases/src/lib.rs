@@ -8,8 +8,8 @@
 //!    Voter      Holder                            the rules, without I/O
 //! ```
 //!
-//! The view decides which node asks for a slot, and only the voters decide which one holds it.
-//! Nothing is stored or copied: state survives a hand-over, but not the death of its holder.
+//! The member list decides which node asks for a slot. Only the voters decide which node holds it.
+//! Nothing is stored or replicated: state survives a hand-over, but not the death of its holder.
 #![forbid(unsafe_code)]
 
 mod client;

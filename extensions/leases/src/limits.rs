@@ -3,24 +3,29 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// The default [term](crate::LeasesExtension::term). A killed holder's slots are vacant this long.
+/// The default [term](crate::LeasesExtension::term), which is how long a voter's grant lasts. A
+/// killed holder's slots stay vacant for this long.
 pub const TERM_DEFAULT: Duration = Duration::from_secs(4);
 
-/// The allowed terms. A round trip to a majority of the voters must fit into an eighth of one.
+/// The allowed lengths of a term (the time for which a voter's grant lasts). A round trip to a
+/// majority of the voters must take less than an eighth of the term.
 pub const TERM_RANGE: RangeInclusive<Duration> =
     Duration::from_millis(100)..=Duration::from_secs(600);
 
-/// The most voters. Every holder calls each of them eight times per term.
+/// The maximum number of voters. Every lease holder calls each voter eight times per term.
 pub const VOTERS_MAX: usize = 15;
 
-/// The most slots under one name. A holder renews all of its slots in one message.
+/// The maximum number of slots under one lease name. A holder renews all of its slots in one
+/// message.
 pub const SLOTS_MAX: u32 = 4_096;
 
-/// The longest name, in bytes.
+/// The maximum length of a lease name, in bytes.
 pub const NAME_LEN_MAX: usize = 128;
 
-/// The most names that one node competes for. Each takes 8 of the 512 bytes of its metadata.
+/// The maximum number of lease names that one node competes for. Each name takes 8 of the 512 bytes
+/// of the node's metadata.
 pub const NAMES_MAX: usize = 32;
 
-/// The most names with unexpired grants at one voter, which bounds its memory.
+/// The maximum number of lease names with unexpired grants at one voter. It bounds the voter's
+/// memory.
 pub const VOTER_NAMES_MAX: usize = 1_024;

@@ -1,4 +1,4 @@
-//! [`Voting`]: the service through which nodes ask voters, and hand slots to each other.
+//! [`Voting`]: the RPC service through which nodes request leases from voters, and hand over slots.
 
 use std::sync::{Arc, Mutex};
 
@@ -7,7 +7,8 @@ use chinwag::{Bytes, Client, Code, Context, Status, View, message, service};
 use crate::machine::{Answer, Ask, Term, Ticket, Voter};
 use crate::shared::{Shared, lock};
 
-/// A holder's asks. Without any, it only finds out whether the voter is ready, and agrees.
+/// A holder's requests to one voter about the slots of one name. With no requests, it only checks
+/// that the voter is ready and has the same settings and slot count.
 #[message(name = "vote", reply = Answer)]
 #[derive(Clone, Default)]
 pub(crate) struct Vote {
@@ -17,7 +18,8 @@ pub(crate) struct Vote {
     pub(crate) asks: Vec<(Ask, Ticket)>,
 }
 
-/// Asks a node to take the place of a lease. The reply is `false` if it does not compete.
+/// A request that the receiver take over the slot of the sender's lease. The reply is `true` once
+/// the receiver holds the slot, and `false` if it does not compete for it.
 #[message(name = "offer", reply = bool)]
 pub(crate) struct Offer {
     pub(crate) name: String,
@@ -30,7 +32,8 @@ pub(crate) struct Offer {
 #[message]
 pub(crate) enum Cargo {
     Nothing,
-    /// The holder knew this node as the next owner, and may have sent state by itself.
+    /// No state is attached, but the previous holder's application was told the next holder, and
+    /// may have sent state there separately.
     Pushed,
     State {
         fingerprint: u64,
@@ -83,7 +86,8 @@ fn refuse_guests(cx: &Context) -> Result<(), Status> {
     Ok(())
 }
 
-/// Calls a voter. With a longer round trip than the timeout, a lease would be ending anyway.
+/// Sends `vote` to a voter, and returns its answer. The call times out after three windows (3/8 of
+/// the term): with a longer round trip, a lease would be ending anyway.
 pub(crate) async fn vote(voter: Client<Voting>, term: Term, vote: Vote) -> Result<Answer, Status> {
     let answer = voter.timeout(term.window() * 3).call(&vote).await;
     let explain = |status: Status| match status.code {

@@ -17,10 +17,11 @@ pub(crate) struct Set {
     pub(crate) shared: Arc<Shared>,
     pub(crate) name: String,
     pub(crate) count: u32,
-    /// Eight hexadecimal digits of a hash of the name, the count and the settings.
+    /// Eight hex digits of a hash of the name, the slot count, the voters and the term. A node
+    /// publishes this mark in its metadata to show that it competes for these slots.
     pub(crate) mark: String,
     state: Mutex<State>,
-    /// Wakes the set's task.
+    /// Wakes the background task that drives this set's `Holder`.
     pub(crate) bell: Notify,
     /// Wakes the callers of `Slots::next`.
     pub(crate) arrivals: Notify,
@@ -28,25 +29,31 @@ pub(crate) struct Set {
 
 pub(crate) struct State {
     pub(crate) holder: Holder,
-    /// The nodes that compete, without suspects: a slot need not wait until its owner is dead.
+    /// The nodes that compete for the slots. Suspect members are excluded, so that their slots can
+    /// move before they are declared dead.
     pub(crate) candidates: Topology,
     pub(crate) is_competing: bool,
-    /// Whether more leases can come. It follows `is_competing` once the holder has advanced.
+    /// Whether `Slots::next` should wait for more leases. After this node stops competing, it stays
+    /// `true` until the background task's next step.
     pub(crate) is_open: bool,
-    /// How many results of `Leases::open` are alive, in clones or in their leases.
+    /// The number of handles from `Leases::open` that are still in use, directly or through a clone
+    /// or a lease.
     pub(crate) users: usize,
     /// Leases that `Slots::next` has not returned yet.
     pub(crate) untaken: BTreeMap<Ticket, Cargo>,
-    /// Leases that it has returned, and that are not ending.
+    /// The end notification of each lease that `Slots::next` has returned and that is not yet
+    /// ending.
     pub(crate) signals: BTreeMap<Ticket, Arc<Signal>>,
-    /// Offers that the holder is inheriting, by slot. The sender is dropped if it gives up.
+    /// Incoming hand-overs in progress, by slot: the transferred state, and a sender that reports
+    /// success. The sender is dropped if the takeover fails.
     pub(crate) offers: BTreeMap<u32, (Cargo, oneshot::Sender<()>)>,
 }
 
-/// Tells the user of a lease that it is ending.
+/// A one-time notification that tells the application that its lease is ending.
 #[derive(Default)]
 pub(crate) struct Signal {
-    /// The next owner, if it is another node. It is set when the lease is ending.
+    /// The node that should hold the slot next, or `None` if there is no other such node. Unset
+    /// until the lease is ending.
     pub(crate) next: OnceLock<Option<NodeId>>,
     pub(crate) notify: Notify,
 }
@@ -59,7 +66,8 @@ impl Signal {
 }
 
 impl State {
-    /// Returns whether this node is among those that own slots.
+    /// Returns whether slots can be assigned to this node: it competes, and is not cut off from a
+    /// majority of the voters.
     pub(crate) fn is_candidate(&self) -> bool {
         self.is_competing && !self.holder.is_stalled()
     }
@@ -91,14 +99,14 @@ impl Set {
         lock(&self.state)
     }
 
-    /// Reads the state at the present time. The clock is read under the lock, so that a late
-    /// answer cannot extend a lease that a reader has seen lapse.
+    /// Locks the state, and calls `read` with it and the current time. The clock is read under the
+    /// lock, so that a late reply cannot extend a lease that a caller has seen expire.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&mut State, Instant) -> T) -> T {
         let mut state = self.state();
         read(&mut state, self.shared.runtime.now().mono)
     }
 
-    /// Changes the state, and has the task act on it.
+    /// Calls `change` with the locked state and the current time, then wakes the background task.
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut State, Instant) -> T) -> T {
         let result = self.read(change);
         self.bell.notify_one();
@@ -114,7 +122,8 @@ impl Set {
         held.filter(|_| !self.shared.runtime.has_ended())
     }
 
-    /// Returns up to `count` candidates for `slot`, the first owner first.
+    /// Returns up to `count` competing nodes, ranked for `slot` by rendezvous hashing. The first
+    /// one should hold the slot.
     pub(crate) fn owners(&self, state: &State, slot: u32, count: usize) -> Picks {
         let key = fnv1a_from(fnv1a(self.name.as_bytes()), &slot.to_le_bytes());
         let (on, mut owners) = (&state.candidates, Picks::new());
@@ -123,12 +132,14 @@ impl Set {
         owners
     }
 
-    /// Returns the first owner of `slot`, unless that is this node.
+    /// Returns the node that should hold `slot`, or `None` if that is this node or no node
+    /// competes.
     pub(crate) fn next_owner(&self, state: &State, slot: u32) -> Option<NodeId> {
         self.owners(state, slot, 1).pop().filter(|id| *id != self.shared.runtime.id())
     }
 
-    /// Brings the candidates up to date with the view, and with whether this node competes.
+    /// Updates the competing nodes from the current member list and from this node's own status. If
+    /// they have changed, reassigns the slots.
     pub(crate) fn follow(&self, node: &Node) {
         let competes = |member: &&Member| {
             let marks = member.metadata.get(ANNOUNCEMENT).unwrap_or_default().as_bytes();
@@ -146,7 +157,8 @@ impl Set {
         });
     }
 
-    /// Makes `others` the other candidates, and tells the holder which slots are this node's.
+    /// Sets the competing nodes to `others`, plus this node if it is eligible. Then tells the
+    /// `Holder` which slots this node should request.
     pub(crate) fn rank(&self, state: &mut State, others: &[NodeId]) {
         state.candidates = topology(self.shared.runtime.id(), state.is_candidate(), others);
         if state.is_competing {
@@ -156,7 +168,8 @@ impl Set {
         }
     }
 
-    /// Stops competing, if `is_due`. The condition is checked while nobody can open the name.
+    /// Stops competing and announces that, if `is_due` returns `true`. `is_due` runs under the
+    /// `sets` lock, so that the name cannot be opened at the same time.
     pub(crate) fn withdraw_if(&self, is_due: impl FnOnce(&mut State) -> bool) {
         let node = self.shared.node.upgrade();
         let sets = lock(&self.shared.sets);
@@ -170,7 +183,9 @@ impl Set {
         }
     }
 
-    /// Takes the place of the lease `before`, and returns `false` if this node does not compete.
+    /// Accepts a hand-over: acquires the slot of the previous holder's lease `before`, with the
+    /// state in `cargo`. Returns `true` on success, and `false` if this node does not compete.
+    /// Fails if the slot is in use here, or no majority of the voters grants it.
     pub(crate) async fn inherit(&self, before: Ticket, cargo: Cargo) -> Result<bool, Status> {
         let (sender, won) = oneshot::channel();
         let is_trying = self.update(|state, now| {

@@ -1,4 +1,4 @@
-//! [`Shared`]: what all leases of one node have in common.
+//! [`Shared`]: the settings, metrics and open names that all leases of one node share.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +12,8 @@ use crate::limits::NAMES_MAX;
 use crate::machine::Term;
 use crate::set::Set;
 
-/// The key of the metadata entry that lists the marks of the names that a node competes for.
+/// The metadata key under which a node lists the lease names that it competes for, as one hash of
+/// eight hex digits per name.
 pub(crate) const ANNOUNCEMENT: &str = "chinwag.leases";
 
 /// The target of log lines.
@@ -20,14 +21,17 @@ pub(crate) const LOG: &str = "chinwag::leases";
 
 pub(crate) type Sets = BTreeMap<String, Arc<Set>>;
 
-/// Locks nest in this order: `sets`, the state of a set, `held`.
+/// The settings, metrics and open names that all leases of one node share.
+///
+/// Locks are taken in this order: `sets`, the state of a set, `held`.
 pub(crate) struct Shared {
     pub(crate) node: WeakNode,
     pub(crate) runtime: NodeRuntime,
-    /// In the order of their ids.
+    /// The nodes that grant leases, sorted by id.
     pub(crate) voters: Vec<NodeId>,
     pub(crate) term: Term,
-    /// A hash of the voters and the term, which every request carries.
+    /// A hash of the voters and the term. Every vote request carries it, so that a voter can refuse
+    /// a node with other settings.
     pub(crate) settings: u64,
     pub(crate) sets: Mutex<Sets>,
     pub(crate) won: Counter,
@@ -58,8 +62,9 @@ impl Shared {
     }
 }
 
-/// Publishes the marks of the sets that compete, and that of `joining`. A stalled set keeps its
-/// room in the metadata, with a mark that matches no name.
+/// Writes to the node's metadata the mark (name hash) of each set that competes, and of `joining`,
+/// a set that is about to compete. A set that reaches no majority of the voters gets a placeholder
+/// that matches no name, which keeps its space reserved.
 pub(crate) fn announce(node: &Node, sets: &Sets, joining: Option<&Set>) -> Result<(), LeasesError> {
     let marks = sets.values().filter_map(|set| {
         let state = set.state();
@@ -73,7 +78,8 @@ pub(crate) fn announce(node: &Node, sets: &Sets, joining: Option<&Set>) -> Resul
     }
 }
 
-/// No user code runs under these locks, and a lease must be released also during a panic.
+/// Locks `mutex`, ignoring poisoning: no user code runs under these locks, and a lease must be
+/// released even during a panic.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -12,8 +12,9 @@ use crate::error::NotHolder;
 use crate::lease::Lease;
 use crate::set::{Set, Signal};
 
-/// The slots of one name, from [`Leases::spread`](crate::Leases::spread). It is cheap to clone, and
-/// does not keep the node alive. The node withdraws when all clones and leases are dropped.
+/// A handle for the slots of one lease name, from [`Leases::spread`](crate::Leases::spread). It is
+/// cheap to clone, and does not keep the node alive. The node stops competing for the slots when
+/// all clones and leases are dropped.
 #[derive(Clone)]
 pub struct Slots {
     user: Arc<User>,
@@ -41,12 +42,12 @@ impl Slots {
         &self.user.0
     }
 
-    /// Waits for this node's next lease. Returns `None` once none is waiting and the node does not
-    /// compete: it leaves, has withdrawn or ended, or only observes. Take leases until then,
-    /// because they may carry state. Dropping the future loses nothing.
+    /// Waits for this node's next lease. Returns `None` once no lease is queued and the node does
+    /// not compete, because it is leaving, has withdrawn or ended, or only observes. Keep calling
+    /// until then, because a lease may carry handed-over state. Dropping the future loses nothing.
     ///
-    /// Leases are won and renewed whether or not anybody waits here. A slot comes again only after
-    /// its last lease was given up, or has been [ending](Lease::ending) for too long.
+    /// Leases are won and renewed even while no task waits here. A slot is returned again only
+    /// after its last lease was given up, or has been [ending](Lease::ending) for too long.
     pub async fn next(&self) -> Option<Lease> {
         let set = self.set();
         loop {
@@ -84,21 +85,22 @@ impl Slots {
         u32::try_from(mix(fnv1a(key.as_ref())) % u64::from(self.count())).expect("below the count")
     }
 
-    /// Returns the node that should hold `slot` by this node's view, if any competes. This is a
-    /// hint for routing: the slot may be vacant, or on its way there.
+    /// Returns the node that should hold `slot` according to this node's member list, if any node
+    /// competes. This is a hint for routing: the slot may be vacant, or still moving to that node.
     pub fn holder(&self, slot: u32) -> Option<NodeId> {
         let set = self.set();
         set.owners(&set.state(), slot, 1).pop().filter(|_| slot < set.count)
     }
 
-    /// Checks that this node holds the slot of `key`. A handler calls it first, with `?`.
+    /// Checks that this node holds the slot of `key`, and returns the slot and its fencing token.
+    /// Call it with `?` at the start of a handler.
     ///
     /// # Errors
     /// [`NotHolder`], which makes a [`SlotClient`] call again.
     pub fn check(&self, key: impl AsRef<[u8]>) -> Result<Held, NotHolder> {
         let (set, slot) = (self.set(), self.slot_of(key));
         set.held(slot).map(|ticket| Held { slot, token: ticket.token }).ok_or_else(|| {
-            // The second owner usually has a slot that the first still waits for.
+            // If the first-ranked node still waits for the slot, the second usually holds it.
             let mut owners = set.owners(&set.state(), slot, 2).into_iter();
             NotHolder { hint: owners.find(|id| *id != set.shared.runtime.id()) }
         })
@@ -109,7 +111,8 @@ impl Slots {
         SlotClient::new(self.clone(), self.slot_of(key))
     }
 
-    /// Stops competing, as a leave does: all leases of this name on this node are ending.
+    /// Stops competing for these slots, as leaving the cluster does. All of this node's leases of
+    /// the name begin to end.
     pub fn withdraw(&self) {
         self.set().withdraw_if(|_| true);
     }

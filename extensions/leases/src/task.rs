@@ -1,4 +1,5 @@
-//! The task of a [`Set`]: it drives the holder, calls the voters, and delays a leave.
+//! The background task of a [`Set`]. It drives the `Holder`, calls the voters, and delays the
+//! node's leave until the leases are given up.
 
 use std::mem;
 use std::sync::{Arc, Mutex};
@@ -17,11 +18,12 @@ use crate::shared::{LOG, announce, lock};
 struct Task {
     set: Arc<Set>,
     voters: Vec<Client<Voting>>,
-    /// The latest answer of each voter, for the log.
+    /// A description of each voter's latest reply, for use in log warnings.
     news: Arc<Mutex<Vec<String>>>,
-    /// This set's part of the gauge.
+    /// The number of held leases that this set has added to the node-wide `held` gauge.
     held: usize,
-    /// Since when the node asks for slots without winning one.
+    /// The time since which this node has requested slots without winning one. It is moved into the
+    /// future after a warning, to delay the next warning.
     asking_since: Option<Instant>,
 }
 
@@ -29,14 +31,15 @@ struct Task {
 #[derive(Default)]
 struct Effects {
     signals: Vec<(Arc<Signal>, Option<NodeId>)>,
-    /// Ending leases that nobody has taken.
+    /// Ending or expired leases that the application never took, and that the task must give up.
     unused: Vec<Ticket>,
     lapsed: Vec<u32>,
     overdue: Vec<u32>,
     votes: Vec<(usize, Vote)>,
 }
 
-/// Returns the task. It ends when the set has no user and no lease.
+/// Returns the background task that acquires and renews the leases of `set`. It ends when the set
+/// has no handle and no lease left, or when the node ends.
 pub(crate) fn run(
     node: &Node,
     set: Arc<Set>,
@@ -83,7 +86,8 @@ pub(crate) fn run(
 }
 
 impl Task {
-    /// Advances the holder, and returns when that is due again.
+    /// Advances the `Holder`, handles its events, and sends its requests to the voters. Returns the
+    /// time at which the next step is due.
     fn step(&mut self) -> Option<Instant> {
         let (set, mut effects) = (self.set.clone(), Effects::default());
         let mut state = set.state();
@@ -130,7 +134,8 @@ impl Task {
             Event::Ending(ticket) => {
                 let next = self.set.next_owner(state, ticket.slot);
                 effects.signals.extend(state.signals.remove(&ticket).map(|signal| (signal, next)));
-                // A lease with state waits for its user, who hands the state on.
+                // A lease with handed-over state stays queued, so that the application can pass the
+                // state on.
                 if matches!(state.untaken.get(&ticket), Some(Cargo::Nothing)) {
                     state.untaken.remove(&ticket);
                     effects.unused.push(ticket);
@@ -181,7 +186,8 @@ impl Task {
         gauge.set(gauge.get() + held as u64 - mem::replace(&mut self.held, held) as u64);
     }
 
-    /// Warns after three terms of asking in vain, and then once in fifteen.
+    /// Logs a warning after three terms of requesting slots without winning one, and then every
+    /// fifteen terms. `count` is the number of slots being requested.
     fn warn_of_vacancies(&mut self, now: Instant, count: usize) {
         let Set { shared, name, .. } = &*self.set;
         self.asking_since = self.asking_since.or(Some(now)).filter(|_| count > 0);
@@ -192,12 +198,13 @@ impl Task {
         }
     }
 
-    /// Tells the other nodes that this one has stalled, or is back.
+    /// Updates this node's metadata after it has lost (`is_back` is `false`) or regained contact
+    /// with a majority of the voters, so that the other nodes reassign its slots. Logs a loss.
     fn announce(&self, is_back: bool) {
         let Set { shared, name, bell, .. } = &*self.set;
         let Some(node) = shared.node.upgrade() else { return };
-        _ = announce(&node, &lock(&shared.sets), None); // the entry keeps its length
-        bell.notify_one(); // the holder has other slots to ask for
+        _ = announce(&node, &lock(&shared.sets), None); // cannot overflow: same entry length
+        bell.notify_one(); // the slots that this node should request have changed
         if !is_back {
             let (local, why) = (node.id(), self.news());
             warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
@@ -211,7 +218,8 @@ impl Task {
 }
 
 impl Drop for Task {
-    /// Ends the waits of users, whose tasks can outlive the node.
+    /// Unregisters the set, and wakes the callers of `Slots::next` and `Lease::ending`, because
+    /// their tasks can outlive the node.
     fn drop(&mut self) {
         lock(&self.set.shared.sets).retain(|_, set| !Arc::ptr_eq(set, &self.set));
         let signals = self.set.read(|state, _| {
@@ -225,7 +233,8 @@ impl Drop for Task {
     }
 }
 
-/// Remembers what a voter said, and logs a new refusal of this node's settings.
+/// Stores a description of a voter's `answer` in `news`, for later warnings. Logs it at once if it
+/// is a new refusal of the whole request, as for different settings.
 fn note(set: &Set, news: &Mutex<Vec<String>>, voter: usize, answer: &Result<Answer, Status>) {
     let has = |answer: &Answer, is_so: fn(&Verdict) -> bool| answer.verdicts.iter().any(is_so);
     let said = match answer {

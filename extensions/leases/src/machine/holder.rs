@@ -1,4 +1,4 @@
-//! [`Holder`]: the machine that asks for slots, and keeps them.
+//! [`Holder`]: the state machine that requests slots from the voters and renews their leases.
 
 use std::collections::VecDeque;
 
@@ -10,11 +10,11 @@ use super::slot::{Common, Slot};
 use super::tenure::{Phase, Reply, Tenure};
 use super::{Answer, Ask, Event, Term, Ticket, majority, shortened};
 
-/// One node's leases of one name.
+/// The state machine that acquires and renews one node's leases on the slots of one name.
 ///
-/// After any input or verb, and at [`Holder::poll_timeout`], call [`Holder::handle_timeout`]. Then
-/// take the events, and send what [`Holder::poll_asks`] returns for each voter. Voters are numbered
-/// from 0.
+/// Call [`Holder::handle_timeout`] after any other input, and at the time that
+/// [`Holder::poll_timeout`] returns. Then take the events, and send each voter the requests that
+/// [`Holder::poll_asks`] returns. Voters are numbered from 0.
 #[derive(Debug)]
 pub struct Holder {
     slots: Vec<Slot>,
@@ -39,20 +39,22 @@ impl Holder {
         Self { slots, common, advanced: Instant::ZERO, is_stalled: false }
     }
 
-    /// Competes from now on, and asks for the slots whose first owner this node is.
+    /// Starts or continues competing, and sets the slots to request: the slot numbers for which
+    /// `is_first_owner` returns `true`.
     pub fn compete(&mut self, mut is_first_owner: impl FnMut(u32) -> bool) {
         self.common.is_competing = true;
         (0..).zip(&mut self.slots).for_each(|(at, slot)| slot.is_wanted = is_first_owner(at));
     }
 
-    /// Asks for nothing more, and ends all leases.
+    /// Stops requesting slots. The next `handle_timeout` marks all held leases as ending.
     pub fn withdraw(&mut self) {
         self.compete(|_| false);
         (self.common.is_competing, self.is_stalled) = (false, false);
     }
 
-    /// Tries for 2 `W` to take the place of the lease `before` (rule 8). Returns `false` if the
-    /// slot is in use here.
+    /// Starts to take over the slot of the previous holder's lease `before`, and keeps trying for
+    /// two windows (rule 8). Returns `false` if the slot does not exist, or if this node already
+    /// holds it or is taking it over.
     pub fn inherit(&mut self, now: Instant, before: Ticket) -> bool {
         let Some(slot) = self.slots.get_mut(before.slot as usize) else { return false };
         if slot.heir_of.is_some() || slot.leases.iter().any(|it| it.phase != Phase::Passing) {
@@ -63,13 +65,15 @@ impl Holder {
         true
     }
 
-    /// Stops holding a lease, and keeps its slot for an heir until [`Holder::release`].
+    /// Stops holding a lease, but keeps renewing it until [`Holder::release`], so that the slot
+    /// stays reserved for the next holder.
     pub fn pass(&mut self, ticket: Ticket) {
         let leases = self.slots[ticket.slot as usize].leases.iter_mut();
         leases.filter(|it| it.ticket == ticket).for_each(|it| it.phase = Phase::Passing);
     }
 
-    /// Ends a lease, unless it has ended.
+    /// Removes a lease, and queues its release for all voters. Does nothing if it is already
+    /// removed.
     pub fn release(&mut self, now: Instant, ticket: Ticket) {
         let slot = &mut self.slots[ticket.slot as usize];
         if let Some(at) = slot.leases.iter().position(|it| it.ticket == ticket) {
@@ -81,7 +85,8 @@ impl Holder {
         }
     }
 
-    /// Takes a voter's answer to its last message, or `None` if the call has failed.
+    /// Applies the reply of `voter` to the last message sent to it, which can win or extend leases.
+    /// `answer` is `None` if the call has failed.
     pub fn handle_answer(&mut self, now: Instant, voter: usize, answer: Option<&Answer>) {
         let Common { term, lines, events, .. } = &mut self.common;
         let Some((sent, asks)) = lines[voter].sent.take() else { return };
@@ -110,7 +115,8 @@ impl Holder {
         }
     }
 
-    /// Does what is due at `now`.
+    /// Advances every slot to `now`, which can start attempts and end leases. Also updates whether
+    /// this node is stalled (cut off from a majority of the voters).
     pub fn handle_timeout(&mut self, now: Now) {
         self.advanced = now.mono;
         let can_move = self.has_majority(|line| line.is_ready);
@@ -124,7 +130,8 @@ impl Holder {
             && leases.all(|lease| lease.phase != Phase::Held);
     }
 
-    /// Returns the next message for `voter`. Another follows only after [`Holder::handle_answer`].
+    /// Returns the requests to send to `voter`, including renewals that are due. Returns `None` if
+    /// there are none, or until [`Holder::handle_answer`] has completed the previous message.
     pub fn poll_asks(&mut self, now: Instant, voter: usize) -> Option<Vec<(Ask, Ticket)>> {
         let line = &mut self.common.lines[voter];
         if line.sent.is_some() {
@@ -132,7 +139,7 @@ impl Holder {
         }
         let mut is_due = false;
         if now >= line.renew_at {
-            is_due = self.is_stalled; // an empty message finds out whether the voter is back
+            is_due = self.is_stalled; // an empty message checks if the voter is reachable
             let leases = self.slots.iter().flat_map(|slot| &slot.leases);
             for lease in leases.filter(|lease| now < lease.until) {
                 line.queued.entry(lease.ticket).or_insert(Ask::Renew);
@@ -150,7 +157,7 @@ impl Holder {
         self.common.events.pop_front()
     }
 
-    /// Returns when [`Holder::handle_timeout`] is due.
+    /// Returns the next time at which to call [`Holder::handle_timeout`], if any.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let Common { lines, term, .. } = &self.common;
         let lines = lines.iter().flat_map(|line| [Some(line.renew_at), line.silent_at(*term)]);
@@ -158,12 +165,14 @@ impl Holder {
         lines.flatten().chain(slots).filter(|at| *at > self.advanced).min()
     }
 
-    /// Returns whether other nodes should ask in place of this one (rule 9).
+    /// Returns whether this node has reached no majority of the voters for half a term, and all its
+    /// leases are ending. Other nodes should then request its slots (rule 9).
     pub fn is_stalled(&self) -> bool {
         self.is_stalled
     }
 
-    /// Returns the voters that have given no prompt answer for half a term.
+    /// Returns the indices of the voters that, for half a term, have answered no message within one
+    /// window. They count as unreachable.
     pub fn silent_voters(&self) -> impl Iterator<Item = usize> {
         let silences = self.common.lines.iter().map(|line| line.silent_at(self.common.term));
         (0..)
@@ -178,26 +187,29 @@ impl Holder {
         leases.iter().find(|lease| lease.is_held(now)).map(|lease| lease.ticket)
     }
 
-    /// Returns whether the voters still keep the slot for this lease, or for its heir.
+    /// Returns whether a majority's grants of this lease are unexpired, also if the lease is no
+    /// longer held because it is being handed over.
     pub fn is_granted(&self, now: Instant, ticket: Ticket) -> bool {
         let is_granted = |lease: &Tenure| lease.ticket == ticket && now < lease.until;
         self.slots[ticket.slot as usize].leases.iter().any(is_granted)
     }
 
-    /// Returns whether the lease is ending or over.
+    /// Returns whether the lease should be given up soon, is being handed over, or has ended.
     pub fn is_ending(&self, now: Instant, ticket: Ticket) -> bool {
         let lasts = |it: &Tenure| it.ticket == ticket && it.phase == Phase::Held && now < it.until;
         !self.slots[ticket.slot as usize].leases.iter().any(lasts)
     }
 
-    /// Returns the number of slots that this node holds, and of those that it asks for.
+    /// Returns the number of slots that this node holds, and the number that it is trying to
+    /// acquire.
     pub fn counts(&self, now: Instant) -> (usize, usize) {
         let leases = self.slots.iter().flat_map(|slot| &slot.leases);
         let asking = self.slots.iter().filter(|slot| slot.is_asking());
         (leases.filter(|lease| lease.is_held(now)).count(), asking.count())
     }
 
-    /// Returns whether no lease is left, and a majority of the voters has been told.
+    /// Returns whether this node neither has nor requests a lease, and no request (such as a
+    /// release) is queued or in flight for a majority of the voters.
     pub fn is_settled(&self) -> bool {
         let is_free = |slot: &Slot| slot.leases.is_empty() && !slot.is_asking();
         self.slots.iter().all(is_free) && self.has_majority(Line::is_idle)

@@ -7,23 +7,24 @@ use chinwag::protocol::time::Instant;
 
 use super::{Ask, Term, Ticket};
 
-/// The asks for one voter. One message is under way at a time, so asks keep their order, and those
-/// that come up meanwhile travel together.
+/// A holder's queue of requests for one voter. Only one message is in flight at a time, so requests
+/// keep their order, and requests queued meanwhile are sent as one batch.
 #[derive(Debug, Default)]
 pub(super) struct Line {
-    /// The newest ask of each ticket that is not sent yet.
+    /// The newest unsent request for each attempt or lease.
     pub(super) queued: BTreeMap<Ticket, Ask>,
-    /// The message that is under way, with the time before it left.
+    /// The message in flight: the time just before it was sent, and its requests.
     pub(super) sent: Option<(Instant, Vec<(Ask, Ticket)>)>,
     pub(super) renew_at: Instant,
-    /// Whether the voter granted attempts, by its last answer.
+    /// Whether the voter's last reply came within one window and said that it grants new leases.
     pub(super) is_ready: bool,
-    /// When the first message left after the last one that was answered within `W`.
+    /// The send time of the first message since the voter last replied within one window `W`.
+    /// `None` if no message was sent since then.
     pub(super) silent_since: Option<Instant>,
 }
 
 impl Line {
-    /// Returns the queued asks as the next message.
+    /// Takes all queued requests, records them as in flight, and returns them sorted for sending.
     pub(super) fn send(&mut self, now: Instant) -> Vec<(Ask, Ticket)> {
         let queued = mem::take(&mut self.queued).into_iter();
         let mut asks: Vec<_> = queued.map(|(ticket, ask)| (ask, ticket)).collect();
@@ -32,12 +33,14 @@ impl Line {
         self.sent.insert((now, asks)).1.clone()
     }
 
-    /// Returns from when the voter counts as out of reach, unless it answers before.
+    /// Returns the time from which the voter counts as unreachable, unless it replies promptly
+    /// before then: half a term after `silent_since`.
     pub(super) fn silent_at(&self, term: Term) -> Option<Instant> {
         self.silent_since.map(|since| since + term.0 / 2)
     }
 
-    /// Takes an attempt back. A voter that has not been sent it hears nothing.
+    /// Cancels an attempt: removes it from the queue if it is unsent, and otherwise queues an
+    /// `Undo`.
     pub(super) fn undo(&mut self, ticket: Ticket) {
         if self.queued.remove(&ticket).is_none() {
             self.queued.insert(ticket, Ask::Undo);

@@ -18,7 +18,8 @@ pub(super) struct Common {
     pub(super) lines: Vec<Line>,
     pub(super) events: VecDeque<Event>,
     pub(super) is_competing: bool,
-    /// The end of the present pause. Slots share it, so that their attempts share a message.
+    /// The end of the current random pause before new attempts. All slots use the same time, so
+    /// that their attempts travel in one message.
     pub(super) pause_until: Instant,
 }
 
@@ -27,7 +28,8 @@ impl Common {
         self.lines.iter_mut().for_each(|line| _ = line.queued.insert(ticket, ask));
     }
 
-    /// Returns the end of a random pause below `W` (rule 1).
+    /// Returns the time at which a slot may be requested again: the end of the current pause, or of
+    /// a new random pause of at most one window `W` (rule 1).
     pub(super) fn pause(&mut self, now: Instant) -> Instant {
         if self.pause_until <= now {
             let pause = 1 + self.rng.below_u64(nanos(self.term.window()));
@@ -39,20 +41,26 @@ impl Common {
 
 #[derive(Debug, Default)]
 pub(super) struct Slot {
-    /// Whether this node is the slot's first owner.
+    /// Whether this node is the slot's first owner (the highest-ranked competing node), and so
+    /// should hold the slot.
     pub(super) is_wanted: bool,
     pub(super) attempt: Option<Tenure>,
-    /// At most one lease that is held, and those that are being handed over.
+    /// This node's leases on the slot: at most one that is held, plus any being handed over.
     pub(super) leases: Vec<Tenure>,
-    /// The lease that this node is to inherit, and until when it tries.
+    /// The previous holder's lease that this node is trying to take over, and the deadline for
+    /// that.
     pub(super) heir_of: Option<(Ticket, Instant)>,
     pub(super) ask_at: Instant,
-    /// A token that a voter has offered to the last attempt.
+    /// A fencing token for the next attempt, which a voter suggested when it refused the last one.
     offered: Option<u64>,
 }
 
 impl Slot {
-    /// Does what is due. `can_move` says whether a majority of the voters would grant an attempt.
+    /// Applies the slot's timers: ends leases, undoes a failed attempt, and starts a new one if
+    /// due.
+    ///
+    /// `number` is the slot's number. `can_move` says whether a majority of the voters grants new
+    /// leases. Only then is a lease ended because another node should hold it.
     pub(super) fn advance(&mut self, now: Now, number: u32, can_move: bool, common: &mut Common) {
         let is_misplaced = !self.is_wanted && can_move;
         self.leases.retain_mut(|lease| advance_lease(lease, now.mono, is_misplaced, common));
@@ -81,7 +89,8 @@ impl Slot {
         self.heir_of.is_some() || (self.is_wanted && self.leases.is_empty())
     }
 
-    /// Ends the attempt, if there is one, and plans the next.
+    /// Cancels the current attempt, if any, at each voter that may have granted it, and schedules
+    /// the next attempt.
     pub(super) fn undo(&mut self, now: Instant, common: &mut Common) {
         let Some(attempt) = self.attempt.take() else { return };
         let mut offers = Vec::new();
@@ -93,12 +102,12 @@ impl Slot {
             }
         }
         self.offered = (!offers.is_empty()).then(|| offers[common.rng.index(offers.len())]);
-        // An heir has no rival, and the slot is out of use while it waits.
+        // Retry a hand-over quickly: no other node competes, and the slot is unused meanwhile.
         let soon = self.heir_of.map(|_| now + common.term.window() / 16);
         self.ask_at = soon.unwrap_or_else(|| common.pause(now));
     }
 
-    /// Returns the times at which [`Slot::advance`] may have something to do.
+    /// Returns the times at which [`Slot::advance`] should run. Some may be in the past.
     pub(super) fn deadlines(&self, term: Term) -> impl Iterator<Item = Instant> {
         let of_lease = move |lease: &Tenure| {
             let own = match lease.phase {
@@ -114,7 +123,10 @@ impl Slot {
     }
 }
 
-/// Moves a lease towards its end, and returns whether it is kept.
+/// Marks `lease` as ending, or releases it at the voters, if that is due. Returns `false` if the
+/// lease has been ending for too long and must be removed.
+///
+/// `is_misplaced` says that another node should hold the slot.
 fn advance_lease(
     lease: &mut Tenure,
     now: Instant,
@@ -122,7 +134,8 @@ fn advance_lease(
     common: &mut Common,
 ) -> bool {
     let (term, ticket) = (common.term, lease.ticket);
-    // An heir's view may be behind that of the node before it, so a new lease stays for `W`.
+    // After a hand-over, this node's member list may be older than the previous holder's. So a new
+    // lease is not moved again for one window `W`.
     let should_move = is_misplaced && now >= lease.began + term.window();
     let is_failing = now + term.0 / 4 >= lease.until || lease.is_outranked();
     if lease.phase == Phase::Held && (should_move || is_failing || !common.is_competing) {
@@ -132,7 +145,7 @@ fn advance_lease(
     if now >= lease.until && !lease.has_lapsed {
         lease.has_lapsed = true;
         common.ask_all(Ask::Release, ticket);
-        // A lease that is being handed over lapses when its heir has won.
+        // A lease that is being handed over expires once the next holder has won. That is no loss.
         common.events.extend((lease.phase != Phase::Passing).then_some(Event::Lapsed(ticket)));
     }
     let is_overdue = matches!(lease.phase, Phase::Ending(at) if now >= at);

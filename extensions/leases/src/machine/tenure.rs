@@ -1,19 +1,20 @@
-//! [`Tenure`]: one attempt, or the lease that it has become.
+//! [`Tenure`]: one attempt to acquire a slot, or the resulting lease.
 
 use chinwag::protocol::time::Instant;
 
 use super::{Term, Ticket, Verdict, majority, shortened};
 
-/// The grants of one ticket, and how long they last.
+/// One attempt to acquire a slot, or the resulting lease, with each voter's reply and grant expiry.
 #[derive(Debug)]
 pub(super) struct Tenure {
     pub(super) ticket: Ticket,
     pub(super) began: Instant,
     pub(super) phase: Phase,
-    /// The end of the attempt's window, or of the lease. It never moves once it has passed.
+    /// The deadline of the attempt, or the expiry time of the lease. Once this time has passed, it
+    /// is never extended.
     pub(super) until: Instant,
     pub(super) votes: Vec<Vote>,
-    /// Whether the lapse was reported.
+    /// Whether the lease's expiry has been handled, so that it is released and reported only once.
     pub(super) has_lapsed: bool,
 }
 
@@ -21,9 +22,10 @@ pub(super) struct Tenure {
 pub(super) enum Phase {
     Attempt,
     Held,
-    /// Still held. It is released at this time at the latest.
+    /// The lease is still held, but should be given up. It is released at this time at the latest.
     Ending(Instant),
-    /// No longer held, and renewed to keep the slot for an heir.
+    /// The lease is being handed over. It is no longer held, but is renewed to reserve the slot for
+    /// the next holder.
     Passing,
 }
 
@@ -31,12 +33,12 @@ pub(super) enum Phase {
 pub(super) enum Reply {
     #[default]
     Awaited,
-    /// The call has failed, and may have reached the voter.
+    /// The call has failed, but the request may have reached the voter.
     Lost,
     Said(Verdict),
 }
 
-/// One voter's part in a tenure.
+/// One voter's latest reply about an attempt or lease, and the time at which its grant expires.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Vote {
     pub(super) reply: Reply,
@@ -50,7 +52,10 @@ impl Tenure {
         Self { ticket, began: now, phase: Phase::Attempt, until, votes, has_lapsed: false }
     }
 
-    /// Counts the reply to a message that left after `sent`. An attempt with a majority is won.
+    /// Records a voter's `reply`, and extends the lease to the latest time that a majority's grants
+    /// cover. An attempt becomes a held lease once a majority has granted it in time.
+    ///
+    /// `from` is the voter's index and the time just before the request was sent.
     pub(super) fn count(&mut self, now: Instant, term: Term, from: (usize, Instant), reply: Reply) {
         let (voter, sent) = from;
         self.votes[voter].reply = reply;
@@ -73,7 +78,8 @@ impl Tenure {
         matches!(self.phase, Phase::Held | Phase::Ending(_)) && now < self.until
     }
 
-    /// Returns whether a majority knows a higher token, as after the host was suspended.
+    /// Returns whether a majority of the voters knows a higher fencing token for the slot. This can
+    /// happen after the host was suspended.
     pub(super) fn is_outranked(&self) -> bool {
         self.has_majority(|vote| {
             matches!(vote.reply, Reply::Said(Verdict::Outranked | Verdict::Superseded))

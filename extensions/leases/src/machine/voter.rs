@@ -1,4 +1,4 @@
-//! [`Voter`]: the machine that grants slots.
+//! [`Voter`]: the state machine that grants slots to holders.
 
 use std::collections::BTreeMap;
 
@@ -7,19 +7,22 @@ use chinwag::protocol::time::{Instant, Now, WallTime};
 use super::{Answer, Ask, Term, Ticket, Verdict};
 use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, VOTER_NAMES_MAX};
 
-/// One voter's grants, for all names. It has no timers, and a restart begins with a new one.
+/// The state machine that grants slots at one voter, for all lease names. It has no timers, and
+/// keeps nothing across a restart.
 #[derive(Debug)]
 pub struct Voter {
     term: Term,
     started: Instant,
-    /// No token up to this one is granted. It covers all tokens that the voter has forgotten.
+    /// The fencing token that every new lease must exceed. It is at least as high as every token
+    /// that the voter has forgotten, by a restart or by evicting a name.
     floor: u64,
-    /// The latest wall time so far, so that tokens can still rise after the clock was set back.
+    /// The highest wall time seen, which limits the tokens that are accepted. With the maximum,
+    /// tokens can still rise after the clock was set back.
     wall_max: WallTime,
     names: BTreeMap<String, Grants>,
 }
 
-/// The slots of one name.
+/// A voter's record of one lease name: its number of slots, and the state of each requested slot.
 #[derive(Debug)]
 struct Grants {
     count: u32,
@@ -29,11 +32,12 @@ struct Grants {
 #[derive(Debug, Default)]
 struct Slot {
     grant: Option<Grant>,
-    /// The highest token of an attempt that was granted and not undone.
+    /// The highest fencing token of an attempt that was granted and not undone.
     highest: u64,
-    /// All leases with a token up to this one are over.
+    /// The fencing token up to which all leases of the slot have ended. Their renewals are refused.
     ended: u64,
-    /// `grant` and `highest` before the attempt that has the grant now, in case it is undone.
+    /// The values of `grant` and `highest` before the latest granted attempt. They are restored if
+    /// that attempt is undone.
     before: Option<(Option<Grant>, u64)>,
 }
 
@@ -46,13 +50,14 @@ struct Grant {
 /// The reason why a voter refuses a whole message. It has granted nothing then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VoterError {
-    /// The name or the count is beyond its limit.
+    /// The lease name is too long, or has too many slots.
     #[error("a name has at most {NAME_LEN_MAX} bytes and {SLOTS_MAX} slots")]
     TooLarge,
-    /// With another count, keys would lie in other slots and could have two holders.
+    /// The name has unexpired grants with this other number of slots. With two different counts, a
+    /// key would map to two slots and could have two holders.
     #[error("another node holds leases of this name with a count of {0} slots")]
     CountDiffers(u32),
-    /// The voter has no room for another name.
+    /// The voter already has unexpired grants for the maximum number of names.
     #[error("leases of {VOTER_NAMES_MAX} names are held already (`VOTER_NAMES_MAX`)")]
     TooManyNames,
 }
@@ -65,7 +70,8 @@ impl Voter {
         Self { term, started: now.mono, floor, wall_max, names: BTreeMap::new() }
     }
 
-    /// Decides `asks` for the `count` slots of `name`, in their order. The empty name has none.
+    /// Decides each request in `asks`, in order, for the lease `name` with `count` slots, and
+    /// returns the verdicts. With an empty name, it only reports whether the voter is ready.
     ///
     /// # Errors
     /// See [`VoterError`].
@@ -105,7 +111,8 @@ impl Voter {
         Ok(Answer { is_ready, verdicts: asks.iter().map(decide).collect() })
     }
 
-    /// Forgets idle names that are in the way of `name` with `count` slots.
+    /// Checks that the voter can track `name` with `count` slots. If the table is full, evicts all
+    /// names without an unexpired grant. If `name` has another count, evicts it on that condition.
     fn make_room(&mut self, now: Instant, name: &str, count: u32) -> Result<(), VoterError> {
         if name.len() > NAME_LEN_MAX || count > SLOTS_MAX {
             return Err(VoterError::TooLarge);
@@ -138,8 +145,10 @@ impl Slot {
         self.highest.max(self.ended)
     }
 
-    /// Grants an attempt in place of the lease with the id `of`, or of none. `tokens` has the
-    /// voter's floor, and the highest token that it accepts now.
+    /// Decides a request for a new lease, and stores `grant` if it is granted.
+    ///
+    /// `of` is the id of the lease to replace, or `None` if the slot must be vacant. `tokens` holds
+    /// the voter's bounds for fencing tokens: the lower (exclusive) and the upper (inclusive).
     fn attempt(&mut self, now: Now, of: Option<u64>, grant: Grant, tokens: (u64, u64)) -> Verdict {
         let holder = self.holder(now.mono);
         if holder.map(|it| it.id) != of || holder.is_some_and(|it| it.token < self.highest) {
