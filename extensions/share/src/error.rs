@@ -24,12 +24,12 @@ pub enum InitError {
     /// The node's metadata is full, or the node has left.
     #[error("the extension cannot announce itself: {0}")]
     Metadata(#[from] MetadataError),
-    /// The program has taken the name of one of the extension's metrics.
+    /// The program already uses the name of one of the extension's metrics.
     #[error("the extension cannot add its metrics: {0}")]
     Metric(#[from] MetricError),
 }
 
-/// The entry was not set, and an earlier value of its key remains.
+/// The reason why a registry entry was not set. The key keeps its earlier value, if any.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SetError {
@@ -39,7 +39,7 @@ pub enum SetError {
         /// Bytes of the key and the value.
         len: usize,
     },
-    /// This node's entries would be too large together.
+    /// The total size of this node's entries would exceed `member_len_max`.
     #[error(
         "this node's entries would have {len} bytes, more than {len_max}: remove some, or raise \
          `member_len_max` on every member"
@@ -47,7 +47,7 @@ pub enum SetError {
     Full {
         /// Bytes of all keys and values, with the new entry.
         len: usize,
-        /// The limit.
+        /// The configured `member_len_max`, in bytes.
         len_max: usize,
     },
     /// The node has left or ended.
@@ -55,7 +55,8 @@ pub enum SetError {
     Closed,
 }
 
-/// A wait for the other members has failed. The extension goes on trying to reach them.
+/// The reason why `ready` or `flush` has failed. After a timeout, the extension keeps trying to
+/// reach the other members.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SyncError {
@@ -66,9 +67,9 @@ pub enum SyncError {
         .missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
     )]
     TimedOut {
-        /// The members, in the order of their ids.
+        /// The members that have not answered, sorted by id.
         missing: Vec<NodeId>,
-        /// The time that has passed.
+        /// The time limit that was exceeded.
         timeout: Duration,
     },
     /// The node has left or ended.
@@ -76,7 +77,7 @@ pub enum SyncError {
     Closed,
 }
 
-/// There is no new subscription.
+/// The reason why subscribing to a topic has failed.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SubscribeError {
@@ -94,7 +95,7 @@ pub enum SubscribeError {
     Closed,
 }
 
-/// The message was sent to no subscriber.
+/// The reason why publishing has failed. No subscriber receives the message.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError {
@@ -118,7 +119,8 @@ pub enum PublishError {
     Closed,
 }
 
-/// `expect` and `main` print an error with `Debug`, so that shows the message too.
+/// Implements `From<_> for Status`, and a `Debug` that prints the error's message, because `expect`
+/// and `main` print errors with `Debug`.
 macro_rules! conversions {
     ($($error:ty),*) => {$(
         impl fmt::Debug for $error {

@@ -8,8 +8,9 @@
 //! # How it is built
 //!
 //! Every node keeps one stream to each member that announces the extension in its metadata. The
-//! module `mesh` opens, moves and reopens those streams. The modules `registry` and `topics` each
-//! have a *source*, which decides what a stream carries, and a *sink*, which applies it.
+//! module `mesh` opens these streams, moves them to new connections, and reopens them after a
+//! failure. The modules `registry` and `topics` each have a *source*, which produces a stream's
+//! data, and a *sink*, which applies that data at the reading node.
 #![forbid(unsafe_code)]
 
 mod error;

@@ -1,35 +1,37 @@
-//! The sizes and times of the registry and the topics.
+//! The size limits and timeouts of the registry and the topics.
 
 use std::time::Duration;
 
-/// Bytes of one entry's key and value together. An entry fits one chunk of a stream.
+/// The maximum size of one registry entry's key and value together, in bytes. An entry fits into
+/// one chunk of a stream.
 pub const ENTRY_LEN_MAX: usize = 32 * 1024;
 
-/// Bytes of one member's keys and values, unless
-/// [`member_len_max`](crate::RegistryExtension::member_len_max) says otherwise.
+/// The default limit on the total size of one member's registry keys and values, in bytes; see
+/// [`member_len_max`](crate::RegistryExtension::member_len_max).
 pub const MEMBER_LEN_DEFAULT: usize = 4 * 1024 * 1024;
 
-/// Bytes of an encoded message. A message fits one chunk of a stream, with its topic's name.
+/// The maximum size of an encoded topic message, in bytes. A message and its topic's name fit into
+/// one chunk of a stream.
 pub const MESSAGE_LEN_MAX: usize = 60 * 1024;
 
-/// Bytes of a topic's name.
+/// The maximum length of a topic's name, in bytes.
 pub const TOPIC_LEN_MAX: usize = 255;
 
-/// Topics that one node subscribes to. Every publisher keeps their names.
+/// The maximum number of topics that one node subscribes to. Every publisher stores their names.
 pub const TOPICS_MAX: usize = 100_000;
 
-/// Bytes of messages that wait for one subscription, unless
-/// [`queue_len_max`](crate::TopicsExtension::queue_len_max) says otherwise. It is twice the largest
+/// The default capacity of one subscription's queue, in bytes; see
+/// [`queue_len_max`](crate::TopicsExtension::queue_len_max). It is twice the largest flow-control
 /// window of a stream.
 pub const QUEUE_LEN_DEFAULT: usize = 8 * 1024 * 1024;
 
-/// Bytes of messages for one member at which `publish` begins to wait.
+/// The size of one member's queue of unsent messages, in bytes, at which `publish` begins to wait.
 pub const BACKLOG_LEN_MAX: usize = 1024 * 1024;
 
-/// The time for which `subscribe` and the first `publish` wait for a member, and the default of
-/// [`stall_timeout`](crate::TopicsExtension::stall_timeout).
+/// The longest time for which `subscribe` and the first `publish` wait for other members. It is
+/// also the default of [`stall_timeout`](crate::TopicsExtension::stall_timeout).
 pub const MEMBER_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The time for which `ready` and `flush` wait, unless an extension's `timeout` says otherwise. On
-/// a LAN, a silent member is declared dead sooner.
+/// The default time limit of `ready` and `flush`, which an extension's `timeout` changes. On a LAN,
+/// an unresponsive member is declared dead before this time has passed.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(15);

@@ -1,4 +1,4 @@
-//! [`Feeds`]: the members that this node reads, as the view decides.
+//! [`Feeds`]: the streams that this node reads, one from each member that runs the extension.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,17 @@ use chinwag::{Member, NodeId};
 use super::protocol::{Bell, Detached, Effects, Protocol, Run, Sink};
 use super::ticket::{Ticket, Tickets};
 
-/// The value of an announcement: the version of the protocol.
+/// The protocol version. A node announces an extension by storing this value in its metadata, under
+/// the extension's name.
 pub(super) const VERSION: &str = "1";
 
-/// Returns whether `member` says that it runs the extension.
+/// Returns whether the metadata of `member` announces this version of the extension `P`.
 pub(super) fn announces<P: Protocol>(member: &Member) -> bool {
     member.has(P::NAME, VERSION)
 }
 
-/// The sink machine, and the state of the stream from each of its sources.
+/// The reading side of a mesh: the state machine that applies updates, and the status of the stream
+/// from each member.
 pub(crate) struct Feeds<P: Protocol> {
     pub(crate) sink: P::Sink,
     all: BTreeMap<NodeId, Feed>,
@@ -34,10 +36,10 @@ struct Feed {
 enum Phase {
     Opening,
     Attached,
-    /// The source has left the view, and its last chunks are on their way.
+    /// The member has left the cluster, but its stream is still read for the last chunks.
     Draining,
     Broken,
-    /// The source has sent its last chunk, and is still in the view.
+    /// The member has sent its last chunk, but is still in the member list.
     Finished,
 }
 
@@ -46,7 +48,8 @@ impl<P: Protocol> Feeds<P> {
         Self { sink, all: BTreeMap::new(), tickets: Tickets::default(), broken }
     }
 
-    /// Applies a change of the view. Returns a ticket if a task must begin to read `member`.
+    /// Starts, drains or cancels the stream from `member` after a membership change. Returns a
+    /// ticket if the caller must spawn a task to read a new stream.
     pub(super) fn handle_member(
         &mut self,
         member: &Member,
@@ -72,8 +75,9 @@ impl<P: Protocol> Feeds<P> {
         Some(ticket)
     }
 
-    /// Drops the runs that `view` lacks, after events were lost. Members that have come and gone
-    /// meanwhile are reported too.
+    /// Cancels the streams of members that are missing from `view` or have restarted, after
+    /// membership events were lost. Also reports departed members to the sink, including those that
+    /// joined and left meanwhile.
     pub(super) fn handle_lost_events(&mut self, view: &Snapshot, effects: &mut Effects) {
         let is_gone =
             |feed: &Feed| view.get(feed.ticket.run.id).map(Run::of) != Some(feed.ticket.run);
@@ -103,13 +107,15 @@ impl<P: Protocol> Feeds<P> {
         self.all.get(&run.id).filter(|feed| feed.ticket.run == run).map(|feed| feed.phase)
     }
 
-    /// A new session has begun at the source of a valid `ticket`.
+    /// Records that a new stream from the member of `ticket` is open, and tells the sink. The
+    /// ticket must be current.
     pub(super) fn handle_attached(&mut self, ticket: &Ticket) {
         self.all.entry(ticket.run.id).and_modify(|feed| feed.phase = Phase::Attached);
         self.sink.attach(ticket.run, ticket.bell.clone());
     }
 
-    /// The stream of a valid `ticket` has failed, or was not opened.
+    /// Records that the stream of `ticket` has failed or could not be opened. Tells the sink once
+    /// per outage. The ticket must be current.
     pub(super) fn handle_broken(&mut self, ticket: &Ticket, effects: &mut Effects) {
         let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
         let before = std::mem::replace(&mut feed.phase, Phase::Broken);
@@ -122,7 +128,8 @@ impl<P: Protocol> Feeds<P> {
         effects.note_progress();
     }
 
-    /// The stream of a valid `ticket` has ended with its source's last mark.
+    /// Records that the member of `ticket` has sent all its data and is leaving, and tells the
+    /// sink. The ticket must be current.
     pub(super) fn handle_finished(&mut self, ticket: &Ticket, effects: &mut Effects) {
         let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
         if std::mem::replace(&mut feed.phase, Phase::Finished) == Phase::Draining {
@@ -140,7 +147,7 @@ impl<P: Protocol> Feeds<P> {
         }
     }
 
-    /// Cancels all streams.
+    /// Cancels all incoming streams, and closes the sink.
     pub(super) fn close(&mut self, effects: &mut Effects) {
         std::mem::take(&mut self.all).values().for_each(|feed| effects.ring(&feed.ticket.bell));
         self.sink.close(effects);

@@ -1,8 +1,10 @@
-//! [`Mesh`]: a standing stream from every member that runs an extension.
+//! [`Mesh`]: a long-lived stream from every member that runs an extension.
 //!
-//! When a stream's connection is replaced, the reader finishes its direction. The source then parks
-//! the session and answers `Moved`, and the reader resumes it on the next connection. So new keys
-//! and crossing dials lose nothing. Any other end begins a new session, after a pause.
+//! A *reader* opens a stream to a *source*, which keeps a *session* with that reader's state. When
+//! the stream's connection is replaced, the reader finishes its sending direction. The source then
+//! parks (keeps) the session and replies `Moved`, and the reader resumes it on the next connection.
+//! So a key rotation or a simultaneous dial loses no data. After a failure, the reader pauses and
+//! begins a new session.
 
 mod feeds;
 pub(crate) mod protocol;
@@ -32,17 +34,19 @@ use self::sessions::Sessions;
 pub(crate) use self::wait::{Probing, Unmet};
 use crate::error::InitError;
 
-/// The state that an extension's handles, tasks and service share.
+/// One extension's streams to and from all other members. The extension's handles, tasks and RPC
+/// service share it.
 pub(crate) struct Mesh<P: Protocol> {
     pub(crate) node: WeakNode,
     pub(crate) runtime: NodeRuntime,
     started_at: Instant,
     state: Mutex<State<P>>,
-    /// Wakes those who wait for members.
+    /// Wakes the callers of `Mesh::wait`, so that they check again which members are missing.
     progress: Notify,
 }
 
-/// Everything under the lock of a mesh.
+/// The mutable state of a `Mesh`: the streams that this node serves (`sessions`) and reads
+/// (`feeds`).
 pub(crate) struct State<P: Protocol> {
     pub(crate) sessions: Sessions<P>,
     pub(crate) feeds: Feeds<P>,
@@ -51,8 +55,8 @@ pub(crate) struct State<P: Protocol> {
 }
 
 impl<P: Protocol> Mesh<P> {
-    /// Adds the service, announces it, and begins to follow the view. `broken` counts the streams
-    /// that break.
+    /// Creates the mesh: adds its RPC service, announces it in the node's metadata, and starts the
+    /// task that opens a stream to each member. `broken` counts the streams that fail.
     pub(crate) fn start(
         node: &Node,
         source: P::Source,
@@ -67,7 +71,8 @@ impl<P: Protocol> Mesh<P> {
             state: Mutex::new(State { sessions, feeds, is_closed: false }),
             progress: Notify::new(),
         });
-        // Taken first: if the announcement succeeds, the end of a leave is still to come.
+        // Watch before announcing: if the announcement succeeds, the node has not left yet, so the
+        // watch cannot miss `LeaveCompleted`.
         let watch = node.watch();
         node.add_service(Server(mesh.clone())).map_err(|error| match error {
             AddServiceError::DuplicateService(_) => InitError::AlreadyAdded,
@@ -81,7 +86,8 @@ impl<P: Protocol> Mesh<P> {
         Ok(mesh)
     }
 
-    /// Runs `work` under the lock, and its effects afterwards.
+    /// Calls `work` with the locked state, and returns its result. The wake-ups and warnings that
+    /// `work` records in `Effects` run after the lock is released.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut State<P>, &mut Effects) -> T) -> T {
         let mut effects = Effects::default();
         let result = {
@@ -98,7 +104,8 @@ impl<P: Protocol> Mesh<P> {
         result
     }
 
-    /// Runs `work` now and whenever `bell` rings, until it returns something.
+    /// Calls `work` with the locked state, now and each time `bell` wakes this task, until it
+    /// returns `Some`. Returns that value.
     pub(crate) async fn until<T>(
         &self,
         bell: &Bell,
@@ -117,7 +124,8 @@ impl<P: Protocol> Mesh<P> {
     }
 }
 
-/// Compares the messages of `P` with a file, because nodes of different releases exchange them.
+/// Checks that the message layouts of `P` match those recorded in the file at `path`. They must
+/// stay stable, because nodes of different releases exchange these messages.
 #[cfg(test)]
 pub(crate) fn check_layouts<P: Protocol>(path: &str) -> Result<(), chinwag::error::LayoutsError> {
     chinwag::messages::check_layouts::<Server<P>>(path)

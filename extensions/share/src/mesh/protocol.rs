@@ -1,5 +1,5 @@
-//! [`Protocol`]: what an extension's streams carry. Its two machines do no I/O, and run under the
-//! lock of the mesh.
+//! [`Protocol`]: the messages on an extension's streams, and the state machines at both ends. The
+//! machines do no I/O, and run under the lock of the mesh.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -9,7 +9,7 @@ use chinwag::messages::{Described, Received};
 use chinwag::{Code, Member, NodeId, Status};
 use futures_util::task::AtomicWaker;
 
-/// A member from one start to its end.
+/// One lifetime of a member, from its start to its end: the node id and the start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Run {
     pub(crate) id: NodeId,
@@ -22,26 +22,30 @@ impl Run {
     }
 }
 
-/// The types and machines of one extension. A *reader* opens a stream to a *source*.
+/// The message types and state machines of one extension. A *reader* node opens a stream to a
+/// *source* node, sends requests on it, and receives updates.
 pub(crate) trait Protocol: Sized + Send + Sync + 'static {
     /// The name of the service, and the key of the announcement in the metadata.
     const NAME: &'static str;
-    /// Whether a stream is read to its end when its source has left the view in good order.
+    /// Whether a member's stream is still read to its end after that member has left gracefully.
     const READS_LEAVERS: bool;
     /// A chunk from the reader.
     type Request: Described;
-    /// A chunk from the source. The default one changes nothing.
+    /// A chunk from the source. The default value must have no effect: it is sent to confirm a
+    /// stream.
     type Update: Described + Default;
-    /// The machine that serves the streams of other members.
+    /// The state machine that produces this node's updates for other members.
     type Source: Source<Self>;
-    /// The machine that reads the streams of other members.
+    /// The state machine that applies the updates from other members.
     type Sink: Sink<Self>;
 }
 
-/// The serving end of all streams. Between `attach` and `detach` no chunk is lost in either
-/// direction, although the stream may move to another connection.
+/// The state machine that produces this node's updates for all members that read them. Between
+/// `attach` and `detach` no chunk is lost in either direction, even if the stream moves to another
+/// connection.
 pub(crate) trait Source<P: Protocol>: Send {
-    /// Begins a stream. Ringing `bell` has [`Source::poll_update`] called.
+    /// Registers a new stream to `reader`. Waking `bell` makes the mesh call
+    /// [`Source::poll_update`].
     fn attach(&mut self, reader: Run, bell: Bell);
 
     fn handle_request(
@@ -56,9 +60,11 @@ pub(crate) trait Source<P: Protocol>: Send {
     fn detach(&mut self, reader: Run, effects: &mut Effects);
 }
 
-/// The reading end of all streams. It follows one run of each member at a time.
+/// The state machine that applies the updates from all other members. It reads from one run
+/// (process lifetime) of each member at a time.
 pub(crate) trait Sink<P: Protocol>: Send {
-    /// Begins a stream. Ringing `bell` has [`Sink::poll_request`] called.
+    /// Registers a new stream from `source`. Waking `bell` makes the mesh call
+    /// [`Sink::poll_request`].
     fn attach(&mut self, source: Run, bell: Bell);
 
     fn handle_update(
@@ -70,21 +76,21 @@ pub(crate) trait Sink<P: Protocol>: Send {
 
     fn poll_request(&mut self, source: Run) -> Option<P::Request>;
 
-    /// Ends the stream of `source`, which need not have begun.
+    /// Handles the end of the stream from `source`. It can be called without an earlier `attach`.
     fn detach(&mut self, source: Run, how: Detached, effects: &mut Effects);
 
-    /// Wakes the users' futures, because this node has left or ended.
+    /// Wakes the application's pending futures, because this node has left or ended.
     fn close(&mut self, effects: &mut Effects);
 }
 
-/// The way in which a reader loses its stream.
+/// The reason why the stream from a member has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detached {
     /// The stream has broken or cannot be opened. The reader goes on trying.
     Broken,
-    /// The source has sent everything, and leaves.
+    /// The member has sent all its data, and is leaving the cluster.
     Finished,
-    /// The run is no longer in the view, and has not finished.
+    /// The member has died, left or restarted without finishing its stream.
     Gone,
 }
 
@@ -98,12 +104,13 @@ impl From<Refusal> for Status {
     }
 }
 
-/// Wakes one task.
+/// A shared waker slot for one task. The task registers its waker, and any clone can wake it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Bell(Arc<AtomicWaker>);
 
 impl Bell {
-    /// Must be called before the state is locked, so that no change is missed.
+    /// Stores the waker to wake. Call it before locking the mesh's state, so that no change is
+    /// missed.
     pub(crate) fn register(&self, waker: &Waker) {
         self.0.register(waker);
     }
@@ -113,7 +120,8 @@ impl Bell {
     }
 }
 
-/// Work that waits until the lock is released, because wakers and log subscribers are user code.
+/// Wake-ups and log warnings that are deferred until the mesh's lock is released, because wakers
+/// and log subscribers run user code.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub(super) bells: Vec<Bell>,
@@ -130,7 +138,8 @@ impl Effects {
         self.warnings.push(warning);
     }
 
-    /// Makes those who wait for members look again.
+    /// Schedules a wake-up for the callers of `Mesh::wait`, so that they check their conditions
+    /// again.
     pub(crate) fn note_progress(&mut self) {
         self.has_progress = true;
     }

@@ -1,4 +1,5 @@
-//! The task that reads one run of a member: it opens the stream, moves it, and reopens it.
+//! The task that reads the stream from one run (process lifetime) of a member. It opens the stream,
+//! moves it to new connections, and reopens it after failures.
 
 use std::future::pending;
 use std::pin::pin;
@@ -17,15 +18,19 @@ use super::ticket::Ticket;
 use super::wire::{Attach, Ending, Open};
 use super::{Mesh, State};
 
-/// The time in which a source must send its first chunk. It covers a dial and a handshake.
+/// The time limit for opening a stream and receiving its first chunk, including a dial and a
+/// handshake.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after a failure. It doubles up to [`PAUSE_MAX`], and is shortened by up to half.
+/// The first delay before a failed stream is reopened. It doubles with each failure up to
+/// [`PAUSE_MAX`], and random jitter shortens it by up to half.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// The time of failures after which the log gets one warning. A killed member is gone by then.
+/// The time for which a stream must keep failing before one warning is logged. A killed member is
+/// removed sooner, so it causes no warning.
 const WARN_AFTER: Duration = Duration::from_secs(3);
 
-/// Reads the run of `ticket` until it has finished, or the ticket is withdrawn.
+/// Reads the stream from the member that `ticket` names, and reopens it after failures. Returns
+/// when the member finishes the stream, or `Feeds` invalidates the ticket.
 pub(super) async fn read<P: Protocol>(mesh: Arc<Mesh<P>>, ticket: Ticket) {
     let is_withdrawn = |state: &mut State<P>, _: &mut _| (!state.feeds.has(&ticket)).then_some(());
     let reader = Reader { mesh: &mesh, ticket: &ticket };
@@ -37,7 +42,7 @@ struct Reader<'a, P: Protocol> {
     ticket: &'a Ticket,
 }
 
-/// Failures in a row.
+/// The backoff state for consecutive failures of one stream.
 struct Outage {
     since: Instant,
     pause: Duration,
@@ -70,8 +75,9 @@ impl<P: Protocol> Reader<'_, P> {
         }
     }
 
-    /// Reads one session, over as many connections as it takes. `Ok` says that the source has
-    /// finished.
+    /// Opens a stream and reads it, resuming it whenever its connection is replaced. Returns `Ok`
+    /// if the member ends the stream because it leaves. Sets `attached_at` when the stream first
+    /// opens.
     async fn read_session(&self, attached_at: &mut Option<Instant>) -> Result<(), Status> {
         let runtime = &self.mesh.runtime;
         let mut resumes = None;
@@ -93,7 +99,9 @@ impl<P: Protocol> Reader<'_, P> {
         }
     }
 
-    /// Sends nothing before the source's first chunk, so that the call can still move by itself.
+    /// Opens a stream to the member, and waits for its empty first chunk. `resumes` is the number
+    /// of the session to continue, if any. No chunk is sent before then, so that the RPC layer can
+    /// still move the call to another connection.
     async fn open(&self, resumes: Option<u64>) -> Result<StreamCall<Attach<P>>, Status> {
         let source = self.ticket.run;
         let (client, open) = {
@@ -108,7 +116,8 @@ impl<P: Protocol> Reader<'_, P> {
         Ok(call)
     }
 
-    /// Sends the sink's chunks until the connection is replaced. It never returns: the other
+    /// Sends the sink's requests to the member. When the connection is replaced, finishes the
+    /// sending direction, which asks the member to move the stream. Never returns: the receiving
     /// direction reports how the stream ends.
     async fn send_requests(
         &self,
@@ -117,7 +126,8 @@ impl<P: Protocol> Reader<'_, P> {
     ) -> Result<(), Status> {
         let mut must_move = pin!(async {
             replaced.await;
-            // A leaver's connections all go away, and it reads them to the end of its leave.
+            // A leaving node closes all its connections, so it does not move the stream. It keeps
+            // reading until its leave completes.
             if self.mesh.node.upgrade().is_none_or(|node| node.is_leaving()) {
                 pending::<()>().await;
             }
@@ -142,13 +152,14 @@ impl<P: Protocol> Reader<'_, P> {
             let update = update?;
             self.with(|feeds, effects| feeds.sink.handle_update(self.ticket.run, &update, effects))
                 .transpose()?;
-            // Subscribers on this thread get their turn before their queues fill.
+            // Let subscribers on this thread read before their queues fill.
             yield_now().await;
         }
         Ok(())
     }
 
-    /// Runs `work` if the ticket is still valid.
+    /// Calls `work` with the locked `Feeds`. Returns `None` without calling it if this reader task
+    /// has been cancelled or replaced.
     fn with<T>(&self, work: impl FnOnce(&mut Feeds<P>, &mut Effects) -> T) -> Option<T> {
         self.mesh.with(|state, effects| {
             state.feeds.has(self.ticket).then(|| work(&mut state.feeds, effects))

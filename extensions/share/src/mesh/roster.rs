@@ -1,4 +1,5 @@
-//! The task that follows the view, starts a reader for each member, and closes the mesh.
+//! The task that watches membership changes, starts a reader task for each member, and closes the
+//! mesh when this node leaves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +10,12 @@ use chinwag::{Event, Member, Watch};
 use super::protocol::Protocol;
 use super::{Mesh, reader};
 
-/// The time that a leaver gives its readers to take the last chunks.
+/// The time for which a node that has left keeps serving its streams, so that other members can
+/// read the last chunks.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the task. Dropping it closes the mesh, also if it has never run.
+/// Returns the task that starts and stops stream readers as members come and go. Dropping the task
+/// closes the mesh, even if it was never polled.
 pub(super) fn follow_view<P: Protocol>(
     mesh: Arc<Mesh<P>>,
     watch: Watch,
@@ -28,7 +31,8 @@ pub(super) fn follow_view<P: Protocol>(
 struct Roster<P: Protocol>(Arc<Mesh<P>>);
 
 impl<P: Protocol> Roster<P> {
-    /// Returns when this node is no longer a member.
+    /// Applies membership events to the incoming streams, until this node has left, is evicted or
+    /// ends.
     async fn follow(&self, mut watch: Watch) {
         watch.members().members().iter().for_each(|member| self.see(member));
         while let Some(event) = watch.next().await {
@@ -57,7 +61,8 @@ impl<P: Protocol> Roster<P> {
         }
     }
 
-    /// Stops reading. Each session sends what it has queued, and then its mark.
+    /// Marks the mesh as closed, and cancels all incoming streams. Each outgoing stream sends its
+    /// queued data, and then ends with `Ending::Finished`.
     fn close(&self) {
         self.0.with(|state, effects| {
             state.is_closed = true;

@@ -1,4 +1,4 @@
-//! [`Server`]: the service that serves the streams of readers.
+//! [`Server`]: the RPC service that streams this node's updates to other members.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use super::ticket::Ticket;
 use super::wire::{Attach, Ending, Open, Probe};
 use super::{Mesh, State};
 
-/// The time for which a session waits for its next stream. It is above the time in which a reader
-/// gives up opening one.
+/// The time for which a session is kept after its stream ended with `Moved`, so that the reader can
+/// resume it. It is longer than the reader's `OPEN_TIMEOUT`.
 const PARKED_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) struct Server<P: Protocol>(pub(super) Arc<Mesh<P>>);
@@ -81,11 +81,13 @@ fn dropped() -> Status {
     Status::new(Code::Cancelled, "the member has dropped the stream, because its reader was slow")
 }
 
-/// One stream of a session. Dropping it ends the session, unless another stream has resumed that.
+/// The serving end of one stream to a reader. Dropping it ends the reader's session, unless another
+/// stream has resumed the session.
 struct Stream<P: Protocol> {
     mesh: Arc<Mesh<P>>,
     ticket: Ticket,
-    /// Whether the reader has asked to move. The writing future is polled after it is set.
+    /// Whether the reader has asked to move the stream to another connection. Setting it needs no
+    /// wake-up, because `write` is polled right after `read`.
     is_moving: AtomicBool,
 }
 
@@ -95,7 +97,8 @@ enum Step<U> {
 }
 
 impl<P: Protocol> Stream<P> {
-    /// Applies the reader's chunks. Returns only with a failure.
+    /// Passes the reader's requests to the source state machine. When they end, marks the stream as
+    /// moving to another connection, unless this node is leaving. Returns only on failure.
     async fn read(&self, mut requests: Incoming<P::Request>) -> Result<Ending, Status> {
         while let Some(request) = requests.next().await {
             let request = request?;
@@ -106,7 +109,7 @@ impl<P: Protocol> Stream<P> {
                 Ok(state.sessions.source.handle_request(self.ticket.run, &request, effects)?)
             })?;
         }
-        // A leaver would refuse the next stream, so it keeps this one to the end.
+        // A leaving node would refuse the next stream, so it keeps this one to the end.
         let stays = self.mesh.node.upgrade().is_some_and(|node| !node.is_leaving());
         self.is_moving.store(stays, Ordering::Relaxed);
         pending().await
@@ -137,7 +140,8 @@ impl<P: Protocol> Stream<P> {
         update.map(Step::Send).or(state.is_closed.then_some(Step::End(Ending::Finished)))
     }
 
-    /// Fails once the session has ended, also while a chunk waits for room.
+    /// Waits until the session has ended, and returns an error. This aborts the stream even while
+    /// `write` is blocked by flow control.
     async fn cut(&self) -> Result<Ending, Status> {
         let has_ended =
             |state: &mut State<P>, _: &mut _| (!state.sessions.has(&self.ticket)).then(dropped);

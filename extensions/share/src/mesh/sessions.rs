@@ -1,11 +1,13 @@
-//! [`Sessions`]: the readers that this node serves. A session outlasts the move of its stream.
+//! [`Sessions`]: this node's state for each member that reads from it. A session continues when its
+//! stream moves to another connection.
 
 use std::collections::BTreeMap;
 
 use super::protocol::{Bell, Effects, Protocol, Run, Source};
 use super::ticket::{Ticket, Tickets};
 
-/// The source machine, and the stream that serves each of its readers.
+/// The serving side of a mesh: the state machine that produces updates, and one session for each
+/// member that reads them.
 pub(crate) struct Sessions<P: Protocol> {
     pub(crate) source: P::Source,
     all: BTreeMap<Run, Session>,
@@ -14,7 +16,7 @@ pub(crate) struct Sessions<P: Protocol> {
 
 struct Session {
     ticket: Ticket,
-    /// Whether its stream has ended with `Moved`, and the next one has not come yet.
+    /// Whether the session's stream has ended with `Moved`, and the reader has not resumed it yet.
     is_parked: bool,
 }
 
@@ -23,7 +25,8 @@ impl<P: Protocol> Sessions<P> {
         Self { source, all: BTreeMap::new(), tickets: Tickets::default() }
     }
 
-    /// Begins a session, in place of an earlier one of `reader`.
+    /// Begins a session for `reader`, and ends its earlier one, if any. Returns the ticket that
+    /// identifies the new session's stream.
     pub(super) fn begin(&mut self, reader: Run, effects: &mut Effects) -> Ticket {
         self.end(reader, effects);
         let ticket = self.tickets.issue(reader, Bell::default());
@@ -32,7 +35,8 @@ impl<P: Protocol> Sessions<P> {
         ticket
     }
 
-    /// Continues the session that was parked under `number`, if it is still there.
+    /// Resumes the session of `reader` on a new stream, and returns that stream's ticket. Returns
+    /// `None` unless the session is parked (waiting for a new stream) under `number`.
     pub(super) fn resume(&mut self, reader: Run, number: u64) -> Option<Ticket> {
         let session = self.all.get_mut(&reader)?;
         if !session.is_parked || session.ticket.number != number {
@@ -51,7 +55,7 @@ impl<P: Protocol> Sessions<P> {
         self.all.get(&ticket.run).is_some_and(|session| session.ticket.number == ticket.number)
     }
 
-    /// Ends the session of `reader`, whose stream then breaks.
+    /// Ends the session of `reader`, if any, and wakes its stream, which then fails.
     pub(crate) fn end(&mut self, reader: Run, effects: &mut Effects) {
         if let Some(session) = self.all.remove(&reader) {
             self.source.detach(reader, effects);

@@ -1,19 +1,19 @@
-//! [`Ticket`]: a task's right to act for one stream.
+//! [`Ticket`]: the identity of the task that is responsible for one stream.
 
 use super::protocol::{Bell, Run};
 
-/// A task checks its ticket each time that it takes the lock, because another task may have taken
-/// its place.
+/// The identity of the task that is responsible for one stream. The task checks that its ticket is
+/// still current each time it locks the mesh, because another task may have replaced it.
 #[derive(Clone)]
 pub(super) struct Ticket {
-    /// The other end of the stream.
+    /// The member at the other end of the stream.
     pub(super) run: Run,
     pub(super) number: u64,
-    /// Wakes the task.
+    /// The waker of the task that holds this ticket.
     pub(super) bell: Bell,
 }
 
-/// Gives each ticket a new number.
+/// A counter that gives each stream ticket a unique number.
 #[derive(Default)]
 pub(super) struct Tickets(u64);
 

@@ -1,4 +1,4 @@
-//! Waits for all members that run the extension.
+//! Waiting until a condition holds for every member that runs the extension.
 
 use std::time::Duration;
 
@@ -12,26 +12,30 @@ use super::{Mesh, State};
 use crate::error::SyncError;
 use crate::limits::MEMBER_WAIT_MAX;
 
-/// The time after the start of an extension in which other members are likely to start it too.
+/// The time after this node adds an extension during which other members are likely to be adding it
+/// too.
 const STARTING_TIME: Duration = Duration::from_secs(5);
 
-/// When a wait asks the members that have announced nothing. An announcement travels by gossip, so
-/// without asking, a wait would miss a member that has added the extension a moment ago.
+/// The policy for when a wait asks members directly whether they run the extension, if their
+/// metadata does not announce it. Metadata travels by gossip, so without asking, a wait would miss
+/// a member that has just added the extension.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Probing {
     Always,
-    /// For frequent waits, which must not call those members each time.
+    /// Ask only during `STARTING_TIME`. This is for frequent waits, which must not call those
+    /// members every time.
     WhileStarting,
 }
 
-/// The end of a wait that has not succeeded.
+/// The reason why `Mesh::wait` has failed: it timed out on some members, or this node has left or
+/// ended.
 pub(crate) enum Unmet {
     Missing(Vec<Run>),
     Closed,
 }
 
 impl<P: Protocol> Mesh<P> {
-    /// [`Mesh::wait`] with the error for users.
+    /// Waits like [`Mesh::wait`], and converts a failure into the public `SyncError`.
     pub(crate) async fn sync(
         &self,
         probing: Probing,
@@ -46,7 +50,8 @@ impl<P: Protocol> Mesh<P> {
         })
     }
 
-    /// Waits until `is_done` holds for each member of the view that runs the extension.
+    /// Waits up to `timeout` until `is_done` holds for each member that runs the extension. Members
+    /// that have finished their stream because they are leaving are skipped.
     pub(crate) async fn wait(
         &self,
         probing: Probing,
@@ -61,7 +66,7 @@ impl<P: Protocol> Mesh<P> {
         };
         let mut is_over = false;
         loop {
-            // Made before the state is read, so that no progress is missed.
+            // Created before the state is read, so that no notification is missed.
             let progress = self.progress.notified();
             let view = self.node.upgrade().ok_or(Unmet::Closed)?.view();
             let missing = self.with(|state, _| {
@@ -82,7 +87,8 @@ impl<P: Protocol> Mesh<P> {
         }
     }
 
-    /// Returns the members that answer for the extension, although they do not announce it yet.
+    /// Calls each member whose metadata does not announce the extension. Returns the members that
+    /// reply within `timeout`, which shows that they run it.
     async fn probe(&self, timeout: Duration) -> Vec<Run> {
         let clients: Vec<_> = {
             let Some(node) = self.node.upgrade() else { return Vec::new() };

@@ -8,8 +8,9 @@ use chinwag::messages::{Layouts, Method, Streaming};
 
 use super::protocol::Protocol;
 
-/// Opens a standing stream. The source's first chunk is empty, and shows that it serves the stream.
-/// A reader that finishes its direction asks for [`Ending::Moved`].
+/// The RPC method by which a reader opens a long-lived stream of updates from another member (the
+/// source). The source's first chunk is empty, and confirms the stream. A reader finishes its
+/// sending direction to ask for [`Ending::Moved`].
 pub(super) struct Attach<P>(PhantomData<P>);
 
 impl<P: Protocol> Method for Attach<P> {
@@ -24,7 +25,8 @@ impl<P: Protocol> Streaming for Attach<P> {
     type Out = P::Update;
 }
 
-/// The runs at both ends of a stream.
+/// The request that opens a stream. It has the epochs (start times) of the reading and the serving
+/// node, so that a restart of either is detected.
 #[message]
 pub(super) struct Open {
     pub(super) reader: Epoch,
@@ -33,16 +35,18 @@ pub(super) struct Open {
     pub(super) resumes: Option<u64>,
 }
 
-/// The mark at the end of a stream that has lost nothing.
+/// The final reply of a stream that has ended without losing data.
 #[message]
 #[derive(Clone, Copy)]
 pub(super) enum Ending {
-    /// The source keeps its place under this number, for a stream on another connection.
+    /// The source keeps the session, and the reader can resume it on another connection with this
+    /// number.
     Moved(u64),
-    /// The source leaves the cluster.
+    /// The source has sent all its data, and is leaving the cluster.
     Finished,
 }
 
-/// Asks whether a member runs the extension, since its announcement may still be on its way.
+/// A request that checks whether a member runs the extension, because the metadata that announces
+/// it may not have arrived yet.
 #[message(name = "probe", idempotent)]
 pub(super) struct Probe;

@@ -17,8 +17,8 @@ use crate::mesh::protocol::Bell;
 /// The entries under a prefix, and then their changes; see
 /// [`Registry::watch`](crate::Registry::watch). It is a [`Stream`] too.
 ///
-/// A watch that falls behind delays nobody. It gets the newest value of each entry, in no order
-/// between entries.
+/// A slow consumer does not delay writers or other watches. It gets only the newest value of each
+/// entry, and different entries come in no particular order.
 pub struct Changes {
     mesh: Arc<Mesh<Entries>>,
     id: WatcherId,

@@ -1,4 +1,4 @@
-//! [`Entry`] and [`Change`]: what readers of the registry get.
+//! [`Entry`] and [`Change`]: the results of reading and watching the registry.
 
 use std::sync::Arc;
 
@@ -14,8 +14,9 @@ pub struct Entry {
     pub member: NodeId,
     /// The value.
     pub value: Bytes,
-    /// Whether the stream from the member is known to be broken. A copy also lags while this is
-    /// `false`: by the network's delay, under load, and until a silent link is noticed.
+    /// Whether the stream from the member is known to be broken, so that the value may be outdated.
+    /// Even if this is `false`, the value can lag: by network delay, under load, or until a dead
+    /// link is detected.
     pub is_stale: bool,
 }
 
@@ -41,7 +42,7 @@ pub enum Change {
     },
     /// The stream from this member is broken. Its entries stay, and may be outdated.
     Stale(NodeId),
-    /// The changes that a stale member has caused are all reported: its stream works again, or it
-    /// is gone with its entries.
+    /// This member is no longer stale: its stream works again, or it is gone and its entries are
+    /// removed. All resulting changes were reported before this item.
     Fresh(NodeId),
 }

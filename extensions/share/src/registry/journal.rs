@@ -1,4 +1,4 @@
-//! [`Journal`]: this node's entries, and how far each reader has got.
+//! [`Journal`]: this node's own entries, and the progress of replicating them to each member.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,18 +11,20 @@ use crate::error::SetError;
 use crate::limits::ENTRY_LEN_MAX;
 use crate::mesh::protocol::{Bell, Effects, Refusal, Run, Source};
 
-/// Bytes after which a chunk takes no further item. With the largest one it stays below 64 KiB.
+/// The size in bytes at which a stream chunk is full. Even if its last item has the maximum size,
+/// the chunk stays below 64 KiB.
 const CHUNK_LEN: usize = 28 * 1024;
-/// Bytes that an item adds to its key and value, at most.
+/// An upper bound on an item's encoding overhead beyond its key and value, in bytes.
 const ITEM_LEN: usize = 32;
 
-/// The source of the registry. It keeps no history: a slow reader gets the newest values.
+/// The sending side of the registry: this node's own entries, and each reading member's progress.
+/// It keeps no history, so a slow reader gets only the newest values.
 pub(crate) struct Journal {
     by_key: BTreeMap<Arc<str>, Arc<Record>>,
     by_version: BTreeMap<u64, Arc<Record>>,
-    /// Rises with each change.
+    /// A counter that rises by one each time an entry is changed or removed.
     version: u64,
-    /// Bytes of all keys and values.
+    /// The total size of this node's keys and values, in bytes.
     len: usize,
     len_max: usize,
     readers: BTreeMap<Run, Reader>,
@@ -32,18 +34,19 @@ struct Record {
     key: Arc<str>,
     value: Bytes,
     version: u64,
-    /// The version since which the key has existed.
+    /// The journal version at which the key was added. Overwriting the value does not change it.
     since: u64,
 }
 
 #[derive(Default)]
 struct Reader {
     bell: Bell,
-    /// The version of the last cut that was begun.
+    /// The journal version of the latest cut (atomic batch of changes) begun for this reader, or
+    /// `None` before the first.
     cut_at: Option<u64>,
-    /// The keys of that cut which have been removed since.
+    /// The keys that existed at version `cut_at` and were removed since. The next batch sends them.
     removed: Vec<Arc<str>>,
-    /// The unsent rest of that cut.
+    /// The items of the current batch of changes that are not sent yet.
     unsent: VecDeque<Unsent>,
     acked: Option<u64>,
 }
@@ -68,7 +71,8 @@ impl Journal {
         self.readers.get(&reader).is_some_and(|reader| reader.acked >= Some(version))
     }
 
-    /// Returns whether the entry has changed.
+    /// Stores `value` under `key`, and wakes idle streams to send it. Returns `false` if the key
+    /// already had this value. Fails if the entry, or all entries together, would be too large.
     pub(super) fn set(
         &mut self,
         key: &Arc<str>,
@@ -99,7 +103,8 @@ impl Journal {
         Ok(true)
     }
 
-    /// Returns the key if it had an entry.
+    /// Removes the entry of `key`, and queues the removal for the readers that know the key.
+    /// Returns the stored key, or `None` if there was no entry.
     pub(super) fn remove(&mut self, key: &str, effects: &mut Effects) -> Option<Arc<str>> {
         let old = self.by_key.remove(key)?;
         self.by_version.remove(&old.version);

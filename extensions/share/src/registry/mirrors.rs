@@ -1,4 +1,4 @@
-//! [`Mirrors`]: applies the cuts of other members to this node's table.
+//! [`Mirrors`]: applies other members' cuts (atomic batches of changes) to this node's table.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,18 +11,19 @@ use super::wire::{Ack, Update};
 use crate::limits::ENTRY_LEN_MAX;
 use crate::mesh::protocol::{Bell, Detached, Effects, Refusal, Run, Sink};
 
-/// The sink of the registry.
+/// The receiving side of the registry. It applies other members' changes to this node's table.
 pub(crate) struct Mirrors {
     pub(super) table: Table,
     all: BTreeMap<Run, Mirror>,
-    /// Bytes of one member's keys and values.
+    /// The limit on the total size of one member's keys and values, in bytes.
     len_max: usize,
 }
 
-/// The entries that the table has of one run.
+/// The record of one other member's entries in the table: their keys and sizes, and the stream that
+/// updates them.
 #[derive(Default)]
 struct Mirror {
-    /// Bytes of each entry.
+    /// The size of each entry's key and value in bytes, by key.
     lens: BTreeMap<Arc<str>, usize>,
     len: usize,
     stream: Option<Stream>,
@@ -31,7 +32,8 @@ struct Mirror {
 #[derive(Default)]
 struct Stream {
     bell: Bell,
-    /// The items of a cut that is not complete yet.
+    /// The changes received for the current batch, buffered until its last chunk arrives. `None` is
+    /// a removal.
     staged: BTreeMap<Arc<str>, Option<Bytes>>,
     staged_len: usize,
     has_first_cut: bool,
@@ -43,12 +45,14 @@ impl Mirrors {
         Self { table, all: BTreeMap::new(), len_max }
     }
 
-    /// Returns whether the table has entries of `run`, and not of another run of its member.
+    /// Returns whether this node tracks the entries of `run` (one process lifetime of a member). If
+    /// so, the table's entries of that member are not from another run.
     pub(super) fn has(&self, run: Run) -> bool {
         self.all.contains_key(&run)
     }
 
-    /// Returns whether the stream from `run` works, and has brought all entries.
+    /// Returns whether the stream from `run` is open, and has delivered its initial copy of all
+    /// entries.
     pub(super) fn is_current(&self, run: Run) -> bool {
         self.all.get(&run).and_then(|it| it.stream.as_ref()).is_some_and(|it| it.has_first_cut)
     }
@@ -123,12 +127,12 @@ impl Stream {
             if len > ENTRY_LEN_MAX {
                 return Err(Refusal(format!("an entry has {len} bytes, over {ENTRY_LEN_MAX}")));
             }
-            // A cut can remove all entries, and bring as many others.
+            // Allow twice the limit: one batch can remove all entries and add as many new ones.
             self.staged_len += len;
             if self.staged_len > len_max.saturating_mul(2) {
                 return Err(too_large(len_max));
             }
-            // A copy, since a slice would keep the whole chunk.
+            // Copy the value, because a slice would keep the whole chunk in memory.
             self.staged.insert(item.key.as_str().into(), value.map(Bytes::copy_from_slice));
         }
         Ok(())

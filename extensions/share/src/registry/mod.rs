@@ -1,4 +1,4 @@
-//! [`Registry`]: entries that live as long as their member.
+//! [`Registry`]: key-value entries that exist as long as the member that set them.
 
 pub(crate) mod changes;
 pub(crate) mod entry;
@@ -38,9 +38,9 @@ impl RegistryExtension {
         Self { member_len_max: MEMBER_LEN_DEFAULT, timeout: TIMEOUT_DEFAULT }
     }
 
-    /// Sets the bytes that the keys and values of one member may have together. The default is
-    /// [`MEMBER_LEN_DEFAULT`]. This node reports a member with more as stale, and takes none of its
-    /// changes, so give all members the same limit.
+    /// Sets the limit on the total size of one member's keys and values, in bytes. The default is
+    /// [`MEMBER_LEN_DEFAULT`]. This node reports a member that exceeds it as stale, and applies
+    /// none of that member's changes, so give all members the same limit.
     pub const fn member_len_max(self, member_len_max: usize) -> Self {
         Self { member_len_max, ..self }
     }
@@ -74,11 +74,11 @@ impl ClusterExtension for RegistryExtension {
     }
 }
 
-/// The keyed entries of all members that run the extension. Each member writes only its own, and
-/// every node holds a copy of all.
+/// The key-value entries of all members that run the extension. Each member writes only its own
+/// entries, and every node holds a copy of all entries.
 ///
-/// The handle is cheap to clone, and does not keep the node alive. The entries stay when it is
-/// dropped. They go when their member leaves, dies or restarts.
+/// The handle is cheap to clone, and does not keep the node alive. Dropping it removes no entry. A
+/// member's entries are removed when it leaves, dies or restarts.
 #[derive(Clone)]
 pub struct Registry {
     mesh: Arc<Mesh<Entries>>,
@@ -103,8 +103,8 @@ impl Registry {
         })
     }
 
-    /// Removes this node's value of `key`, and returns whether it had one. After a leave it has
-    /// none.
+    /// Removes this node's value of `key`, and returns whether there was one. Always returns
+    /// `false` after the node has left.
     pub fn remove(&self, key: impl AsRef<str>) -> bool {
         let key = key.as_ref();
         self.mesh.with(|state, effects| {
@@ -128,13 +128,14 @@ impl Registry {
         self.read(|table| table.list(prefix).collect())
     }
 
-    /// Returns the present entries whose keys begin with `prefix`, and then each change of them.
+    /// Returns a stream of the current entries whose keys begin with `prefix`, followed by the
+    /// changes under that prefix.
     pub fn watch(&self, prefix: impl AsRef<str>) -> Changes {
         Changes::new(self.mesh.clone(), prefix.as_ref())
     }
 
-    /// Waits until this node has the entries of every member in its view that runs the registry. A
-    /// node that is still joining sees nobody, so call [`Node::wait_for`] first.
+    /// Waits until this node has the entries of every known member that runs the registry. A node
+    /// that is still joining knows no members, so call [`Node::wait_for`] first.
     ///
     /// # Errors
     /// See [`SyncError`].
@@ -143,8 +144,8 @@ impl Registry {
         self.mesh.sync(Probing::Always, self.timeout, is_done).await
     }
 
-    /// Waits until every member in this node's view that announces the registry has applied this
-    /// node's changes so far. Without it, a call can overtake a change.
+    /// Waits until every known member that announces the registry has applied this node's changes
+    /// so far. Without this wait, an RPC can reach a member before an earlier change does.
     ///
     /// # Errors
     /// See [`SyncError`].
@@ -154,7 +155,9 @@ impl Registry {
         self.mesh.sync(Probing::WhileStarting, self.timeout, is_done).await
     }
 
-    /// Leaves out the runs that the view has dropped: the table follows it a moment later.
+    /// Returns the entries that `select` picks from the table, or none if this node has left or
+    /// ended. Omits entries of members that are gone or have restarted, because the table lags
+    /// briefly behind the member list.
     fn read(&self, select: impl FnOnce(&Table) -> Vec<Entry>) -> Vec<Entry> {
         let Some(view) = self.mesh.node.upgrade().map(|node| node.view()) else {
             return Vec::new();
@@ -177,7 +180,7 @@ impl fmt::Debug for Registry {
     }
 }
 
-/// The protocol of the registry.
+/// The marker type that selects the stream messages and state machines of the registry extension.
 pub(crate) struct Entries;
 
 impl Protocol for Entries {

@@ -12,14 +12,14 @@ use super::watchers::{Due, Watcher, WatcherId, Watchers};
 use crate::mesh::protocol::{Bell, Effects};
 
 pub(super) struct Table {
-    /// The values of each key, in the order of their members.
+    /// Each member's value for each key, sorted by member id.
     values: BTreeMap<Arc<str>, Vec<(NodeId, Bytes)>>,
     stale: BTreeSet<NodeId>,
     pub(super) watchers: Watchers,
     gauges: Gauges,
 }
 
-/// The metrics of a table.
+/// The registry's metrics: the number of entries, and the number of members whose stream is broken.
 #[derive(Default)]
 pub(super) struct Gauges {
     pub(super) entries: Gauge,
@@ -32,7 +32,8 @@ impl Table {
         Self { values, stale, watchers, gauges }
     }
 
-    /// Sets or removes the value that `member` has for `key`.
+    /// Sets the value that `member` has for `key`, or removes it if `value` is `None`. Notifies the
+    /// watches if that is a change.
     pub(super) fn put(
         &mut self,
         key: Arc<str>,

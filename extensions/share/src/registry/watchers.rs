@@ -8,38 +8,43 @@ use chinwag::NodeId;
 
 use crate::mesh::protocol::{Bell, Effects};
 
-/// An entry's key and member.
+/// The identity of a registry entry: its key, and the member that set it.
 pub(super) type Place = (Arc<str>, NodeId);
 
-/// All watches of a node, by their prefixes.
+/// All registry watches of a node, indexed by the key prefix that they watch.
 #[derive(Default)]
 pub(super) struct Watchers {
     by_prefix: BTreeMap<Arc<str>, BTreeMap<u64, Watcher>>,
-    /// The number of watches whose prefix has each length. A key is looked up once for each.
+    /// The number of watches for each prefix length. A changed key is looked up once per length, to
+    /// find the watches that match it.
     lengths: BTreeMap<usize, usize>,
     last_number: u64,
 }
 
-/// Names one watch.
+/// The key of one watch: its prefix, and a unique number.
 pub(super) struct WatcherId {
     pub(super) prefix: Arc<str>,
     number: u64,
 }
 
-/// The backlog of one watch. It has places and no values, so it cannot outgrow the entries that
-/// exist and those that the watch has reported.
+/// The changes that one watch has not reported yet. It stores keys and members but no values, so
+/// its size is bounded by the entries that exist plus those that the watch has reported.
 #[derive(Default)]
 pub(super) struct Watcher {
     bell: Bell,
-    /// The changed places, each with whether the watch has reported an entry there.
+    /// The entries with an unreported change. The value says whether the watch has reported the
+    /// entry before, and so must report its removal.
     changed: BTreeMap<Place, bool>,
-    /// The place to report next. Going round from it lets no busy key starve the others.
+    /// The entry to report next. Entries are reported round-robin, so that a frequently changed key
+    /// cannot starve the others.
     cursor: Option<Place>,
-    /// The members that have become stale (`true`) or fresh.
+    /// The unreported changes in members' streams: `true` if the stream broke (the member is
+    /// stale), `false` if the member is no longer stale.
     staleness: BTreeMap<NodeId, bool>,
 }
 
-/// The next report of a watch.
+/// The next event that a watch must report: a member's stream broke (`Stale`), an entry changed, or
+/// a member is no longer stale (`Fresh`).
 pub(super) enum Due {
     Stale(NodeId),
     Changed(Place),
@@ -69,7 +74,9 @@ impl Watchers {
         self.by_prefix.get_mut(&id.prefix)?.get_mut(&id.number)?.pop()
     }
 
-    /// Notes a change at `place`, which had an entry before if `existed`, and has one if `exists`.
+    /// Records a change of the entry `place` in every watch whose prefix matches, and wakes the
+    /// watches. `existed` and `exists` say whether the entry existed before and after the change.
+    /// An entry that is added and removed before it is reported is not reported at all.
     pub(super) fn note(
         &mut self,
         place: &Place,
@@ -91,7 +98,8 @@ impl Watchers {
         }
     }
 
-    /// Notes that `member` has become stale or fresh. That cancels an unreported opposite.
+    /// Records in every watch that `member` has become stale (its stream broke) or fresh again. If
+    /// the opposite change is still unreported, the two cancel out.
     pub(super) fn note_staleness(&mut self, member: NodeId, is_stale: bool, effects: &mut Effects) {
         for watcher in self.by_prefix.values_mut().flat_map(BTreeMap::values_mut) {
             if watcher.staleness.remove(&member).is_none() {
@@ -107,7 +115,7 @@ impl Watchers {
 }
 
 impl Watcher {
-    /// Returns a watcher that begins with the `present` entries and the `stale` members.
+    /// Returns a watcher whose first reports are the `stale` members and the `present` entries.
     pub(super) fn new(
         bell: Bell,
         present: impl Iterator<Item = Place>,

@@ -2,24 +2,25 @@
 
 use chinwag::message;
 
-/// A part of a *cut*: all changes up to one version of the source. The first cut of a stream has
-/// all entries. A reader applies a cut at once, so it only holds states that the source has had.
+/// One chunk of a *cut*: a batch of all changes to the sender's entries up to one version. A
+/// stream's first cut has all entries. The receiver applies a cut atomically, so it only holds
+/// states that the sender has had.
 #[message]
 #[derive(Default)]
 pub(crate) struct Update {
-    /// A later item for a key replaces an earlier one.
+    /// The entries that were set or removed. A later item for a key replaces an earlier one.
     pub(super) items: Vec<Item>,
-    /// The source's version, in the last part of a cut.
+    /// The sender's version if this is the last chunk of the cut, and otherwise `None`.
     pub(super) completes: Option<u64>,
 }
 
 #[message]
 pub(super) struct Item {
     pub(super) key: String,
-    /// `None` for a removed entry.
+    /// The new value, or `None` if the entry was removed.
     pub(super) value: Option<Vec<u8>>,
 }
 
-/// The version of the last cut that the reader has applied.
+/// A reader's acknowledgement that it has applied all of the sender's changes up to this version.
 #[message]
 pub(crate) struct Ack(pub(super) u64);

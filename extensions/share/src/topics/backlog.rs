@@ -1,19 +1,19 @@
-//! [`Backlog`]: the records that wait for one reader's stream.
+//! [`Backlog`]: the queue of messages and confirmations not yet sent to one subscribing member.
 
 use std::collections::VecDeque;
 
 use super::wire::{ALIGN, OVERHEAD_LEN, Record, Update};
 use crate::limits::{MESSAGE_LEN_MAX, TOPIC_LEN_MAX};
 
-/// Bytes of the records in one chunk, which may have 64 KiB.
+/// The maximum total size of the records in one stream chunk, in bytes. A chunk may have 64 KiB.
 const CHUNK_LEN_MAX: usize = 63 * 1024;
 const _: () = assert!(MESSAGE_LEN_MAX + TOPIC_LEN_MAX + 2 * OVERHEAD_LEN <= CHUNK_LEN_MAX);
 
-/// An encoded message.
+/// An encoded message that is being published, with its topic.
 #[derive(Clone, Copy)]
 pub(super) struct Message<'a> {
     pub(super) topic: &'a str,
-    /// The fingerprint of its type.
+    /// The fingerprint of the message's type, by which a subscriber detects a type mismatch.
     pub(super) layout: u64,
     pub(super) bytes: &'a [u8],
 }
@@ -31,7 +31,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Returns the bytes of its records.
+    /// Returns the total size of the queued records, in bytes.
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -41,7 +41,8 @@ impl Backlog {
         self.records.push_back(record);
     }
 
-    /// Adds `message` to the last record if it fits there.
+    /// Queues `message`. Appends it to the last record if that has the same topic and type and
+    /// still fits into a chunk, and otherwise starts a new record.
     pub(super) fn push_message(&mut self, message: Message<'_>) {
         if let Some(last) = self.records.back_mut()
             && let before = last.len()

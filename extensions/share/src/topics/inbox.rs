@@ -1,4 +1,4 @@
-//! [`Inbox`]: the messages and gaps that wait for one subscription.
+//! [`Inbox`]: one subscription's queue of messages and gaps (notices of lost messages).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use super::item::GapReason;
 use super::wire::OVERHEAD_LEN;
 use crate::mesh::protocol::{Bell, Effects};
 
-/// Messages of one publisher, topic and type, as in a record of the stream.
+/// Consecutive encoded messages with the same publisher, topic and type. `lens` has the length of
+/// each message in `bytes`.
 pub(super) struct Batch {
     pub(super) from: NodeId,
     pub(super) layout: u64,
@@ -19,7 +20,7 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// Returns the bytes that it takes in a queue.
+    /// Returns the bytes that the batch counts against a queue's capacity, including overhead.
     fn len(&self) -> usize {
         2 * OVERHEAD_LEN + size_of_val(&self.lens[..]) + self.bytes.len()
     }
@@ -30,17 +31,17 @@ pub(super) enum Queued {
     Gap(NodeId, GapReason),
 }
 
-/// The settings and state that all inboxes of a node share.
+/// The queue capacity and the gap counter, which all subscriptions of a node share.
 #[derive(Default)]
 pub(super) struct Terms {
-    /// Bytes at which a queue takes no further batch.
+    /// The capacity of a subscription's queue, in bytes. Above it, new batches are dropped.
     pub(super) len_max: usize,
     pub(super) gaps: Counter,
 }
 
 pub(super) struct Inbox {
     pub(super) bell: Bell,
-    /// Whether `subscribe` has returned. Messages that are missed before then are no loss.
+    /// Whether `subscribe` has returned. Until then, a publisher's late confirmation causes no gap.
     pub(super) is_open: bool,
     topic: Arc<str>,
     /// The fingerprint of the subscribed type.
@@ -48,10 +49,10 @@ pub(super) struct Inbox {
     terms: Arc<Terms>,
     queue: VecDeque<Queued>,
     len: usize,
-    /// The publishers whose last item in the queue is a gap. That gap stands for further losses, so
-    /// gaps need no room.
+    /// The publishers whose last queued item is a gap. That gap also covers further losses, so gaps
+    /// need not count against the queue's capacity.
     gapped: BTreeSet<NodeId>,
-    /// The reasons that the log has had.
+    /// The gap reasons already logged for this subscription. Each is logged only once.
     logged: Vec<GapReason>,
 }
 
@@ -80,7 +81,8 @@ impl Inbox {
         }
     }
 
-    /// Counts a gap. The first one of each kind that the program has caused goes to the log.
+    /// Counts a gap (a loss of messages) in the metric. Logs a warning the first time for each
+    /// reason that the application causes: overflow, a type mismatch, or a malformed message.
     pub(super) fn note_gap(&mut self, from: NodeId, reason: GapReason, effects: &mut Effects) {
         self.terms.gaps.add(1);
         let is_of_cluster = matches!(reason, GapReason::Disconnected | GapReason::Late);

@@ -1,4 +1,4 @@
-//! [`Item`]: what a subscriber gets.
+//! [`Item`]: a message or a gap, as a subscriber receives it.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ pub enum Item<T: Body> {
     Gap {
         /// The publisher.
         from: NodeId,
-        /// The cause. If several losses follow each other, it is that of the first.
+        /// The cause of the loss. Consecutive losses form one gap, with the cause of the first.
         reason: GapReason,
     },
 }
@@ -42,13 +42,13 @@ impl<T: Body<Received: fmt::Debug>> fmt::Debug for Item<T> {
 pub enum GapReason {
     /// The stream from the member has broken or cannot be opened, or the member has died.
     Disconnected,
-    /// The member has not confirmed the subscription in time, as after a join.
+    /// The publisher did not confirm the subscription in time, for example just after it joined.
     Late,
     /// The subscription's queue was full, because it was not read.
     Overflow,
     /// The member has published a type with another layout.
     OtherLayout,
-    /// A message has the right layout or codec, and cannot be decoded.
+    /// A message has the expected layout or codec, but cannot be decoded.
     Malformed,
 }
 

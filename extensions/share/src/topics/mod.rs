@@ -1,4 +1,4 @@
-//! [`Topics`]: messages to all subscribers, with a gap wherever one may be missing.
+//! [`Topics`]: publish and subscribe. A subscriber gets a gap wherever a message may be missing.
 
 mod backlog;
 mod inbox;
@@ -48,15 +48,15 @@ impl TopicsExtension {
         }
     }
 
-    /// Sets the bytes of messages that may wait for each subscription. Once more than that wait,
-    /// new messages become a gap. The default is [`QUEUE_LEN_DEFAULT`].
+    /// Sets the capacity of each subscription's queue, in bytes. While more than that is queued,
+    /// new messages are dropped and reported as a gap. The default is [`QUEUE_LEN_DEFAULT`].
     pub const fn queue_len_max(self, queue_len_max: usize) -> Self {
         Self { queue_len_max, ..self }
     }
 
-    /// Sets the time for which `publish` waits for a stream that makes no room, before it breaks
-    /// that stream. The default is [`MEMBER_WAIT_MAX`]. Room comes in steps of about 128 KiB, so a
-    /// link must carry that much in this time.
+    /// Sets how long `publish` waits for a member whose send queue is full and does not drain. It
+    /// then breaks that member's stream. The default is [`MEMBER_WAIT_MAX`]. The queue drains in
+    /// steps of about 128 KiB, so a link must carry that much in this time.
     pub const fn stall_timeout(self, stall_timeout: Duration) -> Self {
         Self { stall_timeout, ..self }
     }
@@ -90,7 +90,7 @@ impl ClusterExtension for TopicsExtension {
     }
 }
 
-/// Publishes messages to named topics, and subscribes to them.
+/// The handle for publishing messages to named topics, and for subscribing to them.
 ///
 /// A message arrives at most once, and in its publisher's order. There is no order between
 /// publishers, and no replay. The handle is cheap to clone, and does not keep the node alive.
@@ -104,10 +104,10 @@ pub struct Topics {
 impl Topics {
     /// Subscribes to the messages of `topic`, which have the type `T`.
     ///
-    /// Each message that is published after this has returned arrives, or a
-    /// [gap](crate::Item::Gap) follows. That holds for every publisher whose announcement this
-    /// node's view has, now or later. The call waits up to [`MEMBER_WAIT_MAX`] until the members
-    /// know of the subscription, but not for members that have been late before.
+    /// Each message that is published after this call has returned either arrives or is reported by
+    /// a [gap](crate::Item::Gap). This holds for every publisher that this node knows to run the
+    /// extension, now or later. The call waits up to [`MEMBER_WAIT_MAX`] for the members to confirm
+    /// the subscription. It does not wait for members that were late before and are still behind.
     ///
     /// # Errors
     /// See [`SubscribeError`].
@@ -143,10 +143,11 @@ impl Topics {
 
     /// Queues `message` for every subscription to `topic`, also for those of this node.
     ///
-    /// The first message among other members waits up to [`MEMBER_WAIT_MAX`] for their
-    /// subscriptions. Later ones wait while a member's stream is behind; see
-    /// [`TopicsExtension::stall_timeout`]. None waits for a subscription to be read. If the call
-    /// fails or is dropped, nobody gets the message. [`Node::leave`] still sends what is queued.
+    /// The first call made while there are other members waits up to [`MEMBER_WAIT_MAX`] to learn
+    /// their subscriptions. Later calls wait while a subscribed member's send queue is full; see
+    /// [`TopicsExtension::stall_timeout`]. No call waits for a subscription to be read. If the call
+    /// fails or is dropped, no subscriber gets the message. [`Node::leave`] still sends the queued
+    /// messages.
     ///
     /// # Errors
     /// See [`PublishError`].
@@ -168,8 +169,9 @@ impl Topics {
             .await
     }
 
-    /// Waits until this node and every member in its view that runs the topics know each other's
-    /// subscriptions. A node that is still joining sees nobody, so call [`Node::wait_for`] first.
+    /// Waits until this node and every known member that runs the extension know each other's
+    /// subscriptions. A node that is still joining knows no members, so call [`Node::wait_for`]
+    /// first.
     ///
     /// # Errors
     /// See [`SyncError`].
@@ -187,7 +189,7 @@ impl fmt::Debug for Topics {
     }
 }
 
-/// The protocol of the topics.
+/// The marker type that selects the stream messages and state machines of the topics extension.
 pub(crate) struct Messages;
 
 impl Protocol for Messages {

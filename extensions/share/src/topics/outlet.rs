@@ -1,4 +1,4 @@
-//! [`Outlet`]: makes publishers wait for room, each in its turn.
+//! [`Outlet`]: backpressure for `publish`. Calls wait in order until the send queues have space.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -17,19 +17,21 @@ use crate::limits::MEMBER_WAIT_MAX;
 use crate::mesh::protocol::{Bell, Effects};
 use crate::mesh::{Mesh, Probing, State};
 
-/// Bytes after which a publisher lets the other tasks of its thread run. Otherwise a loop could
-/// fill the queue of a local subscription that had no chance to read.
+/// The number of bytes published after which `publish` yields to other tasks. Otherwise a
+/// publishing loop could fill a local subscription's queue before its task can read.
 const TURN_LEN: usize = 64 * 1024;
 
 pub(super) struct Outlet {
     mesh: Arc<Mesh<Messages>>,
-    /// The bell that rings for room. The publishers that wait for it form a queue.
+    /// Wakes the first waiting `publish` call when a send queue has space. The other waiting calls
+    /// queue on this mutex.
     room: Mutex<Bell>,
     /// Bytes published since the last yield.
     turn_len: AtomicUsize,
     published: Counter,
     stall_timeout: Duration,
-    /// The end of the first wait for the members, and whether that wait is over.
+    /// The deadline of the first `publish` call's wait for the members' subscriptions.
+    /// `is_introduced` says whether that wait is over.
     introduces_until: OnceLock<Instant>,
     is_introduced: AtomicBool,
 }
@@ -45,7 +47,8 @@ impl Outlet {
         Self { mesh, room, turn_len, published, stall_timeout, introduces_until, is_introduced }
     }
 
-    /// Queues `message` in the poll in which it returns `Ok`, and in no other.
+    /// Queues `message` for all subscribers, and first waits if a send queue is full. It is cancel
+    /// safe: the message is queued only in the poll that returns `Ok`.
     pub(super) async fn publish(&self, message: Message<'_>) -> Result<(), PublishError> {
         if !self.is_introduced.load(Ordering::Relaxed) {
             Box::pin(self.introduce()).await;
@@ -61,8 +64,9 @@ impl Outlet {
         }
     }
 
-    /// Waits until the members have attached. Otherwise a node could publish and end before they
-    /// hear that it runs the topics, and they would not even report a gap.
+    /// Waits up to `MEMBER_WAIT_MAX` until the other members have sent their subscriptions.
+    /// Otherwise this node could publish and end before they learn that it runs the extension, and
+    /// they would not even report a gap.
     async fn introduce(&self) {
         if self.mesh.node.upgrade().is_none_or(|node| node.view().members().is_empty()) {
             return;
@@ -74,7 +78,8 @@ impl Outlet {
         self.is_introduced.store(true, Ordering::Relaxed);
     }
 
-    /// Returns `None` if a reader has no room.
+    /// Queues `message` for remote and local subscribers, or fails if this node has left or ended.
+    /// Returns `None`, and queues nothing, if a remote subscriber's send queue is full.
     fn push(
         &self,
         state: &mut State<Messages>,
@@ -107,8 +112,8 @@ impl Outlet {
         }
     }
 
-    /// Ends the streams of `topic` that have made no room for too long. Returns when the next one
-    /// is due.
+    /// Ends the stream of each subscriber of `topic` whose full send queue has not drained for
+    /// `stall_timeout`. Returns the earliest deadline of the remaining full queues, if any.
     fn break_stalled(
         &self,
         state: &mut State<Messages>,

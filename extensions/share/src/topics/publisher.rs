@@ -1,4 +1,4 @@
-//! [`Publisher`]: the topics that each member wants, and the messages that wait for it.
+//! [`Publisher`]: each member's subscribed topics, and its queue of unsent messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,17 +13,18 @@ use super::wire::{Record, Request, Update};
 use crate::limits::{BACKLOG_LEN_MAX, TOPIC_LEN_MAX, TOPICS_MAX};
 use crate::mesh::protocol::{Bell, Effects, Refusal, Run, Source};
 
-/// Bytes of a backlog at which a reader's requests are refused. Their confirmations need no room,
-/// and those of all topics are far smaller.
+/// The size of a member's send queue, in bytes, above which its subscription requests are refused.
+/// Confirmations are queued even if the queue is full, so they need this separate bound. The
+/// confirmations for the maximum number of topics are far smaller.
 const CONFIRMED_LEN_MAX: usize = 8 * BACKLOG_LEN_MAX;
 
-/// The source of the topics.
+/// The sending side of the topics: each member's subscribed topics and queue of unsent messages.
 #[derive(Default)]
 pub(crate) struct Publisher {
     readers: BTreeMap<Run, Reader>,
     by_topic: BTreeMap<Arc<str>, Vec<Run>>,
     published: TopicFilter,
-    /// Rings when a full backlog has shrunk or is gone.
+    /// Wakes the first waiting `publish` call when a full send queue may have space, or is removed.
     pub(super) room: Bell,
 }
 
@@ -33,18 +34,19 @@ struct Reader {
     topics: BTreeSet<Arc<str>>,
     has_named_all: bool,
     backlog: Backlog,
-    /// When a publisher found the backlog full, unless a chunk has left since.
+    /// The time at which a `publish` call first found the send queue full. It is cleared when a
+    /// chunk is taken from the queue.
     stalled_at: Option<Instant>,
 }
 
 impl Publisher {
-    /// Returns whether `reader` has attached, and has named all of its topics.
+    /// Returns whether `reader` has an open stream, and has sent its complete list of topics.
     pub(super) fn knows(&self, reader: Run) -> bool {
         self.readers.get(&reader).is_some_and(|reader| reader.has_named_all)
     }
 
-    /// Queues `message` for all readers that want it. Returns `false`, and queues nothing, if one
-    /// of them has no room.
+    /// Queues `message` for all members that subscribe to its topic. Returns `false`, and queues
+    /// nothing, if the queue of any such member is full.
     pub(super) fn push(&mut self, message: Message<'_>, effects: &mut Effects) -> bool {
         let runs = self.by_topic.get(message.topic).map_or(&[][..], Vec::as_slice);
         if runs.iter().filter_map(|run| self.readers.get(run)).any(Reader::is_full) {
@@ -61,8 +63,8 @@ impl Publisher {
         true
     }
 
-    /// Returns the readers of `topic` that have no room, each with the time since which a publisher
-    /// has waited for it.
+    /// Returns the subscribers of `topic` whose send queues are full, each with the time at which
+    /// it began to block publishing. Records `now` as that time if there is none yet.
     pub(super) fn stalled(&mut self, topic: &str, now: Instant) -> Vec<(Run, Instant)> {
         let stalled = self.by_topic.get(topic).into_iter().flatten().filter_map(|run| {
             let reader = self.readers.get_mut(run).filter(|reader| reader.is_full())?;
@@ -142,8 +144,8 @@ impl Source<Messages> for Publisher {
     }
 }
 
-/// The topics that this run has published to, as one bit for each hash. A false match costs a late
-/// subscriber one needless gap.
+/// A Bloom filter, with one hash, of the topics that this node has published to since it started. A
+/// false positive causes one needless gap for a late subscriber.
 struct TopicFilter(Vec<u8>);
 
 impl Default for TopicFilter {

@@ -1,4 +1,4 @@
-//! [`Subscribers`]: this node's subscriptions, and how far each publisher knows of them.
+//! [`Subscribers`]: this node's subscriptions, and which of them each publisher has confirmed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,23 +15,26 @@ use crate::error::SubscribeError;
 use crate::limits::TOPICS_MAX;
 use crate::mesh::protocol::{Bell, Detached, Effects, Refusal, Run, Sink};
 
-/// Bytes after which a request takes no further name.
+/// The size in bytes at which a subscription request is full. Further topic names go into the next
+/// request.
 const REQUEST_LEN: usize = 48 * 1024;
 
-/// The sink of the topics.
+/// The receiving side of the topics. It tells each publisher this node's topics, and queues the
+/// incoming messages for the local subscriptions.
 pub(crate) struct Subscribers {
     numbers: BTreeMap<Arc<str>, u64>,
-    /// By their numbers, which rise in the order of subscribing.
+    /// The subscribed topics by their sequence numbers, which rise in the order of subscribing.
     topics: BTreeMap<u64, Topic>,
     last_number: u64,
     streams: BTreeMap<Run, Stream>,
-    /// The publishers that `subscribe` does not wait for, until they have caught up.
+    /// The publishers that missed a confirmation deadline or whose stream broke. `subscribe` does
+    /// not wait for them until they have confirmed all topics.
     late: BTreeSet<Run>,
     terms: Arc<Terms>,
     topic_count: Gauge,
 }
 
-/// Names one subscription.
+/// The key of one subscription: the number of its topic, and the number of its queue.
 #[derive(Clone, Copy)]
 pub(super) struct InboxId {
     topic: u64,
@@ -43,17 +46,19 @@ struct Topic {
     inboxes: BTreeMap<u64, Inbox>,
 }
 
-/// The stream from one publisher.
+/// The state of the stream from one publisher: which topics were sent to it, and which it
+/// confirmed.
 #[derive(Default)]
 struct Stream {
     bell: Bell,
-    /// The highest number of a topic that was sent; `None` before the first request.
+    /// The highest topic number sent to the publisher, or `None` before the first request.
     sent: Option<u64>,
-    /// The topics that were sent, and are no longer wanted.
+    /// The topics that this node has unsubscribed from, and that the publisher must still be told
+    /// to drop.
     dropped: Vec<Arc<str>>,
-    /// Whether the last request has said that it names all topics.
+    /// Whether the last request completed the list of this node's topics.
     is_complete: bool,
-    /// The highest number that the publisher has confirmed.
+    /// The highest topic number that the publisher has confirmed.
     confirmed: Option<u64>,
 }
 
@@ -85,7 +90,8 @@ impl Subscribers {
         Ok(InboxId { topic, inbox: self.last_number })
     }
 
-    /// Returns the inbox, to be dropped outside of the lock.
+    /// Removes the subscription `id`. If it was its topic's last, unsubscribes at the publishers.
+    /// Returns the subscription's queue, which the caller drops outside of the lock.
     pub(super) fn remove(&mut self, id: InboxId, effects: &mut Effects) -> Option<Inbox> {
         let topic = self.topics.get_mut(&id.topic)?;
         let inbox = topic.inboxes.remove(&id.inbox);
@@ -105,12 +111,13 @@ impl Subscribers {
         self.topics.get_mut(&id.topic)?.inboxes.get_mut(&id.inbox)
     }
 
-    /// Returns whether `subscribe` need not wait for `publisher`.
+    /// Returns whether `subscribe` can stop waiting for `publisher`, because it has confirmed the
+    /// topic of `id` or is already marked as late.
     pub(super) fn is_settled(&self, id: InboxId, publisher: Run) -> bool {
         self.confirmed(publisher) >= Some(id.topic) || self.late.contains(&publisher)
     }
 
-    /// Returns whether `publisher` has confirmed all present topics.
+    /// Returns whether `publisher` has confirmed all topics that this node subscribes to.
     pub(super) fn is_current(&self, publisher: Run) -> bool {
         self.confirmed(publisher) >= Some(self.topics.last_key_value().map_or(0, |(last, _)| *last))
     }
@@ -119,14 +126,16 @@ impl Subscribers {
         self.streams.get(&publisher)?.confirmed
     }
 
-    /// Notes that `publisher` has not confirmed the subscription `id` in time.
+    /// Marks `publisher` as late, unless it has confirmed the subscription `id`. Later calls of
+    /// `subscribe` do not wait for a late publisher.
     pub(super) fn give_up(&mut self, id: InboxId, publisher: Run) {
         if !self.is_settled(id, publisher) {
             self.late.insert(publisher);
         }
     }
 
-    /// Opens a subscription, with a gap for each publisher that it has not waited for.
+    /// Marks the subscription `id` as established. Queues a `Late` gap for each late publisher that
+    /// has not confirmed its topic.
     pub(super) fn open(&mut self, id: InboxId, effects: &mut Effects) {
         let late = self.late.iter().filter(|run| self.confirmed(**run) < Some(id.topic));
         let late: Vec<_> = late.map(|run| run.id).collect();
@@ -135,7 +144,7 @@ impl Subscribers {
         late.into_iter().for_each(|from| inbox.push_gap(from, GapReason::Late, effects));
     }
 
-    /// Gives a message of this node to its own subscriptions.
+    /// Queues a message that this node has published for the local subscriptions to its topic.
     pub(super) fn deliver_own(
         &mut self,
         from: NodeId,
@@ -155,7 +164,8 @@ impl Topic {
         self.inboxes.values_mut().for_each(|inbox| inbox.push(&batch, effects));
     }
 
-    /// Reports that `from` may have published to the topic before it knew of it.
+    /// Queues a `Late` gap for each established subscription, because `from` may have published to
+    /// the topic before it learned that this node subscribes.
     fn report_late(&mut self, from: NodeId, effects: &mut Effects) {
         let open = self.inboxes.values_mut().filter(|inbox| inbox.is_open);
         open.for_each(|inbox| inbox.push_gap(from, GapReason::Late, effects));
@@ -177,7 +187,8 @@ impl Sink<Messages> for Subscribers {
         for record in update.records.iter() {
             match record {
                 ArchivedRecord::Messages { topic, layout, lens, bytes } => {
-                    // Before its confirmation, these belong to an earlier subscription of the name.
+                    // Skip messages that arrive before the topic is confirmed. They belong to an
+                    // earlier subscription to the same name.
                     let number = self.numbers.get(topic.as_str());
                     let number = number.filter(|number| Some(**number) <= stream.confirmed);
                     let Some(topic) = number.and_then(|it| self.topics.get_mut(it)) else {
@@ -185,7 +196,7 @@ impl Sink<Messages> for Subscribers {
                     };
                     let lens: Vec<_> = lens.iter().map(|len| len.to_native()).collect();
                     check_lens(&lens, bytes.len())?;
-                    // A copy, since a slice would keep the whole chunk.
+                    // Copy the bytes, because a slice would keep the whole chunk in memory.
                     let (layout, bytes) = (layout.to_native(), Bytes::copy_from_slice(bytes));
                     topic.deliver(Batch { from: source.id, layout, lens, bytes }, effects);
                 }
@@ -250,7 +261,7 @@ impl Sink<Messages> for Subscribers {
     }
 }
 
-/// Checks that messages of the lengths `lens` fill exactly `len` bytes.
+/// Checks that messages of the lengths `lens`, with alignment padding, fill exactly `len` bytes.
 fn check_lens(lens: &[u32], len: usize) -> Result<(), Refusal> {
     let end =
         lens.iter().fold(0, |end: u64, &it| end.next_multiple_of(ALIGN as u64) + u64::from(it));

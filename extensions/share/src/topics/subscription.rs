@@ -25,14 +25,15 @@ pub struct Subscription<T> {
     mesh: Arc<Mesh<Messages>>,
     id: InboxId,
     bell: Bell,
-    /// The batch that is being read, without the lock.
+    /// The batch of messages being read. It is kept here, so that reading it needs no lock.
     reading: Option<Reading>,
     message: PhantomData<fn() -> T>,
 }
 
 struct Reading {
     batch: Arc<Batch>,
-    /// The number of messages that were read, and the end of the last one.
+    /// The number of messages already read from the batch. `end` is the byte offset after the last
+    /// one.
     count: usize,
     end: usize,
 }
