@@ -1,4 +1,4 @@
-//! Why a read or a write failed, and what a write has left behind.
+//! The errors of store operations, and whether a failed write was stored.
 
 use std::fmt;
 
@@ -12,26 +12,26 @@ use crate::model::limits::{
 };
 use crate::storage::any::StorageError;
 
-/// What was asked for is over a limit. Nothing was done.
+/// The limit that a request exceeds. The request had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LimitError {
-    /// Bytes that are no key.
+    /// The bytes are not a valid key.
     #[error("{0}")]
     Key(KeyError),
-    /// A value has more than [`VALUE_LEN_MAX`] bytes: this many.
+    /// A value is longer than [`VALUE_LEN_MAX`]. Holds its length in bytes.
     #[error("a value has at most {VALUE_LEN_MAX} bytes, not {0}")]
     Value(usize),
-    /// More than [`BATCH_MAX`] keys: this many.
+    /// A batch has more than [`BATCH_MAX`] keys. Holds their number.
     #[error("a batch has at most {BATCH_MAX} keys, not {0}")]
     Batch(usize),
-    /// Keys and values of more than [`BATCH_LEN_MAX`] bytes: this many.
+    /// The keys and values of a batch exceed [`BATCH_LEN_MAX`]. Holds their total length in bytes.
     #[error("a batch has at most {BATCH_LEN_MAX} bytes, not {0}")]
     BatchLen(usize),
-    /// The name of a keyspace has not 1 to [`KEYSPACE_LEN_MAX`] bytes, but this many.
+    /// A keyspace name is empty or longer than [`KEYSPACE_LEN_MAX`]. Holds its length in bytes.
     #[error("the name of a keyspace has 1 to {KEYSPACE_LEN_MAX} bytes, not {0}")]
     Keyspace(usize),
-    /// There are [`KEYSPACES_MAX`] keyspaces.
+    /// The write needs a new keyspace, but there are already [`KEYSPACES_MAX`] keyspaces.
     #[error("there are {KEYSPACES_MAX} keyspaces")]
     Keyspaces,
     /// Never returned: a full roster refuses no operation.
@@ -47,47 +47,48 @@ impl From<KeyError> for LimitError {
     }
 }
 
-/// Whether a write that failed is there all the same.
+/// Whether a write was stored although it returned an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IsKept {
-    /// Nowhere: it will never be seen.
+    /// The write was stored nowhere, and no read will see it.
     No,
-    /// By the local replica at least, and it spreads to the others.
+    /// The write is stored on the local replica at least, and spreads to the others.
     Yes,
     /// The write may have been kept. If so, it spreads as with [`IsKept::Yes`].
     Maybe,
 }
 
-/// Why a write failed. [`WriteError::is_kept`] says what is left of it.
+/// The reason why a write failed. [`WriteError::is_kept`] says whether it was stored anyway.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum WriteError {
     /// The write exceeds a limit.
     Limit(LimitError),
-    /// There are fewer replicas than the level needs. [`Store::missing`](crate::Store::missing)
-    /// names the others.
+    /// Fewer replicas are available than the consistency level needs.
+    /// [`Store::missing`](crate::Store::missing) names the absent ones.
     Select(SelectError),
-    /// The version of one of the keys is the last one there is (docs/protocol.md §6.2.3).
+    /// One of the keys already has the greatest possible timestamp, so it cannot be written again
+    /// (docs/protocol.md §6.2.3).
     Exhausted,
     /// The wall clock of this node is wrong: it is past the year 2100, or more than
     /// [`CLOCK_APART_MAX`](crate::limits::CLOCK_APART_MAX) from the clocks of most other replicas
     /// (docs/protocol.md §6.2.5).
     Clock,
-    /// The local storage failed, and it is not known what it has kept.
+    /// The local storage failed. The write may or may not be stored.
     Storage(StorageError),
-    /// The node ended, or the store was closed, while the local replica was at it.
+    /// The node ended, or the store was closed, during the local write. The write may be stored.
     Closed,
-    /// The local replica has kept it, and too few others.
+    /// The write is stored locally, but too few other replicas acknowledged it.
     Replicas {
-        /// Its version; of several keys, that of the last.
+        /// The version of the write. For a batch, the version of its last key.
         version: Version,
-        /// Who has it, and who does not.
+        /// The numbers of received and needed acknowledgements, and the replicas that failed.
         few: TooFew,
     },
 }
 
 impl WriteError {
-    /// Whether the write is there all the same, and may still spread.
+    /// Returns whether the write was stored despite the error, and so may still spread.
     pub const fn is_kept(&self) -> IsKept {
         match self {
             Self::Limit(_) | Self::Select(_) | Self::Exhausted | Self::Clock => IsKept::No,
@@ -132,7 +133,8 @@ impl From<LimitError> for WriteError {
     }
 }
 
-/// Fewer replicas answered well than a level needs. The local one is counted.
+/// The error when fewer replicas answered successfully than the consistency level needs. The
+/// numbers include the local replica if its answer counts for the level.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TooFew {
@@ -155,7 +157,7 @@ impl fmt::Display for TooFew {
 }
 
 impl std::error::Error for TooFew {
-    /// The first failure.
+    /// Returns the error of the first replica that failed.
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         self.failures.first().map(|(_, status)| status as _)
     }
@@ -168,8 +170,8 @@ pub enum ReadError {
     /// The read exceeds a limit.
     #[error("{0}")]
     Limit(#[from] LimitError),
-    /// There are fewer replicas than the level needs, or too few of them have caught up.
-    /// [`Store::missing`](crate::Store::missing) names the others.
+    /// Fewer replicas are live and caught up than the consistency level needs.
+    /// [`Store::missing`](crate::Store::missing) names the absent ones.
     #[error(fmt = too_few)]
     Select(#[source] SelectError),
     /// The local storage failed.

@@ -1,4 +1,5 @@
-//! [`Gate`]: which messages a purge has made stale (docs/protocol.md §6.5.2).
+//! [`Gate`]: refuses messages that were composed before a purge, because they could revive deleted
+//! keys (docs/protocol.md §6.5.2).
 
 use std::collections::BTreeMap;
 
@@ -7,25 +8,26 @@ use chinwag::NodeId;
 use crate::model::limits::ROSTER_MAX;
 use crate::replica::wire::{Origin, ReadTurn, Ticket};
 
-/// From which turn on messages of each node are taken. In memory alone: a process that is gone has
-/// no connection that something old could come by.
+/// The lowest turn (message sequence number) that is accepted from each node after a purge. It is
+/// not saved, because a restart closes all connections on which an old message could arrive.
 #[derive(Debug)]
 pub(crate) struct Gate {
-    /// The turn, and the number of the purge that has asked for it.
+    /// For each node, the lowest accepted turn, and the number of the latest purge that named it.
     first: BTreeMap<NodeId, (ReadTurn, u64)>,
-    /// Counts purges.
+    /// The number of the latest purge. Each purge adds one.
     purges: u64,
 }
 
 impl Gate {
-    /// A gate that counts purges from `purges` on.
+    /// Creates a gate that admits every message, with its purge counter at `purges`.
     pub(crate) const fn new(purges: u64) -> Self {
         Self { first: BTreeMap::new(), purges }
     }
 
-    /// Returns whether a message of `from` is past all purges: by its turn, or because its sender
-    /// shows a ticket of the run `epoch` that was given after them. So a turn that a third node has
-    /// made up costs one more message, and nothing else.
+    /// Returns whether a message of `from` was composed after all purges. Either its turn (sequence
+    /// number) is high enough, or its ticket (an echo of the purge counter) was issued under the
+    /// local `epoch` after the sender's last purge. So a turn that a third node invents costs only
+    /// one retry.
     pub(crate) fn admits(&self, from: NodeId, origin: &Origin, epoch: u64) -> bool {
         let Some((first, purge)) = self.first.get(&from) else { return true };
         let Ticket { epoch: of, purges } = origin.ticket;
@@ -37,7 +39,9 @@ impl Gate {
         self.purges
     }
 
-    /// Requires these turns from now on, unless there are too many.
+    /// Records a purge: from now on, each node's messages need at least its turn in `turns`.
+    /// Returns `false` and records nothing if the table would overflow even without the nodes that
+    /// are not live.
     pub(crate) fn require(
         &mut self,
         turns: Vec<(NodeId, ReadTurn)>,

@@ -1,4 +1,4 @@
-//! The statements of other replicas, and the [`Census`] that follows from them.
+//! Records the status that other replicas report, and builds the [`Census`] from it.
 
 use std::sync::Arc;
 
@@ -17,7 +17,8 @@ use crate::roster::ledger::{ArchivedLedgerClaim, HEADER, LedgerClaim, Statement}
 use crate::roster::state::State;
 
 impl Replica {
-    /// Gives `ask` the census as of now. It must not call back into the replica.
+    /// Calls `ask` with the current census: the saved state together with the live replicas. `ask`
+    /// runs under a lock, so it must not call back into the replica.
     pub(crate) fn census<T>(&self, ask: impl FnOnce(&Census<'_>) -> T) -> Result<T, Failure> {
         Ok(self.census_of(&self.node()?, &self.state(), ask))
     }
@@ -33,13 +34,15 @@ impl Replica {
         ask(&Census { state, config: &self.config, data_center: view.local().data_center(), peers })
     }
 
-    /// Returns what this replica says of itself, and the header that goes with it.
+    /// Returns this replica's ledger (its record of other replicas and purges) in wire form, and
+    /// the value of the header `store` to send with it.
     pub(crate) fn statement(&self) -> Result<(LedgerClaim, Vec<u8>), Failure> {
         let State { ledger, join, .. } = &*self.state();
         Ok((ledger.to_claim(self.node()?.now().wall), ledger.header(join.is_joining)))
     }
 
-    /// Takes in the statement of `peer`, and returns it with the peer's badge.
+    /// Validates the ledger that `peer` has sent, records it with the peer's clock reading, and
+    /// updates the saved state from it. Returns the validated ledger and the peer's badge.
     pub(crate) async fn listen(
         &self,
         peer: NodeId,
@@ -47,7 +50,8 @@ impl Replica {
         headers: &Headers,
     ) -> Result<(Arc<Statement>, Badge), Status> {
         let now = self.node()?.now();
-        // In any case: a replica with a wrong clock may refuse all else, and learns why.
+        // Record the clock before validating: if the local clock is wrong, validation may fail, and
+        // this reading reveals the cause.
         lock(&self.clocks).hear(peer, now.mono, claim.wall.reading());
         let statement = self.checked(claim.check(&Bounds::at(now.wall), headers.get(HEADER)))?;
         let (statement, badge) = (Arc::new(statement), self.checked(Badge::of(headers))?);
@@ -63,7 +67,8 @@ impl Replica {
         Ok((statement, badge))
     }
 
-    /// Notes the badge of `peer`, and its statement if there is a new one.
+    /// Records the latest badge (phase and roster id) of `peer`, and its ledger if `statement` has
+    /// one. Then wakes waiting tasks. Ignores a peer that is not a live member.
     pub(crate) fn hear(
         &self,
         peer: NodeId,
@@ -84,14 +89,15 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns whether the node has found the cluster, and each live replica has made a statement.
+    /// Returns whether the node has found the cluster, and every live replica has sent its ledger.
     pub(crate) fn has_heard_all(&self, node: &Node) -> bool {
         let has_heard =
             |census: &Census<'_>| census.peers.iter().all(|it| it.statement().is_some());
         members::has_met_others(node) && self.census_of(node, &self.state(), has_heard)
     }
 
-    /// Makes a change, and saves it together with who is live, away and removed by now.
+    /// Applies `change` to the state, updates the records of live, absent and removed replicas from
+    /// the current membership, and saves both together.
     pub(crate) async fn review_after(
         &self,
         change: impl FnOnce(&mut State) + Send,
@@ -106,8 +112,8 @@ impl Replica {
         reviewed.await
     }
 
-    /// Whether this node's wall clock is wrong, by its own reading or by the clocks of most other
-    /// replicas (docs/protocol.md §6.2.5).
+    /// Returns whether the local wall clock is wrong: past `CLOCK_LAST`, or far from the clocks of
+    /// most other replicas (docs/protocol.md §6.2.5). Logs a warning when it becomes wrong.
     pub(crate) fn is_clock_wrong(&self) -> Result<bool, Failure> {
         let now = self.node()?.now();
         let witnesses = lock(&self.clocks).contradicting(now.mono, now.wall);
@@ -127,15 +133,16 @@ impl Replica {
         Ok(is_wrong)
     }
 
-    /// The latest stamp of a tombstone that this replica helps to purge: half of its own
-    /// `purge_after` ago (docs/protocol.md §6.5.3). Half, since clocks differ.
+    /// Returns the latest tombstone timestamp that this replica agrees to purge: half of its
+    /// `purge_after` ago (docs/protocol.md §6.5.3). The other half allows for clock differences.
     pub(crate) fn purged_before(&self) -> Result<Timestamp, Failure> {
         let wall = self.node()?.now().wall.as_nanos();
         let age = nanos(self.config.purge_after / 2);
         Ok(Timestamp::at(WallTime::from_nanos(wall.saturating_sub(age))))
     }
 
-    /// What is asked now is answered past all purges until now (docs/protocol.md §6.5.2).
+    /// Returns the current ticket (purge counter). Taken before a request is sent, it proves that
+    /// the reply's documents were read after all purges so far (docs/protocol.md §6.5.2).
     pub(crate) fn ticket(&self) -> Result<Ticket, Failure> {
         let purges = self.purges.load(std::sync::atomic::Ordering::Acquire);
         Ok(Ticket { epoch: self.node()?.epoch().get(), purges })

@@ -1,5 +1,5 @@
-//! [`Index`]: keys and versions of one keyspace in memory, with sums to compare by
-//! (docs/protocol.md §6.4.1).
+//! [`Index`]: the keys and versions of one keyspace in memory, with a Merkle tree of hash sums for
+//! comparing replicas (docs/protocol.md §6.4.1).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -9,18 +9,19 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, LISTED_MAX};
 use crate::model::range::{DEPTH_MAX, Range, hash_of, sum_of};
 
-/// Sums are kept down to this depth: 65,536 ranges. Below it they are taken from the entries, of
-/// which there are few until there are millions.
+/// The deepest tree level whose hash sums are cached: 65,536 ranges. Deeper sums are computed from
+/// the entries, which is cheap until there are millions of keys.
 const KEPT_DEPTH: u8 = 4;
 
-/// What is known of the keys of one keyspace without asking the storage.
+/// The in-memory index of one keyspace: each key's version, and hash sums over ranges of key
+/// hashes.
 ///
-/// Kept up to date write by write: one write changes one entry and the sums of five ranges.
+/// Each write updates one entry and the sums of five ranges.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     entries: BTreeMap<(u64, Key), IndexedVersion>,
     sums: BTreeMap<Range, Sum>,
-    /// What may be purged, oldest first.
+    /// The tombstones, oldest first. They are the candidates for purging.
     tombstones: BTreeSet<(Version, Key)>,
 }
 
@@ -30,31 +31,31 @@ struct IndexedVersion {
     is_tombstone: bool,
 }
 
-/// Of a range: its entries' hashes added up, and their number.
+/// The summary of a hash range: the wrapping sum of its entries' hashes, and the number of entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sum {
     pub(crate) sum: u64,
     pub(crate) count: u64,
 }
 
-/// An entry as it is compared: which key, and which write of it.
+/// An entry in the form that replicas compare: the hash of its key, and its version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Listed {
     pub(crate) hash: u64,
     pub(crate) version: Version,
 }
 
-/// What an index says of a range that differs.
+/// The description of a hash range that a replica sends to a peer whose sum for the range differs.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Contents {
-    /// The sums of its children, in order.
+    /// The hash sums of the range's 16 subranges, in order.
     Children(Vec<u64>),
-    /// All that is in it.
+    /// The entries of the range.
     Listed(Vec<Listed>),
 }
 
 impl Index {
-    /// The version that the key has.
+    /// Returns the version of the key's document or tombstone, or `None` if the key is absent.
     pub(crate) fn version(&self, key: &Key) -> Option<Version> {
         self.entries.get(&(hash_of(key), key.clone())).map(|held| held.version)
     }
@@ -71,7 +72,7 @@ impl Index {
         documents.map(|((_, key), _)| key).filter(move |key| key.as_bytes().starts_with(prefix))
     }
 
-    /// Takes in that this is stored, unless something newer is.
+    /// Records a stored entry, unless the index already has the same or a newer version of the key.
     pub(crate) fn put(&mut self, entry: Entry) {
         let Entry { key, version, is_tombstone } = entry;
         if self.version(&key).is_some_and(|held| held >= version) {
@@ -89,7 +90,7 @@ impl Index {
         self.entries.insert((hash, key), IndexedVersion { version, is_tombstone });
     }
 
-    /// Forgets the key if it has exactly this version, and says whether it had.
+    /// Removes `key` if it has exactly `version`. Returns whether it was removed.
     pub(crate) fn purge(&mut self, key: &Key, version: Version) -> bool {
         let is_it = self.version(key) == Some(version);
         if is_it {
@@ -110,7 +111,8 @@ impl Index {
         });
     }
 
-    /// Changes the sums of all ranges around `hash`. One that has nothing left is not kept.
+    /// Applies `change` to the cached sum of every range that contains `hash`, and removes the sums
+    /// of ranges that become empty.
     fn add(&mut self, hash: u64, change: impl Fn(&mut Sum)) {
         for depth in 0..=KEPT_DEPTH {
             let range = Range::around(hash, depth);
@@ -126,27 +128,27 @@ impl Index {
         self.entries.is_empty()
     }
 
-    /// How many keys have a document.
+    /// Returns the number of keys that have a document (not a tombstone).
     pub(crate) fn documents(&self) -> usize {
         self.entries.len() - self.tombstones.len()
     }
 
-    /// How many keys have a tombstone.
+    /// Returns the number of keys that have a tombstone.
     pub(crate) fn tombstones(&self) -> usize {
         self.tombstones.len()
     }
 
-    /// Whether that is a tombstone that is held.
+    /// Returns whether the index holds a tombstone for `key` with exactly `version`.
     pub(crate) fn is_tombstone(&self, key: &Key, version: Version) -> bool {
         self.tombstones.contains(&(version, key.clone()))
     }
 
-    /// The oldest tombstones, at most `max`.
+    /// Returns up to `max` tombstones, oldest first.
     pub(crate) fn oldest_tombstones(&self, max: usize) -> impl Iterator<Item = &(Version, Key)> {
         self.tombstones.iter().take(max)
     }
 
-    /// The sum over `range`.
+    /// Returns the hash sum and the number of the entries in `range`.
     pub(crate) fn sum(&self, range: Range) -> Sum {
         if range.depth <= KEPT_DEPTH {
             return self.sums.get(&range).copied().unwrap_or_default();
@@ -159,27 +161,27 @@ impl Index {
         sum
     }
 
-    /// What a peer is sent for a range that differs: its entries if they are few, else sums one
-    /// level down (docs/protocol.md §6.4.2).
+    /// Describes `range` for a peer whose sum differs: lists the entries if they are few or the
+    /// range cannot be split, and otherwise gives the subranges' sums (docs/protocol.md §6.4.2).
     pub(crate) fn contents(&self, range: Range) -> Contents {
         if range.depth >= DEPTH_MAX || self.sum(range).count <= LISTED_MAX as u64 {
             let mut list = self.list(range);
-            // Only keys that were made to collide are so many: what is left out of them is not
-            // compared.
+            // Only deliberately colliding keys can exceed this limit. The excess is not compared.
             list.truncate(BATCH_MAX);
             return Contents::Listed(list);
         }
         Contents::Children(range.children().map(|child| self.sum(child).sum).collect())
     }
 
-    /// All that is in a range, in the order of hashes.
+    /// Returns the key hash and version of every entry in `range`, in hash order.
     pub(crate) fn list(&self, range: Range) -> Vec<Listed> {
         self.within(range, None)
             .map(|(hash, _, held)| Listed { hash, version: held.version })
             .collect()
     }
 
-    /// The keys in a range after the place `after`, at most `max`, in the order of hashes.
+    /// Returns up to `max` entries of `range` that follow `after` (a hash and its key), in hash
+    /// order.
     pub(crate) fn keys(&self, range: Range, after: Option<&(u64, Key)>, max: usize) -> Vec<Entry> {
         let entry = |(_, key, held): (u64, &Key, IndexedVersion)| Entry {
             key: key.clone(),
@@ -194,7 +196,7 @@ impl Index {
         range: Range,
         after: Option<&(u64, Key)>,
     ) -> impl Iterator<Item = (u64, &Key, IndexedVersion)> {
-        // No key is less than that of one zero byte.
+        // `Key::LEAST`, a single zero byte, sorts before every other key.
         let first = (range.start, Key::LEAST);
         let from = match after {
             Some(place) if *place >= first => Bound::Excluded(place.clone()),

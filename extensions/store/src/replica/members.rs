@@ -1,4 +1,4 @@
-//! Which members are replicas (docs/protocol.md §6.1.1).
+//! Finds the cluster members that are replicas, by their metadata (docs/protocol.md §6.1.1).
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use crate::roster::census::{Heard, Peer};
 /// The key of the metadata entry that says that a member is a replica.
 pub(crate) const KEY: &str = "store";
 
-/// Returns the value of that entry. Both have one byte, so a change always fits. Earlier releases
-/// write neither, and read them as joining and voting.
+/// Returns the value of the metadata entry `store`. Both values have one byte, so a change always
+/// fits. Earlier releases write neither value, but read `e` as joining and `2` as voting.
 pub(crate) const fn value(is_joining: bool) -> &'static str {
     if is_joining { "e" } else { "2" }
 }
@@ -19,7 +19,8 @@ fn is_old(value_of_entry: &str) -> bool {
     matches!(value_of_entry, "1" | "j" | "f")
 }
 
-/// Returns what is known of a member, if it is a replica.
+/// Builds a `Peer` from a member's metadata and the status that its current process has reported in
+/// `heard`. Returns `None` if the member is not a replica.
 pub(crate) fn peer<'a>(member: &'a Member, heard: &'a BTreeMap<NodeId, Heard>) -> Option<Peer<'a>> {
     let entry = member.metadata.get(KEY)?;
     Some(Peer {
@@ -35,19 +36,19 @@ pub(crate) fn is_replica(member: &Member) -> bool {
     member.metadata.get(KEY).is_some()
 }
 
-/// Whether a node that has just started has found the cluster, or looks for none.
+/// Returns whether the node sees another live member, or has no seeds through which to find one.
 pub(crate) fn has_met_others(node: &Node) -> bool {
     node.members().live() > 1 || node.seeds().is_empty()
 }
 
-/// The other live replicas, in the order of their ids.
+/// Returns the ids of the other live replicas, sorted.
 pub(crate) fn replicas(node: &Node) -> Vec<NodeId> {
     let members = node.members();
     members.members().iter().filter(|member| is_replica(member)).map(|member| member.id).collect()
 }
 
-/// Returns the members that have left and are still remembered, each with whether it had a store
-/// of an earlier release.
+/// Returns the members that have left and are still in the member table, each with whether it ran a
+/// store of an earlier release.
 pub(crate) fn leavers(node: &Node) -> Vec<(NodeId, bool)> {
     let members = node.members();
     let gone = members.gone().iter().map(|gone| &gone.member);

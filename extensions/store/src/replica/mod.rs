@@ -1,4 +1,5 @@
-//! [`Replica`]: what one node holds, and the rules by which it takes in, gives out and forgets.
+//! [`Replica`]: one node's copy of the store, with the rules for storing, serving and purging
+//! documents.
 
 pub(crate) mod error;
 mod gate;
@@ -43,54 +44,58 @@ use crate::storage::any::{AnyStorage, Closed, Opened, StorageError};
 use gate::Gate;
 use watchers::Watchers;
 
-/// One replica. Tasks and handlers share it; it does not keep its node alive.
+/// The local copy of the store: its storage, in-memory indexes and saved cluster state. Tasks and
+/// handlers share it. It does not keep its node alive.
 pub(crate) struct Replica {
     pub(crate) me: NodeId,
     counters: Mutex<Stats>,
     node: WeakNode,
     clock: Clock,
-    /// `None` once the store was closed.
+    /// The open storage, or `None` once the store is closed.
     storage: Arc<Mutex<Option<Arc<Opened>>>>,
-    /// A read of the storage has had to wait.
+    /// Whether a storage read has ever returned `Pending`. From then on, reads run in node tasks.
     has_read_waited: AtomicBool,
-    /// Closed when the storage has been dropped.
+    /// A channel that closes when the storage has been dropped.
     is_dropped: Receiver<()>,
-    /// The storage has failed, and the log has said so.
+    /// Whether the latest storage call failed. Only the first failure in a row is logged.
     has_failed: AtomicBool,
-    /// The wall clock is wrong, and the log has said so.
+    /// Set once the wrong wall clock has been logged, so that the warning is not repeated.
     is_clock_reported: Logged,
-    /// The metadata has no room for the entry `store`, and the log has said so.
+    /// Set once the log has warned that the entry `store` does not fit into the node's metadata.
     is_entry_reported: Logged,
     shelves: Mutex<BTreeMap<String, Shelf>>,
-    /// Held for reading while documents are taken in, and for writing while some are forgotten:
-    /// what is being taken in is in the storage before a purge, or meets its turns.
+    /// The lock that orders writes and purges. Storing documents holds it for reading, and purging
+    /// holds it for writing. So an incoming message is either stored before a purge, or checked for
+    /// staleness after it.
     gate: tokio::sync::RwLock<Gate>,
-    /// The number of the gate's last purge: read without it.
+    /// A copy of the gate's purge counter, which can be read without locking the gate.
     purges: AtomicU64,
-    /// A permit for each byte of documents that may be on its way into the storage.
+    /// The memory limit for documents that are being written to the storage: one permit per byte.
     room: Arc<tokio::sync::Semaphore>,
-    /// Locked after `shelves`.
+    /// The watchers of key changes. Their locks are taken after the lock of `shelves`.
     watchers: Watchers,
-    /// The marks as they are saved.
+    /// The replica's cluster state (ledger, roster and join progress) as last saved to the storage.
     state: Mutex<Arc<State>>,
-    /// Held while the state is changed and saved. It is set while a save has not succeeded.
+    /// The lock held while `state` is changed and saved. The flag is true from the start of a save
+    /// until a save succeeds.
     saving: tokio::sync::Mutex<bool>,
     turns: AtomicU64,
     pub(crate) config: Config,
-    /// What the other replicas have said last.
+    /// The latest status that each other replica has reported about itself.
     heard: Mutex<BTreeMap<NodeId, Heard>>,
     clocks: Mutex<Clocks>,
-    /// Whether the node's metadata is to say that it has this replica.
+    /// Whether the node's metadata should have the entry `store`, which marks the node as a
+    /// replica.
     is_advertised: Mutex<bool>,
     is_ready: AtomicBool,
-    /// Wakes the tasks that wait for a change of the census.
+    /// Wakes the tasks that wait for a change of the saved state or of the live replicas.
     stir: Notify,
 }
 
-/// Documents read at once where their lengths are not known: 16 MiB at worst.
+/// The most documents per storage read when their sizes are unknown: at most 16 MiB of values.
 const READ_MAX: usize = 16;
 
-/// Why a replica could not do its part.
+/// The reason why an operation on the local replica failed.
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
     Storage(StorageError),
@@ -115,7 +120,8 @@ impl From<Failure> for Status {
 }
 
 impl Replica {
-    /// The replica of `node` with what `storage` holds.
+    /// Opens the replica of `node`: loads the saved state and builds each keyspace's index from
+    /// `storage`.
     pub(crate) async fn open(
         node: &Node,
         storage: Arc<dyn AnyStorage>,
@@ -124,8 +130,8 @@ impl Replica {
         let keyspaces = storage.keyspaces().await.map_err(OpenError::Storage)?;
         let state = saving::load(node, &*storage, keyspaces.is_empty()).await?;
         let (storage, is_dropped) = Opened::new(storage);
-        // Turns and purges are counted from here on: past those of a store that was closed in the
-        // same run.
+        // The turn and purge counters start at the monotonic time, so they exceed those of a store
+        // that this node has opened and closed before.
         let first = node.now().mono.as_nanos();
         let replica = Self {
             me: node.id(),
@@ -160,19 +166,19 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Locks what the replica has counted. No other lock is taken while this one is held.
+    /// Locks the replica's statistics. No other lock is taken while this one is held.
     pub(crate) fn counters(&self) -> MutexGuard<'_, Stats> {
         lock(&self.counters)
     }
 
-    /// The node, unless it has ended or the store was closed.
+    /// Returns the node, or `Failure::Closed` if the node has ended or the store is closed.
     pub(crate) fn node(&self) -> Result<Node, Failure> {
         let is_open = lock(&self.storage).is_some();
         self.node.upgrade().filter(|_| is_open).ok_or(Failure::Closed)
     }
 
-    /// [`Replica::node`] for the start of a user's operation, which may end without a wait. A task
-    /// that repeats it yields here now and then.
+    /// Returns [`Replica::node`] at the start of a user's operation, and sometimes yields first.
+    /// The operation may finish without waiting, so a loop of operations would starve other tasks.
     pub(crate) async fn node_for_user(&self) -> Result<Node, Failure> {
         self.node.runtime().cooperate().await;
         self.node()
@@ -182,8 +188,8 @@ impl Replica {
         lock(&self.storage).clone().ok_or_else(|| StorageError::new(Closed))
     }
 
-    /// Gives up the storage, wakes whoever waits by `wake`, and returns when everything that was
-    /// under way has given it up, too.
+    /// Releases the storage, calls `wake` to wake the caller's waiting tasks, and waits until all
+    /// running operations have released the storage too.
     pub(crate) async fn close(&self, wake: impl FnOnce()) {
         self.release();
         wake();
@@ -195,9 +201,10 @@ impl Replica {
         let _dropped = self.is_dropped.recv().await;
     }
 
-    /// Gives up the storage. It is dropped when nothing is under way on it any more.
+    /// Releases the replica's handle to the storage, and wakes waiting tasks and watchers. The
+    /// storage is dropped when the last running operation on it ends.
     pub(crate) fn release(&self) {
-        // Its drop is user code, and runs after the lock is released.
+        // The storage's `Drop` is user code, so it runs after the lock is released.
         let storage = lock(&self.storage).take();
         drop(storage);
         self.stir();
@@ -209,38 +216,43 @@ impl Replica {
         self.stir.notify_waiters();
     }
 
-    /// Returns a future that is ready after the next [`Replica::stir`], also if it is polled later.
+    /// Returns a future that completes after the next [`Replica::stir`] (a notification of a state
+    /// change), even if the future is first polled after that call.
     pub(crate) fn stirred(&self) -> Notified<'_> {
         self.stir.notified()
     }
 
-    /// Counts a message of a peer that is not allowed, and returns the error that names the field
+    /// Counts an invalid message from a peer, and returns an error that names the invalid `field`
     /// (docs/protocol.md §6.6.1).
     pub(crate) fn refuse(&self, field: &'static str) -> Status {
         self.counters().refused += 1;
         Invalid(field).into()
     }
 
-    /// Returns what was allowed in a message of a peer, or refuses the message.
+    /// Passes on the result of validating a peer's message. An error is counted as a refused
+    /// message and converted to a `Status`.
     pub(crate) fn checked<T>(&self, checked: Result<T, Invalid>) -> Result<T, Status> {
         checked.map_err(|Invalid(field)| self.refuse(field))
     }
 
-    /// What a message says of this replica. Taken before what is in the message is read, or its
-    /// versions chosen (docs/protocol.md §6.5.2). `ticket` is the receiver's, if it has given one.
+    /// Returns the sender information for an outgoing message with documents, with a new turn
+    /// (sequence number). Call it before reading the documents or choosing their versions
+    /// (docs/protocol.md §6.5.2). `ticket` comes from the receiver's `Stale` reply, if there was
+    /// one.
     pub(crate) fn origin(&self, ticket: Option<Ticket>) -> Result<OriginClaim, Failure> {
         let turn = self.turn()?;
         let cleansed = lock(&self.state).ledger.cleansed;
         Ok(Origin { turn, cleansed, ticket: ticket.unwrap_or_default() }.into())
     }
 
-    /// The next turn of this replica.
+    /// Allocates this replica's next turn: the sequence number that orders a message against
+    /// purges.
     pub(crate) fn turn(&self) -> Result<ReadTurn, Failure> {
         let epoch = self.node()?.epoch().get();
         Ok(ReadTurn { epoch, count: self.turns.fetch_add(1, Ordering::Relaxed) + 1 })
     }
 
-    /// What this replica's wall clock allows peers to say.
+    /// Returns the latest timestamps that are accepted from peers, based on the local wall clock.
     pub(crate) fn bounds(&self) -> Result<Bounds, Failure> {
         Ok(Bounds::at(self.node()?.now().wall))
     }
@@ -250,14 +262,14 @@ impl Replica {
             || self.node.upgrade().is_some_and(|view| view.members().get(node).is_some())
     }
 
-    /// The other live replicas.
+    /// Returns the ids of the other live replicas.
     pub(crate) fn peers(&self) -> Vec<NodeId> {
         self.node.upgrade().map_or_else(Vec::new, |node| members::replicas(&node))
     }
 
-    // ---- giving out ----
+    // ---- reading ----
 
-    /// The documents of `keys`, in that order.
+    /// Reads the documents of `keys` from the storage, in that order. A missing key gives `None`.
     pub(crate) async fn get(
         &self,
         keyspace: &str,
@@ -267,7 +279,8 @@ impl Replica {
         self.read(move |storage| storage.get(keyspace, keys)).await
     }
 
-    /// The first `max` entries after `after`, in the order of their keys.
+    /// Reads up to `max` entries (keys and versions) after the key `after` from the storage, in key
+    /// order.
     pub(crate) async fn scan(
         &self,
         keyspace: &str,
@@ -278,8 +291,8 @@ impl Replica {
         self.read(move |storage| storage.scan(keyspace, after, max)).await
     }
 
-    /// The documents of the first of `keys`, as many as fit into a message, and at least one: few
-    /// are in memory at once, however long they are.
+    /// Reads the documents of a prefix of `keys`: as many as fit into one message, and at least
+    /// one. This bounds memory use however large the documents are.
     pub(crate) async fn get_some(
         &self,
         keyspace: &str,
@@ -288,7 +301,8 @@ impl Replica {
         self.get_within(keyspace, keys, BATCH_LEN_MAX).await
     }
 
-    /// As [`Replica::get_some`], up to the document that reaches `len_max` bytes.
+    /// Reads documents like [`Replica::get_some`], but stops after the document with which keys and
+    /// values reach `len_max` bytes.
     pub(crate) async fn get_within(
         &self,
         keyspace: &str,
@@ -310,23 +324,25 @@ impl Replica {
         Ok(got)
     }
 
-    /// What others are sent of `got` that nobody has asked for by key: the documents that are
-    /// there. One at the end of what receivers allow waits: one whose clock is a little behind
-    /// would refuse all that comes with it (docs/protocol.md §6.2.3).
+    /// Converts `got` to wire documents for background replication and exchanges, skipping missing
+    /// keys. It also skips documents stamped near the future limit of receivers: a receiver with a
+    /// slightly slower clock would refuse the whole batch (docs/protocol.md §6.2.3).
     pub(crate) fn docs(&self, got: &[(Key, Option<Document>)]) -> Result<Vec<Doc>, Failure> {
         let latest = later(self.node()?.now().wall, STAMP_SENT_MAX);
         let is_sent = |document: &Document| document.version.stamp <= latest;
         Ok(Doc::all_of(got.iter().filter(|(_, document)| document.as_ref().is_some_and(is_sent))))
     }
 
-    /// Each keyspace that holds something, with the sum of it.
+    /// Returns the root hash of each non-empty keyspace, by name. Peers compare the hashes to find
+    /// differences.
     pub(crate) fn roots(&self) -> BTreeMap<String, u64> {
         let shelves = lock(&self.shelves);
         let held = shelves.iter().filter(|(_, shelf)| !shelf.index.is_empty());
         held.map(|(name, shelf)| (name.clone(), shelf.index.sum(Range::ALL).sum)).collect()
     }
 
-    /// Looks into the index of a keyspace, which is empty if there is none.
+    /// Calls `look` with the index of `keyspace`, or with an empty index if the keyspace is
+    /// unknown.
     pub(crate) fn index<T>(&self, keyspace: &str, look: impl FnOnce(&Index) -> T) -> T {
         match lock(&self.shelves).get(keyspace) {
             Some(shelf) => look(&shelf.index),
@@ -338,7 +354,8 @@ impl Replica {
         self.index(keyspace, |index| index.contents(range))
     }
 
-    /// The keys in `range` after `after`, at most `max`.
+    /// Returns up to `max` index entries in the hash range `range` that follow the key `after`, in
+    /// hash order.
     pub(crate) fn keys(
         &self,
         keyspace: &str,
@@ -350,7 +367,7 @@ impl Replica {
         self.index(keyspace, |index| index.keys(range, after.as_ref(), max))
     }
 
-    /// How many documents and tombstones there are.
+    /// Returns the number of documents and the number of tombstones, over all keyspaces.
     pub(crate) fn held(&self) -> (usize, usize) {
         let shelves = lock(&self.shelves);
         let counts =
@@ -358,19 +375,20 @@ impl Replica {
         counts.fold((0, 0), |sum, count| (sum.0 + count.0, sum.1 + count.1))
     }
 
-    /// Whether nothing is held, and nothing is on its way into the storage.
+    /// Returns whether all keyspaces are known to be empty, with no local write in progress.
     pub(crate) fn is_empty(&self) -> bool {
         lock(&self.shelves).values().all(Shelf::is_empty)
     }
 
-    /// The keyspaces, in order.
+    /// Returns the names of the keyspaces, sorted.
     pub(crate) fn keyspaces(&self) -> Vec<String> {
         lock(&self.shelves).keys().cloned().collect()
     }
 
-    // ---- below ----
+    // ---- helpers ----
 
-    /// Makes room for `keyspace` if it is not there; `false` if there are too many.
+    /// Creates the in-memory entry for `keyspace` if it is missing. At `KEYSPACES_MAX`, evicts
+    /// empty keyspaces first, and returns `false` if none was empty.
     fn make_room(&self, keyspace: &str) -> bool {
         let mut shelves = lock(&self.shelves);
         if shelves.contains_key(keyspace) {
@@ -400,7 +418,8 @@ impl Replica {
         }
     }
 
-    /// Counts a failure of the storage. The log has the first one, and that it works again.
+    /// Returns `result` unchanged, and counts it if it is a storage error. Logs the first error in
+    /// a row, and the next success.
     fn counted<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         let local = self.me;
         if let Err(error) = &result {
@@ -423,11 +442,11 @@ pub enum OpenError {
     /// The storage failed.
     #[error("{0}")]
     Storage(#[source] StorageError),
-    /// What the store remembers of the cluster is there and cannot be read. Without it deleted keys
-    /// could come back: put the storage back in order, or start with an empty one.
+    /// The saved cluster state exists but cannot be decoded. Without it, deleted keys could come
+    /// back: restore the storage, or start with an empty one.
     #[error("what the store remembers of the cluster cannot be read")]
     Mark,
-    /// The node has a store, or another service of its name.
+    /// The node already has a store, or another service with the store's service name.
     #[error("{0}")]
     Service(#[source] chinwag::AddServiceError),
     /// The node's metadata has no room for the entry `store`.

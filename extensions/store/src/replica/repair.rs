@@ -1,4 +1,5 @@
-//! [`repair`]: a store that was poisoned is put right (docs/protocol.md §6.7).
+//! [`repair`]: fixes a storage that holds timestamps from a very wrong clock (docs/protocol.md
+//! §6.7).
 
 use std::collections::BTreeSet;
 
@@ -17,23 +18,24 @@ use crate::storage::any::StorageError;
 /// The changes that [`repair`] made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Repaired {
-    /// Documents and tombstones whose stamp was too far ahead, and that have a new one.
+    /// The number of documents and tombstones that got a new timestamp, because theirs was too far
+    /// in the future.
     pub restamped: usize,
-    /// Whether what the replica remembers of the cluster held a time or a count that cannot be.
+    /// Whether the saved cluster state held an impossible timestamp or counter, which was reset.
     pub roster: bool,
 }
 
-/// Puts a store right that holds stamps of an absurd clock, or remembers a floor, a horizon or a
-/// generation that cannot be. `wall` is the time now, by a clock that is right. No document is
-/// lost, and what is sound is not changed.
+/// Repairs a storage that holds timestamps from a very wrong clock. Documents stamped too far in
+/// the future get current timestamps. Impossible purge records (a floor, a horizon or a generation)
+/// are reset. `wall` is the current time from a correct clock. No document is lost, and valid data
+/// is not changed.
 ///
-/// The store must not be open, and its file should be copied first: a process that is killed
-/// in the middle can lose documents with absurd stamps. How to go about it in a cluster is in
-/// `docs/store.md`.
+/// The store must not be open. Copy its file first: if the process is killed during the repair,
+/// documents with wrong timestamps can be lost. `docs/store.md` has the steps for a cluster.
 ///
 /// # Errors
-/// [`OpenError::Storage`] if the storage failed, and [`OpenError::Mark`] if what it remembers of
-/// the cluster cannot be read.
+/// [`OpenError::Storage`] if the storage failed, and [`OpenError::Mark`] if the saved cluster state
+/// cannot be decoded.
 pub async fn repair(storage: &impl Storage, wall: WallTime) -> Result<Repaired, OpenError> {
     let failed = |error| OpenError::Storage(StorageError::new(error));
     let mut repaired = Repaired::default();
@@ -50,7 +52,8 @@ pub async fn repair(storage: &impl Storage, wall: WallTime) -> Result<Repaired, 
     Ok(repaired)
 }
 
-/// Gives documents with absurd stamps new ones, in the order of the old ones.
+/// Gives current timestamps to the documents stamped more than `STAMP_AHEAD_MAX` after `wall`,
+/// keeping their order. Returns the number of such documents.
 async fn restamp<S: Storage>(
     storage: &S,
     keyspace: &str,

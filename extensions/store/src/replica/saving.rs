@@ -1,4 +1,5 @@
-//! The [`State`] of the local replica: in its storage, and in its node's metadata.
+//! Loads and saves the local replica's [`State`], and advertises the replica in its node's
+//! metadata.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +15,8 @@ use crate::roster::state::{self, Agreement, State};
 use crate::roster::{Roster, StorageId};
 use crate::storage::any::AnyStorage;
 
-/// Reads the marks of a storage, and saves those that it lacks.
+/// Loads the replica's state from the marks (named records) in `storage`, and saves the join and
+/// roster marks if they are missing or outdated. `is_empty` says that the storage has no keyspaces.
 pub(super) async fn load(
     node: &Node,
     storage: &dyn AnyStorage,
@@ -48,7 +50,7 @@ pub(super) async fn load(
 }
 
 impl Replica {
-    /// Returns what is saved.
+    /// Returns the replica's cluster state as last saved.
     pub(crate) fn state(&self) -> Arc<State> {
         lock(&self.state).clone()
     }
@@ -57,12 +59,12 @@ impl Replica {
         lock(&self.state).join.is_joining
     }
 
-    /// Returns what messages say of this replica now.
+    /// Returns the current badge: the phase, storage id and roster id that are sent with messages.
     pub(crate) fn badge(&self) -> Badge {
         lock(&self.state).badge(self.is_ready())
     }
 
-    /// Returns whether the replica has caught up once since it started.
+    /// Returns whether the replica has caught up with its peers at least once since it started.
     pub(crate) fn is_ready(&self) -> bool {
         self.is_ready.load(Ordering::Acquire)
     }
@@ -72,7 +74,8 @@ impl Replica {
         self.stir();
     }
 
-    /// Changes the state, and is ready when the change is durable. Nothing sees it before.
+    /// Applies `change` to a copy of the state, saves the copy, and returns the result of `change`.
+    /// Other tasks see the new state only once it is durable.
     pub(crate) async fn amend<T>(
         &self,
         change: impl FnOnce(&mut State) -> T + Send,
@@ -84,7 +87,7 @@ impl Replica {
         if state == *before {
             return Ok(result);
         }
-        // After a save that failed or was given up, any mark may differ from the state in memory.
+        // After a failed or cancelled save, any stored mark may differ from the state in memory.
         let saves_all = std::mem::replace(&mut *is_unsure, true);
         let save = async |name, mark| {
             let saved = self.storage()?.save_mark(name, mark).await;
@@ -135,7 +138,8 @@ impl Replica {
         self.review_after(|state| state.handle_roster(roster)).await
     }
 
-    /// Says in the metadata of `node` that it is a replica (docs/protocol.md §6.1.1).
+    /// Adds the entry `store` to the metadata of `node`, which marks the node as a replica
+    /// (docs/protocol.md §6.1.1).
     pub(crate) fn advertise(&self, node: &Node) -> Result<(), MetadataError> {
         let mut is_advertised = lock(&self.is_advertised);
         node.set_metadata_entry(members::KEY, members::value(self.is_joining()))?;
@@ -143,7 +147,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Sets the entry again if the phase has changed, or `Node::set_metadata` has dropped it.
+    /// Rewrites the metadata entry `store` if the replica has begun or finished joining, or if
+    /// `Node::set_metadata` has dropped the entry. Does nothing unless the replica is advertised.
     pub(crate) fn keep_advertised(&self) {
         let Ok(node) = self.node() else { return };
         let is_advertised = lock(&self.is_advertised);
@@ -162,11 +167,11 @@ impl Replica {
         }
     }
 
-    /// Takes the entry out of the metadata of `node`, for good.
+    /// Removes the entry `store` from the metadata of `node`, and stops restoring it.
     pub(crate) fn withdraw(&self, node: &Node) {
         let mut is_advertised = lock(&self.is_advertised);
         *is_advertised = false;
-        // It fails only if the node has left, and then nobody counts on its replica.
+        // This fails only if the node has left, and then no peer relies on its replica.
         let _has_left = node.remove_metadata_entry(members::KEY);
     }
 }

@@ -1,4 +1,4 @@
-//! [`Shelf`]: what a replica has in memory of one keyspace.
+//! [`Shelf`]: the in-memory state of one keyspace.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +8,15 @@ use crate::model::document::Version;
 use crate::model::key::Key;
 use crate::replica::index::Index;
 
-/// The index of a keyspace, and what is under way in it.
+/// The in-memory state of one keyspace: its index, and the timestamps of local writes in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Shelf {
     pub(crate) index: Index,
-    /// The storage failed, and what it has done is not known: the index is to be read anew
+    /// Whether a storage call failed with an unknown effect, so that the index must be rebuilt
     /// (docs/protocol.md §6.1.3).
     pub(crate) is_doubtful: bool,
-    /// Stamps of writes of this replica that are on their way into the storage: the next one of
-    /// the key is past them.
+    /// The latest timestamp of each key's local writes in progress. The key's next write gets a
+    /// later one.
     reserved: BTreeMap<Key, Timestamp>,
 }
 
@@ -25,8 +25,10 @@ impl Shelf {
         Self { index, ..Self::default() }
     }
 
-    /// The version of a new write of `key` by `node`, reserved until [`Shelf::release`]
-    /// (docs/protocol.md §6.2.2). `None` if there is none left (§6.2.3).
+    /// Chooses the version for a new write of `key` by `node`, and reserves it until
+    /// [`Shelf::release`]. The timestamp is at least `now`, and after `floor` and every known
+    /// version of the key (docs/protocol.md §6.2.2). Returns `None` if it would exceed
+    /// `Timestamp::MAX` (§6.2.3).
     pub(crate) fn reserve(
         &mut self,
         key: &Key,
@@ -45,14 +47,15 @@ impl Shelf {
         Some(Version { stamp, node })
     }
 
-    /// The write is in the storage, or is not going to be.
+    /// Ends the reservation of `version` for `key`, after the write was stored or has failed.
     pub(crate) fn release(&mut self, key: &Key, version: Version) {
         if self.reserved.get(key) == Some(&version.stamp) {
             self.reserved.remove(key);
         }
     }
 
-    /// Nothing is held and nothing is under way.
+    /// Returns whether the keyspace has no entries, no local write in progress, and a reliable
+    /// index.
     pub(crate) fn is_empty(&self) -> bool {
         self.index.is_empty() && self.reserved.is_empty() && !self.is_doubtful
     }
@@ -71,7 +74,7 @@ mod tests {
     fn a_write_is_past_all_that_the_replica_knows_of() {
         let (key, node) = (Key::from(1), NodeId::new(1));
         let mut shelf = Shelf::default();
-        // Clock, floor, and what comes of it.
+        // The clock, the floor, and the expected timestamp.
         for (now, floor, want) in
             [(10, 0, 10), (10, 0, 11), (5, 0, 12), (20, 30, 31), (20, 30, 32), (99, 0, 99)]
         {

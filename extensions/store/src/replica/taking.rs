@@ -1,4 +1,5 @@
-//! Taking documents in, and forgetting them: all that goes through the gate.
+//! Stores and purges documents. Both happen under the gate, the lock that orders writes against
+//! purges.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,11 +21,11 @@ use crate::roster::badge::Badge;
 use crate::roster::claims::later;
 use crate::storage::any::StorageError;
 
-/// A write that is durable here: what its documents say of their sender, the documents, and what
-/// `kept` gave.
+/// The result of a durable local write: the sender information for replicating it, the versioned
+/// documents, and the return value of the callback `kept`.
 type Kept<T> = ((OriginClaim, Badge), Vec<(Key, Document)>, T);
 
-/// The replica that has sent documents, as it was before it read them.
+/// The replica that sent some documents, with its status from before it read them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sender {
     pub(crate) id: NodeId,
@@ -32,7 +33,8 @@ pub(crate) struct Sender {
     pub(crate) badge: Badge,
 }
 
-/// Returns the bytes of room that documents with these keys and lengths of values need.
+/// Returns the bytes of memory to reserve for documents, given as keys and value lengths. The
+/// result is capped at `TAKEN_LEN_MAX`.
 fn room_for<'a>(documents: impl Iterator<Item = (&'a Key, usize)>) -> u32 {
     let len_of = |(key, value_len): (&Key, usize)| {
         size_of::<(Key, Document)>() + key.as_bytes().len() + value_len
@@ -41,8 +43,9 @@ fn room_for<'a>(documents: impl Iterator<Item = (&'a Key, usize)>) -> u32 {
 }
 
 impl Replica {
-    /// Takes in documents of another replica (docs/protocol.md §6.5.2, §6.5.5), to the end even if
-    /// the caller stops waiting.
+    /// Stores documents from another replica, unless they are stale or could revive purged keys,
+    /// and returns the reply (docs/protocol.md §6.5.2, §6.5.5). Once begun, the write finishes even
+    /// if the caller stops waiting.
     pub(crate) async fn take(
         self: &Arc<Self>,
         from: Sender,
@@ -75,7 +78,7 @@ impl Replica {
         let newer = documents.iter().filter(|(key, it)| held(key) > Some(it.version)).count();
         let count = documents.len();
         if let Some(floor) = self.state().floor_for(from.id, &from.badge, from.origin.cleansed) {
-            // A tombstone brings nothing back.
+            // Tombstones are always accepted, because they cannot revive a deleted key.
             documents.retain(|(key, it)| {
                 it.version.stamp > floor || it.is_tombstone() || held(key) >= Some(it.version)
             });
@@ -88,9 +91,9 @@ impl Replica {
         Ok(ReplicateReply::Kept { newer: u32::try_from(newer).unwrap_or(u32::MAX) })
     }
 
-    /// Writes for a user of this node: chooses the versions, and keeps the documents durably
-    /// (docs/protocol.md §6.2.2). Then `kept` is called, also if the user has stopped waiting; what
-    /// it gives is dropped in that case.
+    /// Assigns versions to a local user's `values`, and stores them durably (docs/protocol.md
+    /// §6.2.2). Then calls `kept` with the documents, even if the user has stopped waiting. In that
+    /// case the result of `kept` is dropped.
     pub(crate) async fn write<T: Send + 'static>(
         self: &Arc<Self>,
         keyspace: &str,
@@ -104,8 +107,9 @@ impl Replica {
         self.with_room(len, written).await?
     }
 
-    /// Waits until there is room for `len` bytes (docs/protocol.md §6.6), and then runs `work` to
-    /// its end. Whoever stops waiting before that has left nothing behind.
+    /// Reserves `len` bytes of the memory for pending writes (docs/protocol.md §6.6), waiting if
+    /// necessary, and then runs `work` to completion. If the caller is dropped before the bytes are
+    /// reserved, `work` never starts.
     async fn with_room<T: Send + 'static>(
         self: &Arc<Self>,
         len: u32,
@@ -118,7 +122,7 @@ impl Replica {
         if let Ok(room) = self.room.clone().try_acquire_many_owned(len) {
             return self.to_the_end(holding(room)).await;
         }
-        // A place in the queue must not belong to a future that its owner may stop polling.
+        // Wait in a node task: a caller that stops polling would block the semaphore's queue.
         let replica = self.clone();
         let queued = async move {
             let room = replica.room.clone().acquire_many_owned(len).await;
@@ -134,7 +138,7 @@ impl Replica {
         kept: impl FnOnce(&[(Key, Document)]) -> T,
     ) -> Result<Kept<T>, WriteError> {
         let _gate = self.enter(keyspace).await?;
-        // Under the gate, so that no purge lies between the turn and the look at what is held.
+        // The gate is held, so no purge happens between taking the turn and reading the index.
         let origin = (self.origin(None)?, self.badge());
         let wall = self.node()?.now().wall;
         if self.is_clock_wrong()? {
@@ -164,9 +168,9 @@ impl Replica {
         let floor = self.state().ledger.floor;
         let mut documents = Vec::with_capacity(values.len());
         for (key, value) in values {
-            // The causal clock never runs back. After a jump of the wall clock far ahead and back
-            // it is of no use until the node restarts, and the wall clock is (docs/protocol.md
-            // §6.2.5).
+            // The hybrid logical clock never runs backwards. If the wall clock jumped far ahead and
+            // back, that clock stays ahead until a restart, so use the wall clock instead
+            // (docs/protocol.md §6.2.5).
             let causal = self.clock.now();
             let now =
                 if causal > later(wall, CLOCK_APART_MAX) { Timestamp::at(wall) } else { causal };
@@ -181,7 +185,8 @@ impl Replica {
         Some(documents)
     }
 
-    /// Merges into the storage, then into the index. The gate is held for reading.
+    /// Merges `documents` into the storage, then into the index. A storage error marks the index
+    /// for rebuilding. The caller must hold the gate for reading.
     async fn store(
         &self,
         keyspace: &str,
@@ -201,9 +206,11 @@ impl Replica {
         Ok(())
     }
 
-    /// Forgets tombstones that all have confirmed, and from now on refuses messages from before the
-    /// confirmations (docs/protocol.md §6.5.3). Says how many, or `None` if there are too many
-    /// nodes to remember: then nothing is forgotten.
+    /// Purges tombstones that all voters have confirmed. From now on, a node's messages from before
+    /// its entry in `turns` are refused as stale (docs/protocol.md §6.5.3).
+    ///
+    /// Returns the number purged, or `None` without purging if the gate cannot track that many
+    /// nodes.
     pub(crate) async fn purge(
         self: &Arc<Self>,
         keyspace: &str,
@@ -228,16 +235,18 @@ impl Replica {
         Ok(self.to_the_end(purged).await??)
     }
 
-    /// Raises the floor before a cleansing, and waits for the documents that were let in under the
-    /// lower one (docs/protocol.md §6.5.6).
+    /// Raises the floor (the greatest purged timestamp) before a joining replica drops outdated
+    /// documents. Then waits for the writes that were admitted under the old floor
+    /// (docs/protocol.md §6.5.6).
     pub(crate) async fn raise_floor(&self, floor: Timestamp) -> Result<(), Failure> {
         self.amend(|state| state.raise_floor(floor)).await?;
         drop(self.gate.write().await);
         Ok(())
     }
 
-    /// Drops documents that were purged, or may have been, while this replica was no voter
-    /// (docs/protocol.md §6.5.6). Says how many.
+    /// Drops the `documents` stamped at or before `horizon`, which others may have deleted and
+    /// purged while this replica was not a voter (docs/protocol.md §6.5.6). Drops nothing unless
+    /// the replica is still joining. Returns the number dropped.
     pub(crate) async fn cleanse(
         self: &Arc<Self>,
         keyspace: &str,
@@ -247,7 +256,7 @@ impl Replica {
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
         let dropped = async move {
             let _gate = replica.gate.write().await;
-            // It may have become a founder meanwhile, and a voter drops nothing.
+            // The replica may have become a founding voter meanwhile, and a voter drops nothing.
             let is_joining = replica.is_joining();
             let is_old = |(_, version): &(Key, Version)| is_joining && version.stamp <= horizon;
             let old = documents.into_iter().filter(is_old).collect();
@@ -258,7 +267,8 @@ impl Replica {
         Ok(self.to_the_end(dropped).await??)
     }
 
-    /// Purges the storage, then the index. The gate is held for writing.
+    /// Removes `entries` from the storage, then from the index, and returns the number removed. The
+    /// caller must hold the gate for writing.
     async fn forget(
         &self,
         keyspace: &str,
@@ -280,7 +290,8 @@ impl Replica {
         }))
     }
 
-    /// Through the gate, with an index that is right.
+    /// Locks the gate for reading, which blocks purges. First rebuilds the index of `keyspace` if a
+    /// storage error has made it unreliable.
     async fn enter(
         &self,
         keyspace: &str,
@@ -298,7 +309,8 @@ impl Replica {
         lock(&self.shelves).get(keyspace).is_some_and(|shelf| shelf.is_doubtful)
     }
 
-    /// Reads the index anew if it is doubtful (docs/protocol.md §6.1.3).
+    /// Rebuilds the index of `keyspace` from the storage if a storage error has made it unreliable
+    /// (docs/protocol.md §6.1.3).
     pub(crate) async fn make_sure(&self, keyspace: &str) -> Result<(), StorageError> {
         if !self.is_doubtful(keyspace) {
             return Ok(());

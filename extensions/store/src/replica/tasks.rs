@@ -12,8 +12,9 @@ use crate::model::lock;
 use crate::storage::any::{Closed, Opened, StorageError};
 
 impl Replica {
-    /// Reads from the storage. A read that waits runs in a task of the node. If the caller's future
-    /// held the storage, its file would stay open after the node has ended.
+    /// Runs `read` on the storage, and counts a failure. Once any read has had to wait, reads run
+    /// in node tasks: a caller's future that held the storage would keep its file open after the
+    /// node has ended.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Opened) -> BoxFuture<Result<T, StorageError>> + Send + 'static,
@@ -34,8 +35,8 @@ impl Replica {
         self.counted(self.while_wanted(reading).await.ok().flatten().ok_or_else(closed)?)
     }
 
-    /// Runs `work` in a task of the node. It goes on if the caller's future is not polled, and ends
-    /// if that is dropped.
+    /// Runs `work` in a node task and returns its result. The work continues while the caller's
+    /// future is not polled, and is cancelled when that future is dropped.
     pub(crate) async fn while_wanted<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -51,15 +52,15 @@ impl Replica {
         receiver.await.map_err(|_| Failure::Closed)
     }
 
-    /// Runs `work` to its end, whether or not somebody still waits for it: taking in documents is
-    /// not left half done.
+    /// Runs `work` to completion in a node task and returns its result. The work continues even if
+    /// the caller's future is dropped, so a write is never left half done.
     pub(crate) async fn to_the_end<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, Failure> {
         let (sender, receiver) = async_channel::bounded(1);
         self.node()?.spawn(async move {
-            // Fails if nobody waits any more.
+            // This fails only if the caller has stopped waiting.
             let _ = sender.try_send(work.await);
         });
         receiver.recv().await.map_err(|_| Failure::Closed)

@@ -1,4 +1,5 @@
-//! [`Watchers`]: which keys have changed since each watcher looked (docs/protocol.md §6.3.11).
+//! [`Watchers`]: tracks the changed keys that each watcher has yet to receive (docs/protocol.md
+//! §6.3.11).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -12,11 +13,11 @@ use super::shelf::Shelf;
 use crate::model::key::Key;
 use crate::model::lock;
 
-/// The interests of all watchers of a replica.
+/// The subscriptions of all watchers of a replica.
 #[derive(Default)]
 pub(super) struct Watchers(Mutex<Vec<Weak<Interest>>>);
 
-/// The keys that one watcher follows.
+/// One watcher's subscription to a key prefix in a keyspace, with its undelivered keys.
 pub(crate) struct Interest {
     keyspace: Arc<str>,
     prefix: Vec<u8>,
@@ -25,29 +26,31 @@ pub(crate) struct Interest {
     pub(crate) bell: Notify,
 }
 
-/// The keys that a watcher has yet to be given. Each has a document, or had one when the watcher
-/// last looked, so their number is bounded however long it does not look.
+/// The keys not yet delivered to a watcher. Each key has a document, or had one when it was last
+/// delivered, so the sets stay bounded however slow the watcher is.
 #[derive(Default)]
 struct Pending {
-    /// The keys that had a document when the watch began.
+    /// The undelivered keys that had a document when the watch began.
     initial: BTreeSet<Key>,
-    /// The keys that have changed since, each with whether the watcher may know of a document.
+    /// The undelivered changed keys. The flag says whether the watcher may have seen a document for
+    /// the key, and so must learn of a deletion.
     changed: BTreeMap<Key, bool>,
-    /// The keys that the index lacked when they were given. The storage is ahead of the index, so
-    /// the watcher may have found a document there.
+    /// The keys that had no document in the index when they were delivered. The storage is updated
+    /// before the index, so the watcher may still have read a document for them.
     ahead: BTreeSet<Key>,
-    /// The changed key that was given last. Keys take turns, so a busy one starves no other.
+    /// The changed key that was delivered last. Delivery is round-robin from this key, so a busy
+    /// key starves no other.
     last: Option<Key>,
 }
 
-/// A key that is next for a watcher.
+/// The next key to deliver to a watcher, and whether it belongs to the initial listing.
 #[derive(Clone, Debug)]
 pub(crate) struct Turn {
     pub(crate) key: Key,
     pub(crate) is_initial: bool,
 }
 
-/// The interests in one keyspace, while its index changes.
+/// The subscriptions to one keyspace, collected so that changes to its index are recorded in them.
 pub(super) struct Watching(Vec<Arc<Interest>>);
 
 impl Watchers {
@@ -72,19 +75,20 @@ impl Interest {
         }
     }
 
-    /// Notes that the watcher has found no document of a key in the storage.
+    /// Records that the watcher found no document for `key` in the storage, so it needs no later
+    /// deletion event for the key.
     pub(crate) fn note_absent(&self, key: &Key) {
         lock(&self.pending).ahead.remove(key);
     }
 
-    /// Returns whether all keys from the start of the watch were taken.
+    /// Returns whether every key that existed at the start of the watch has been delivered.
     pub(crate) fn has_passed_initial(&self) -> bool {
         lock(&self.pending).initial.is_empty()
     }
 }
 
 impl Watching {
-    /// Makes a change to one key of `index`, and notes it.
+    /// Applies `change` to `index`, and queues `key` for the watchers if its document has changed.
     pub(super) fn change<T>(
         &self,
         index: &mut Index,
@@ -102,7 +106,7 @@ impl Watching {
         result
     }
 
-    /// Replaces `index`, and notes each key that differs.
+    /// Replaces `index` with `new`, and queues for the watchers each key whose document differs.
     pub(super) fn replace(&self, index: &mut Index, new: Index) {
         for interest in &self.0 {
             for key in index.prefixed(&interest.prefix).chain(new.prefixed(&interest.prefix)) {
@@ -117,9 +121,10 @@ impl Watching {
 }
 
 impl Replica {
-    /// Begins to follow the keys with a prefix. It ends when the interest is dropped.
+    /// Subscribes to the keys of `keyspace` that start with `prefix`. Dropping the result ends the
+    /// subscription.
     pub(crate) fn watch(&self, keyspace: Arc<str>, prefix: &[u8]) -> Arc<Interest> {
-        // Under the lock of the index, so that no change lies between the keys and the interest.
+        // The index stays locked, so no change is missed between listing the keys and subscribing.
         self.index(&keyspace.clone(), |index| {
             let initial = index.prefixed(prefix).cloned().collect();
             let pending = Mutex::new(Pending { initial, ..Pending::default() });
@@ -132,7 +137,8 @@ impl Replica {
         })
     }
 
-    /// Takes the next pending key of an interest.
+    /// Removes and returns the next key to deliver to a watcher: initial keys first, then changed
+    /// keys round-robin. Returns `None` if no key is pending.
     pub(crate) fn next_turn(&self, interest: &Interest) -> Option<Turn> {
         self.index(&interest.keyspace, |index| {
             let Pending { initial, changed, ahead, last } = &mut *lock(&interest.pending);
@@ -148,7 +154,8 @@ impl Replica {
         })
     }
 
-    /// Changes the index of a keyspace, and wakes its watchers once no lock is held.
+    /// Runs `change` on the in-memory state of `keyspace`. After unlocking, wakes the keyspace's
+    /// watchers that have changed keys pending.
     pub(super) fn watched<T>(
         &self,
         keyspace: &str,

@@ -1,4 +1,4 @@
-//! What replicas say to each other, and the check of what they receive (docs/protocol.md §6.6.1).
+//! The messages between replicas, and the validation of received ones (docs/protocol.md §6.6.1).
 
 use std::collections::BTreeSet;
 
@@ -18,19 +18,20 @@ pub(crate) use crate::roster::claims::{Invalid, ReadTurn};
 use crate::roster::ledger::{AbsenceClaim, LedgerClaim};
 use crate::roster::{Roster, RosterClaim};
 
-/// What every message with documents says of its sender.
+/// The sender information in every message with documents, not yet validated. The receiver uses it
+/// to refuse documents that could revive purged keys.
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OriginClaim {
     pub(crate) turn: TurnClaim,
-    /// The generation of its absence that it is cleansed of.
+    /// The number (generation) of the latest missed purge that the sender has cleaned up after.
     pub(crate) cleansed: GenerationClaim,
-    /// The ticket that the receiver has given it last.
+    /// The ticket from the receiver's latest `Stale` reply, or the default if there was none.
     pub(crate) ticket: Ticket,
 }
 
-/// The number of purges that a run of a replica has taken part in. A message that was composed
-/// after its sender got the ticket is past all of them (docs/protocol.md §6.5.2).
+/// A replica's purge counter, with the epoch of its process. A sender echoes the ticket to prove
+/// that it read its documents after all of those purges (docs/protocol.md §6.5.2).
 #[message]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ticket {
@@ -38,7 +39,7 @@ pub(crate) struct Ticket {
     pub(crate) purges: u64,
 }
 
-/// [`OriginClaim`] after it was checked.
+/// A validated [`OriginClaim`]: the sender information of a message with documents.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin {
     pub(crate) turn: ReadTurn,
@@ -55,7 +56,7 @@ pub(crate) struct Doc {
     pub(crate) value: Option<Vec<u8>>,
 }
 
-/// A key and a version of it.
+/// A key and its version, without the value. A zero `stamp` means that the sender lacks the key.
 #[message]
 #[derive(Clone, Debug)]
 pub(crate) struct Named {
@@ -64,7 +65,7 @@ pub(crate) struct Named {
     pub(crate) node: u64,
 }
 
-/// Keep these.
+/// A request to store documents durably.
 #[message(name = "replicate", reply = ReplicateReply, idempotent)]
 pub(crate) struct Replicate {
     pub(crate) origin: OriginClaim,
@@ -72,22 +73,23 @@ pub(crate) struct Replicate {
     pub(crate) documents: Vec<Doc>,
 }
 
-/// How a replica took documents.
+/// The outcome of a request to store documents.
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ReplicateReply {
-    /// It has them durably, or for so many of the keys something newer.
+    /// The documents are stored durably, except for `newer` keys that already had a newer version.
     Kept { newer: u32 },
-    /// They were read before their sender confirmed a purge. Read them again, and show the
-    /// ticket.
+    /// Refused: the sender read the documents before it confirmed a purge. It must read them again,
+    /// and resend them with `ticket`.
     Stale { ticket: Ticket },
-    /// The sender is no voter, and some of the documents may be older than a purged tombstone.
+    /// Some documents were refused because they may be older than a purged tombstone. The sender is
+    /// not a voter of the receiver's roster, or has missed a purge.
     Forgotten,
-    /// It has no room for another keyspace.
+    /// Refused: the receiver has reached its limit of keyspaces.
     Full,
 }
 
-/// What do you have of these keys that is newer than what I have?
+/// A request for the receiver's documents that are newer than the versions in `keys`.
 #[message(name = "read", reply = ReadReply, idempotent)]
 pub(crate) struct Read {
     pub(crate) keyspace: String,
@@ -97,15 +99,16 @@ pub(crate) struct Read {
 #[message]
 pub(crate) struct ReadReply {
     pub(crate) origin: OriginClaim,
-    /// How many of the keys this is the answer for: at least one, and not all if it would be too
-    /// long.
+    /// The number of requested keys, counted from the first, that this reply covers. It is at least
+    /// one, and less than all if the reply would be too large.
     pub(crate) answered: u32,
     pub(crate) newer: Vec<Doc>,
-    /// Places, in the question, of the keys that the asker has newer.
+    /// The positions in the request of the keys for which the caller has the newer version.
     pub(crate) older: Vec<u32>,
 }
 
-/// The start of an exchange.
+/// The first request of an exchange (a comparison of two replicas). It carries the caller's ledger,
+/// and asks for the receiver's ledger and root hashes.
 #[message(name = "roots", reply = RootsReply, idempotent)]
 pub(crate) struct Roots {
     pub(crate) roster: LedgerClaim,
@@ -114,11 +117,11 @@ pub(crate) struct Roots {
 #[message]
 pub(crate) struct RootsReply {
     pub(crate) roster: LedgerClaim,
-    /// Each keyspace and the sum of it.
+    /// The name and root hash of each non-empty keyspace.
     pub(crate) roots: Vec<(String, u64)>,
 }
 
-/// What do you have in these ranges?
+/// A request to describe each hash range, by the sums of its subranges or by its entries.
 #[message(name = "compare", reply = Vec<Compared>, idempotent)]
 pub(crate) struct Compare {
     pub(crate) keyspace: String,
@@ -129,11 +132,11 @@ pub(crate) struct Compare {
 #[derive(Clone)]
 pub(crate) enum Compared {
     Children(Vec<u64>),
-    /// Hash, stamp, node.
+    /// The entries of the range, each as key hash, timestamp and writer's node id.
     Listed(Vec<(u64, u64, u64)>),
 }
 
-/// Give me the documents in these ranges, from the key after `after` of the first range on.
+/// A request for the documents in hash ranges. The first range resumes after the key `after`.
 #[message(name = "fetch", reply = Fetched, idempotent)]
 pub(crate) struct Fetch {
     pub(crate) keyspace: String,
@@ -145,18 +148,20 @@ pub(crate) struct Fetch {
 pub(crate) struct Fetched {
     pub(crate) origin: OriginClaim,
     pub(crate) documents: Vec<Doc>,
-    /// Where to go on, if this is not all: the range, by its place in the question, and the key in
-    /// it that this ends with.
+    /// The resume point if the reply is incomplete: the position of a range in the request, and the
+    /// last key covered in that range, if any.
     pub(crate) more: Option<(u32, Option<Vec<u8>>)>,
 }
 
-/// Give me the documents of a keyspace in the order of their keys (docs/protocol.md §6.4.6).
+/// A request for the next page of a keyspace's documents, in key order. A joining replica copies
+/// with it (docs/protocol.md §6.4.6).
 #[message(name = "scan", reply = Scanned, idempotent)]
 pub(crate) struct Scan {
     pub(crate) keyspace: String,
-    /// The key that the answer before ended with.
+    /// The last key of the previous page, or `None` for the first page.
     pub(crate) after: Option<Vec<u8>>,
-    /// How many keys of the keyspace the asker has. A copy begins only if that is less than half.
+    /// The number of keys that the caller has in the keyspace. A copy begins only if that is less
+    /// than half of the receiver's number.
     pub(crate) held: u64,
 }
 
@@ -164,43 +169,46 @@ pub(crate) struct Scan {
 pub(crate) struct Scanned {
     pub(crate) origin: OriginClaim,
     pub(crate) documents: Vec<Doc>,
-    /// The key after which to go on, if this is not all.
+    /// The key after which the next page starts, or `None` if the scan is complete.
     pub(crate) last: Option<Vec<u8>>,
-    /// How many keys the sender has in all keyspaces. It is only shown.
+    /// The sender's number of keys in all keyspaces. It is used only to report progress.
     pub(crate) total: u64,
 }
 
-/// Keep these tombstones, which are about to be purged (docs/protocol.md §6.5.3).
+/// The first phase of a purge: a request to store these tombstones durably, and to confirm that
+/// they may be purged (docs/protocol.md §6.5.3).
 #[message(name = "confirm", reply = Confirmed)]
 #[derive(Clone)]
 pub(crate) struct Confirm {
     pub(crate) origin: OriginClaim,
     pub(crate) keyspace: String,
     pub(crate) tombstones: Vec<Named>,
-    /// The absent replicas. Only earlier releases name any.
+    /// The absent replicas that the purge does not wait for. Only earlier releases list any.
     pub(crate) without: Vec<(u64, AbsenceClaim)>,
 }
 
 #[message]
 pub(crate) struct Confirmed {
     pub(crate) is_held: bool,
-    /// Its ticket, if the question was stale. Ask again, and show it.
+    /// The responder's ticket if it refused the request as stale. The caller retries with it.
     pub(crate) stale: Option<Ticket>,
-    /// What it sends from now on has this turn or a later one.
+    /// The responder's turn (sequence number). Documents that it reads from now on have a later
+    /// one.
     pub(crate) origin: OriginClaim,
     pub(crate) roster: LedgerClaim,
 }
 
-/// All have confirmed: forget them.
+/// The second phase of a purge: a request to remove tombstones that all voters have confirmed.
 #[message(name = "purge", idempotent)]
 pub(crate) struct Purge {
     pub(crate) keyspace: String,
     pub(crate) tombstones: Vec<Named>,
-    /// Of which turn on messages of each node are taken.
+    /// For each voter, the lowest turn (sequence number) that its messages may have from now on.
     pub(crate) turns: Vec<(u64, TurnClaim)>,
 }
 
-/// Adopt this roster if it is newer, and vote on the next one (docs/protocol.md §6.8.3).
+/// A request to adopt `roster` if it is newer, and to vote on the next roster as `motion` asks
+/// (docs/protocol.md §6.8.3).
 #[message(name = "agree", reply = Agreed, idempotent)]
 pub(crate) struct Agree {
     pub(crate) roster: RosterClaim,
@@ -214,14 +222,16 @@ pub(crate) enum MotionClaim {
     Accept { ballot: GenerationClaim, next: RosterClaim, gone: Vec<u64> },
 }
 
-/// What a replica asks of another one about the roster.
+/// A validated request in the Paxos agreement on the next roster (the list of voters).
 #[derive(Clone, Debug)]
 pub(crate) enum Motion {
-    /// Both adopt the newer roster, and nothing else happens.
+    /// Asks for no vote. Both sides only adopt the newer of their rosters.
     Greet,
-    /// Promise this ballot to a proposer that wants to remove the voter `removes`, if any.
+    /// Asks for a promise to accept no lower ballot. `removes` is the voter that the proposer wants
+    /// to remove, if any.
     Prepare { ballot: u64, removes: Option<NodeId> },
-    /// Accept this roster from a proposer that takes the voters `gone` for gone.
+    /// Asks to accept `next` as the next roster. `gone` lists the voters that the proposer
+    /// considers permanently lost.
     Accept { ballot: u64, next: Roster, gone: BTreeSet<NodeId> },
 }
 
@@ -231,11 +241,12 @@ pub(crate) struct Agreed {
     pub(crate) is_granted: bool,
     pub(crate) promised: GenerationClaim,
     pub(crate) accepted: Option<(GenerationClaim, RosterClaim)>,
-    /// Since when each absent voter has been away.
+    /// The id of each absent voter, with the wall time since which it has been absent.
     pub(crate) away: Vec<(u64, ClockClaim)>,
 }
 
-/// The answer to a [`Motion`].
+/// A voter's reply to a [`Motion`]: whether it agrees, its highest promised ballot, and the
+/// proposal that it accepted last.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Vote {
     pub(crate) is_granted: bool,
@@ -295,7 +306,8 @@ impl From<Origin> for OriginClaim {
 }
 
 impl ArchivedOriginClaim {
-    /// Of a message, whose sender's connection was opened by the run `epoch`.
+    /// Validates the sender information of a request. `epoch` is the epoch with which the sender
+    /// opened its connection.
     pub(crate) fn check(&self, epoch: Epoch) -> Result<Origin, Invalid> {
         Ok(Origin {
             turn: self.turn.check_own(epoch)?,
@@ -304,8 +316,8 @@ impl ArchivedOriginClaim {
         })
     }
 
-    /// Of an answer to a question that was asked when the asker's ticket was `asked`: what is in
-    /// the answer was read after that.
+    /// Validates the sender information of a reply. `asked` is the local ticket (purge counter)
+    /// from when the request was sent. It applies to the reply, whose documents were read later.
     pub(crate) fn check_answer(&self, asked: Ticket) -> Result<Origin, Invalid> {
         Ok(Origin {
             turn: self.turn.of_answer(),
@@ -316,14 +328,14 @@ impl ArchivedOriginClaim {
 }
 
 impl ArchivedTicket {
-    /// The ticket. The receiver knows which ones it has given.
+    /// Returns the ticket without validating it. The gate later checks that this replica issued it.
     pub(crate) fn check(&self) -> Ticket {
         Ticket { epoch: self.epoch.to_native(), purges: self.purges.to_native() }
     }
 }
 
 impl Doc {
-    /// All documents of `got` that are there.
+    /// Converts the documents of `got` to their wire form, skipping keys that have none.
     pub(crate) fn all_of<'a>(
         got: impl IntoIterator<Item = &'a (Key, Option<Document>)>,
     ) -> Vec<Self> {
@@ -360,11 +372,12 @@ pub(crate) fn keyspace(name: &str) -> Result<&str, Invalid> {
 }
 
 pub(crate) fn key(bytes: &[u8]) -> Result<Key, Invalid> {
-    // Copied, so that a key does not keep the message that it came in.
+    // The bytes are copied, so that the key does not keep the whole message in memory.
     Key::try_from(bytes).map_err(|_| Invalid("the length of a key"))
 }
 
-/// All of them, or what is wrong with the first that is not right.
+/// Validates and copies up to `BATCH_MAX` received documents. Fails on the first invalid field or
+/// exceeded limit.
 pub(crate) fn documents(
     docs: &Archived<Vec<Doc>>,
     bounds: &Bounds,
@@ -372,7 +385,7 @@ pub(crate) fn documents(
     documents_up_to(BATCH_MAX, docs, bounds)
 }
 
-/// As [`documents`], of a message that may have `max` of them.
+/// Validates and copies received documents like [`documents`], but allows up to `max` of them.
 pub(crate) fn documents_up_to(
     max: usize,
     docs: &Archived<Vec<Doc>>,
@@ -394,15 +407,16 @@ pub(crate) fn documents_up_to(
         let version = Version { stamp, node: NodeId::new(doc.node.to_native()) };
         documents.push((key(&doc.key)?, Document { version, value }));
     }
-    // An answer is cut after the document that reaches the length; one of several ranges, after the
-    // range that does.
+    // A reply ends with the document that reaches `BATCH_LEN_MAX`. A reply for several ranges ends
+    // with the range that reaches it, so that reply can be twice as long.
     if len > 2 * BATCH_LEN_MAX + VALUE_LEN_MAX + KEY_LEN_MAX {
         return Err(Invalid("the length of all documents"));
     }
     Ok(documents)
 }
 
-/// Keys with the version that each has there; `None` where nothing is.
+/// Validates the keys of a read request. Returns each key with the caller's version of it, or
+/// `None` if the caller lacks the key.
 pub(crate) fn questions(
     named: &Archived<Vec<Named>>,
     bounds: &Bounds,
@@ -417,7 +431,7 @@ pub(crate) fn questions(
     named.iter().map(question).collect()
 }
 
-/// Keys with versions.
+/// Validates received keys and their versions. Fails if a key has no version.
 pub(crate) fn entries(
     named: &Archived<Vec<Named>>,
     bounds: &Bounds,
@@ -436,11 +450,12 @@ pub(crate) fn ranges(ranges: &Archived<Vec<(u8, u64)>>, max: usize) -> Result<Ve
     ranges.iter().map(|it| range(it).ok_or(Invalid("a range"))).collect()
 }
 
-/// Of which turn on messages of each node are taken.
+/// Decodes the turns of a purge: each node with the lowest sequence number that its messages may
+/// have from now on. Fails if there are too many.
 pub(crate) fn turns(
     turns: &Archived<Vec<(u64, TurnClaim)>>,
 ) -> Result<Vec<(NodeId, ReadTurn)>, Invalid> {
-    // A roster, and who has it.
+    // The limit allows a full roster, and the replica that holds it.
     if turns.len() > ROSTER_MAX + 1 {
         return Err(Invalid("the number of turns"));
     }
