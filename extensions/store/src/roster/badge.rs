@@ -1,24 +1,25 @@
-//! [`Badge`]: what a message says of its sender (docs/protocol.md §6.8.2).
+//! [`Badge`]: the sender's phase, storage id and roster id, sent in a message header
+//! (docs/protocol.md §6.8.2).
 
 use chinwag::{Headers, NodeId};
 
 use super::claims::Invalid;
 use super::{Lineage, Roster, RosterId, StorageId, ledger};
 
-/// The name of the header.
+/// The name of the message header that carries the sender's badge.
 pub(crate) const HEADER: &str = "roster";
 
-/// The bytes of the header: the phase, and four numbers in little-endian order.
+/// The length of the badge header in bytes: one for the phase, and four little-endian `u64`s.
 const LEN: usize = 1 + 4 * size_of::<u64>();
 
-/// How far a replica has come.
+/// A replica's progress from joining to being a voter that has caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// It does not vote.
+    /// The replica is joining, and does not vote yet.
     Joining,
-    /// It runs 0.1.2, has taken writes alone, and does not vote yet.
+    /// The replica runs release 0.1.2, has accepted writes alone, and does not vote yet.
     Founding,
-    /// It votes, and has not caught up since it started.
+    /// The replica has finished joining, but has not caught up with its peers since it started.
     Behind,
     Ready,
 }
@@ -26,11 +27,11 @@ pub(crate) enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Badge {
     pub(crate) phase: Phase,
-    /// `None` for a replica of an earlier release.
+    /// The sender's storage id and roster id. `None` for a replica of an earlier release.
     pub(crate) holder: Option<Holder>,
 }
 
-/// The storage of a replica, and the roster that it has saved there.
+/// The id of a replica's storage, and the id of the roster saved in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Holder {
     pub(crate) storage: StorageId,
@@ -38,7 +39,9 @@ pub(crate) struct Holder {
 }
 
 impl Badge {
-    /// Reads the headers of a message. Bytes after the known ones are left to later releases.
+    /// Parses the sender's badge from a message's headers. Without the header `roster`, the sender
+    /// is of an earlier release, and only its phase is read. Trailing bytes are ignored, so that
+    /// later releases can add fields.
     pub(crate) fn of(headers: &Headers) -> Result<Self, Invalid> {
         if let Some(header) = headers.get(HEADER) {
             return Self::parse(header).ok_or(Invalid("the header `roster`"));
@@ -65,7 +68,7 @@ impl Badge {
         Some(Self { phase, holder: Some(Holder { storage: StorageId(storage), roster }) })
     }
 
-    /// Returns the header of the local replica's badge.
+    /// Encodes the badge as the value of the header `roster`.
     pub(crate) fn to_header(self) -> [u8; LEN] {
         let mut header = [0; LEN];
         header[0] = match self.phase {
@@ -84,20 +87,22 @@ impl Badge {
         matches!(self.phase, Phase::Joining | Phase::Founding)
     }
 
-    /// Returns whether the sender holds this roster. A replica of an earlier release holds none,
-    /// and passes for holding any.
+    /// Returns whether the sender's current roster is `roster`. Always true for a replica of an
+    /// earlier release, which has no roster.
     pub(crate) fn holds(&self, roster: RosterId) -> bool {
         self.holder.is_none_or(|holder| holder.roster == roster)
     }
 
-    /// Returns whether the sender, whose id is `id`, is in `roster` and is not joining.
+    /// Returns whether `roster` lists the sender `id` with its current storage, and the sender is
+    /// not joining.
     pub(crate) fn votes_in(&self, roster: &Roster, id: NodeId) -> bool {
         let is_seated =
             |voter: &super::Voter| self.holder.is_none_or(|holder| holder.storage == voter.storage);
         !self.is_joining() && roster.voters().get(&id).is_some_and(is_seated)
     }
 
-    /// Returns whether the sender's answer counts under `roster`.
+    /// Returns whether the answer of the sender `id` counts for a quorum: the sender holds
+    /// `roster`, is a voter in it, and is not joining.
     pub(crate) fn counts_in(&self, roster: &Roster, id: NodeId) -> bool {
         self.holds(roster.id()) && self.votes_in(roster, id)
     }

@@ -1,4 +1,4 @@
-//! [`Census`]: the saved state of a replica beside the replicas that are live (docs/protocol.md
+//! [`Census`]: a replica's saved state combined with the list of live replicas (docs/protocol.md
 //! §6.8.4).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,10 +14,10 @@ use super::{Roster, Voter};
 use crate::model::config::Config;
 use crate::model::limits::GENERATION_MAX;
 
-/// What a replica knows at one moment. Its methods change nothing.
+/// A read-only snapshot of a replica's saved state and of the other live replicas.
 ///
-/// Who is live decides whom a replica asks, and which change it proposes. Only the roster decides
-/// how many answers are enough.
+/// Liveness decides which peers the replica asks, and which roster change it proposes. Only the
+/// roster decides how many answers are enough.
 pub(crate) struct Census<'a> {
     pub(crate) state: &'a State,
     pub(crate) config: &'a Config,
@@ -30,20 +30,20 @@ pub(crate) struct Census<'a> {
 pub(crate) struct Peer<'a> {
     pub(crate) id: NodeId,
     pub(crate) data_center: &'a str,
-    /// Whether its metadata is that of an earlier release.
+    /// Whether the peer's metadata shows that it runs an earlier release (0.1.1 or 0.1.2).
     pub(crate) is_old: bool,
-    /// Whether its metadata says that it is joining. Gossip lags behind `heard`.
+    /// Whether the peer's gossiped metadata says that it is joining. This can lag behind `heard`.
     pub(crate) says_joining: bool,
     pub(crate) heard: Option<&'a Heard>,
 }
 
-/// What a run of another replica has said last.
+/// The latest status that another replica has reported in the process lifetime named by `epoch`.
 #[derive(Clone, Debug)]
 pub(crate) struct Heard {
     pub(crate) epoch: u64,
     pub(crate) badge: Badge,
     pub(crate) statement: Option<Arc<Statement>>,
-    /// Whether the local replica was joining at that time.
+    /// Whether the local replica was joining when it received this status.
     pub(crate) was_joining: bool,
 }
 
@@ -51,16 +51,18 @@ pub(crate) struct Heard {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum ReplicaState {
-    /// It is live and no voter yet, because it is new, emptied or was removed. It takes writes,
-    /// and its answers do not count for a quorum.
+    /// The replica is live but does not vote yet, because it is new, emptied or was removed. It
+    /// accepts writes, and its answers do not count for a quorum.
     Joining,
-    /// It is a live voter.
+    /// The replica is a live voter.
     Ready,
-    /// It is a voter that is not live. It counts for `Quorum` and `All`.
+    /// The replica is a voter that is not live. It still counts towards the number of replicas for
+    /// `Quorum` and `All`.
     Away,
-    /// It is a voter that has left in good order. It counts for `Quorum`, and not for `All`.
+    /// The replica is a voter that has left gracefully. It still counts towards the number of
+    /// replicas for `Quorum`, but not for `All`.
     Left,
-    /// It is no voter and not live. It joins again if it comes back.
+    /// The replica is neither a voter nor live. It joins again if it comes back.
     Removed,
 }
 
@@ -85,12 +87,13 @@ impl Peer<'_> {
         self.heard?.statement.as_deref()
     }
 
-    /// Returns whether it has caught up with a store, or has begun one under 0.1.2.
+    /// Returns whether the peer has reported that it belongs to an existing store: it has finished
+    /// joining, or has accepted writes alone under release 0.1.2.
     pub(super) fn has_store(&self) -> bool {
         self.heard.is_some_and(|heard| heard.badge.phase != Phase::Joining)
     }
 
-    /// Returns its entry in a roster.
+    /// Builds the roster entry for this peer. The storage id is 0 if the peer has reported none.
     pub(super) fn voter(&self) -> Voter {
         let holder = self.heard.and_then(|heard| heard.badge.holder);
         let storage = holder.map(|holder| holder.storage).unwrap_or_default();
@@ -116,7 +119,8 @@ impl<'a> Census<'a> {
         self.peers.iter().any(|peer| peer.is_old)
     }
 
-    /// Returns whether an answer of `peer` would count, as far as is known before it answers.
+    /// Returns whether `peer` is in the roster and not joining, by its last reported status or else
+    /// by its metadata.
     pub(crate) fn votes(&self, peer: &Peer<'_>) -> bool {
         match peer.heard {
             Some(heard) => heard.badge.votes_in(self.roster(), peer.id),
@@ -135,13 +139,15 @@ impl<'a> Census<'a> {
         self.voting_peers().map(|peer| peer.id).chain(own).collect()
     }
 
-    /// Returns whether the voter `id` is forgotten, or its id runs with another storage.
+    /// Returns whether the voter `id` is permanently lost: absent and forgotten by an operator, or
+    /// running with a different storage than the roster records.
     pub(crate) fn is_gone(&self, id: NodeId) -> bool {
         if id == self.state.me {
             return !self.state.is_seated();
         }
         let Some(peer) = self.peer(id) else { return self.state.ledger.standing(id).is_removed() };
-        // Under an older roster, the storage may be one that the peer has replaced since.
+        // If the rosters differ, the recorded storage may be outdated, so a mismatch proves
+        // nothing.
         let (roster, holder) = (self.roster(), peer.heard.and_then(|heard| heard.badge.holder));
         holder.is_some_and(|it| it.roster == roster.id() && !roster.seats(id, it.storage))
     }
@@ -150,8 +156,8 @@ impl<'a> Census<'a> {
         !self.is_live(id) && self.state.ledger.standing(id).has_left
     }
 
-    /// Returns the voters that are not live. Without a roster these are the replicas that an
-    /// earlier release would count.
+    /// Returns the voters that are not live. Without a roster, returns the absent replicas that an
+    /// earlier release would count towards a quorum.
     pub(crate) fn missing(&self) -> Vec<NodeId> {
         if self.roster().exists() {
             return self
@@ -169,14 +175,15 @@ impl<'a> Census<'a> {
         absent
     }
 
-    /// Returns the members of the ledger that are neither live nor removed.
+    /// Returns the replicas recorded in the ledger that are neither live nor removed.
     pub(super) fn absent_members(&self) -> Vec<NodeId> {
         let members = self.state.ledger.members.iter();
         let absent = members.filter(|(id, it)| !it.is_removed() && !self.is_live(**id));
         absent.map(|(id, _)| *id).collect()
     }
 
-    /// Returns whether the local replica has no roster, knows of no other replica, and needs none.
+    /// Returns whether the local replica has no roster, knows no other live or absent replica, and
+    /// is not configured to need one.
     pub(crate) fn is_alone(&self) -> bool {
         let knows_others = || !self.peers.is_empty() || !self.absent_members().is_empty();
         !self.roster().exists() && !knows_others() && self.config.counted_min() <= 1
@@ -199,8 +206,8 @@ impl<'a> Census<'a> {
         known.filter(|id| *id != self.state.me).map(|id| (id, state(id))).collect()
     }
 
-    /// Returns the live replicas that this one should greet, because one of the two may not know
-    /// the other's roster or phase.
+    /// Returns the live replicas that the local one should contact, because either side may not
+    /// know the other's current roster, or whether the other is joining.
     pub(crate) fn out_of_touch(&self) -> Vec<NodeId> {
         let is_in_touch = |peer: &Peer<'_>| {
             peer.heard.is_some_and(|heard| {
@@ -213,8 +220,8 @@ impl<'a> Census<'a> {
         self.peers.iter().filter(|peer| !is_in_touch(peer)).map(|peer| peer.id).collect()
     }
 
-    /// Returns the absence of the local replica that most other live voters state
-    /// (docs/protocol.md §6.9.5).
+    /// Returns the purges that the local replica has missed, as the median of the other live
+    /// voters' reports (docs/protocol.md §6.9.5).
     pub(crate) fn own_absence(&self) -> Absence {
         let (roster, me) = (self.roster(), self.state.me);
         let stated = |peer: &Peer<'_>| {
@@ -226,13 +233,14 @@ impl<'a> Census<'a> {
         absences.get(absences.len() / 2).copied().unwrap_or_default()
     }
 
-    /// Returns the state with what `statement` of `peer` says about replicas that are not live.
+    /// Returns a copy of the state, updated from the ledger (`statement`) that `peer` has sent:
+    /// which absent replicas exist, have left or are removed, and the peer's own purge generation.
     pub(crate) fn informed(&self, peer: NodeId, statement: &Statement) -> State {
         let mut state = self.state.clone();
         let Some(peer) = self.peer(peer) else { return state };
         if self.votes(peer) {
-            // Its next absence must be one that it is not cleansed of. Whatever it says, half of
-            // all generations are left.
+            // The peer's next missed purge must get a generation above the one that it has cleaned
+            // up after. The cap leaves half of all generations free, whatever the peer reports.
             let generation = &mut state.ledger.entry(peer.id).absence.generation;
             *generation = statement.cleansed.min(GENERATION_MAX / 2).max(*generation);
         }
@@ -250,11 +258,12 @@ impl<'a> Census<'a> {
         state
     }
 
-    /// Returns the state with who is live, away and removed by now. `leavers` are the members that
-    /// have left, each with whether it ran an earlier release.
+    /// Returns a copy of the state with up-to-date records of the live, absent and removed
+    /// replicas. The local replica becomes joining if it has missed a purge. `leavers` are the
+    /// members that have left, each with whether it ran an earlier release.
     pub(crate) fn reviewed(&self, wall: WallTime, leavers: &[(NodeId, bool)]) -> State {
         let (mut state, roster) = (self.state.clone(), self.roster());
-        // Empty replicas without a roster owe each other nothing.
+        // New replicas without a roster do not record each other, so none waits for another later.
         let owes = |peer: &Peer<'_>| {
             roster.exists() || !self.state.join.is_joining || peer.is_old || peer.has_store()
         };

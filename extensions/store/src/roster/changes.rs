@@ -1,5 +1,5 @@
-//! Which roster a replica proposes next, and whose answers are enough for that (docs/protocol.md
-//! §6.8.3 to §6.8.7).
+//! Decides which roster change a replica proposes next, and which votes are enough to agree on it
+//! (docs/protocol.md §6.8.3 to §6.8.7).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,28 +11,31 @@ use super::census::{Census, Peer};
 use super::{Change, Lineage, Roster, Voter};
 use crate::model::limits::ROSTER_MAX;
 
-/// A roster of this size keeps a leaver, because two voters would bear no further failure.
+/// The roster size at which a voter that leaves stays in the roster, because two voters could not
+/// tolerate another failure.
 const KEEPS_LEAVERS: usize = 3;
 
-/// For so long a replica that has left may be restarting. Less, if `forget_after` is less.
+/// How long a roster of three keeps a voter that has left, in case it is restarting. A shorter
+/// `forget_after` takes precedence.
 const RESTART_MAX: Duration = Duration::from_secs(3_600);
 
-/// Whether the local replica means to stay.
+/// Whether the local replica plans to stay a voter, or which step of departure it has reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Intent {
     #[default]
     Stay,
-    /// It is about to go, and hands over its documents first.
+    /// The replica is about to depart, and is sending its documents to a voter first.
     HandOver,
-    /// Its node leaves, and may be back soon.
+    /// The node is leaving the cluster, and may restart soon.
     Leave,
-    /// It goes for good.
+    /// The replica is departing permanently.
     Retire,
 }
 
 impl Census<'_> {
-    /// Returns whether these voters are a majority, or all voters that are neither gone nor
-    /// excused.
+    /// Returns whether `ids` are enough voters for a roster change: a majority, or else all voters
+    /// that are neither gone (permanently lost) nor excused by `is_excused`. One voter that left
+    /// under an earlier release may be missing too.
     fn suffice(&self, ids: &BTreeSet<NodeId>, is_excused: impl Fn(NodeId) -> bool) -> bool {
         let voters = self.roster().voters();
         let away = &self.state.agreement.away;
@@ -46,46 +49,51 @@ impl Census<'_> {
             || voters.keys().any(is_there) && voters.keys().all(is_accounted)
     }
 
-    /// Returns whether the promises or acceptances of these voters decide a ballot. A live voter
-    /// of an earlier release takes no part.
+    /// Returns whether promises or acceptances from the voters `ids` are enough to win a Paxos
+    /// ballot. Live voters of an earlier release cannot take part, and are excused.
     pub(crate) fn decide(&self, ids: &BTreeSet<NodeId>) -> bool {
         self.suffice(ids, |id| self.peer(id).is_some_and(|peer| peer.is_old && self.votes(peer)))
     }
 
-    /// Returns the live voters that take part in ballots.
+    /// Returns the voters that take part in Paxos ballots: live, not joining, and not of an earlier
+    /// release. The local replica is included if it votes.
     pub(crate) fn acceptors(&self) -> BTreeSet<NodeId> {
         let mut voting = self.voting();
         voting.retain(|id| self.peer(*id).is_none_or(|peer| !peer.is_old));
         voting
     }
 
-    /// Returns whether enough voters are live for a ballot.
+    /// Returns whether enough voters are live to agree on a roster change.
     pub(crate) fn may_change(&self) -> bool {
         self.decide(&self.acceptors())
     }
 
-    /// Returns whether a voter that has compared itself with these peers may accept a proposal.
-    /// Only the proposer may know that the voters `gone` are forgotten.
+    /// Returns whether the local voter, having synchronized with the peers `compared`, has caught
+    /// up enough to accept a proposed roster. Absent voters in `gone` are excused, because only the
+    /// proposer may know that they are forgotten.
     pub(crate) fn may_accept(&self, compared: &BTreeSet<NodeId>, gone: &BTreeSet<NodeId>) -> bool {
         self.suffice(&self.with_me(compared), |id| gone.contains(&id) && !self.is_live(id))
     }
 
-    /// Returns the voters that are forgotten, or whose ids run with other storages.
+    /// Returns the voters that are permanently lost: forgotten by an operator, or running with a
+    /// different storage than the roster records.
     pub(crate) fn gone(&self) -> BTreeSet<NodeId> {
         self.roster().voters().keys().copied().filter(|id| self.is_gone(*id)).collect()
     }
 
-    /// Returns whether a voter that has compared itself with these peers has every `Quorum` write
-    /// from before.
+    /// Returns whether the local replica votes and forms a majority with the peers `compared`, with
+    /// which it has synchronized. It then has every earlier `Quorum` write.
     pub(crate) fn has_caught_up(&self, compared: &BTreeSet<NodeId>) -> bool {
         let total = self.roster().voters().len().max(self.config.counted_min());
         self.state.is_voting() && 2 * self.with_me(compared).len() > total
     }
 
-    /// Returns whether a cleansed replica that has compared itself with these peers may vote.
+    /// Returns whether a joining replica, after dropping its outdated documents, has synchronized
+    /// with enough peers (`compared`) to start voting.
     ///
-    /// It answers for the `LocalQuorum` writes of its data centre. Voters of an earlier release
-    /// did not catch up when it was added, so it does that in their place.
+    /// It needs every live voter of its data centre, to have their `LocalQuorum` writes. If a voter
+    /// of an earlier release is live, it needs all live voters, because such a voter did not catch
+    /// up when this replica was added.
     pub(crate) fn may_vote(&self, compared: &BTreeSet<NodeId>) -> bool {
         let has_old = self.voting_peers().any(|peer| peer.is_old);
         let is_due = |peer: &&Peer<'_>| has_old || peer.data_center == self.data_center;
@@ -96,14 +104,16 @@ impl Census<'_> {
         ids.iter().copied().chain([self.state.me]).collect()
     }
 
-    /// Returns whether the local replica refuses its promise to a `proposer` that wants to remove
-    /// `id`. Two replicas that cannot reach each other would otherwise remove each other in turn.
+    /// Returns whether to refuse a `proposer` that wants to remove another voter `id`, because that
+    /// voter is live here and not gone. Two replicas that cannot reach each other would otherwise
+    /// keep removing each other.
     pub(crate) fn objects(&self, proposer: NodeId, id: NodeId) -> bool {
         id != proposer && self.is_live(id) && !self.is_gone(id)
     }
 
-    /// Returns the roster that follows by `change`. It has the origin `drawn` if more than half of
-    /// the voters are gone, because those could still form a majority of their own.
+    /// Returns the next roster with `change` applied. If more than half of the voters are gone
+    /// (considered lost), the roster gets the new random origin `drawn`, because those voters could
+    /// still form a majority of their own.
     pub(crate) fn proposal(&self, change: Change, drawn: Lineage) -> Roster {
         let roster = self.roster();
         let gone = self.gone().len();
@@ -111,8 +121,8 @@ impl Census<'_> {
             .next(change, if 2 * gone > roster.voters().len() { drawn } else { roster.id().origin })
     }
 
-    /// Returns the change that the local replica proposes now. `has_copied` says whether it has
-    /// compared itself with a voter under the present roster.
+    /// Returns the roster change that the local replica should propose now, if any. `has_copied`
+    /// says whether it has synchronized with a voter under the current roster.
     pub(crate) fn change(
         &self,
         intent: Intent,
@@ -132,7 +142,8 @@ impl Census<'_> {
         }
     }
 
-    /// Returns whether the local replica removes itself. The others must have a live majority.
+    /// Returns whether the local replica should propose its own removal now: `intent` calls for it,
+    /// and a majority of the other voters is live.
     fn may_go(&self, intent: Intent) -> bool {
         let others = self.roster().voters().len().saturating_sub(1);
         self.wants_to_go(intent) && 2 * self.voting_peers().count() > others
@@ -143,8 +154,8 @@ impl Census<'_> {
         self.state.is_seated() && (intent == Intent::Retire || intent == Intent::Leave && !is_kept)
     }
 
-    /// Returns whether a replica whose node leaves may yet remove itself. A voter that was just
-    /// added takes part in a moment.
+    /// Returns whether a leaving replica can still expect to remove itself from the roster. Live
+    /// voters that are still joining are counted, because they will vote shortly.
     pub(crate) fn may_yet_leave(&self) -> bool {
         let voters = self.roster().voters();
         let is_there = |id: &&NodeId| self.peer(**id).is_some() && !self.is_gone(**id);
@@ -171,8 +182,9 @@ impl Census<'_> {
         due.map(Change::Remove)
     }
 
-    /// Returns the correction of the local replica's data centre, or a change for a replica of an
-    /// earlier release, which cannot propose one.
+    /// Returns the change that corrects the local replica's data centre, if needed. Otherwise
+    /// returns one that adds or corrects a replica of an earlier release, which cannot propose
+    /// changes itself.
     fn due_seat(&self) -> Option<Change> {
         if self.has_moved(self.state.me, self.data_center) {
             return Some(Change::Seat(self.state.me, self.own_voter()));
@@ -191,16 +203,17 @@ impl Census<'_> {
         self.peers.iter().filter(|peer| peer.is_old).find_map(seat)
     }
 
-    /// Returns whether a replica of an earlier release has caught up by its own rules, and is
-    /// cleansed of all that was purged without it.
+    /// Returns whether `peer`, a replica of an earlier release, reports that it has finished
+    /// joining and has cleaned up after every purge that it missed.
     fn is_cleansed(&self, peer: &Peer<'_>) -> bool {
         let generation = self.state.ledger.standing(peer.id).absence.generation;
         let statement = peer.statement().filter(|_| !peer.is_joining());
         statement.is_some_and(|it| it.is_cleansed && it.cleansed >= generation)
     }
 
-    /// Returns the next step of a replica that has copied: it has the voters removed that it may
-    /// replace, and then adds itself.
+    /// Returns the next roster change for a joining replica that has copied the data. First it
+    /// removes voters that are gone, have left, or are absent from its data centre. Then it adds
+    /// itself, unless the roster is full.
     fn join(&self) -> Option<Change> {
         let voters = self.roster().voters();
         let is_near =
@@ -222,8 +235,9 @@ impl Census<'_> {
         Voter { storage: self.state.agreement.storage, data_center: Some(self.data_center.into()) }
     }
 
-    /// Returns the roster that the local replica founds now, with the origin `drawn` unless an
-    /// earlier release began the store.
+    /// Returns a new roster if the local replica should create one now without a ballot. That
+    /// requires the lowest id among the replicas of this release, and no existing voter that could
+    /// still vote. The origin is `drawn`, unless the store was created by an earlier release.
     pub(crate) fn founding(&self, drawn: Lineage) -> Option<Roster> {
         let (me, roster) = (self.state.me, self.roster());
         let new_peers = || self.peers.iter().filter(|peer| !peer.is_old);
@@ -250,8 +264,8 @@ impl Census<'_> {
         (2 * voters.len() > self.config.counted_min()).then(|| Roster::new(number, drawn, voters))
     }
 
-    /// Returns the first roster of a store that an earlier release began, once that release would
-    /// have a quorum (docs/protocol.md §6.9.2).
+    /// Returns the first roster for a store that was created by an earlier release, or `None` until
+    /// that release would have a quorum (docs/protocol.md §6.9.2).
     fn upgrade(&self) -> Option<Roster> {
         let own = (!self.state.join.is_joining).then(|| (self.state.me, self.own_voter()));
         let peers = self.peers.iter().filter(|peer| peer.has_store());

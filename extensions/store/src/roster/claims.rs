@@ -1,8 +1,8 @@
-//! What a peer says: numbers that cannot be used until they were checked (docs/protocol.md §6.6.2).
+//! Wrappers for numbers from a peer, which cannot be used before validation (docs/protocol.md
+//! §6.6.2).
 //!
-//! Each claim is a number of a message with a private field. Its `check` methods are the only way
-//! to the number. They compare it with the receiver's own clock and bounds, never with what another
-//! peer has said.
+//! Each claim type keeps its number in a private field, which only its methods release. They
+//! compare the number with the receiver's own clock and limits, never with another peer's values.
 
 use std::time::Duration;
 
@@ -11,15 +11,17 @@ use chinwag::{Epoch, Status, Timestamp, message};
 
 use crate::model::limits::{CLOCK_APART_MAX, GENERATION_MAX, STAMP_AHEAD_MAX};
 
-/// When a replica read what it sends: a message whose turn is before its sender's confirmation of a
-/// purge is refused (docs/protocol.md §6.5.2).
+/// A turn: the sequence number that a replica takes before it reads the documents of a message. The
+/// message is refused if its turn precedes the sender's confirmation of a purge (docs/protocol.md
+/// §6.5.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReadTurn {
     pub(crate) epoch: u64,
     pub(crate) count: u64,
 }
 
-/// What is wrong with a message; it has had no effect.
+/// The error for an invalid message from a peer, naming the invalid field. The message had no
+/// effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Invalid(pub(crate) &'static str);
 
@@ -29,28 +31,29 @@ impl From<Invalid> for Status {
     }
 }
 
-/// What the receiver's clock allows.
+/// The latest timestamps that are accepted from a peer, derived from the local wall clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
-    /// The latest stamp of a document that is taken.
+    /// The latest accepted timestamp of a document.
     stamp: Timestamp,
-    /// The latest horizon or floor that is taken.
+    /// The latest accepted timestamp in a peer's purge records (a horizon or a floor).
     horizon: Timestamp,
 }
 
 impl Bounds {
-    /// The bounds of a receiver whose wall clock reads `wall`.
+    /// Returns the bounds for a receiver whose wall clock reads `wall`.
     pub(crate) fn at(wall: WallTime) -> Self {
         Self { stamp: later(wall, STAMP_AHEAD_MAX), horizon: later(wall, CLOCK_APART_MAX) }
     }
 }
 
-/// The timestamp of the moment `time` after `wall`, at most the last one.
+/// Returns the timestamp for `wall + time`, saturating at the greatest timestamp.
 pub(crate) fn later(wall: WallTime, time: Duration) -> Timestamp {
     Timestamp::at(WallTime::from_nanos(wall.as_nanos().saturating_add(nanos(time))))
 }
 
-/// A stamp, a horizon, or a floor.
+/// A timestamp in a message, not yet validated: that of a document, or of the latest purged
+/// tombstone (a horizon or a floor).
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StampClaim(u64);
@@ -69,20 +72,22 @@ impl From<u64> for StampClaim {
 }
 
 impl ArchivedStampClaim {
-    /// The stamp of a document: not 0, and at most [`STAMP_AHEAD_MAX`] ahead of the receiver's
-    /// wall clock.
+    /// Validates a document's timestamp: it must not be 0, or more than [`STAMP_AHEAD_MAX`] ahead
+    /// of the receiver's wall clock.
     pub(crate) fn check(&self, bounds: &Bounds) -> Result<Timestamp, Invalid> {
         let stamp = Timestamp::from_raw(self.0.to_native());
         let is_allowed = stamp > Timestamp::default() && stamp <= bounds.stamp;
         if is_allowed { Ok(stamp) } else { Err(Invalid("a stamp")) }
     }
 
-    /// As [`ArchivedStampClaim::check`], where 0 stands for no document.
+    /// Validates like [`ArchivedStampClaim::check`], but returns `None` for 0, which means no
+    /// document.
     pub(crate) fn check_optional(&self, bounds: &Bounds) -> Result<Option<Timestamp>, Invalid> {
         if self.0.to_native() == 0 { Ok(None) } else { self.check(bounds).map(Some) }
     }
 
-    /// A horizon or floor: at most [`CLOCK_APART_MAX`] ahead of the receiver's wall clock.
+    /// Validates the timestamp of a purge record (a horizon or a floor): it must be at most
+    /// [`CLOCK_APART_MAX`] ahead of the receiver's wall clock. The error names `field`.
     pub(crate) fn check_horizon(
         &self,
         bounds: &Bounds,
@@ -93,7 +98,8 @@ impl ArchivedStampClaim {
     }
 }
 
-/// The generation of an absence, the number of a roster, or a ballot.
+/// A counter in a message, not yet validated: a count of missed purges, a roster number, or a Paxos
+/// ballot.
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GenerationClaim(u64);
@@ -105,14 +111,15 @@ impl From<u64> for GenerationClaim {
 }
 
 impl ArchivedGenerationClaim {
-    /// A generation: at most [`GENERATION_MAX`].
+    /// Returns the counter, or an error that names `field` if it exceeds [`GENERATION_MAX`].
     pub(crate) fn check(&self, field: &'static str) -> Result<u64, Invalid> {
         let generation = self.0.to_native();
         if generation <= GENERATION_MAX { Ok(generation) } else { Err(Invalid(field)) }
     }
 }
 
-/// A turn.
+/// A turn (the sequence number that orders a message against purges) in wire form, not yet
+/// validated.
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TurnClaim {
@@ -127,28 +134,30 @@ impl From<ReadTurn> for TurnClaim {
 }
 
 impl ArchivedTurnClaim {
-    /// The turn of the sender itself, which must not be of an earlier run than the one that its
-    /// connection was opened by. It may be of a later one: a node whose clock is behind moves past
-    /// the epoch of its earlier run once it hears of that, and its connections stay.
+    /// Validates the sender's own turn: its epoch must not be below `epoch`, with which the sender
+    /// opened the connection. A later epoch is allowed: a node whose clock is behind raises its
+    /// epoch when it hears of its previous one, and keeps its connections.
     pub(crate) fn check_own(&self, epoch: Epoch) -> Result<ReadTurn, Invalid> {
         let turn = self.of_answer();
         if turn.epoch >= epoch.get() { Ok(turn) } else { Err(Invalid("the epoch of the turn")) }
     }
 
-    /// The turn of whoever was asked: a statement about itself, compared with its own others.
+    /// Returns the turn in a reply without validation. It is only compared with other turns of the
+    /// same peer.
     pub(crate) fn of_answer(&self) -> ReadTurn {
         ReadTurn { epoch: self.epoch.to_native(), count: self.count.to_native() }
     }
 
-    /// The turn of a third node. It binds that node only until it has asked for a ticket
-    /// (docs/protocol.md §6.5.2), so no number is too large.
+    /// Returns a turn that the sender reports for a third node, without validation. Too large a
+    /// turn is harmless: the third node overrides it by retrying with a ticket (docs/protocol.md
+    /// §6.5.2).
     pub(crate) fn of_third(&self) -> ReadTurn {
         self.of_answer()
     }
 }
 
-/// The reading of a wall clock, in microseconds. Only a majority of them counts
-/// (docs/protocol.md §6.2.5).
+/// A peer's wall clock time, in microseconds. The local clock is judged wrong only if most peers'
+/// clocks contradict it (docs/protocol.md §6.2.5).
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClockClaim(u64);

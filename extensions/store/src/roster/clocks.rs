@@ -1,4 +1,5 @@
-//! [`Clocks`]: what the wall clocks of the other replicas read (docs/protocol.md §6.2.5).
+//! [`Clocks`]: the other replicas' wall clock readings, for detecting a wrong local clock
+//! (docs/protocol.md §6.2.5).
 
 use std::collections::BTreeMap;
 
@@ -7,23 +8,23 @@ use chinwag::protocol::time::{Instant, WallTime, nanos};
 
 use crate::model::limits::CLOCK_APART_MAX;
 
-/// The latest reading of each replica's clock, and when it came.
+/// The latest wall clock reading of each peer, with the local monotonic time at which it arrived.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks(BTreeMap<NodeId, (Instant, WallTime)>);
 
 impl Clocks {
-    /// Notes what the clock of `peer` reads.
+    /// Records that the wall clock of `peer` read `wall` at the local time `at`.
     pub(crate) fn hear(&mut self, peer: NodeId, at: Instant, wall: WallTime) {
         self.0.insert(peer, (at, wall));
     }
 
-    /// Forgets the clocks of others than `peers`.
+    /// Removes the readings of all nodes that are not in `peers`.
     pub(crate) fn retain(&mut self, peers: &[NodeId]) {
         self.0.retain(|peer, _| peers.contains(peer));
     }
 
-    /// Returns the replicas whose clocks are further than [`CLOCK_APART_MAX`] from `wall`, if they
-    /// are more than half of those that have said anything.
+    /// Returns the peers whose clocks differ from `wall` by more than [`CLOCK_APART_MAX`], if they
+    /// are a majority of the peers with a reading. Otherwise returns an empty list.
     pub(crate) fn contradicting(&self, now: Instant, wall: WallTime) -> Vec<NodeId> {
         let far = self.0.iter().filter(|(_, (at, read))| {
             let theirs = read.as_nanos().saturating_add(nanos(now.since(*at)));

@@ -1,4 +1,5 @@
-//! [`Group`]: how many answers a level needs, and from whom (docs/protocol.md §6.3.8).
+//! [`Group`]: how many answers a consistency level needs, and from which replicas (docs/protocol.md
+//! §6.3.8).
 
 use std::collections::BTreeMap;
 
@@ -6,24 +7,25 @@ use chinwag::{Consistency, NodeId};
 
 use super::census::{Census, Peer};
 
-/// Replicas of which a level needs some: all of them, or those of one data centre.
+/// A set of replicas (all, or one data centre's) with the number of answers that a consistency
+/// level needs from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Group {
-    /// How many other replicas must answer.
+    /// The number of replicas, besides the local one, that must answer.
     pub(crate) needed: usize,
     /// The other live replicas whose answers would count.
     pub(crate) live: Vec<NodeId>,
 }
 
-/// Which answers count for a level.
+/// The rule for which replicas' answers count towards a consistency level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Counted {
     /// Every answer counts.
     #[default]
     Copies,
-    /// The answer of any replica counts that holds the same roster.
+    /// An answer counts if its sender holds the same roster as the local replica.
     Replicas,
-    /// The answer of a voter counts that holds the same roster and is not joining.
+    /// An answer counts if its sender is a voter, holds the same roster, and is not joining.
     Voters,
 }
 
@@ -39,7 +41,8 @@ impl Counted {
 }
 
 impl Census<'_> {
-    /// Returns what `level` needs. Without a roster, a level that counts lacks at least one answer.
+    /// Returns the groups of replicas that must answer for `level`. Without a roster, `All` and the
+    /// quorum levels get a group that cannot be satisfied.
     pub(crate) fn groups(&self, level: Consistency) -> Vec<Group> {
         let any =
             |needed| vec![Group { needed, live: self.peers.iter().map(|it| it.id).collect() }];
@@ -65,9 +68,10 @@ impl Census<'_> {
         }
     }
 
-    /// Returns the majority of the local data centre, and then of each other one if `with_others`.
-    /// Replicas that are only a configured number count as local, as do voters of an unknown data
-    /// centre. For `with_others`, the latter are a data centre of their own.
+    /// Returns a group that needs a majority of the local data centre, followed by one for each
+    /// other data centre if `with_others`. Replicas that the configuration expects but the roster
+    /// lacks count as local. Voters with an unknown data centre count as local too, but form a
+    /// group of their own if `with_others`.
     fn by_data_center(&self, with_others: bool) -> Vec<Group> {
         let (voters, local) = (self.roster().voters(), Some(self.data_center));
         let site = |id: NodeId| {
@@ -82,15 +86,16 @@ impl Census<'_> {
         sites.map(|(name, size)| self.majority(size, |id| site(id) == name)).collect()
     }
 
-    /// Returns the majority of `size` voters, which `is_among` picks.
+    /// Returns the group that needs a majority of `size` voters. `is_among` selects the voters that
+    /// belong to it. The local replica's own vote is subtracted if it is one of them.
     fn majority(&self, size: usize, is_among: impl Fn(NodeId) -> bool) -> Group {
         let own = usize::from(self.state.is_voting() && is_among(self.state.me));
         let live = self.voting_peers().map(|peer| peer.id).filter(|id| is_among(*id));
         Group { needed: size / 2 + 1 - own, live: live.collect() }
     }
 
-    /// Returns whether a level that has too few replicas may get them in a moment, because the
-    /// roster is about to change.
+    /// Returns whether the roster is about to be created or changed, so that an operation with too
+    /// few replicas should wait instead of failing.
     pub(crate) fn is_in_flux(&self) -> bool {
         let (voters, least) = (self.roster().voters().len(), self.config.counted_min());
         let live = self.peers.len() + 1;
@@ -107,7 +112,7 @@ impl Census<'_> {
                 || self.peers.iter().any(is_moving))
     }
 
-    /// Returns whether the roster has the voter `id` in another data centre than this one.
+    /// Returns whether `id` is a voter whose data centre in the roster differs from `data_center`.
     pub(super) fn has_moved(&self, id: NodeId, data_center: &str) -> bool {
         let voter = self.roster().voters().get(&id);
         voter.is_some_and(|voter| voter.data_center.as_deref() != Some(data_center))

@@ -6,20 +6,21 @@ use chinwag::Bytes;
 
 use crate::model::key::Key;
 
-/// The name of the mark. Another layout gets another name, so that an earlier release still opens
-/// the storage.
+/// The name of the storage record (mark) that holds the join progress. A new layout needs a new
+/// name, so that an earlier release can still open the storage.
 pub(crate) const MARK: &str = "v1.join";
 
-/// What a replica remembers of joining.
+/// A replica's saved join progress: whether it is still joining, and where each copy resumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct JoinMark {
     pub(crate) is_joining: bool,
-    /// The last key that was copied of each keyspace whose copy is under way.
+    /// The last copied key of each keyspace whose initial copy is unfinished.
     pub(crate) copied: BTreeMap<String, Key>,
 }
 
 impl JoinMark {
-    /// Returns the phase as one byte, and then each keyspace and key behind a length of two bytes.
+    /// Encodes the join progress: one byte for the phase, then each keyspace name and key, each
+    /// prefixed with a two-byte length.
     pub(crate) fn to_mark(&self) -> Bytes {
         let mut mark = vec![if self.is_joining { b'j' } else { b'1' }];
         for field in self.copied.iter().flat_map(|(name, key)| [name.as_bytes(), key.as_bytes()]) {
@@ -30,8 +31,9 @@ impl JoinMark {
         mark.into()
     }
 
-    /// Reads a mark; `None` if the bytes are none. 0.1.2 writes `f` for a replica that has taken
-    /// writes alone. It is a voter unless it `has_met_others` since.
+    /// Decodes the join progress, or returns `None` if the bytes are invalid. Release 0.1.2 writes
+    /// the phase `f` for a replica that has accepted writes alone. That replica is joining if
+    /// `has_met_others`, and otherwise a voter.
     pub(crate) fn from_mark(mark: &[u8], has_met_others: bool) -> Option<Self> {
         fn field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
             let (len, after) = rest.split_first_chunk()?;

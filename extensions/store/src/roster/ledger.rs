@@ -1,6 +1,8 @@
-//! [`Ledger`]: the replicas that this one has met, and its floor (docs/protocol.md §6.1.4).
+//! [`Ledger`]: a replica's saved record of the other replicas, and of past purges (docs/protocol.md
+//! §6.1.4).
 //!
-//! The releases 0.1.1 and 0.1.2 count by it, so it keeps their layout and their absences (§6.9).
+//! Releases 0.1.1 and 0.1.2 compute quorums from the ledger, so it keeps their layout and their
+//! records of missed purges (§6.9).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,44 +12,46 @@ use chinwag::{Bytes, NodeId, Timestamp, View, message};
 use crate::model::limits::{CLOCK_APART_MAX, GENERATION_MAX, ROSTER_MAX};
 use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, Invalid, StampClaim, later};
 
-/// The contents of the mark `roster`.
+/// A replica's record of the other replicas and of the purges that each has missed. It is saved in
+/// the storage under the name `roster`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ledger {
     pub(crate) members: BTreeMap<NodeId, Standing>,
-    /// The absence of all nodes that are not among `members`.
+    /// The missed purges assumed for every node that is not in `members`.
     pub(crate) rest: Absence,
-    /// Of this replica itself, as others have reported it.
+    /// The purges that this replica has missed, as other replicas report them.
     pub(crate) own: Absence,
-    /// The generation of `own` that this replica is cleansed of.
+    /// The generation of `own` up to which this replica has cleaned up after its missed purges.
     pub(crate) cleansed: u64,
-    /// The greatest stamp of a purged tombstone. Writes of this replica are past it.
+    /// The greatest timestamp of a purged tombstone. New local writes get later timestamps.
     pub(crate) floor: Timestamp,
 }
 
-/// What is known of another node.
+/// The ledger's entry for another replica: its missed purges, and whether it has left or is
+/// removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Standing {
     pub(crate) absence: Absence,
-    /// It left, and has not spoken as a replica since.
+    /// Whether the node has left, and has not been heard from as a replica since.
     pub(crate) has_left: bool,
-    /// With `has_left`, it is removed or forgotten.
+    /// Together with `has_left`, means that the node was removed from the roster or forgotten.
     pub(crate) is_lost: bool,
 }
 
 impl Standing {
-    /// Returns whether it is no voter, or a voter that was forgotten. Both flags say so, which
-    /// 0.1.1 reads as a leave.
+    /// Returns whether the node was removed from the roster, or forgotten by an operator. This is
+    /// stored by setting both flags, which release 0.1.1 reads as a leave.
     pub(crate) const fn is_removed(&self) -> bool {
         self.has_left && self.is_lost
     }
 }
 
-/// What was purged without a node (docs/protocol.md §6.9.5).
+/// A summary of the purges that happened without a node (docs/protocol.md §6.9.5).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Absence {
-    /// How many purges, as far as is known: rises with each of them.
+    /// A counter that rises with each known purge that the node has missed.
     pub(crate) generation: u64,
-    /// The greatest stamp of what was purged: the horizon.
+    /// The greatest timestamp of a tombstone that was purged without the node.
     pub(crate) horizon: Timestamp,
 }
 
@@ -58,19 +62,20 @@ impl Absence {
     }
 }
 
-/// Set in the mark of a node that has left.
+/// The stored flag for a node that has left.
 const LEFT: u8 = 1;
-/// Set in the mark of a node that was away for too long.
+/// The stored flag for a node that was away for too long or, with `LEFT`, is removed.
 const LOST: u8 = 2;
-/// Set beside [`LEFT`] while a node is not removed. A release without removals drops this flag, and
-/// counts no leaver. Those that it has noted are therefore read as removed: counting them again
-/// could end the quorum.
+/// The stored flag, set with [`LEFT`], for a node that has left but is not yet removed. A release
+/// without removals drops this flag, and never counts a node that has left towards a quorum. So
+/// `LEFT` alone is read as removed: counting such nodes again could make a quorum impossible.
 const WAITING: u8 = 4;
 
-/// A ledger as it is stored.
+/// The stored layout of a ledger.
 #[derive(Clone, Debug, rkyv::Archive, rkyv::Serialize)]
 struct Written {
-    /// Node, generation and horizon of its absence, and [`LEFT`], [`LOST`] and [`WAITING`].
+    /// For each node: its id, the generation and horizon of its missed purges, and the flags
+    /// [`LEFT`], [`LOST`] and [`WAITING`].
     members: Vec<(u64, u64, u64, u8)>,
     rest: (u64, u64),
     own: (u64, u64),
@@ -78,25 +83,25 @@ struct Written {
     floor: u64,
 }
 
-/// What a replica says of itself in an exchange: who has spoken to it, and what it has noted about
-/// them.
+/// A replica's ledger in wire form, not yet validated: the replicas that it knows, and the purges
+/// that each has missed.
 #[message]
 #[derive(Clone, Debug)]
 pub(crate) struct LedgerClaim {
     pub(crate) members: Vec<(u64, AbsenceClaim)>,
-    /// Those of them that have left, and have not spoken since.
+    /// The ids in `members` that have left, and have not been heard from since.
     pub(crate) left: Vec<u64>,
-    /// Of all that are not among `members`.
+    /// The missed purges assumed for every node that is not in `members`.
     pub(crate) rest: AbsenceClaim,
     pub(crate) is_cleansed: bool,
-    /// The generation of its own absence that it is cleansed of.
+    /// The number (generation) of the latest missed purge that the sender has cleaned up after.
     pub(crate) cleansed: GenerationClaim,
     pub(crate) floor: StampClaim,
-    /// What its wall clock reads.
+    /// The sender's wall clock time.
     pub(crate) wall: ClockClaim,
 }
 
-/// An absence as a peer says it.
+/// A summary of a node's missed purges in wire form, not yet validated.
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AbsenceClaim {
@@ -117,13 +122,13 @@ impl ArchivedAbsenceClaim {
     }
 }
 
-/// [`LedgerClaim`] after it was checked: the statement of one peer about itself.
+/// A validated [`LedgerClaim`]: a peer's report of the replicas that it knows, and of past purges.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Statement {
     pub(crate) members: BTreeMap<NodeId, Absence>,
-    /// Those of them that have left.
+    /// The nodes in `members` that have left.
     pub(crate) left: BTreeSet<NodeId>,
-    /// Those of `left` that it has removed.
+    /// The nodes in `left` that the peer has marked as removed.
     pub(crate) removed: BTreeSet<NodeId>,
     pub(crate) rest: Absence,
     pub(crate) is_cleansed: bool,
@@ -132,14 +137,15 @@ pub(crate) struct Statement {
 }
 
 impl Statement {
-    /// What the peer has noted about `node`.
+    /// Returns the purges that `node` has missed according to the peer.
     pub(crate) fn absence(&self, node: NodeId) -> Absence {
         self.members.get(&node).copied().unwrap_or(self.rest)
     }
 }
 
 impl ArchivedLedgerClaim {
-    /// Checks a statement, whose sender has set the header [`HEADER`] to `header`.
+    /// Validates a peer's ledger. `header` is the value of [`HEADER`] in the same message, if
+    /// present.
     pub(crate) fn check(
         &self,
         bounds: &Bounds,
@@ -158,7 +164,7 @@ impl ArchivedLedgerClaim {
         left.retain(|node| members.contains_key(node));
         Ok(Statement {
             members,
-            // 0.1.1 has no header, and counts no leaver.
+            // Release 0.1.1 sends no header, and treats every node that has left as removed.
             removed: header.map_or_else(|| left.clone(), |header| removed(header, &left)),
             left,
             rest: self.rest.check(bounds, "the absence of all others")?,
@@ -169,15 +175,16 @@ impl ArchivedLedgerClaim {
     }
 }
 
-/// The name of the header in which a replica says whether it is joining. Beside a statement, the
-/// ids of the leavers that are not removed follow.
+/// The name of the header whose first byte says whether the sender is joining. In a message with a
+/// ledger, the ids of the nodes that have left but are not yet removed follow.
 pub(crate) const HEADER: &str = "store";
 
-/// The most leavers in a header. They fit into the least room that a node may have for headers.
+/// The most ids of departed nodes in the header `store`. This many fit into the smallest header
+/// limit that a node can have.
 const WAITING_MAX: usize = 16;
 
-/// Returns those of `left` that the sender of `header` has removed. A header that is not a whole
-/// list of ids removes none.
+/// Returns the nodes in `left` that the sender has removed: those that `header` does not list.
+/// Returns an empty set if the header's list is malformed or too long.
 fn removed(header: &[u8], left: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let (ids, rest) = header.get(1..).unwrap_or_default().as_chunks();
     if header.is_empty() || !rest.is_empty() || ids.len() > WAITING_MAX {
@@ -187,11 +194,13 @@ fn removed(header: &[u8], left: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     left.iter().copied().filter(|node| !is_waiting(node)).collect()
 }
 
-/// The name of the mark.
+/// The name of the storage record (mark) that holds the ledger.
 pub(crate) const MARK: &str = "roster";
 
 impl Ledger {
-    /// Returns the header that goes with the statement of a replica.
+    /// Returns the value of the header `store` to send with this ledger: a byte for `is_joining`,
+    /// then the ids of the nodes that have left but are not removed. If they exceed `WAITING_MAX`,
+    /// one zero byte replaces the list.
     pub(crate) fn header(&self, is_joining: bool) -> Vec<u8> {
         let mut header = vec![if is_joining { b'j' } else { b'1' }];
         let waiting = self.members.iter().filter(|(_, it)| it.has_left && !it.is_removed());
@@ -203,36 +212,39 @@ impl Ledger {
         header
     }
 
-    /// Returns the flags and the absence of a node.
+    /// Returns the ledger's entry for `node`. An unknown node gets no flags, and the missed purges
+    /// in `rest`.
     pub(crate) fn standing(&self, node: NodeId) -> Standing {
         let stranger = Standing { absence: self.rest, ..Standing::default() };
         self.members.get(&node).copied().unwrap_or(stranger)
     }
 
-    /// Notes that a node runs as a replica.
+    /// Records that `node` is running as a replica: adds it if necessary, and clears its left and
+    /// removed flags.
     pub(crate) fn meet(&mut self, node: NodeId) {
         let standing = self.entry(node);
         (standing.has_left, standing.is_lost) = (false, false);
     }
 
-    /// Notes that a node has left, if it is a member.
+    /// Marks `node` as having left, if the ledger has an entry for it.
     pub(crate) fn note_left(&mut self, node: NodeId) {
         self.members.entry(node).and_modify(|standing| standing.has_left = true);
     }
 
-    /// Notes that a node is removed or forgotten.
+    /// Marks `node` as removed from the roster or forgotten. Its entry stays in the ledger.
     pub(crate) fn remove(&mut self, node: NodeId) {
         let standing = self.entry(node);
         (standing.has_left, standing.is_lost) = (true, true);
     }
 
-    /// Whether this replica is past all that was purged without it, as far as it knows.
+    /// Returns whether this replica has cleaned up after every purge that it is known to have
+    /// missed.
     pub(crate) fn is_cleansed(&self) -> bool {
         self.own.generation <= self.cleansed
     }
 
-    /// Returns the standing of a node, which it adds if need be. In a full ledger, another node
-    /// makes room: a removed one if there is any (docs/protocol.md §6.6).
+    /// Returns the entry for `node`, adding it if necessary. A full ledger evicts another node
+    /// first, preferably a removed one (docs/protocol.md §6.6).
     pub(crate) fn entry(&mut self, node: NodeId) -> &mut Standing {
         if self.members.len() >= ROSTER_MAX && !self.members.contains_key(&node) {
             let order = |it: &Standing| (!it.is_removed(), !it.has_left, it.absence.horizon);
@@ -245,8 +257,9 @@ impl Ledger {
         self.members.entry(node).or_insert(stranger)
     }
 
-    /// Raises the floor, and notes an absence for each node that is no voter. An earlier release
-    /// that opens this storage then has such a node cleanse itself (docs/protocol.md §6.9.5).
+    /// Raises the floor (the greatest purged timestamp), and records a missed purge for each node
+    /// that is not a voter. An earlier release that opens this storage then makes such a node drop
+    /// its outdated documents (docs/protocol.md §6.9.5). Does nothing if `floor` is not higher.
     pub(crate) fn raise_floor(&mut self, floor: Timestamp, is_voter: impl Fn(NodeId) -> bool) {
         if floor <= self.floor {
             return;
@@ -259,8 +272,8 @@ impl Ledger {
         }
     }
 
-    /// Takes out times that are too far ahead of `wall`, and generations that no further one can
-    /// follow. Returns whether there were any (docs/protocol.md §6.7).
+    /// Resets timestamps more than `CLOCK_APART_MAX` after `wall`, and counters that have reached
+    /// `GENERATION_MAX`. Returns whether anything changed (docs/protocol.md §6.7).
     pub(crate) fn put_right(&mut self, wall: WallTime) -> bool {
         let latest = later(wall, CLOCK_APART_MAX);
         let before = self.clone();
@@ -279,7 +292,7 @@ impl Ledger {
         *self != before
     }
 
-    /// What is said of it in an exchange.
+    /// Returns the ledger in wire form, with `wall` as the local clock reading.
     pub(crate) fn to_claim(&self, wall: WallTime) -> LedgerClaim {
         let member = |(node, standing): (&NodeId, &Standing)| (node.get(), standing.absence.into());
         let has_left = self.members.iter().filter(|(_, standing)| standing.has_left);
@@ -312,10 +325,11 @@ impl Ledger {
         }
     }
 
-    /// As it was stored; `None` if it is larger than a ledger may be.
+    /// Converts the stored layout to a ledger. Returns `None` if it has more than `ROSTER_MAX`
+    /// nodes.
     fn read(written: &rkyv::Archived<Written>) -> Option<Self> {
         let stamp = |raw: u64| Timestamp::from_raw(raw).min(Timestamp::MAX);
-        // Generations count purges: half of the numbers are enough, and leave room to count on.
+        // Generations count purges. Capping them at half of the range leaves room to increment.
         let absence = |generation: u64, horizon| Absence {
             generation: generation.min(u64::MAX / 2),
             horizon: stamp(horizon),
@@ -335,13 +349,13 @@ impl Ledger {
         })
     }
 
-    /// The bytes of the mark.
+    /// Encodes the ledger for the storage.
     pub(crate) fn to_mark(&self) -> Bytes {
         let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(&self.written());
         Bytes::copy_from_slice(&bytes.expect("numbers in memory: nothing that could fail"))
     }
 
-    /// What the bytes of a mark say; `None` if they are none.
+    /// Decodes a stored ledger, or returns `None` if the bytes are invalid.
     pub(crate) fn from_mark(mark: Bytes) -> Option<Self> {
         Self::read(&*View::<Written>::new(mark).ok()?)
     }

@@ -1,10 +1,11 @@
-//! Who counts (docs/protocol.md §6.8). This layer has no clock and does no I/O.
+//! Decides which replicas are voters, whose answers count for a quorum (docs/protocol.md §6.8).
+//! This layer has no clock and does no I/O.
 //!
 //! | type | job |
 //! |---|---|
 //! | [`Roster`] | the numbered list of voters on which replicas agree |
-//! | [`state::State`] | what one replica saves, and how it adopts, promises and accepts |
-//! | [`badge::Badge`] | what a message says of its sender |
+//! | [`state::State`] | one replica's saved state, and its Paxos acceptor rules |
+//! | [`badge::Badge`] | the sender's phase, storage id and roster id in a message header |
 //! | [`census::Census`] | the saved state beside the live replicas; it decides counts and changes |
 
 pub(crate) mod badge;
@@ -28,14 +29,16 @@ use chinwag::{NodeId, message};
 use crate::model::limits::ROSTER_MAX;
 use claims::{GenerationClaim, Invalid};
 
-/// The voters of a store at one time. The default has the number 0, and stands for no roster.
+/// A numbered list of the voters: the replicas that count for a quorum. The default has the number
+/// 0 and means that there is no roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Roster {
     id: RosterId,
     voters: BTreeMap<NodeId, Voter>,
 }
 
-/// The name of a roster. The greater one replaces the lesser.
+/// The identity of a roster, ordered by its fields. A roster with a greater id replaces one with a
+/// lesser id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RosterId {
     pub(crate) number: u64,
@@ -44,39 +47,41 @@ pub(crate) struct RosterId {
     pub(crate) digest: u64,
 }
 
-/// The origin of a roster. Rosters of one origin follow from each other by agreement.
+/// The random id of a chain of rosters, called their origin. Within one chain, each roster was
+/// agreed by the voters of the one before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Lineage(pub(crate) u64);
 
 impl Lineage {
-    /// The origin of a store that an earlier release began.
+    /// The origin of the rosters of a store that was created by an earlier release.
     pub(crate) const UPGRADED: Self = Self(0);
 
-    /// Returns an origin that is not [`Lineage::UPGRADED`].
+    /// Makes an origin from a random number. The result is never [`Lineage::UPGRADED`].
     pub(crate) const fn drawn(random: u64) -> Self {
         Self(random | 1)
     }
 }
 
-/// The random id of a storage. An emptied storage gets another one.
+/// The random id of a storage. An emptied storage gets a new id, and so counts as a new replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StorageId(pub(crate) u64);
 
 impl StorageId {
-    /// The id of every storage that an earlier release began.
+    /// The id of every storage that was created by an earlier release.
     pub(crate) const UPGRADED: Self = Self(0);
 
-    /// Returns an id that is not [`StorageId::UPGRADED`].
+    /// Makes an id from a random number. The result is never [`StorageId::UPGRADED`].
     pub(crate) const fn drawn(random: u64) -> Self {
         Self(random | 1)
     }
 }
 
-/// A replica in a roster.
+/// A replica's entry in a roster: its storage id and its data centre.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Voter {
     pub(crate) storage: StorageId,
-    /// `None` for a replica of an earlier release that was absent at the founding.
+    /// The voter's data centre. `None` for a replica of an earlier release that was absent when the
+    /// first roster was created.
     pub(crate) data_center: Option<Arc<str>>,
 }
 
@@ -114,7 +119,7 @@ impl Roster {
         self.voters.get(&id).is_some_and(|voter| voter.storage == storage)
     }
 
-    /// Returns the roster that follows this one by `change`.
+    /// Returns the next roster: this one with `change` applied, the next number, and `origin`.
     pub(crate) fn next(&self, change: Change, origin: Lineage) -> Self {
         let mut voters = self.voters.clone();
         match change {
@@ -141,7 +146,7 @@ impl fmt::Display for Roster {
     }
 }
 
-/// A roster in a message or a mark.
+/// A roster in serialized form, for a message or the storage. It is not yet validated.
 #[message]
 #[derive(Clone, Debug)]
 pub(crate) struct RosterClaim {
@@ -151,7 +156,7 @@ pub(crate) struct RosterClaim {
     pub(crate) voters: Vec<(u64, u64, Option<String>)>,
 }
 
-/// The most bytes of a data centre's name: all that a node's metadata holds.
+/// The maximum length of a data centre's name, in bytes. It equals the limit of a node's metadata.
 const DATA_CENTER_LEN_MAX: usize = 512;
 
 impl ArchivedRosterClaim {

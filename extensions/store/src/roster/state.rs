@@ -1,5 +1,5 @@
-//! [`State`]: what a replica saves besides its documents, and how that changes (docs/protocol.md
-//! §6.8.1, §6.8.3).
+//! [`State`]: the cluster state that a replica saves besides its documents, and the rules for
+//! changing it (docs/protocol.md §6.8.1, §6.8.3).
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,14 @@ use super::join::JoinMark;
 use super::ledger::Ledger;
 use super::{Lineage, Roster, RosterClaim, RosterId, StorageId};
 
-/// The name of the mark that holds the [`Agreement`].
+/// The name of the storage record (mark) that holds the [`Agreement`].
 pub(crate) const MARK: &str = "v1.roster";
 
-/// The three marks of a replica.
+/// A replica's saved cluster state, in three storage records: ledger, agreement and join progress.
 ///
-/// They are saved in the order of the fields, and a crash may come between two of them. So the
-/// ledger clears the flags of a new voter before the roster has it, and [`State::open`] makes a
-/// replica joining that is outside its roster.
+/// The records are saved in that order, and a crash can come between two of them. So a new voter's
+/// flags are cleared in the ledger before the saved roster lists it, and [`State::open`] marks the
+/// replica as joining if its roster does not list it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct State {
     pub(crate) me: NodeId,
@@ -27,30 +27,33 @@ pub(crate) struct State {
     pub(crate) join: JoinMark,
 }
 
-/// The roster that a replica holds, and its part in agreeing on the next one.
+/// A replica's current roster (list of voters), and its Paxos acceptor state for the next roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Agreement {
     pub(crate) storage: StorageId,
     pub(crate) roster: Roster,
-    /// Whether the replica is joining from another origin, and so drops no document.
+    /// Whether the replica is joining from an unrelated chain of rosters (another origin). It then
+    /// keeps all its documents, instead of dropping those that may have been purged.
     pub(crate) keeps_all: bool,
-    /// The greatest ballot that it has promised or accepted under `roster`.
+    /// The greatest Paxos ballot that the replica has promised or accepted under `roster`.
     pub(crate) promised: u64,
     pub(crate) accepted: Option<(u64, Roster)>,
-    /// The voters that are no live replicas.
+    /// The voters that are not live, each with the time since which it has been absent.
     pub(crate) away: BTreeMap<NodeId, Away>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Away {
     pub(crate) since: WallTime,
-    /// Whether it has left under an earlier release, which does not remove itself.
+    /// Whether the voter left while running an earlier release, which does not remove itself from
+    /// the roster.
     pub(crate) is_old_leaver: bool,
 }
 
 impl State {
-    /// Returns the state of a storage. One without an agreement gets the id `drawn` if it is
-    /// joining; otherwise an earlier release has used it.
+    /// Builds the state from the records of a storage. Without a saved agreement, a joining replica
+    /// gets the random storage id `drawn`. Any other was used by an earlier release, and gets
+    /// `StorageId::UPGRADED`.
     pub(crate) fn open(
         me: NodeId,
         (ledger, agreement, join): (Ledger, Option<Agreement>, JoinMark),
@@ -71,7 +74,7 @@ impl State {
         self.roster().seats(self.me, self.agreement.storage)
     }
 
-    /// Returns whether the local replica's answers count.
+    /// Returns whether the local replica counts for a quorum: it is in the roster and not joining.
     pub(crate) fn is_voting(&self) -> bool {
         !self.join.is_joining && self.is_seated()
     }
@@ -86,8 +89,9 @@ impl State {
         Badge { phase, holder: Some(holder) }
     }
 
-    /// Returns the floor up to which documents of a sender are refused, or `None` if all are taken
-    /// (docs/protocol.md §6.5.5). `cleansed` is the generation that the sender is cleansed of.
+    /// Returns the timestamp up to which documents from the sender `id` are refused because they
+    /// could revive purged keys, or `None` if all are accepted (docs/protocol.md §6.5.5).
+    /// `cleansed` numbers the latest missed purge that the sender has cleaned up after.
     pub(crate) fn floor_for(&self, id: NodeId, badge: &Badge, cleansed: u64) -> Option<Timestamp> {
         let (roster, absence) = (self.roster(), self.ledger.standing(id).absence);
         if roster.exists() && !badge.counts_in(roster, id) {
@@ -96,7 +100,8 @@ impl State {
         (cleansed < absence.generation).then_some(absence.horizon)
     }
 
-    /// Adopts a roster if it is newer than the one held (docs/protocol.md §6.8.1).
+    /// Adopts `roster` if it is newer than the current one, and resets the Paxos state. The replica
+    /// becomes joining if `roster` does not list it (docs/protocol.md §6.8.1).
     pub(crate) fn handle_roster(&mut self, roster: &Roster) {
         if roster.id() <= self.roster().id() {
             return;
@@ -112,19 +117,20 @@ impl State {
             self.start_joining();
             self.agreement.keeps_all |= lineage.is_some_and(|lineage| lineage != origin);
         } else if origin != Lineage::UPGRADED && lineage != Some(origin) {
-            // It is one of the founders, and no purge has happened without it.
+            // This replica is a founder of the new roster, so it has missed no purge.
             self.finish_joining();
         }
     }
 
-    /// Clears what the ledger holds against the voters that `before` lacks.
+    /// Clears the ledger's flags and missed purges for the voters that are new since the roster
+    /// `before`. The first roster only clears the removal of known nodes.
     fn welcome(&mut self, before: &Roster) {
         let Agreement { roster, away, .. } = &mut self.agreement;
         for (&id, voter) in roster.voters() {
             if id == self.me || before.seats(id, voter.storage) {
                 continue;
             }
-            // The first roster of an upgraded store has leavers, and replicas with an absence.
+            // In an upgraded store's first roster, keep the records of leaves and missed purges.
             if before.exists() || !self.ledger.members.contains_key(&id) {
                 *self.ledger.entry(id) = Default::default();
                 away.remove(&id);
@@ -145,8 +151,9 @@ impl State {
         self.ledger.cleansed = self.ledger.cleansed.max(self.ledger.own.generation);
     }
 
-    /// Promises to accept no lower ballot, and returns whether it has. A ballot is promised once,
-    /// so two proposers with the same one cannot both get a majority.
+    /// Handles a Paxos prepare: promises to accept no ballot below `ballot`, and returns whether it
+    /// promised. The replica must vote in the roster `under`. Each ballot is promised only once, so
+    /// two proposers with the same ballot cannot both get a majority.
     pub(crate) fn handle_prepare(&mut self, under: RosterId, ballot: u64) -> bool {
         let is_granted = self.votes_under(under) && ballot > self.agreement.promised;
         if is_granted {
@@ -155,8 +162,8 @@ impl State {
         is_granted
     }
 
-    /// Accepts the roster that is to follow `under`, and returns whether it has. The replica must
-    /// have caught up under that roster.
+    /// Handles a Paxos accept of `next` as the successor of the roster `under`, and returns whether
+    /// it accepted. The caller must ensure that the replica has caught up under that roster.
     pub(crate) fn handle_accept(&mut self, under: RosterId, ballot: u64, next: Roster) -> bool {
         let is_next = next.id().number == under.number + 1;
         let is_granted = self.votes_under(under) && is_next && ballot >= self.agreement.promised;
@@ -166,12 +173,14 @@ impl State {
         is_granted
     }
 
-    /// Returns whether the local replica holds this roster, and votes in it.
+    /// Returns whether `roster` is the local replica's current roster, and the replica votes in it.
     pub(crate) fn votes_under(&self, roster: RosterId) -> bool {
         self.is_voting() && self.roster().id() == roster
     }
 
-    /// Confirms a purge of tombstones up to `horizon` under a roster, and returns whether it has.
+    /// Confirms a purge of tombstones by raising the floor (the greatest purged timestamp) to
+    /// `horizon`. Returns `false` and changes nothing unless the replica votes in the roster
+    /// `under`.
     pub(crate) fn handle_confirm(&mut self, under: RosterId, horizon: Timestamp) -> bool {
         let is_confirmed = self.votes_under(under);
         if is_confirmed {
@@ -185,7 +194,8 @@ impl State {
         self.ledger.raise_floor(floor, |id| voters.contains_key(&id));
     }
 
-    /// Notes that a voter has been away since `since`, unless an earlier time is known.
+    /// Records that the voter `id` has been absent since `since`, keeping an earlier recorded time.
+    /// Returns the voter's record.
     pub(crate) fn note_away(&mut self, id: NodeId, since: WallTime) -> &mut Away {
         let away = self.agreement.away.entry(id).or_insert(Away { since, is_old_leaver: false });
         away.since = away.since.min(since);
@@ -193,7 +203,7 @@ impl State {
     }
 }
 
-/// An agreement as it is stored.
+/// The stored layout of an `Agreement`.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 struct Written {
     storage: u64,
@@ -201,7 +211,8 @@ struct Written {
     keeps_all: bool,
     promised: u64,
     accepted: Option<(u64, RosterClaim)>,
-    /// The id, the time in nanoseconds, and whether it is an old leaver.
+    /// For each absent voter: its id, the wall time in nanoseconds since which it is absent, and
+    /// whether it left under an earlier release.
     away: Vec<(u64, u64, bool)>,
 }
 
@@ -220,7 +231,7 @@ impl Agreement {
         Bytes::copy_from_slice(&bytes.expect("numbers and names in memory: nothing can fail"))
     }
 
-    /// Reads a mark; `None` if the bytes are none.
+    /// Decodes a stored agreement, or returns `None` if the bytes are invalid.
     pub(crate) fn from_mark(mark: Bytes) -> Option<Self> {
         let written = View::<Written>::new(mark).ok()?;
         let accepted = match written.accepted.as_ref() {
