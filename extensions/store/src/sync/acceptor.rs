@@ -1,4 +1,4 @@
-//! How a replica votes on the next roster (docs/protocol.md §6.8.3).
+//! The Paxos acceptor: votes on proposals for the next roster (docs/protocol.md §6.8.3).
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,8 @@ use crate::replica::wire::{Motion, Vote};
 use crate::roster::RosterId;
 use crate::roster::state::State;
 
-/// Votes on a motion of `proposer`, which holds the roster `under`. The vote is saved first.
+/// Votes on a Paxos request from `proposer`, whose current roster is `under`. A promise or
+/// acceptance is saved before the vote is returned.
 pub(crate) async fn vote(
     shared: &Shared,
     proposer: NodeId,
@@ -37,8 +38,9 @@ pub(crate) async fn vote(
     }
 }
 
-/// Waits until the replica has compared itself with enough voters that hold the roster `under`,
-/// and returns whether it has. It then has every `Quorum` write of earlier rosters.
+/// Waits up to `timeout` until the replica has synchronized with enough voters of the roster
+/// `under` to have every `Quorum` write of earlier rosters. Absent voters in `gone` are not needed.
+/// Returns `false` on timeout, or if the replica does not vote in that roster.
 async fn catch_up(
     shared: &Shared,
     under: RosterId,

@@ -1,4 +1,5 @@
-//! How a replica goes: it leaves, retires or is forgotten (docs/protocol.md §6.8.4, §6.8.6).
+//! The three ways in which a replica departs: its node leaves, it retires, or an operator forgets
+//! it (docs/protocol.md §6.8.4, §6.8.6).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +18,13 @@ use crate::replica::error::{ForgetError, RetireError};
 use crate::roster::census::{Census, Peer};
 use crate::roster::changes::Intent;
 
-/// The longest time for each of the two steps of a leave. Together they end before the node stops
-/// waiting for its guards.
+/// The time limit for each of the two steps of a leave: sending the documents, and leaving the
+/// roster. Both steps end before the node stops waiting for its leave guards.
 const STEP_MAX: Duration = Duration::from_millis(2_200);
 const _: () = assert!(2 * STEP_MAX.as_millis() < LEAVE_GUARD_WAIT_MAX.as_millis());
 
-/// Waits until the node leaves, and then hands over and gives up its seat as far as time allows.
+/// Waits until the node begins to leave. Then sends the local documents to a voter and tries to
+/// remove this replica from the roster, within twice `STEP_MAX`.
 pub(crate) async fn on_leave(shared: &Shared, guard: LeaveGuard) -> Result<(), Failure> {
     let replica = &shared.replica;
     or(guard.leaving(), replica.closed()).await;
@@ -30,7 +32,7 @@ pub(crate) async fn on_leave(shared: &Shared, guard: LeaveGuard) -> Result<(), F
     shared.set_intent(Intent::HandOver);
     let time_up = replica.node()?.sleep(STEP_MAX);
     or(async { _ = hand_over(shared).await }, time_up).await;
-    // A replica that is joining may need this voter's copy and its vote.
+    // A joining replica may still need this voter's documents and its vote.
     let is_unneeded = |census: &Census<'_>| {
         let has_joiner = census.peers.iter().any(Peer::is_joining);
         (!has_joiner || !census.state.is_voting() || !census.may_change()).then_some(())
@@ -44,8 +46,8 @@ pub(crate) async fn on_leave(shared: &Shared, guard: LeaveGuard) -> Result<(), F
     shared.wait_for(begun + 2 * STEP_MAX, is_done).await.map(drop)
 }
 
-/// Sends the local documents to the live voters, until one of them has all. Returns whether one
-/// has.
+/// Sends the local documents to all live voters concurrently. Returns `true` as soon as one voter
+/// has them all, and `false` if none succeeds.
 async fn hand_over(shared: &Shared) -> Result<bool, Failure> {
     let ids = |census: &Census<'_>| census.voting_peers().map(|peer| peer.id).collect();
     let voters: Vec<NodeId> = shared.replica.census(ids)?;
@@ -59,7 +61,8 @@ async fn hand_over(shared: &Shared) -> Result<bool, Failure> {
     Ok(false)
 }
 
-/// Returns whether the local replica is no voter, and most live voters know it.
+/// Returns whether the local replica is out of the roster, and most live voters (if there are any)
+/// hold that roster.
 fn has_gone(census: &Census<'_>) -> bool {
     let knows =
         |peer: &&Peer<'_>| peer.heard.is_some_and(|it| it.badge.holds(census.roster().id()));
@@ -68,7 +71,8 @@ fn has_gone(census: &Census<'_>) -> bool {
     !census.state.is_seated() && (live == 0 || 2 * knowing > live)
 }
 
-/// The replica means to go for as long as this exists.
+/// A guard for a retirement. Dropping it makes the replica want to be a voter again, unless the
+/// store is closed or the node is leaving.
 pub(crate) struct Retiring<'a>(&'a Shared);
 
 impl Drop for Retiring<'_> {
@@ -79,8 +83,8 @@ impl Drop for Retiring<'_> {
     }
 }
 
-/// Hands over and gives up the seat, however long that takes. The replica joins again when the
-/// result is dropped, unless it is closed by then.
+/// Sends the local documents to a voter and removes this replica from the roster, with no time
+/// limit. The replica rejoins when the returned guard is dropped, unless it is closed by then.
 pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError> {
     let retiring = Retiring(shared);
     shared.set_intent(Intent::HandOver);
@@ -111,7 +115,8 @@ fn is_last(census: &Census<'_>) -> bool {
     census.peers.is_empty() && census.missing().into_iter().all(|id| census.is_gone(id))
 }
 
-/// Marks a replica as gone for good, and waits for its removal if enough voters are live.
+/// Marks the absent replica `id` as permanently lost. If enough voters are live, waits up to
+/// `timeout` for its removal from the roster. Fails if `id` is live or unknown.
 pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), ForgetError> {
     let replica = &shared.replica;
     let node = replica.node()?;

@@ -1,4 +1,5 @@
-//! One exchange with one peer: only what differs moves (docs/protocol.md §6.4).
+//! An anti-entropy exchange: compares the local replica with one peer, and transfers only the
+//! differences (docs/protocol.md §6.4).
 
 mod bootstrap;
 
@@ -32,99 +33,104 @@ use crate::sync::peers::{self, NOT_A_REPLICA};
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 
-/// Why an exchange ended that has used up its time.
+/// The error message for an exchange that has reached its deadline.
 const TOO_LONG: &str = "the exchange took too long, and goes on with the next one";
 
-/// Why an exchange ended that has used up its questions.
+/// The error message for an exchange that sent `EXCHANGE_IDLE_MAX` requests in a row without
+/// transferring a newer document.
 const IDLE: &str = "not allowed: an exchange that moves nothing";
 
-/// Why an exchange ended whose peer has become joining, or has another storage.
+/// The error message for an exchange whose peer has stopped voting or has replaced its storage.
 const EMPTIED: &str = "the peer has lost its storage or its vote during the exchange";
 
-/// After so many questions, what was found is moved although it fills no message. An exchange that
-/// stops goes on from the last such place.
+/// The number of `Compare` requests after which pending differences are transferred even if they do
+/// not fill a message. An interrupted exchange resumes from the last such checkpoint.
 const ROUNDS_MAX: usize = 16;
 
-/// Whether an exchange that has ended with `status` can go on at once.
+/// Returns whether an exchange that failed with `status` should be retried without waiting for the
+/// regular interval.
 pub(crate) fn is_unfinished(status: &Status) -> bool {
     [TOO_LONG, IDLE, EMPTIED, NOT_A_REPLICA].contains(&&*status.message)
 }
 
-/// What an exchange is for.
+/// The goal of an exchange: to make both replicas equal, or only to send the local documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Equalise,
-    /// The local replica is about to go. It only sends, and only to a voter.
+    /// The local replica is about to depart. It only sends documents, and only to a voter.
     HandOver,
 }
 
-/// An exchange under way.
+/// A running comparison of the local replica with one peer, which transfers the differences.
 pub(crate) struct Exchange<'a> {
     shared: &'a Shared,
     replica: &'a Arc<Replica>,
     client: Client<StoreService>,
     peer: NodeId,
     terms: Terms,
-    /// When it must have ended.
+    /// The time after which the exchange sends no more requests.
     deadline: Instant,
-    /// Questions since a document was moved that was newer on one side.
+    /// The number of requests since a transfer last gave either side a newer document.
     idle: AtomicUsize,
 }
 
-/// What must be the same for one exchange to go on where another has stopped.
+/// The parameters of an exchange. It resumes an interrupted exchange only if theirs are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Terms {
-    /// The run of the peer.
+    /// The peer's epoch, which changes when the peer restarts. `None` if the peer is not a member.
     epoch: Option<u64>,
-    /// The badge of the peer at the start.
+    /// The peer's phase, storage id and roster id at the start of the exchange.
     badge: Badge,
     fetches: bool,
     surplus: Surplus,
 }
 
-/// What becomes of the documents that the peer lacks, or holds in an older version.
+/// The action for local documents that the peer lacks, or holds in an older version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Surplus {
-    /// They stay where they are. A peer that is catching up fetches them from one replica.
+    /// Do not send the documents. A peer that is catching up fetches them itself from one replica.
     Kept,
-    /// Those past this stamp are sent.
+    /// Send the documents stamped after this timestamp.
     Sent(Timestamp),
-    /// Those up to this floor are dropped, because this replica cleanses itself.
+    /// Drop the local documents stamped at or before this timestamp. The local replica is joining,
+    /// and they may have been deleted and purged in its absence.
     Dropped(Timestamp),
 }
 
-/// How far the comparison with one peer has come (docs/protocol.md §6.4.5). It takes the keyspaces
-/// in order, and the hashes of each from the greatest down.
+/// The progress of an exchange with one peer, kept so that the next exchange can resume there
+/// (docs/protocol.md §6.4.5). Keyspaces are compared in name order, each from its greatest hash
+/// down.
 #[derive(Debug)]
 pub(crate) struct Walk {
     terms: Terms,
     keyspace: String,
-    /// The greatest hash of `keyspace` that is not done.
+    /// The greatest key hash in `keyspace` that remains to be compared.
     last: u64,
-    /// Why an earlier keyspace was given up.
+    /// The first error for which an earlier keyspace was skipped. It is returned at the end.
     refusal: Option<Status>,
 }
 
-/// What differs, found and not yet moved.
+/// The pending work of an exchange in one keyspace: ranges to compare, and differences to transfer.
 #[derive(Default)]
 struct Differences {
-    /// Ranges to compare, in rising order.
+    /// The hash ranges that differ and must be compared in more detail, in ascending order.
     compare: Vec<Range>,
-    /// Ranges to fetch.
+    /// The hash ranges whose documents must be fetched from the peer.
     fetch: Vec<Range>,
     /// Keys that the peer lacks, or holds in an older version.
     surplus: Vec<Entry>,
 }
 
 impl Differences {
-    /// Whether nothing waits to be moved.
+    /// Returns whether no fetch and no surplus key is pending. Ranges to compare may remain.
     const fn is_moved(&self) -> bool {
         self.fetch.is_empty() && self.surplus.is_empty()
     }
 }
 
 impl<'a> Exchange<'a> {
-    /// Makes this replica and `peer` equal, as far as nothing is written meanwhile.
+    /// Runs one exchange with `peer`: compares all keyspaces, and transfers the differences as
+    /// `purpose` and the two replicas' phases allow. Concurrent writes may be missed.
     pub(crate) async fn run(
         shared: &'a Shared,
         peer: NodeId,
@@ -140,7 +146,7 @@ impl<'a> Exchange<'a> {
         }
         let roots = replica.checked(roots_of(&reply.body))?;
         let is_handing_over = purpose == Purpose::HandOver;
-        // A replica that catches up has one source at a time, or each would send it everything.
+        // A replica that is catching up uses one peer at a time, or each would send it everything.
         let is_behind = replica.badge().phase != Phase::Ready && !is_handing_over;
         let _only_one = if is_behind { Some(shared.catching_up.lock().await) } else { None };
         let state = replica.state();
@@ -149,7 +155,7 @@ impl<'a> Exchange<'a> {
             return Err(Status::new(Code::AppError, EMPTIED));
         }
         if badge.is_joining() && replica.census(|census| !census.voting().is_empty())? {
-            // It fetches what it lacks and sends what it has written, in its own exchanges.
+            // A joining peer fetches and sends documents in the exchanges that it starts itself.
             return Ok(());
         }
         let surplus = match badge.phase == Phase::Ready || is_handing_over {
@@ -157,7 +163,7 @@ impl<'a> Exchange<'a> {
             true => Surplus::Sent(Timestamp::default()),
             false => Surplus::Kept,
         };
-        // A batch takes a slow link far longer than a user waits for a write.
+        // On a slow link, a batch takes far longer than the timeout of a user's write.
         let time_max = timeout.saturating_mul(EXCHANGE_TIMEOUTS_MAX);
         let node = replica.node()?;
         let (client, deadline) = (client.timeout(time_max), node.now().mono + time_max);
@@ -175,7 +181,8 @@ impl<'a> Exchange<'a> {
         Ok(())
     }
 
-    /// Takes the peer's floor, and drops the documents up to it that the peer lacks
+    /// Cleans up after missed purges: adopts the peer's floor (its greatest purged timestamp), and
+    /// drops the local documents up to that floor that the peer lacks or holds in an older version
     /// (docs/protocol.md §6.5.6).
     async fn cleanse(
         &mut self,
@@ -201,8 +208,9 @@ impl<'a> Exchange<'a> {
         Ok(())
     }
 
-    /// Compares all keyspaces, from where the last exchange with the peer has stopped. One that is
-    /// refused does not hold up the others.
+    /// Synchronizes all keyspaces with the peer, resuming an interrupted exchange if possible.
+    /// `roots` has the peer's root hashes. A refused keyspace is skipped, and its error returned
+    /// last.
     async fn keyspaces(&self, roots: &BTreeMap<String, u64>) -> Result<(), Status> {
         let (own, terms) = (self.replica.keyspaces(), self.terms);
         let stopped = lock(&self.shared.walks).remove(&self.peer).filter(|it| it.terms == terms);
@@ -234,11 +242,12 @@ impl<'a> Exchange<'a> {
         walk.refusal.map_or(Ok(()), Err)
     }
 
-    /// Goes down where sums differ, in the hashes up to `last`, which it lowers as it goes. What is
-    /// found is moved as soon as it fills a message, so little is in memory at once.
+    /// Synchronizes the keyspace `name`, whose root hash at the peer is `theirs`, by descending
+    /// into the hash ranges that differ. Covers the hashes up to `last`, and lowers `last` as a
+    /// checkpoint. Differences are transferred once they fill a message, which bounds memory use.
     async fn keyspace(&self, name: &str, theirs: u64, last: &mut u64) -> Result<(), Status> {
         self.replica.make_sure(name).await.map_err(Failure::Storage)?;
-        // A peer that is copying, too, has only the first keys.
+        // Do not copy from a joining peer: its own copy may have only the first keys so far.
         let may_copy = self.terms.fetches
             && self.replica.is_joining()
             && self.terms.badge.phase != Phase::Joining;
@@ -264,7 +273,8 @@ impl<'a> Exchange<'a> {
             for (range, compared) in ranges.into_iter().zip(reply.iter()) {
                 match compared {
                     ArchivedCompared::Children(sums) => {
-                        // Sixteen and no more, or the walk would not end.
+                        // Require exactly 16 sums of a range that can be split, or the descent
+                        // might not end.
                         if sums.len() != CHILDREN || range.children().count() != CHILDREN {
                             return Err(self.replica.refuse("the number of sums"));
                         }
@@ -294,7 +304,8 @@ impl<'a> Exchange<'a> {
         self.move_all(name, &mut differences).await
     }
 
-    /// What is to be done about a range of which the peer has this sum.
+    /// Compares the local hash sum of `range` with the peer's sum `theirs`. If they differ, queues
+    /// the whole range for transfer when one side is empty, and otherwise for a finer comparison.
     async fn look(
         &self,
         name: &str,
@@ -307,7 +318,7 @@ impl<'a> Exchange<'a> {
             return Ok(());
         }
         if theirs == 0 {
-            // It has nothing there: all of it is ours to send.
+            // The peer has nothing in this range, so it lacks every local entry.
             return self.missing(name, range, &BTreeMap::new(), differences).await;
         }
         if ours.count == 0 {
@@ -318,7 +329,8 @@ impl<'a> Exchange<'a> {
         Ok(())
     }
 
-    /// What differs in a range of which the peer has listed all.
+    /// Compares `range` entry by entry with the peer's list `theirs`. Queues the peer's newer
+    /// entries for fetching, and the newer local entries as surplus (to send or drop).
     async fn compare(
         &self,
         name: &str,
@@ -336,8 +348,8 @@ impl<'a> Exchange<'a> {
         for (hash, versions) in &by_hash {
             let ours = self.replica.index(name, |index| index.list(Range::one(*hash)));
             let is_ours = |version: &Version| ours.iter().any(|it| it.version == *version);
-            // With one key of the hash on either side, the greater version is newer. Keys that
-            // collide are fetched all.
+            // If each side has one key with this hash, the greater version is newer. If keys
+            // collide, all of them are fetched.
             let is_older = |version: &Version| {
                 ours.len() == 1 && versions.len() == 1 && ours[0].version > *version
             };
@@ -351,7 +363,9 @@ impl<'a> Exchange<'a> {
         self.missing(name, range, &by_hash, differences).await
     }
 
-    /// What is here in a range, and not among what the peer has.
+    /// Adds to `differences.surplus` the local entries in `range` that the peer lacks or holds in
+    /// an older version. `theirs` has the peer's versions by key hash. Transfers full batches on
+    /// the way.
     async fn missing(
         &self,
         name: &str,
@@ -381,9 +395,9 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    // ---- moving ----
+    // ---- transferring ----
 
-    /// Moves what fills a message.
+    /// Transfers the pending differences if they fill a message, and otherwise does nothing.
     async fn move_some(&self, name: &str, differences: &mut Differences) -> Result<(), Status> {
         if differences.fetch.len() >= RANGES_MAX || differences.surplus.len() >= BATCH_MAX {
             self.move_all(name, differences).await?;
@@ -408,7 +422,7 @@ impl<'a> Exchange<'a> {
                 }
             }
             Surplus::Dropped(floor) => {
-                // A tombstone cannot bring anything back: it stays.
+                // Tombstones stay, because they cannot revive a deleted key.
                 let documents = surplus.into_iter().filter(|entry| !entry.is_tombstone);
                 let documents = documents.map(|entry| (entry.key, entry.version)).collect();
                 self.replica.cleanse(name, documents, floor).await?;
@@ -440,7 +454,8 @@ impl<'a> Exchange<'a> {
         Ok(())
     }
 
-    /// Takes in documents that the peer has answered with.
+    /// Stores documents from a reply of the peer. Resets the count of idle requests if any document
+    /// is newer than the local one.
     async fn take(
         &self,
         name: &str,
@@ -484,7 +499,8 @@ impl<'a> Exchange<'a> {
         Ok(())
     }
 
-    /// Asks what the peer holds.
+    /// Sends a request to the peer and returns the reply's body. Fails if the exchange has reached
+    /// its limits, or if the peer has lost its storage or vote.
     async fn ask<M: Message>(&self, question: &M) -> Result<Received<M::Reply>, Status>
     where
         StoreService: Handler<M>,
@@ -493,8 +509,8 @@ impl<'a> Exchange<'a> {
         self.body_of(self.client.request::<M>(question).send().await?)
     }
 
-    /// Returns the body of an answer. A peer that has lost its storage since the start would seem
-    /// to have nothing that is missing here.
+    /// Returns the body of `reply`. Fails if the peer has replaced its storage or become joining
+    /// since the exchange began: an emptied peer would make the local replica seem up to date.
     fn body_of<M: Message>(&self, reply: Reply<M>) -> Result<Received<M::Reply>, Status> {
         let (then, now) = (self.terms.badge, self.replica.checked(Badge::of(&reply.headers))?);
         let storage = |badge: Badge| badge.holder.map(|holder| holder.storage);
@@ -504,8 +520,8 @@ impl<'a> Exchange<'a> {
         Ok(reply.body)
     }
 
-    /// Counts a question, and ends an exchange that takes too long or moves nothing: a peer could
-    /// otherwise make it go on for ever (docs/protocol.md §6.4.5).
+    /// Counts one request. Fails if the exchange is past its deadline or has sent too many requests
+    /// without progress, so that a peer cannot prolong it forever (docs/protocol.md §6.4.5).
     fn may_ask(&self) -> Result<(), Status> {
         if self.replica.node()?.now().mono >= self.deadline {
             return Err(Status::new(Code::AppError, TOO_LONG));
@@ -517,7 +533,7 @@ impl<'a> Exchange<'a> {
     }
 }
 
-/// Returns the sum of each keyspace of a peer.
+/// Validates a `Roots` reply, and returns the peer's root hash for each keyspace.
 fn roots_of(reply: &ArchivedRootsReply) -> Result<BTreeMap<String, u64>, Invalid> {
     if reply.roots.len() > KEYSPACES_MAX {
         return Err(Invalid("the number of its keyspaces"));
@@ -525,8 +541,9 @@ fn roots_of(reply: &ArchivedRootsReply) -> Result<BTreeMap<String, u64>, Invalid
     reply.roots.iter().map(|it| Ok((wire::keyspace(&it.0)?.to_owned(), it.1.to_native()))).collect()
 }
 
-/// Returns where a fetch of `ranges` goes on: the index of a range, and the last key that was given
-/// of it. That has to be past `after`, or the fetch would not end.
+/// Returns the resume point of a fetch: an index into `ranges`, and the last key covered in that
+/// range. Returns `None` if the fetch is complete. Fails unless the point is past `after`, because
+/// the fetch might never end.
 fn rest_of(
     reply: &ArchivedFetched,
     ranges: &[Range],

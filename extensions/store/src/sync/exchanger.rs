@@ -1,4 +1,5 @@
-//! [`Exchanger`]: with whom a replica compares itself, and when (docs/protocol.md §6.4.3).
+//! [`Exchanger`]: decides when, and with which peer, a replica runs an anti-entropy exchange
+//! (docs/protocol.md §6.4.3).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -19,17 +20,17 @@ use crate::replica::{Failure, members};
 use crate::roster::badge::Phase;
 use crate::roster::census::{Census, Peer};
 
-/// Begins exchanges: with a replica drawn by chance now and then, and soon with one that came, or
-/// that something could not be sent to.
+/// The task that starts exchanges (full comparisons): periodically with a random peer, and promptly
+/// with a peer that has joined, returned or missed a write.
 pub(crate) struct Exchanger {
     shared: Arc<Shared>,
     rng: Rng,
     watch: Watch,
     bell: Receiver<()>,
-    /// With whom exchanges are under way.
+    /// The peers with which an exchange is running.
     running: Arc<Mutex<BTreeSet<NodeId>>>,
-    /// When the next exchange with a replica drawn by chance is, whoever is due meanwhile: a
-    /// replica that fails is due again and again.
+    /// The time of the next periodic exchange with a random peer. Requested exchanges do not
+    /// postpone it, because a failing peer is requested again and again.
     regular_at: Instant,
 }
 
@@ -56,13 +57,14 @@ impl Exchanger {
         }
     }
 
-    /// Makes an exchange due with each replica: at the start, and after events were shed. This one
-    /// may have missed anything.
+    /// Requests an exchange with every live replica. Called at the start and after membership
+    /// events were lost, when the local replica may have missed any write.
     fn look(&self) {
         self.shared.replica.peers().into_iter().for_each(|peer| self.shared.spread.ring(peer));
     }
 
-    /// Begins an exchange beside those that are under way (docs/protocol.md §6.4.3).
+    /// Spawns a task that runs an exchange with `peer`, concurrently with other exchanges
+    /// (docs/protocol.md §6.4.3).
     fn begin(&self, peer: NodeId) -> Result<(), Failure> {
         let node = self.shared.replica.node()?;
         lock(&self.running).insert(peer);
@@ -83,21 +85,22 @@ impl Exchanger {
         Ok(())
     }
 
-    /// With whom to exchange next. `None` once the node has ended.
+    /// Waits until an exchange should start, and returns its peer. Returns `None` once the node has
+    /// ended or the store is closed.
     async fn wait(&mut self) -> Option<NodeId> {
         let soon = (self.shared.config.exchange_interval / SOONER).min(SOON_MAX);
         let mut due_at = Instant::FAR_FUTURE;
         let mut is_due = self.is_due();
         loop {
             if std::mem::take(&mut is_due) {
-                // Not all at once: whoever came is new to everybody.
+                // Add a random delay, because all replicas notice a new peer at the same time.
                 let now = self.now()?;
                 // Reads, writes or a ballot may wait for this exchange.
                 let is_urgent = !self.shared.readiness.wanted().is_empty();
                 due_at = due_at
                     .min(now + self.about(if is_urgent { soon.min(LOOK_AGAIN) } else { soon }));
             }
-            // While there is no room, the end of an exchange rings.
+            // At `EXCHANGES_MAX`, suspend the periodic timer. A finishing exchange wakes this loop.
             let regular_at = if self.has_room() { self.regular_at } else { Instant::FAR_FUTURE };
             let sleep = self.shared.replica.node().ok()?.sleep_until(due_at.min(regular_at));
             let time = async {
@@ -105,7 +108,7 @@ impl Exchanger {
                 Wake::Time
             };
             let bell = async {
-                // The sender is in what is shared: it does not close.
+                // `Shared` owns the sender, so the channel never closes.
                 let _ = self.bell.recv().await;
                 Wake::Bell
             };
@@ -135,8 +138,9 @@ impl Exchanger {
         lock(&self.running).len() < EXCHANGES_MAX
     }
 
-    /// Returns the replicas with which no exchange begins now. While this replica catches up, those
-    /// in other data centres wait for the voters nearby (docs/protocol.md §6.4.6).
+    /// Returns the peers with which no exchange may start now: those that already have one running.
+    /// While the local replica catches up, peers in other data centres are included as long as an
+    /// exchange with a nearby voter is running or requested (docs/protocol.md §6.4.6).
     fn held_back(&self) -> BTreeSet<NodeId> {
         let (mut held, replica) = (lock(&self.running).clone(), &self.shared.replica);
         if replica.badge().phase == Phase::Ready {
@@ -154,13 +158,13 @@ impl Exchanger {
         held
     }
 
-    /// Whether an exchange is due that has room.
+    /// Returns whether a requested exchange can start now, within `EXCHANGES_MAX`.
     fn is_due(&self) -> bool {
         self.has_room() && self.shared.spread.is_due(&self.held_back())
     }
 
-    /// A replica drawn by chance if it is time for one, or else who is due; nobody if there is no
-    /// room for one more.
+    /// Picks the peer for the next exchange: a random one if the periodic exchange is due, and
+    /// otherwise a requested one. Returns `None` if there is none, or `EXCHANGES_MAX` are running.
     fn next(&mut self, now: Instant) -> Option<NodeId> {
         if !self.has_room() {
             return None;
@@ -173,15 +177,16 @@ impl Exchanger {
         drawn.or_else(|| self.shared.spread.next_due(&held))
     }
 
-    /// Notes what happened; a replica that comes is due.
+    /// Handles a membership event: may request an exchange with a replica that has joined, changed
+    /// or recovered, and wakes waiting tasks. Fails if the node has ended or the store is closed.
     fn hear(&mut self, event: &Event) -> Result<(), Failure> {
         let replica = &self.shared.replica;
         match event {
             Event::Joined(member) | Event::Updated(member) | Event::Recovered(member)
                 if members::is_replica(member) =>
             {
-                // Two of the others, about, whatever their number: not all of them are to send the
-                // same to one that comes back.
+                // About two replicas start an exchange, whatever the cluster's size, so that a
+                // returning peer is not sent the same documents by all of them.
                 let others = replica.peers().len().max(1);
                 if !replica.is_ready() || self.rng.index(others) < 2 {
                     self.shared.spread.ring(member.id);
@@ -201,21 +206,23 @@ impl Exchanger {
         if peers.is_empty() { None } else { Some(peers[self.rng.index(peers.len())]) }
     }
 
-    /// Half of `time` to one and a half.
+    /// Returns a random duration between 0.5 and 1.5 times `time`.
     fn about(&mut self, time: Duration) -> Duration {
         let nanos = nanos(time).min(u64::MAX / 2);
         Duration::from_nanos(nanos / 2 + self.rng.below_u64(nanos.max(1)))
     }
 }
 
-/// The task ends with its node. The storage is free then, also if the user still holds a handle.
+/// Releases the storage when the node ends and drops this task, even if the user still holds a
+/// handle to the store.
 impl Drop for Exchanger {
     fn drop(&mut self) {
         self.shared.replica.release();
     }
 }
 
-/// An exchange under way, until it has ended, by a panic, too.
+/// A guard for a running exchange. When dropped, even by a panic, it removes `peer` from `running`
+/// and wakes the task that starts exchanges.
 struct UnderWay {
     peer: NodeId,
     running: Arc<Mutex<BTreeSet<NodeId>>>,
@@ -225,13 +232,14 @@ struct UnderWay {
 impl Drop for UnderWay {
     fn drop(&mut self) {
         lock(&self.running).remove(&self.peer);
-        // There is room for one that is due.
+        // A slot is free now, so a requested exchange can start.
         self.shared.spread.wake();
     }
 }
 
-/// What is due comes this much sooner than what is not.
+/// The divisor of `exchange_interval` that gives the mean delay before a requested exchange starts.
 const SOONER: u32 = 100;
 
-/// What is due comes within this time, half of it more or less, whatever the interval is.
+/// The upper limit of the mean delay before a requested exchange starts. The actual delay varies by
+/// 50% either way.
 const SOON_MAX: Duration = Duration::from_millis(100);

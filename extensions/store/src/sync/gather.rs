@@ -1,5 +1,5 @@
-//! [`gather`]: asks replicas until a level is met, with stand-ins for those that fail or are slow
-//! (docs/protocol.md §6.3.9).
+//! [`gather`]: asks replicas until a consistency level is met, and asks additional ones when some
+//! fail or are slow (docs/protocol.md §6.3.9).
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -12,35 +12,36 @@ use chinwag::{Node, NodeId, Status};
 
 use crate::model::lock;
 
-/// Who may be asked, and how many answers are needed.
+/// The replicas that a read or write may ask, and the number of answers needed from each group (all
+/// replicas, or one data centre).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Quota {
-    /// How many answers each group of replicas must give.
+    /// The number of successful answers needed from each group of replicas.
     pub(crate) needs: Vec<usize>,
-    /// The replicas in the order in which they are asked, each with its group.
+    /// The replicas in the order in which they are asked, each with its group's index in `needs`.
     pub(crate) order: Vec<(NodeId, usize)>,
 }
 
 impl Quota {
-    /// Returns the number of answers that are needed.
+    /// Returns the number of answers needed from all groups together.
     pub(crate) fn needed(&self) -> usize {
         self.needs.iter().sum()
     }
 }
 
-/// What came of it.
+/// The outcome of asking replicas: their successful answers, their errors, and the shortfall.
 pub(crate) struct Gathered<T> {
     pub(crate) answers: Vec<(NodeId, T)>,
     pub(crate) failures: Vec<(NodeId, Status)>,
-    /// How many of the answers that are needed have come.
+    /// The number of successful answers, counting for each group at most as many as it needs.
     pub(crate) met: usize,
-    /// How many more were needed.
+    /// The number of needed answers that did not arrive. Zero means that the level is met.
     pub(crate) lacking: usize,
 }
 
 type Asking<'a, T> = Pin<Box<dyn Future<Output = Result<T, Status>> + Send + 'a>>;
 
-/// A replica that was asked and has not answered.
+/// A request in flight to one replica.
 struct Open<'a, T> {
     node: NodeId,
     group: usize,
@@ -50,7 +51,7 @@ struct Open<'a, T> {
 struct Gathering<'a, T, F> {
     quota: &'a Quota,
     ask: F,
-    /// Those of the quota's order that were not asked yet.
+    /// The replicas not asked yet, in the quota's order, each with its group's index.
     left: Vec<(NodeId, usize)>,
     open: Vec<Open<'a, T>>,
     have: Vec<usize>,
@@ -63,7 +64,7 @@ where
     F: Fn(NodeId) -> A,
     A: Future<Output = Result<T, Status>> + Send + 'a,
 {
-    /// Asks up to `count` more of a group.
+    /// Starts requests to up to `count` replicas of `group` that have not been asked yet.
     fn begin(&mut self, group: usize, count: usize) {
         for _ in 0..count {
             let Some(at) = self.left.iter().position(|(_, of)| *of == group) else { return };
@@ -72,7 +73,7 @@ where
         }
     }
 
-    /// Returns how many more answers a group must give at least.
+    /// Returns how many more successful answers `group` needs.
     fn missing(&self, group: usize) -> usize {
         self.quota.needs[group].saturating_sub(self.have[group])
     }
@@ -81,14 +82,16 @@ where
         (0..self.quota.needs.len()).map(|group| self.missing(group)).sum()
     }
 
-    /// For each answer that is still missing one more is asked.
+    /// Starts one request to a further replica for each answer that is still missing, even if other
+    /// requests are in flight.
     fn stand_in(&mut self) {
         for group in 0..self.quota.needs.len() {
             self.begin(group, self.missing(group));
         }
     }
 
-    /// Polls all that are open until nobody new was asked.
+    /// Polls every request in flight and records the results. Replaces a failed request with one to
+    /// another replica if its group would otherwise fall short.
     fn poll(&mut self, cx: &mut Context<'_>) {
         let mut at = 0;
         while at < self.open.len() {
@@ -103,8 +106,8 @@ where
                         }
                         Err(status) => self.failures.push((node, status)),
                     }
-                    // A stand-in may be under way already. Another one is polled in this pass: it
-                    // is the last of those that are open.
+                    // A backup request may already be in flight. A new one is appended to `open`,
+                    // so this loop polls it too.
                     let open = self.open.iter().filter(|it| it.group == group).count();
                     self.begin(group, self.missing(group).saturating_sub(open));
                 }
@@ -113,9 +116,9 @@ where
     }
 }
 
-/// Asks the first of `quota`, and more where these fail or take longer than `patience`. It is ready
-/// as soon as enough have answered, nobody is left to answer, or `is_void` says that no further
-/// answer would help.
+/// Calls `ask` for as many replicas of `quota` as are needed, and for further ones when a request
+/// fails or `patience` elapses. Returns once enough have answered, no request is in flight, or
+/// `is_void` reports that further answers are useless.
 pub(crate) async fn gather<'a, T, F, A>(
     node: &Node,
     quota: &'a Quota,
@@ -162,7 +165,8 @@ where
     Gathered { answers: gathering.answers, failures: gathering.failures, met, lacking }
 }
 
-/// How long the latest answers took.
+/// Recent response times of replicas. They set the delay before a backup request goes to another
+/// replica.
 #[derive(Debug, Default)]
 pub(crate) struct Patience {
     latest: Mutex<Latest>,
@@ -171,22 +175,24 @@ pub(crate) struct Patience {
 #[derive(Debug, Default)]
 struct Latest {
     times: VecDeque<Duration>,
-    /// Answers since the wait was computed.
+    /// The number of response times recorded since `wait` was last computed.
     since: usize,
     wait: Option<Duration>,
 }
 
-/// Answers that are remembered: two of them are slower than 99 of 100.
+/// The number of recent response times that are kept. Two of them lie above the 99th percentile.
 const ANSWERS_MAX: usize = 200;
-/// How often the wait is computed, in answers.
+/// The number of responses after which the delay for backup requests is recomputed.
 const ANSWERS_SINCE_MAX: usize = 20;
-/// How long a replica is waited for before anything is known, in parts of the timeout.
+/// The divisor of the timeout that gives the delay for backup requests, until enough response times
+/// are recorded.
 const PATIENCE_FIRST: u32 = 50;
-/// A shorter wait would ask twice for a hiccup of a scheduler.
+/// The shortest delay before a backup request. With less, scheduler jitter would cause needless
+/// requests.
 const PATIENCE_LEAST: Duration = Duration::from_millis(5);
 
 impl Patience {
-    /// Notes that an answer took `time`.
+    /// Records one response time, and periodically recomputes the 99th percentile.
     pub(crate) fn note(&self, time: Duration) {
         let mut latest = lock(&self.latest);
         if latest.times.len() == ANSWERS_MAX {
@@ -201,8 +207,8 @@ impl Patience {
         }
     }
 
-    /// Returns how long an answer is waited for before another replica is asked, too: the time
-    /// within which 99 of 100 came, between 5 ms and half of `timeout`.
+    /// Returns how long to wait for an answer before also asking another replica: the 99th
+    /// percentile of recent response times, kept between 5 ms and half of `timeout`.
     pub(crate) fn wait(&self, timeout: Duration) -> Duration {
         let wait = lock(&self.latest).wait.unwrap_or(timeout / PATIENCE_FIRST);
         wait.max(PATIENCE_LEAST).min(timeout / 2)

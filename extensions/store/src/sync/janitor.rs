@@ -1,4 +1,4 @@
-//! [`Janitor`]: purges tombstones once all are past them (docs/protocol.md §6.5).
+//! [`Janitor`]: purges old tombstones once every voter has confirmed them (docs/protocol.md §6.5).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,15 +18,16 @@ use crate::roster::state::State;
 use crate::sync::peers;
 use crate::sync::service::StoreService;
 
-/// What the live voter with the lowest id does.
+/// The task that purges old tombstones. Every replica runs it, but only the live voter with the
+/// lowest id acts.
 ///
-/// A step of a purge returns `None` if nothing can be purged this time: a voter is away or has not
-/// confirmed, or a call or the storage has failed.
+/// Each step of a purge returns `None` if nothing can be purged this time: a voter is absent or has
+/// not confirmed, or a call or the storage has failed.
 pub(crate) struct Janitor {
     replica: Arc<Replica>,
 }
 
-/// Tombstones of one keyspace.
+/// The keys and versions of a batch of tombstones from one keyspace.
 type Tombstones = Vec<(Key, Version)>;
 
 impl Janitor {
@@ -34,7 +35,7 @@ impl Janitor {
         Self { replica }
     }
 
-    /// Does a round in every purge interval, until the replica ends.
+    /// Runs a purge round after each `purge_interval`, until the replica is closed.
     pub(crate) async fn run(self) -> Result<(), Failure> {
         loop {
             let sleep = self.replica.node()?.sleep(self.replica.config.purge_interval);
@@ -43,8 +44,9 @@ impl Janitor {
         }
     }
 
-    /// One round: of each keyspace batch after batch, since deletes may come faster than one batch
-    /// a round; but one alone once the round has taken as long as the time between two.
+    /// Purges the tombstones older than `purge_after`, if this replica is the live voter with the
+    /// lowest id. Each keyspace gets as many batches as it needs, to keep up with deletes. Once the
+    /// round has lasted a `purge_interval`, each remaining keyspace gets only one batch.
     async fn round(&self) -> Result<(), Failure> {
         let mut now = self.replica.node()?.now();
         let until = now.mono + self.replica.config.purge_interval;
@@ -58,7 +60,7 @@ impl Janitor {
                     break;
                 }
                 has_more = tombstones.len() == BATCH_MAX && now.mono < until;
-                // The next round tries again, by what is known then.
+                // After a failure, the next round retries with fresh state.
                 if self.purge(&keyspace, &tombstones).await.is_none() {
                     self.replica.counters().purges_failed += 1;
                     has_more = false;
@@ -69,13 +71,14 @@ impl Janitor {
         Ok(())
     }
 
-    /// Whether this replica votes, and no other live voter has a lower id.
+    /// Returns whether this replica votes, and no other live voter has a lower id.
     fn is_first(&self) -> bool {
         let is_first = |census: &Census<'_>| census.voting().first() == Some(&self.replica.me);
         self.replica.census(is_first).unwrap_or(false)
     }
 
-    /// The oldest tombstones of a keyspace, if they are from `before`.
+    /// Returns up to `BATCH_MAX` of the oldest tombstones of `keyspace` stamped at or before
+    /// `before`.
     fn candidates(&self, keyspace: &str, before: Timestamp) -> Tombstones {
         self.replica.index(keyspace, |index| {
             let oldest = index.oldest_tombstones(BATCH_MAX);
@@ -84,7 +87,9 @@ impl Janitor {
         })
     }
 
-    /// Has all voters confirm under one roster, and then purge.
+    /// Purges one batch in two phases: every voter confirms the tombstones under the same roster,
+    /// and then all remove them. Returns `None` if a voter is absent, a replica of an earlier
+    /// release is live, or a step fails.
     async fn purge(&self, keyspace: &str, tombstones: &Tombstones) -> Option<()> {
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let (replica, state) = (&self.replica, self.replica.state());
@@ -95,8 +100,8 @@ impl Janitor {
         if !replica.census(are_all_there).ok()? {
             return None;
         }
-        // This replica confirms as all others do: it holds them durably, and its later turns are
-        // past them.
+        // This replica confirms like every other voter: it holds the tombstones durably, and its
+        // later messages get later turns.
         if !replica.amend(|state| state.handle_confirm(roster.id(), horizon)).await.ok()? {
             return None;
         }
@@ -112,14 +117,16 @@ impl Janitor {
         self.forget(keyspace, tombstones, &turns).await
     }
 
-    /// Asks one voter, and returns its turn if it holds all tombstones under the roster of `state`.
+    /// Asks the voter `node` to confirm the tombstones, retrying once if the request was stale.
+    /// Returns the voter's turn (message sequence number) if it confirmed under the roster of
+    /// `state`.
     async fn confirm(&self, node: NodeId, message: &Confirm, state: &State) -> Option<ReadTurn> {
         let client = self.replica.node().ok()?.client::<StoreService>(node);
         let (client, badge) = (client.timeout(self.replica.config.timeout), state.badge(true));
         let mut reply = peers::send(&client, message, badge).await.ok()?;
         let ticket = reply.body.stale.as_ref().map(ArchivedTicket::check);
         if let Some(ticket) = ticket {
-            // The same tombstones: one that was purged meanwhile brings nothing back.
+            // Resend the same tombstones: even one that was purged meanwhile cannot revive a key.
             let origin = self.replica.origin(Some(ticket)).ok()?;
             reply =
                 peers::send(&client, &Confirm { origin, ..message.clone() }, badge).await.ok()?;
@@ -129,8 +136,9 @@ impl Janitor {
         (counts && reply.body.is_held).then(|| reply.body.origin.turn.of_answer())
     }
 
-    /// All have confirmed: this replica forgets, and so does every other that hears of it. One that
-    /// does not is asked again when its tombstone has come back by an exchange.
+    /// Tells all voters to remove the confirmed `tombstones`, and then removes them locally.
+    /// Returns `None` if any voter failed. An exchange later brings that voter's tombstones back
+    /// here, and they are purged again.
     async fn forget(
         &self,
         keyspace: &str,

@@ -1,4 +1,5 @@
-//! What replicas do with each other: answer, replicate, compare, purge and agree on the roster.
+//! The protocols between replicas: serving requests, replicating writes, comparing contents,
+//! purging tombstones and agreeing on the roster.
 
 mod acceptor;
 pub(crate) mod departure;

@@ -1,4 +1,5 @@
-//! How other replicas are called and greeted.
+//! Client-side helpers for calling other replicas, and for exchanging ledgers and rosters with
+//! them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +15,14 @@ use crate::roster::Roster;
 use crate::roster::badge::{self, Badge};
 use crate::roster::ledger::{self, Statement};
 
-/// How a replica refuses a call of a node that is no replica as far as it knows.
+/// The error message with which a replica refuses a caller that it does not know as a replica.
 pub(crate) const NOT_A_REPLICA: &str = "the caller is not a replica in the membership of this node";
 
-/// How long a caller waits before it asks again whether it is known as a replica.
+/// The delay before retrying a call that was refused with `NOT_A_REPLICA`.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
-/// Calls a replica with the badge that the local one had before it read what the message holds.
+/// Sends `message` to a replica, with `badge` (the local phase and roster id) in a header. The
+/// badge must have been taken before the message's documents were read.
 pub(crate) async fn send<M>(
     client: &Client<StoreService>,
     message: &M,
@@ -38,8 +40,9 @@ where
         .await
 }
 
-/// A replica that has just started is not known to all others yet: it asks again until it is, or
-/// until the deadline of the call.
+/// Calls `ask`, and retries while the peer refuses with `NOT_A_REPLICA`: gossip may not have told
+/// the peer about a newly started replica yet. Any other result ends the retries, including the
+/// call's own timeout.
 pub(crate) async fn until_admitted<T, F>(
     replica: &Replica,
     ask: impl Fn() -> F,
@@ -58,9 +61,10 @@ where
     }
 }
 
-/// Swaps statements with `peer`, and rosters if they differ.
+/// Exchanges ledgers (records of replicas and purges) with `peer`, by the deadline `until`. If
+/// their rosters differ, both adopt the newer one.
 pub(crate) async fn hail(replica: &Replica, peer: NodeId, until: Instant) -> Result<(), Status> {
-    // Whoever waits for an answer must not keep the node.
+    // Keep only the client, so that waiting for the reply does not keep the node alive.
     let client = replica.node()?.client::<StoreService>(peer).until(until);
     let (_, _, badge) = until_admitted(replica, || ask_roots(replica, &client)).await?;
     if badge.holds(replica.state().roster().id()) {
@@ -70,7 +74,8 @@ pub(crate) async fn hail(replica: &Replica, peer: NodeId, until: Instant) -> Res
     }
 }
 
-/// Makes this replica's statement to a peer. Returns the answer, with its statement and badge.
+/// Sends the local ledger to a peer in a `Roots` request, and records the peer's ledger. Returns
+/// the reply with the peer's root hashes, the validated ledger, and the peer's badge.
 pub(crate) async fn ask_roots(
     replica: &Replica,
     client: &Client<StoreService>,
@@ -85,12 +90,13 @@ pub(crate) async fn ask_roots(
     Ok((reply, statement, badge))
 }
 
-/// Has this replica and `peer` adopt the newer of their rosters.
+/// Exchanges rosters with `peer`, so that both adopt the newer one. `until` is the deadline.
 pub(crate) async fn greet(replica: &Replica, peer: NodeId, until: Instant) -> Result<(), Status> {
     agree(replica, peer, replica.state().roster(), &Motion::Greet, until).await.map(drop)
 }
 
-/// Puts a motion to `peer` under `roster`, and returns its vote and badge.
+/// Sends `roster` and the Paxos request `motion` to `peer`, and adopts the peer's roster if it is
+/// newer. Returns the peer's vote and badge (its phase and roster id).
 pub(crate) async fn agree(
     replica: &Replica,
     peer: NodeId,
@@ -106,7 +112,8 @@ pub(crate) async fn agree(
     replica.adopt(&theirs).await?;
     replica.hear(peer, badge, None)?;
     if replica.is_joining() && !reply.body.away.is_empty() {
-        // With new ids at each deployment, no replica would otherwise see a dead one for long.
+        // Adopt the peer's earlier absence times. If each deployment uses new ids, no replica might
+        // otherwise live long enough to remove a dead voter.
         let away = reply.body.away.iter().take(ROSTER_MAX);
         let away: Vec<(NodeId, WallTime)> =
             away.map(|it| (NodeId::new(it.0.to_native()), it.1.reading())).collect();
@@ -120,7 +127,7 @@ pub(crate) async fn agree(
     Ok((vote, badge))
 }
 
-/// Returns the error of a call whose header had no room.
+/// Converts a failure to add a header into an `Internal` status.
 pub(crate) fn unsent(error: HeadersError) -> Status {
     Status::new(Code::Internal, error.to_string())
 }

@@ -1,5 +1,5 @@
-//! [`Proposer`]: founds the roster, and has the voters agree on each change (docs/protocol.md
-//! §6.8.3, §6.8.7).
+//! [`Proposer`]: creates the first roster, and proposes each change to the voters by Paxos
+//! (docs/protocol.md §6.8.3, §6.8.7).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,29 +18,30 @@ use crate::replica::wire::{Motion, Vote};
 use crate::roster::changes::Intent;
 use crate::roster::{Change, Lineage, Roster, RosterId};
 
-/// The longest pause after the first failed ballot, beside twice the time that the ballot took. It
-/// doubles with each further failure.
+/// The upper bound of the random back-off after the first failed ballot. It doubles with each
+/// further failure. Twice the duration of the ballot is added to it.
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
 
 /// The longest pause after any failed ballot.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// A ballot is at most so far past the last one. Random steps make ties between proposers rare.
+/// The largest random step from the highest known ballot number to a new one. Random steps make
+/// ties between proposers rare.
 const BALLOT_STEP_MAX: u64 = 16;
 
-/// How long new replicas with seeds wait before they found a store. A seed that is new too may
-/// answer before one that has the store.
+/// How long new replicas with seeds wait before they create a first roster. A seed that is also new
+/// may answer before a seed that already has the store.
 const FOUNDING_WAIT_MAX: Duration = Duration::from_millis(250);
 
 pub(crate) struct Proposer {
     shared: Arc<Shared>,
     rng: Rng,
-    /// The roster that the next two fields belong to.
+    /// The roster to which `ballot` and `failures` apply. They are reset when the roster changes.
     under: RosterId,
-    /// The greatest ballot that is known.
+    /// The highest Paxos ballot number that this proposer has used or seen.
     ballot: u64,
     failures: u32,
-    /// When the replica first found that it may found a new store.
+    /// The time at which the replica began its delay before creating a first roster.
     founds_since: Option<Instant>,
 }
 
@@ -49,7 +50,7 @@ impl Proposer {
         Self { shared, rng, under: RosterId::default(), ballot: 0, failures: 0, founds_since: None }
     }
 
-    /// Runs until the store is closed.
+    /// Creates the roster and proposes changes to it as they become due, until the store is closed.
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
         let shared = self.shared.clone();
         shared.survey.ask().await?;
@@ -66,13 +67,14 @@ impl Proposer {
         }
     }
 
-    /// Does what is due. Returns until when it waits for news then, if it does.
+    /// Creates the roster or runs one ballot, if either is due. Returns the time until which to
+    /// wait for a state change before the next step, or `None` to continue at once.
     async fn step(&mut self) -> Result<Option<Instant>, Failure> {
         let shared = self.shared.clone();
         let (replica, intent) = (&shared.replica, shared.intent());
         let now = replica.node()?.now();
         let idle = Some(now.mono + UPKEEP_EVERY);
-        // Who is absent is not known before the node has found the cluster.
+        // The node cannot tell which voters are absent before it has found the cluster.
         if intent == Intent::Stay && !shared.survey.has_found_cluster()? {
             return Ok(idle);
         }
@@ -99,13 +101,15 @@ impl Proposer {
         Ok(None)
     }
 
-    /// Founds a roster, unless it has to wait for that.
+    /// Creates and adopts a new roster without a ballot, with the random origin `drawn`. Returns
+    /// `None` on success, or the time at which to try again if it must wait.
     async fn found(&mut self, drawn: Lineage) -> Result<Option<Instant>, Failure> {
         let (replica, survey) = (&self.shared.replica, &self.shared.survey);
         survey.ask().await?;
         let (now, has_seeds) = replica.node().map(|it| (it.now().mono, !it.seeds().is_empty()))?;
         let (roster, is_alone) = replica.census(|it| (it.founding(drawn), it.is_alone()))?;
-        // An emptied replica that finds the others late should have no roster of its own by then.
+        // A lone, unused replica creates no roster: it may be an emptied one that finds the others
+        // late.
         let is_unused = is_alone && replica.is_empty() && !self.shared.is_roster_wanted();
         let Some(roster) = roster.filter(|_| !is_unused || !replica.is_joining()) else {
             return Ok(Some(now + UPKEEP_EVERY));
@@ -121,7 +125,8 @@ impl Proposer {
         replica.adopt(&roster).await.map(|()| None)
     }
 
-    /// Runs one ballot, and returns the roster that it has chosen. That may be an earlier proposal.
+    /// Runs one Paxos ballot for `next`, which removes the voter `removes`, if any. Returns the
+    /// chosen roster, which may be an earlier accepted proposal, or `None` if the ballot failed.
     async fn propose(
         &mut self,
         removes: Option<NodeId>,
@@ -140,7 +145,8 @@ impl Proposer {
         Ok(votes.map(|_| next))
     }
 
-    /// Puts a motion to the live voters, and returns the votes that carry it, if enough do.
+    /// Sends `motion` to the live voters, and returns the granted votes as soon as they are enough.
+    /// Returns `None` if too few grant it, a competing ballot is seen, or the roster changes.
     async fn poll(&mut self, motion: Motion) -> Result<Option<Vec<Vote>>, Failure> {
         let (shared, state, motion) = (&*self.shared, self.shared.replica.state(), &motion);
         let (replica, roster) = (&shared.replica, state.roster());
@@ -180,7 +186,8 @@ impl Proposer {
         }
     }
 
-    /// Pauses at random, so that one of several proposers gets through. A new roster ends it.
+    /// Sleeps for a random, growing time after a failed ballot that started at `begun`, so that one
+    /// of several proposers can win. Wakes early if the roster changes.
     async fn back_off(&mut self, begun: Instant) -> Result<(), Failure> {
         let now = self.shared.replica.node()?.now().mono;
         let longest = PAUSE_FIRST * (1 << self.failures.min(8)) + 2 * now.since(begun);

@@ -1,5 +1,5 @@
-//! [`Readiness`]: with which voters a replica has compared itself, and what follows from that
-//! (docs/protocol.md §6.3.10, §6.8.3, §6.8.5).
+//! [`Readiness`]: tracks the voters with which a replica has synchronized, to decide when it may
+//! vote and when it is ready (docs/protocol.md §6.3.10, §6.8.3, §6.8.5).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -19,14 +19,16 @@ pub(crate) struct Readiness {
     progress: Mutex<Progress>,
 }
 
-/// What this run has done. Each part holds only for the roster that it names.
+/// The replica's catch-up progress since it started. Each item is valid only under the roster that
+/// it names.
 #[derive(Default)]
 struct Progress {
-    /// The voters with which an exchange has compared everything, and the roster that they held.
+    /// The voters with which a full exchange has completed, each with the roster in force then.
     compared: BTreeMap<NodeId, RosterId>,
-    /// The roster under which the replica has cleansed itself.
+    /// The roster under which the replica has dropped the documents that were purged in its
+    /// absence.
     cleansed: Option<RosterId>,
-    /// The roster under which it is asked to accept a proposal.
+    /// The roster under which the replica was last asked to vote on a change, and so must catch up.
     asked: Option<RosterId>,
 }
 
@@ -35,7 +37,8 @@ impl Readiness {
         Self { replica, survey, progress: Mutex::default() }
     }
 
-    /// Notes that an exchange has compared everything with a voter that held `roster`.
+    /// Records that a full exchange with the voter `peer` has completed under `roster`, and wakes
+    /// waiting tasks.
     pub(crate) fn note_compared(&self, peer: NodeId, roster: RosterId) {
         let mut progress = lock(&self.progress);
         progress.compared.retain(|_, under| *under >= roster);
@@ -44,32 +47,36 @@ impl Readiness {
         self.replica.stir();
     }
 
-    /// Notes a cleansing. It may have dropped documents that earlier exchanges brought.
+    /// Records that the replica has dropped its outdated documents under `roster`. Earlier
+    /// exchanges no longer count, because documents that they brought may have been dropped too.
     pub(crate) fn note_cleansed(&self, roster: RosterId) {
         let mut progress = lock(&self.progress);
         progress.compared.clear();
         progress.cleansed = Some(roster);
     }
 
-    /// Has the replica catch up under `roster`, so that it may accept a proposal.
+    /// Records that a ballot under `roster` has begun. This triggers the exchanges that the replica
+    /// needs before it may accept the proposal.
     pub(crate) fn note_asked(&self, roster: RosterId) {
         lock(&self.progress).asked = Some(roster);
         self.replica.stir();
     }
 
-    /// Returns the voters that this replica has compared itself with under its roster.
+    /// Returns the voters with which a full exchange has completed under the roster of `state`.
     pub(crate) fn compared(&self, state: &State) -> BTreeSet<NodeId> {
         let (progress, roster) = (lock(&self.progress), state.roster().id());
         progress.compared.iter().filter(|(_, under)| **under == roster).map(|(id, _)| *id).collect()
     }
 
-    /// Returns whether the replica is in the roster, and has yet to cleanse itself.
+    /// Returns whether the replica is in the roster but still joining, and has yet to drop the
+    /// documents that were purged in its absence.
     pub(crate) fn must_cleanse(&self, state: &State) -> bool {
         let is_done = || lock(&self.progress).cleansed == Some(state.roster().id());
         state.join.is_joining && state.is_seated() && !(is_done() && state.ledger.is_cleansed())
     }
 
-    /// Returns the live voters with which an exchange would help.
+    /// Returns the live voters with which the replica still needs an exchange in order to join, to
+    /// become ready, or to accept a proposed roster.
     pub(crate) fn wanted(&self) -> Vec<NodeId> {
         let wanted = self.replica.census(|census| {
             let (state, mut compared) = (census.state, self.compared(census.state));
@@ -89,7 +96,8 @@ impl Readiness {
         wanted.unwrap_or_default()
     }
 
-    /// Notes whether the replica is ready, as far as that needs no write.
+    /// Marks the replica as ready if it has synchronized with a majority of the voters, or is known
+    /// to be the only replica. Writes nothing to the storage.
     pub(crate) fn check(&self) {
         if self.replica.is_ready() {
             return;
@@ -103,8 +111,8 @@ impl Readiness {
         }
     }
 
-    /// Makes the replica a voter if it has cleansed itself and caught up, and then checks whether
-    /// it is ready.
+    /// Ends the joining phase if the replica is in the roster, has dropped its outdated documents
+    /// and has caught up. Then marks the replica as ready if it qualifies.
     pub(crate) async fn advance(&self) -> Result<(), Failure> {
         let may_vote = |state: &State| {
             let has_compared = |census: &Census<'_>| {

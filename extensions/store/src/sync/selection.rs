@@ -17,7 +17,8 @@ use crate::roster::badge::Badge;
 use crate::roster::count::Counted;
 use crate::roster::state::State;
 
-/// Why an answer does not count. The next plan leaves its sender out, or has the newer roster.
+/// The error message for an answer that does not count for the consistency level. A retry leaves
+/// the sender out, or uses the newer roster.
 const DOES_NOT_COUNT: &str = "it is joining, or holds another roster";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +27,7 @@ pub(crate) enum Access {
     Write,
 }
 
-/// How one attempt meets a level.
+/// The plan for one attempt at a read or write: which replicas to ask, and which answers count.
 pub(crate) struct Plan {
     pub(crate) quota: Quota,
     pub(crate) counted: Counted,
@@ -35,7 +36,8 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Returns whether the local replica has another roster or phase by now.
+    /// Returns whether the plan is outdated, because the local roster or voting status has changed
+    /// since it was made. A plan for which every answer counts is never outdated.
     pub(crate) fn is_void(&self, replica: &Replica) -> bool {
         self.counted != Counted::Copies && {
             let (then, now) = (&self.state, replica.state());
@@ -43,7 +45,8 @@ impl Plan {
         }
     }
 
-    /// Returns whether another attempt may succeed after these failures.
+    /// Returns whether a retry with a new plan may succeed: this plan is outdated, or an answer was
+    /// rejected because its sender is joining or holds another roster.
     pub(crate) fn is_worth_repeating(
         &self,
         replica: &Replica,
@@ -52,15 +55,17 @@ impl Plan {
         self.is_void(replica) || failures.iter().any(|(_, status)| status.message == DOES_NOT_COUNT)
     }
 
-    /// Returns the error of an attempt that has too few answers.
+    /// Builds the error for an attempt with too few answers. The numbers include the local replica
+    /// if its answer counts.
     pub(crate) fn too_few<T>(&self, gathered: Gathered<T>) -> TooFew {
         let own = usize::from(self.counted != Counted::Voters || self.state.is_voting());
         let (answered, needed) = (gathered.met + own, self.quota.needed() + own);
         TooFew { answered, needed, failures: gathered.failures }
     }
 
-    /// Checks that the answer of `peer` counts (docs/protocol.md §6.8.2). If it does not, both
-    /// replicas have the newer roster when this returns.
+    /// Checks by its badge that the answer of `peer` counts for the consistency level
+    /// (docs/protocol.md §6.8.2). If it does not and the rosters differ, both replicas adopt the
+    /// newer roster before the error is returned.
     pub(crate) async fn check(
         &self,
         replica: &Arc<Replica>,
@@ -78,7 +83,7 @@ impl Plan {
         }
         replica.hear(peer, badge, None)?;
         if !badge.holds(roster.id()) {
-            // In a task: it locks the state, and the user may stop polling this future.
+            // Run in a node task: this locks the state, and the user may stop polling this future.
             let own = replica.clone();
             replica.to_the_end(async move { peers::greet(&own, peer, until).await }).await??;
         }
@@ -86,17 +91,19 @@ impl Plan {
     }
 }
 
-/// Selects among replicas by the node's selector.
+/// Chooses the replicas that a read or write asks, using the node's selector.
 #[derive(Default)]
 pub(crate) struct Selection {
-    /// Of the latest view that somebody selected from: whose turn it is goes on from view to view.
+    /// The cached topology of the replicas in the latest membership view. The next topology is
+    /// derived from it, so the selector's rotation continues across views.
     topology: Mutex<Option<Arc<Topology>>>,
-    /// The missing replicas that the log has named last.
+    /// The missing replicas that were last logged, kept to avoid repeating the warning.
     reported: Mutex<Vec<NodeId>>,
 }
 
 impl Selection {
-    /// Returns who is asked for a level, and how many must answer.
+    /// Plans which replicas to ask for `level`, suspects last, and how many must answer. Fails if
+    /// too few replicas are live.
     pub(crate) fn plan(
         &self,
         replica: &Replica,
@@ -106,7 +113,7 @@ impl Selection {
     ) -> Result<Plan, SelectError> {
         let state = replica.state();
         let local = |state| Ok(Plan { quota: Quota::default(), counted: Counted::Copies, state });
-        // If the store was closed meanwhile, whatever follows says so.
+        // If the store was closed meanwhile, the operation's next step returns that error.
         if level == Consistency::None || replica.node().is_err() {
             return local(state);
         }
@@ -131,7 +138,8 @@ impl Selection {
         Ok(Plan { quota: Quota { needs, order }, counted, state })
     }
 
-    /// Logs who is missing when a level has too few replicas: once, until others are.
+    /// Logs the missing voters after an operation found too few replicas, unless the same list was
+    /// logged last time.
     pub(crate) fn report(&self, replica: &Replica) {
         let Ok(missing) = replica.census(|census| census.missing()) else { return };
         if std::mem::replace(&mut *lock(&self.reported), missing.clone()) == missing {
@@ -170,7 +178,8 @@ impl Selection {
     }
 }
 
-/// Returns all live replicas: first those that the node's selector picks.
+/// Returns the other live replicas, beginning with those that the node's selector picks for
+/// `level`.
 fn picked_first(
     topology: &Topology,
     node: &Node,

@@ -1,4 +1,4 @@
-//! [`StoreService`]: what a replica answers others.
+//! [`StoreService`]: the handlers for requests from other replicas.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use crate::sync::acceptor;
 use crate::sync::peers::{NOT_A_REPLICA, unsent};
 use crate::sync::shared::Shared;
 
-/// The service under which replicas find each other.
+/// The RPC service that handles requests from other replicas.
 pub(crate) struct StoreService {
     replica: Arc<Replica>,
     shared: Arc<Shared>,
@@ -47,12 +47,12 @@ impl StoreService {
         Self { replica: shared.replica.clone(), shared }
     }
 
-    /// Refuses callers that are no replicas by what this node's membership holds (docs/protocol.md
-    /// §6.6.1).
+    /// Refuses a caller that the local member table does not list as a replica (docs/protocol.md
+    /// §6.6.1). Otherwise returns the timestamp bounds for validating the request.
     fn admit(&self, cx: &Context) -> Result<Bounds, Status> {
         let node = self.replica.node()?;
         let caller = cx.caller();
-        // A guest may call itself by a member's id.
+        // A guest (a caller that is not a member) can claim a member's id.
         let is_replica = node.members().get(caller.id).is_some_and(members::is_replica);
         if caller.is_guest || !is_replica {
             self.replica.counters().strangers += 1;
@@ -61,12 +61,12 @@ impl StoreService {
         Ok(Bounds::at(node.now().wall))
     }
 
-    /// Admits a question about what this replica holds. The answer has the badge from before
-    /// anything is looked up (docs/protocol.md §6.8.2).
+    /// Checks the caller of a read-only request like `admit`, and sets the local badge (phase and
+    /// roster id) on the reply before any data is read (docs/protocol.md §6.8.2).
     fn admit_question(&self, cx: &Context) -> Result<Bounds, Status> {
         let bounds = self.admit(cx)?;
         if self.show_badge(cx)?.is_joining() {
-            // 0.1.2 reads only this header.
+            // Release 0.1.2 reads only this header.
             cx.set_header(ledger::HEADER, b"j").map_err(unsent)?;
         }
         Ok(bounds)
@@ -78,7 +78,8 @@ impl StoreService {
         Ok(badge)
     }
 
-    /// Returns the statement for an answer, and sets the headers that go with it.
+    /// Returns the local ledger in wire form for a reply, and sets the reply's headers `roster` and
+    /// `store`.
     fn state(&self, cx: &Context) -> Result<LedgerClaim, Status> {
         self.show_badge(cx)?;
         let (statement, header) = self.replica.statement()?;
@@ -103,7 +104,8 @@ impl Handler<Replicate> for StoreService {
         let keyspace = self.replica.checked(wire::keyspace(&given.keyspace))?;
         let documents = self.replica.checked(wire::documents(&given.documents, &bounds))?;
         let taken = self.replica.take(self.sender(cx, &given.origin)?, keyspace, documents).await?;
-        // After the documents are stored: whoever catches up under a later roster finds them.
+        // Take the badge after storing, so that a replica that catches up under a later roster
+        // finds the documents.
         self.show_badge(cx)?;
         Ok(taken)
     }
@@ -128,7 +130,7 @@ impl Handler<Read> for StoreService {
         }
         let keys: Vec<Key> = newer.iter().map(|(_, key)| key.clone()).collect();
         let got = self.replica.get_some(keyspace, &keys).await.map_err(storage_failed)?;
-        // The first one that did not fit, and all after it, are not answered.
+        // The reply covers only the keys before the first document that did not fit.
         let answered = newer.get(got.len()).map_or(count(questions.len()), |(at, _)| *at);
         older.retain(|at| *at < answered);
         Ok(ReadReply { origin, answered, newer: Doc::all_of(&got), older })
@@ -218,7 +220,8 @@ impl Handler<Scan> for StoreService {
 }
 
 impl StoreService {
-    /// Fills an answer with the documents after `last`. Returns its last key if more may follow.
+    /// Appends one page of the documents after the key `last` to `documents`, in key order. Returns
+    /// the page's last key if more may follow, and `None` at the end of the keyspace.
     async fn scan(
         &self,
         keyspace: &str,
@@ -255,20 +258,21 @@ impl Handler<Confirm> for StoreService {
         let documents =
             tombstones.into_iter().map(|(key, version)| (key, Document { version, value: None }));
         let taken = self.replica.take(sender, keyspace, documents.collect()).await?;
-        // A floor in the future would take the writes of this node there.
+        // Refuse recent tombstones: a floor in the future would push local write timestamps there.
         let is_held = matches!(taken, ReplicateReply::Kept { .. })
             && horizon <= self.replica.purged_before()?
             && self.confirm(sender, horizon).await?;
         let stale = if let ReplicateReply::Stale { ticket } = taken { Some(ticket) } else { None };
-        // After all that: what is sent from now on is past these tombstones.
+        // Take the turn last, so that messages with later turns reflect these tombstones.
         let origin = self.replica.origin(None)?;
         Ok(Confirmed { is_held, stale, origin, roster: self.state(cx)? })
     }
 }
 
 impl StoreService {
-    /// Raises the floor for a purge, if the janitor votes under the same roster as this replica
-    /// (docs/protocol.md §6.5.3).
+    /// Confirms a purge by raising the floor (the greatest purged timestamp) to `horizon`, and
+    /// returns whether it did. The sender `janitor` and this replica must vote in the same roster,
+    /// and no replica of an earlier release may be live (docs/protocol.md §6.5.3).
     async fn confirm(&self, janitor: Sender, horizon: Timestamp) -> Result<bool, Failure> {
         let Some(holder) = janitor.badge.holder else { return Ok(false) };
         let may_ask = self.replica.census(|census| {
@@ -316,7 +320,8 @@ impl Handler<Purge> for StoreService {
         }
         let before = self.replica.purged_before()?;
         if tombstones.iter().any(|(_, version)| version.stamp > before) {
-            // This clock may have been set back since it confirmed: that is no fault of the sender.
+            // Not counted as a refusal: the local clock may have been set back since the
+            // confirmation.
             return Err(Invalid("the age of a tombstone").into());
         }
         let _count = self.replica.purge(keyspace, tombstones, turns).await?;

@@ -1,4 +1,4 @@
-//! [`Shared`]: what the handles of a store and its tasks share.
+//! [`Shared`]: the state shared by a store's handles and background tasks.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,10 +23,11 @@ use crate::roster::census::Census;
 use crate::roster::changes::Intent;
 use crate::roster::count::Counted;
 
-/// How often a replica looks at what no event reports: its own metadata, and times that run out.
+/// The interval at which a replica checks for changes that no event reports: to its own metadata,
+/// and expired deadlines.
 pub(crate) const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 
-/// What the handles of a store and its tasks share.
+/// The state shared by a store's handles and background tasks.
 pub(crate) struct Shared {
     pub(crate) replica: Arc<Replica>,
     pub(crate) spread: Arc<Spread>,
@@ -34,13 +35,14 @@ pub(crate) struct Shared {
     pub(crate) selection: Selection,
     pub(crate) patience: Patience,
     pub(crate) readiness: Readiness,
-    /// Where the exchanges go on that have stopped halfway.
+    /// The resume point of each peer's interrupted exchange.
     pub(crate) walks: Mutex<BTreeMap<NodeId, Walk>>,
-    /// Held by the one exchange that moves documents while the replica catches up.
+    /// The lock that limits the replica to one transferring exchange at a time while it catches up.
     pub(crate) catching_up: tokio::sync::Mutex<()>,
     pub(crate) survey: Arc<Survey>,
     intent: Mutex<Intent>,
-    /// Whether a write has needed a roster. Until then a lone replica founds none.
+    /// Whether a write has needed a roster. Until then, a new, empty replica that is alone creates
+    /// none.
     is_roster_wanted: AtomicBool,
 }
 
@@ -76,8 +78,9 @@ impl Shared {
         self.is_roster_wanted.load(Ordering::Relaxed)
     }
 
-    /// Returns who is asked for a level. It waits soon after the start, and while the roster is
-    /// about to change, but not past `until` (docs/protocol.md §6.3.8).
+    /// Plans which replicas a read or write at `level` asks. Shortly after the start, or while the
+    /// roster is about to change, waits up to `until` for enough replicas instead of failing
+    /// (docs/protocol.md §6.3.8).
     pub(crate) async fn plan(
         &self,
         node: &Node,
@@ -85,7 +88,7 @@ impl Shared {
         until: Instant,
     ) -> Result<Plan, SelectError> {
         let (replica, counts) = (&self.replica, Counted::of(level) != Counted::Copies);
-        // Boxed, since it is rare and would make the future of every read and write larger.
+        // The waits are boxed: they are rare, and would enlarge the future of every read and write.
         let is_unsure = counts && self.is_starting(node.now().mono) && self.is_unsure(level);
         if is_unsure {
             let _closed = Box::pin(self.survey.ask()).await;
@@ -115,31 +118,35 @@ impl Shared {
         }
     }
 
-    /// Returns whether a level depends on replicas that this one may not have heard of yet.
+    /// Returns whether `level` depends on replicas that this one may not have discovered yet: for
+    /// `All`, without a roster, or while a replica of an earlier release is live.
     fn is_unsure(&self, level: Consistency) -> bool {
         let lacks_roster =
             |census: &Census<'_>| !census.roster().exists() || census.has_old_peers();
         level == Consistency::All || self.replica.census(lacks_roster).unwrap_or(false)
     }
 
-    /// Whether the replica is within its first `timeout`, in which it waits for what it lacks.
+    /// Returns whether the replica started less than one `timeout` ago. In that period, operations
+    /// wait for missing replicas instead of failing.
     pub(crate) fn is_starting(&self, now: Instant) -> bool {
         now < self.survey.until
     }
 
-    /// Waits until the replica is stirred, its first `timeout` ends, or it is `until`.
+    /// Waits until `stirred` reports a state change, the startup period ends, or `until` is
+    /// reached.
     pub(crate) async fn pause(&self, stirred: Notified<'_>, until: Instant) -> Result<(), Failure> {
         let node = self.replica.node()?;
         let is_starting = self.is_starting(node.now().mono);
         let sleep =
             node.sleep_until(if is_starting { until.min(self.survey.until) } else { until });
-        // Whoever waits must not keep the node.
+        // Drop the handle, so that waiting does not keep the node alive.
         drop(node);
         or(stirred, sleep).await;
         Ok(())
     }
 
-    /// Waits until `outcome` finds one in the census, and returns it; `None` at `until`.
+    /// Calls `outcome` with the census (saved state and live replicas) after each change, until it
+    /// returns `Some`. Returns that value, or `None` at the deadline `until`.
     pub(crate) async fn wait_for<T>(
         &self,
         until: Instant,

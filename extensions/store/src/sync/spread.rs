@@ -1,4 +1,5 @@
-//! [`Spread`]: writes on their way to replicas that nobody waits for (docs/protocol.md §6.3.3).
+//! [`Spread`]: background replication of writes to the replicas that the writer does not wait for
+//! (docs/protocol.md §6.3.3).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -15,24 +16,26 @@ use crate::replica::{Failure, Replica};
 use crate::sync::peers;
 use crate::sync::service::StoreService;
 
-/// A queue of keys for each replica, and who wants an exchange soon.
+/// The background replication state: a queue of keys to send to each peer, and the peers with which
+/// an exchange (a full comparison) is requested.
 pub(crate) struct Spread {
     queues: Mutex<BTreeMap<NodeId, Queue>>,
     timeout: Duration,
-    /// Rings for an exchange. One that rings already is enough.
+    /// Wakes the task that starts exchanges. The channel holds one signal, so wake-ups coalesce.
     bell: Sender<()>,
     due: Mutex<Due>,
 }
 
-/// Who wants an exchange. They take turns: one that fails is due again at once.
+/// The peers with which an exchange is requested. They are served round-robin after `last`, because
+/// a peer whose exchange fails can be requested again at once.
 #[derive(Default)]
 struct Due {
     peers: BTreeSet<NodeId>,
     last: Option<NodeId>,
 }
 
-/// Keys that a replica is to be sent; what is sent is what is stored then. A queue is there while a
-/// task works on it.
+/// The keyspaces and keys waiting to be sent to one peer. Their documents are read at the time of
+/// sending. A queue exists only while a task drains it.
 type Queue = BTreeSet<(Arc<str>, Key)>;
 
 impl Spread {
@@ -41,7 +44,8 @@ impl Spread {
         (Self { queues: Mutex::default(), timeout, bell, due: Mutex::default() }, rings)
     }
 
-    /// Sends these keys to `peer`, soon.
+    /// Queues `keys` for background replication to `peer`, and starts a sending task if none runs.
+    /// Keys beyond `QUEUE_MAX` are dropped, and an exchange is requested to repair them.
     pub(crate) fn push(
         self: &Arc<Self>,
         replica: &Arc<Replica>,
@@ -75,7 +79,8 @@ impl Spread {
         }
     }
 
-    /// What was not sent is left to an exchange.
+    /// Counts `count` keys as dropped from background replication, and requests an exchange with
+    /// `peer` to repair them. Does nothing if `count` is 0.
     fn shed(&self, replica: &Replica, peer: NodeId, count: usize) {
         if count > 0 {
             replica.counters().shed += count as u64;
@@ -83,28 +88,29 @@ impl Spread {
         }
     }
 
-    /// Asks for an exchange with `peer`.
+    /// Requests an exchange (a full comparison and repair) with `peer` soon.
     pub(crate) fn ring(&self, peer: NodeId) {
         lock(&self.due).peers.insert(peer);
         self.wake();
     }
 
-    /// Has whoever begins exchanges look at what is due.
+    /// Wakes the task that starts exchanges, so that it checks for requested ones.
     pub(crate) fn wake(&self) {
         let _rings_already = self.bell.try_send(());
     }
 
-    /// Whether somebody wants an exchange with `peer`.
+    /// Returns whether an exchange with `peer` is requested and has not started yet.
     pub(crate) fn is_rung(&self, peer: NodeId) -> bool {
         lock(&self.due).peers.contains(&peer)
     }
 
-    /// Whether somebody wants an exchange with a replica other than `running`.
+    /// Returns whether an exchange is requested with any peer that is not in `running`.
     pub(crate) fn is_due(&self, running: &BTreeSet<NodeId>) -> bool {
         lock(&self.due).peers.iter().any(|peer| !running.contains(peer))
     }
 
-    /// A replica other than `running` with which somebody wants an exchange; it is due no more.
+    /// Removes and returns the next peer with which an exchange is requested, round-robin, skipping
+    /// the peers in `running`.
     pub(crate) fn next_due(&self, running: &BTreeSet<NodeId>) -> Option<NodeId> {
         let mut due = lock(&self.due);
         let idle = || due.peers.iter().copied().filter(|peer| !running.contains(peer));
@@ -114,7 +120,8 @@ impl Spread {
         Some(next)
     }
 
-    /// Sends batch after batch until nothing waits, or one could not be sent.
+    /// Sends the queue of `peer` in batches until it is empty. If a batch fails, drops the queue
+    /// and requests an exchange instead.
     async fn work(&self, replica: &Replica, peer: NodeId) {
         while let Some((keyspace, keys)) = self.next_batch(peer) {
             let count = keys.len();
@@ -128,7 +135,8 @@ impl Spread {
         }
     }
 
-    /// Keys of one keyspace; `None` if nothing waits, and the queue is gone then.
+    /// Takes up to `BATCH_MAX` keys of one keyspace from the queue of `peer`. If the queue is
+    /// empty, removes it and returns `None`.
     fn next_batch(&self, peer: NodeId) -> Option<(Arc<str>, Vec<Key>)> {
         let mut queues = lock(&self.queues);
         let keys = queues.get_mut(&peer)?;
@@ -158,14 +166,14 @@ impl Spread {
             let documents = replica.docs(&got)?;
             let message = Replicate { origin, keyspace: keyspace.to_owned(), documents };
             let client = node.client::<StoreService>(peer).timeout(self.timeout);
-            // Whoever waits on a connection for the answer must not keep the node.
+            // Drop the handle, so that waiting for the reply does not keep the node alive.
             drop(node);
             match *peers::send(&client, &message, badge).await?.body {
                 ArchivedReplicateReply::Kept { .. } => {
                     keys.drain(..got.len());
                     is_again = false;
                 }
-                // A purge came between: once more with what is held now.
+                // A purge happened meanwhile. Read the documents again, and retry once.
                 ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
                     (is_again, ticket) = (true, Some(given.check()));
                 }
@@ -180,8 +188,8 @@ impl Spread {
 mod tests {
     use super::*;
 
-    /// docs/protocol.md §6.4.3: a replica whose exchanges fail is due again at once, and holds up
-    /// no other one.
+    /// A peer whose exchanges fail is requested again at once, but must not starve other peers
+    /// (docs/protocol.md §6.4.3).
     #[test]
     fn those_that_are_due_take_turns() {
         let (spread, _rings) = Spread::new(Duration::ZERO);

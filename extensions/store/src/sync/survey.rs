@@ -1,5 +1,5 @@
-//! [`Survey`]: a replica that has just started asks the members who has a store, because gossip
-//! may not have said so yet (docs/protocol.md §6.3.8).
+//! [`Survey`]: a newly started replica asks every member whether it runs a store, because gossip
+//! may not have delivered that metadata yet (docs/protocol.md §6.3.8).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,16 +12,17 @@ use futures_util::future::join_all;
 use super::peers;
 use crate::replica::{Failure, Replica, members};
 
-/// How soon a replica that has just started looks again whether enough others are known.
+/// The polling interval at which a newly started replica checks whether it knows enough members.
 pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 pub(crate) struct Survey {
     replica: Arc<Replica>,
-    /// The end of the first `timeout`. From then on gossip is trusted.
+    /// The end of the startup period, one `timeout` after the start. From then on, gossip alone
+    /// tells which members are replicas.
     pub(crate) until: Instant,
-    /// The number of rounds that have begun.
+    /// The number of survey rounds that have begun. A round queries all members not yet heard from.
     rounds: AtomicU64,
-    /// Held during a round. All who wait for it share the next one.
+    /// The lock held during a survey round. All callers that wait for it share the next round.
     turn: tokio::sync::Mutex<()>,
     has_asked: AtomicBool,
 }
@@ -32,8 +33,8 @@ impl Survey {
         Self { replica, until, rounds, turn, has_asked }
     }
 
-    /// Waits until the node has found the cluster, and then until every replica that was there at
-    /// the call has been heard. It gives up at the end of the first `timeout`.
+    /// Waits until the node has found the cluster, and then queries every member that has not yet
+    /// reported as a replica. Stops waiting at the end of the startup period (`until`).
     pub(crate) async fn ask(self: &Arc<Self>) -> Result<(), Failure> {
         loop {
             let node = self.replica.node()?;
@@ -50,7 +51,7 @@ impl Survey {
         }
         if !self.unheard()?.is_empty() {
             let (survey, before) = (self.clone(), self.rounds.load(Ordering::Acquire));
-            // In a task: it holds locks, and the user may stop polling this future.
+            // Run in a node task: the round holds locks, and the user may stop polling this future.
             self.replica.to_the_end(async move { survey.round(before).await }).await??;
         }
         if !self.has_asked.swap(true, Ordering::AcqRel) {
@@ -59,20 +60,22 @@ impl Survey {
         Ok(())
     }
 
-    /// Whether the node has found the cluster, looks for none, or waits no longer.
+    /// Returns whether the node sees another member, has no seeds, or is past the startup period.
     pub(crate) fn has_found_cluster(&self) -> Result<bool, Failure> {
         let node = self.replica.node()?;
         Ok(node.now().mono >= self.until || members::has_met_others(&node))
     }
 
-    /// Whether the replica knows of all others that were there when it started, or waits no longer.
+    /// Returns whether the initial discovery of replicas is over: the members were queried and
+    /// every live replica has reported, or the startup period has ended.
     pub(crate) fn is_settled(&self) -> Result<bool, Failure> {
         let node = self.replica.node()?;
         let has_asked = self.has_asked.load(Ordering::Acquire) || node.members().live() == 1;
         Ok(node.now().mono >= self.until || has_asked && self.replica.has_heard_all(&node))
     }
 
-    /// Asks all at once, unless a round has begun since `before` rounds had.
+    /// Queries all members that have not reported as replicas, concurrently. Does nothing if
+    /// another round has begun since the round counter was `before`.
     async fn round(&self, before: u64) -> Result<(), Failure> {
         let _turn = self.turn.lock().await;
         if self.rounds.load(Ordering::Acquire) == before {
@@ -82,7 +85,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Asks a member, and waits until gossip agrees if it has answered as a replica.
+    /// Queries `member`. If it answers as a replica, waits until its gossiped metadata says so too,
+    /// or until the startup period ends.
     async fn hail(&self, member: NodeId) -> Result<(), Status> {
         // A member without a store answers with an error.
         peers::hail(&self.replica, member, self.until).await?;

@@ -1,5 +1,6 @@
-//! What a replica does whenever its census has changed: it saves who is away, greets replicas that
-//! may hold another roster, and asks for the exchanges that it needs (docs/protocol.md §6.8.1).
+//! The maintenance task. Whenever the saved state or the live replicas change, it saves which
+//! voters are absent, contacts replicas that may hold another roster, and requests the exchanges
+//! needed to catch up (docs/protocol.md §6.8.1).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -12,10 +13,12 @@ use super::shared::{Shared, UPKEEP_EVERY};
 use crate::model::lock;
 use crate::replica::Failure;
 
-/// The first pause before a replica is greeted again. It doubles up to [`UPKEEP_EVERY`].
+/// The first delay before retrying to exchange rosters with a peer. It doubles up to
+/// [`UPKEEP_EVERY`].
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 
-/// Runs until the store is closed.
+/// Runs the maintenance loop on every state change and at least every `UPKEEP_EVERY`, until the
+/// store is closed.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     let (replica, greeting) = (&shared.replica, Arc::new(Mutex::new(BTreeSet::new())));
     loop {
@@ -40,7 +43,8 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     }
 }
 
-/// Greets `peer` until each knows the other's roster and phase, or it is no live replica any more.
+/// Contacts `peer`, with back-off, until each side knows the other's roster and phase. Also stops
+/// if the peer is no longer a live replica, or the local roster or phase changes.
 async fn stay_in_touch(shared: &Shared, peer: NodeId) -> Result<(), Failure> {
     let (replica, mut pause) = (&shared.replica, PAUSE_FIRST);
     loop {
@@ -52,7 +56,7 @@ async fn stay_in_touch(shared: &Shared, peer: NodeId) -> Result<(), Failure> {
             true => peers::greet(replica, peer, until).await,
             false => peers::hail(replica, peer, until).await,
         };
-        // Gossip may take a moment to agree with the answer.
+        // The peer's gossiped metadata may lag behind its reply.
         let until = replica.node()?.now().mono + pause;
         let outcome = shared.wait_for(until, |census| {
             let has_news = census.roster().id() != state.roster().id()

@@ -1,5 +1,5 @@
-//! A joining replica copies a keyspace in the order of its keys (docs/protocol.md §6.4.6). In the
-//! order of hashes, each document would dirty a page of its own in a B-tree.
+//! The initial copy of a keyspace to a joining replica, in key order (docs/protocol.md §6.4.6). In
+//! hash order, each document would dirty a different page of a B-tree.
 
 use std::time::Duration;
 
@@ -10,12 +10,13 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, SCANNED_MAX};
 use crate::replica::wire::{self, ArchivedScanned, Invalid, ReplicateReply, Scan};
 
-/// How often the log says how far a copy has come.
+/// The interval between log messages about the progress of a copy.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
 impl Exchange<'_> {
-    /// Copies what the peer has of a keyspace, from where the last copy from any peer has stopped.
-    /// The peer gives nothing if comparing is cheaper.
+    /// Copies the keyspace `name` from the peer in key order, resuming after the last key copied
+    /// from any peer. No new copy begins if the local replica has at least half as many keys as the
+    /// peer, because comparing is then cheaper.
     pub(super) async fn copy(&self, name: &str) -> Result<(), Status> {
         let replica = self.replica;
         let mut report_at = replica.node()?.now().mono;
@@ -26,7 +27,8 @@ impl Exchange<'_> {
             let ticket = replica.ticket()?;
             let scan = Scan { keyspace: name.to_owned(), after: from, held: held as u64 };
             let reply = match self.ask(&scan).await {
-                // A peer of an earlier release: the comparison fetches everything.
+                // The peer runs an earlier release without `Scan`. The comparison fetches
+                // everything.
                 Err(status) if status.code == Code::UnknownMethod => return Ok(()),
                 reply => reply?,
             };
@@ -44,7 +46,7 @@ impl Exchange<'_> {
                     _ => return Err(super::not_allowed("to take in what it gave")),
                 }
             }
-            // A purge came between the question and the answer: the same keys are asked for again.
+            // A purge happened between the request and the reply, so request the same page again.
             if is_stale {
                 continue;
             }
@@ -74,8 +76,8 @@ impl Exchange<'_> {
     }
 }
 
-/// Returns the key after which the copy goes on. It has to be past `after`, or the copy would not
-/// end.
+/// Returns the key after which the copy resumes, or `None` if it is complete. Fails unless the key
+/// is past `after`, because the copy might never end.
 fn last_of(reply: &ArchivedScanned, after: Option<&Key>) -> Result<Option<Key>, Invalid> {
     match reply.last.as_ref().map(|key| wire::key(key)).transpose()? {
         Some(last) if Some(&last) <= after => Err(Invalid("an answer that does not go on")),
