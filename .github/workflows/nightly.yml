@@ -20,6 +20,10 @@ jobs:
         run: .github/toolchains stable
       - name: Explore seeds that no earlier night has had
         run: .ci/explore $((GITHUB_RUN_NUMBER * 1000000)) 200000 5000
+      - name: A seed gives the same run with and without assertions
+        run: |
+          cargo build --locked --profile whole -p chinwag-sim --features cli
+          .ci/hashes target/whole/chinwag-sim target/release/chinwag-sim
       - name: A replica of the store that lies, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
@@ -58,7 +62,8 @@ jobs:
           CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS: true
         run: >
           cargo test --locked --release --manifest-path integrations/Cargo.toml --target-dir target
-          -p raft-kv --test raft -- --include-ignored clients_see admission:: failover:: acknowledged_entries
+          -p raft-kv --test raft -- --include-ignored clients_see admission:: failover::
+          acknowledged_entries histories::
       - name: The promises of calls and messages, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
@@ -101,6 +106,23 @@ jobs:
         with:
           name: planted
           path: target/scratch/logs
+
+  versions:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          # The releases are built from the history.
+          fetch-depth: 0
+      - name: Toolchains
+        run: .github/toolchains stable
+      - name: The releases before the last one
+        run: .ci/compat --older
+      - name: The oldest versions of dependencies that the manifests allow
+        run: .ci/versions oldest
+      - name: The newest versions
+        run: .ci/versions newest
 
   fuzzing:
     runs-on: ubuntu-24.04
