@@ -156,9 +156,10 @@ impl<S: Service> Client<S> {
     /// that fails or is dropped has sent nothing, so it can be a branch of `select!`.
     ///
     /// The handlers of two full mailboxes could deadlock by sending to each other. So inside a
-    /// handler, the wait ends once the receiver has started no handler for `room_wait_max`, and the
-    /// message is queued as by [`Client::one_way`]. Until the handler of that message has started,
-    /// further handlers queue their messages without waiting.
+    /// handler, the wait ends once the receiver has made no progress for `room_wait_max`, and the
+    /// message is queued as by [`Client::one_way`]. Further handlers then queue their messages
+    /// without waiting, until that message has started its handler, and for at least
+    /// `room_wait_max`.
     ///
     /// If the member runs an older release without mailboxes, the message is sent as a call.
     ///

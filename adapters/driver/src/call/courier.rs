@@ -35,9 +35,10 @@ pub(super) struct Courier {
     target: Target,
     outbox: Arc<Outbox>,
     alarm: Alarm,
-    /// Registrations that wake this task: `present` for the connection that the outbox is attached
-    /// to, and `next` for the connection that it waits to move to.
+    /// The registration that wakes this task on events of the outbox's current connection.
     present: Option<Watch>,
+    /// The registration that wakes this task on events of the connection that the outbox waits to
+    /// move to.
     next: Option<Watch>,
     /// The time since which the outbox has been idle and without a usable connection.
     idle_since: Option<Instant>,
@@ -120,8 +121,8 @@ impl Courier {
 
     /// Moves the outbox to a connection to the peer run (one process lifetime) that it is addressed
     /// to, dialling if necessary. If that run cannot be reached any more, closes the outbox and
-    /// reports its messages as lost. Returns the time at which to poll again, or `None` to wait for
-    /// a wake-up.
+    /// reports its messages as lost, unless an acknowledgement or another dial may still save them.
+    /// Returns the time at which to poll again, or `None` to wait for a wake-up.
     fn find_link(&mut self, cx: &Context<'_>, now: Now) -> Option<Instant> {
         let why = match self.target.find_run(now) {
             Ok((link, run)) if run == self.outbox.address.run => {

@@ -81,11 +81,11 @@ impl<S: Service> FanOut<S> {
         self
     }
 
-    /// Calls every member, returns the first `needed` successful replies, and cancels the remaining
-    /// calls. Fails as soon as too many calls have failed to reach `needed`.
+    /// Calls every member, and returns the first `needed` successful replies in order of arrival.
+    /// Fails as soon as too many calls have failed to reach `needed`.
     ///
-    /// Replies are in order of arrival. If `needed` is 0, returns at once and calls no member,
-    /// unless the remaining calls are [kept](FanOut::keep_rest).
+    /// Unless [`keep_rest`](FanOut::keep_rest) is set, the remaining calls are cancelled, and a
+    /// `needed` of 0 calls no member.
     ///
     /// # Errors
     /// [`FanOutError`], which holds the replies and failures that arrived.

@@ -67,7 +67,7 @@ impl Group {
         Ok(picks)
     }
 
-    /// Returns the `count` members of the group that own `key`, the primary owner first. This node
+    /// Returns the `count` members of the group that own `key`, the first owner first. This node
     /// may be one of them. See [`Node::owners`](crate::Node::owners) for details.
     ///
     /// # Errors

@@ -192,10 +192,13 @@ impl Target {
         claimed.ok_or_else(|| self.no_room())
     }
 
-    /// Waits for capacity on behalf of a send made inside a handler. If the receiver makes no
-    /// progress for `room_wait_max`, queues the message anyway, because the handlers of two full
-    /// mailboxes could otherwise deadlock. Returns `true` if it queued the message, and `false` if
-    /// the sender's turn has come and it must still submit the message.
+    /// Waits for the receiver's capacity, for a one-way send made inside a handler. If the receiver
+    /// makes no progress for `room_wait_max`, queues the message anyway, because the handlers of
+    /// two full mailboxes could otherwise deadlock.
+    ///
+    /// Returns `true` if it queued the message, and `false` if the sender's turn has come and it
+    /// must still submit the message. Fails at the deadline, or if the message cannot be queued and
+    /// the receiver has made no progress for `MAILBOX_STALL_MAX`.
     async fn wait_in_handler(
         &self,
         place: &mut Place<'_>,

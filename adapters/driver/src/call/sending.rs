@@ -217,8 +217,9 @@ impl<'a> RemoteCall<'a> {
         }
     }
 
-    /// Handles a failed attempt: retries on a new connection if that is safe and retries remain,
-    /// and otherwise returns the call's error.
+    /// Handles a failed attempt. Retries on a new connection if the old one was closing or broken,
+    /// or the peer has restarted, provided that no handler can have run and retries remain.
+    /// Otherwise returns the call's error.
     #[cold]
     fn attempt_failed(&mut self, cx: &mut Context<'_>, (at, response): Ended) -> Poll<Ended> {
         let (Some(call), Err(status)) = (self.call.take(), &response.result) else {

@@ -88,7 +88,7 @@ impl<M: Streaming> StreamCall<M> {
     /// The stream continues after a replacement, but breaks once the old key is removed. To keep a
     /// long-lived stream, end it cleanly when this future completes, and open another. Call this
     /// method after the first chunk has arrived, because a call that has not begun moves to the new
-    /// connection by itself. The future never reports a replacement for a node's call to itself.
+    /// connection by itself. For a node's call to itself, the future never completes.
     pub fn replaced(&self) -> Replaced {
         self.reader.replaced()
     }

@@ -74,8 +74,8 @@ pub(crate) struct Streams<'a> {
     pub(crate) shape: Shape,
     /// The size of the largest chunk of the call, in bytes.
     pub(crate) chunk_len_max: u32,
-    /// The place where the caller waits for stream events, such as incoming chunks. `None` for a
-    /// call without streams.
+    /// The object through which the connection wakes the caller on stream events, such as incoming
+    /// chunks. `None` for a call without streams.
     pub(crate) port: Option<&'a Arc<Port>>,
 }
 
