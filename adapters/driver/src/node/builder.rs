@@ -219,14 +219,14 @@ impl<R> Builder<R> {
         self
     }
 
-    /// Sets the bytes that all peers together can make this node hold in large requests and in
-    /// stream data, both promised as credit and received beyond that. A second budget of the same
-    /// size is for waiting answers and nested calls. A request that does not fit is refused as
+    /// Sets how many bytes all peers together can make this node hold in large requests and stream
+    /// chunks, including the memory reserved for their streams. A second budget of the same size is
+    /// for waiting replies and nested calls. A request that does not fit is refused as
     /// [`Overloaded`](crate::Code::Overloaded). The default is [`HELD_MAX_DEFAULT`].
     /// [`Builder::rpc`] sets the limits for a single peer.
     ///
-    /// The value also limits the handlers that wait at once, for all peers together: one per 16
-    /// KiB, or 65,536 by default, because each may hold a small request of that size.
+    /// The value also limits the handlers that wait at once, for all peers together. Each may hold
+    /// a small request, so there is one per 16 KiB: 65,536 by default, and at least 1,024.
     /// docs/protocol.md §5.12.9 gives the total memory bound.
     #[must_use]
     pub fn held_max(mut self, bytes: usize) -> Self {

@@ -11,8 +11,8 @@ use chinwag_core::time::WallTime;
 
 use crate::base::state::NodeState;
 
-/// The node's hybrid logical clock. Each timestamp is later than all that this node has issued, or
-/// received in a message. It is lock-free and cheap to clone.
+/// The node's hybrid logical clock. Each timestamp is later than all that this node has issued or
+/// received, except those that it refused as too far ahead. It is lock-free and cheap to clone.
 ///
 /// There are three sources of wall-clock time. [`Clock::now`] reads the runtime's clock.
 /// [`Clock::now_coarse`] uses a cached time, and makes no system call. [`Clock::now_at`] takes the
@@ -33,7 +33,8 @@ impl Clock {
     }
 
     /// Returns a new timestamp, based on the wall-clock time cached when the node's background task
-    /// last ran. That time is at most one probe interval old.
+    /// last ran. On a member, that time is at most one probe interval old. A guest has no such
+    /// task, and keeps the time of its start.
     pub fn now_coarse(&self) -> Timestamp {
         self.node.clock.tick(WallTime::from_nanos(self.node.coarse_wall.load(Ordering::Relaxed)))
     }
@@ -82,7 +83,8 @@ impl Clock {
 
     /// Returns a new upper bound of the timestamps to write to disk, if one is due. A node that
     /// restarts with the last bound as its [`Builder::clock_floor`](crate::Builder::clock_floor)
-    /// issues no timestamp twice, even if the wall clock has stepped back.
+    /// issues no timestamp twice, even if the wall clock has stepped back. For that, call this
+    /// method and store its result more often than every quarter of `drift_max`.
     pub fn persist_bound(&self) -> Option<Timestamp> {
         self.node.clock.persist_bound(self.node.runtime.now().wall)
     }

@@ -1,5 +1,6 @@
-//! [`Follower`]: keeps a guest's member list up to date. One member, the *source*, streams its list
-//! to the guest. When that stream ends, the guest finds another source (`docs/protocol.md` §5.15).
+//! [`Follower`]: keeps the member list of a guest (a caller that is not a member) up to date. One
+//! member, the *source*, streams its list to the guest. When that stream ends, the guest finds
+//! another source (`docs/protocol.md` §5.15).
 
 use std::future::{Future, poll_fn};
 use std::net::SocketAddr;

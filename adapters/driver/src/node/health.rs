@@ -60,8 +60,8 @@ impl Node {
     }
 
     /// Returns whether the node has not joined yet, and has a seed that may be another node: one
-    /// that is unresolved, or has an address other than this node's. The member file does not
-    /// count.
+    /// that is unresolved, or has an address other than this node's. The member file (saved
+    /// addresses of earlier members) does not count as a seed here.
     fn awaits_seeds(&self) -> bool {
         let own = [self.advertised_addr(), self.local_addr()];
         let seeds = lock(&self.shared().node.seeds);

@@ -74,10 +74,10 @@ impl Node {
     ///   began (30 s, unless set with [`Builder::rpc`](crate::Builder::rpc)). Calls that are still
     ///   open then end as [`ConnectionLost`](crate::Code::ConnectionLost).
     ///
-    /// The node stops waiting for a peer that does not confirm that it makes no more calls, for
-    /// example a dead one, after 5 s of silence (`keepalive_calls`). It also waits for one-way
-    /// messages and their handlers, but not for its calls to itself. A handler that awaits the
-    /// leave blocks it, so [spawn](Node::spawn) the leave there.
+    /// The leave also waits for one-way messages and their handlers, but not for the node's calls
+    /// to itself. A peer that does not confirm that it makes no more calls, for example a dead one,
+    /// is given up after 5 s of silence (`keepalive_calls`). A handler that awaits the leave blocks
+    /// it, so [spawn](Node::spawn) the leave there.
     ///
     /// To stop waiting, drop the future, or call [`Node::shutdown`], which always ends the node. A
     /// second call waits for the same leave.
@@ -118,8 +118,9 @@ impl Context {
     }
 }
 
-/// Begins a leave, unless one has begun. While leave guards are held, its announcement is deferred.
-/// Returns the deadline for open calls to finish.
+/// Begins a leave, unless one has begun. Other members are notified only once the application has
+/// dropped its leave guards, or the wait for them has timed out. Returns the deadline for open
+/// calls to finish.
 fn begin(shared: &Arc<Shared>) -> Instant {
     let now = shared.node.runtime.now().mono;
     let life = &shared.node.life;

@@ -71,8 +71,8 @@ impl Node {
     }
 
     /// Waits until a live member has one of the addresses of `seed`, and returns the member list.
-    /// `seed` must be one of [`Node::seeds`]. This node counts too, so it does not wait for itself.
-    /// To wait for a number of members, use [`Node::wait_for`].
+    /// `seed` must be one of [`Node::seeds`]. A seed that resolves to this node itself counts as
+    /// found. To wait for a number of members, use [`Node::wait_for`].
     ///
     /// # Errors
     /// [`WaitError`] when `timeout` passes or the node ends first.

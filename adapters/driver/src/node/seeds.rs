@@ -56,9 +56,10 @@ pub(super) struct Seeds {
     has_begun: bool,
     /// Whether the one-time warning that a seed cannot reach the advertised address was logged.
     has_warned_of_address: bool,
-    /// The earliest time for the next "no seed has answered" warning. `distance` is the pause after
-    /// that warning, and doubles each time.
+    /// The earliest time for the next "no seed has answered" warning. `None` means no wait.
     warn_at: Option<Instant>,
+    /// The pause after the next "no seed has answered" warning. It doubles each time, up to
+    /// `SEED_WARNING_MAX`.
     distance: Duration,
 }
 

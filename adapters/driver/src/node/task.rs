@@ -1,4 +1,5 @@
-//! [`NodeTask`]: the one task that drives the `Endpoint`, the datagram socket and the listener.
+//! [`NodeTask`]: the one task that drives the `Endpoint` (the node's protocol state machine), the
+//! datagram socket and the listener.
 //!
 //! Each turn (one pass of the task's loop) handles input: new connections, seed look-ups, gossip,
 //! datagrams and timeouts. Then it sends the endpoint's output, and publishes the member list,
@@ -48,9 +49,10 @@ pub(crate) struct NodeTask {
     /// The receive buffer for datagrams. It starts one byte longer than this node's own datagram
     /// limit, to detect truncation, and grows to `DATAGRAM_LEN_MAX` when a longer datagram arrives.
     received: Vec<u8>,
-    /// The send buffer, with the endpoint's latest datagram or gossip frame. `unsent` is the
-    /// datagram's destination until the socket has taken it.
+    /// The send buffer, with the latest datagram or gossip frame that the state machine has
+    /// written.
     transmit: Vec<u8>,
+    /// The destination of the datagram in `transmit`, until the socket has taken the datagram.
     unsent: Option<SocketAddr>,
     alarm: Alarm,
     stall: Stall,
@@ -338,8 +340,9 @@ impl NodeTask {
         self.shared.node.inbox.bell.begin(cx.waker());
         for _ in 0..TURNS_MAX {
             if self.shared.node.life.is_closed() {
-                // Keep the listener open until every connection has sent its go-away. Otherwise
-                // peers would take a refused dial for a crash (§4.15.9).
+                // Unless the node ends abruptly, keep the listener open until every connection has
+                // sent its go-away. Otherwise peers would take a refused dial for a crash
+                // (§4.15.9).
                 let waits = self.shared.links.len() > 0 && !self.shared.node.life.ends_abruptly();
                 return if waits { Poll::Pending } else { Poll::Ready(()) };
             }

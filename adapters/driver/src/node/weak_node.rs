@@ -30,8 +30,8 @@ impl WeakNode {
         self.runtime.clone()
     }
 
-    /// Returns the node, or `None` after its last handle was dropped or [`Node::shutdown`] was
-    /// called.
+    /// Returns the node, or `None` once it has ended, for example by the drop of its last handle or
+    /// by [`Node::shutdown`].
     pub fn upgrade(&self) -> Option<Node> {
         let shared = self.shared.upgrade().filter(|shared| !shared.node.life.is_closed())?;
         shared.handle().map(Node::from_handle)
