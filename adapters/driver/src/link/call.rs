@@ -77,8 +77,8 @@ impl Call {
         &self.link
     }
 
-    /// Marks the call as not awaited by any caller. It fails as `Overloaded` if too many such calls
-    /// already wait for the peer's capacity.
+    /// Marks the call as one that continues although no task awaits it. It fails as `Overloaded` if
+    /// too many such calls already wait for the peer's capacity.
     pub(crate) fn detach(&self) {
         let now = self.link.runtime.now();
         self.change(|state, id, _| state.machine.detach(now, id));
@@ -104,7 +104,8 @@ impl Call {
         self.with_state(|state, id, _| state.machine.fail_with_dials(id));
     }
 
-    /// Returns whether the call is still unsent, waiting for the peer's capacity.
+    /// Returns whether the call is still unsent, waiting for the peer's capacity. It is also `true`
+    /// for a call that has ended, until its outcome is taken.
     pub(crate) fn is_waiting(&self) -> bool {
         let found = self.with_state(|state, id, _| state.machine.number_of(id).is_none());
         found.is_some_and(|(is_waiting, _)| is_waiting)

@@ -85,9 +85,9 @@ impl Gate {
         }
     }
 
-    /// Wakes one waiting handler if the gate is open, and rings `bell` so that the link's task
-    /// returns for the next one. It picks the oldest, the newest and the most urgent in rotation,
-    /// so that a single call does not wait behind a whole burst.
+    /// Wakes one waiting handler if the gate is open, and then the link's task through `bell`, so
+    /// that it admits the next. It rotates between the oldest, the newest and the earliest
+    /// deadline, so that a single call does not wait behind a whole burst.
     #[inline]
     pub(super) fn admit(&self, bell: &Bell) {
         if !self.has_waiting.load(SeqCst) || self.is_closed() {

@@ -191,8 +191,8 @@ impl Link {
         Ok(())
     }
 
-    /// Closes the connection and fails its pending calls at once. Used when membership reports that
-    /// the peer has died or restarted.
+    /// Closes the connection and fails its pending calls at once. Used when the peer has died or
+    /// restarted, or is an idle non-member whose connection slot is needed.
     pub(crate) fn peer_gone(&self, now: Now) {
         self.state.lock().machine.handle_peer_gone(now);
         self.retire();
@@ -303,7 +303,7 @@ impl Link {
         Some(PeerMethod { service: service.into(), method: method.into(), fingerprint })
     }
 
-    /// Returns the text of the latest error in dialling or using the socket, if there is one.
+    /// Returns the text of the latest dial or socket error, if any. The peer's hello clears it.
     pub(super) fn trouble(&self) -> Option<String> {
         self.state.lock().trouble.clone()
     }
@@ -326,8 +326,9 @@ impl Link {
         (is_quiet && is_ours).then(|| state.used_at + limit)
     }
 
-    /// Refuses calls and one-way messages from now on. Returns whether some were accepted before.
-    /// Both happen under one lock, because another thread may have found the link a moment ago.
+    /// Refuses calls and one-way messages from now on. Returns whether a call is already open, or a
+    /// sender of one-way messages has registered. Both steps happen under one lock, because another
+    /// thread may have found the link a moment ago.
     pub(super) fn refuse_calls(&self) -> bool {
         let mut state = self.state.lock();
         state.refuses_calls = true;

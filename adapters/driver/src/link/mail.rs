@@ -144,9 +144,10 @@ impl Link {
         self.trouble().filter(|_| self.peer().is_none())
     }
 
-    /// Sends the peer the token (id) of the record in which this node tracks the peer's one-way
-    /// message numbers. `connect` finds or creates that record. Returns the record's key and
-    /// whether the peer numbers its messages, or `None` before the peer's hello.
+    /// Sends the peer the id of the record in which this node tracks the peer's one-way message
+    /// numbers, since the peer's messages wait for that id. `connect` finds or creates the record.
+    /// Returns the record's key and whether the peer numbers its messages, or `None` before its
+    /// hello.
     pub(crate) fn name_record(
         &self,
         connect: impl FnOnce(Origin) -> Token,

@@ -3,8 +3,9 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `state` | what the lock of a link guards |
+//! | `state` | the data under the lock of a link |
 //! | `gate`, `handle` | the link that callers and its task share |
+//! | `replaced` | the future that is ready once a link takes no new calls |
 //! | `call`, `outbox`, `mail`, `local`, `streams`, `stream_halves` | calls, messages and streams |
 //! | `serve`, `table` | the receiver of a peer's calls, and all links of a node |
 //! | `task` | the task that reads and writes |

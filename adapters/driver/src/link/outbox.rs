@@ -31,9 +31,10 @@ pub(crate) struct Outbox {
     node: Arc<NodeState>,
     state: Mutex<State>,
     /// The number below which every message has started its handler or is lost
-    /// ([`Channel::settled`]). The next field likewise publishes [`Channel::called`], the first
-    /// ticket that still waits for capacity. Futures can await both.
+    /// ([`Channel::settled`]). A flush awaits it.
     pub(crate) settled: Milestone,
+    /// The number of the first ticket (place in the queue of waiting senders) that may still wait
+    /// for capacity ([`Channel::called`]). Waiting senders await it.
     pub(crate) called: Milestone,
     /// The wakers of the senders that are [parked](Channel::park) until there is capacity, keyed by
     /// ticket number.
@@ -191,9 +192,9 @@ impl Outbox {
         lock(&self.state).link.clone()
     }
 
-    /// Switches the outbox to the link `next`, if that link reaches the right peer and takes
-    /// messages while the current link does not. If switching could lose messages, the current link
-    /// must have closed. Returns whether the outbox has switched.
+    /// Switches the outbox to the link `next`, if that link reaches the addressed run (process
+    /// lifetime) of the peer and takes messages, while the current link does not. If switching
+    /// could lose messages, the current link must have closed. Returns whether it has switched.
     pub(crate) fn move_to(&self, now: Now, next: &Arc<Link>) -> bool {
         let Address { peer, run, .. } = self.address;
         let is_right = next.peer().is_some_and(|hello| (hello.id, hello.epoch) == (peer, run));

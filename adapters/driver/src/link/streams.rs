@@ -154,8 +154,8 @@ impl Drop for RemoteEnd {
     }
 }
 
-/// Wraps `body` for the state machine: borrowed if it is short, since the machine copies it anyway,
-/// and otherwise as a shared reference.
+/// Wraps `body` for the state machine. A short body is borrowed, since the machine copies it
+/// anyway. A long one is passed as a reference-counted clone, which avoids the copy.
 fn sent_as(body: &Bytes) -> Body<'_> {
     match body.len() {
         0..=COPY_LEN_MAX => Body::Borrowed(body),

@@ -1,4 +1,4 @@
-//! [`Links`]: the core's [`Table`] of connections behind a lock, with a [`Link`] for each handle.
+//! [`Links`]: the core's [`Table`] of connections behind a lock, with a [`Link`] for each entry.
 //!
 //! The table makes the decisions, and this file carries them out. Routes (the link to use for each
 //! peer) and new links are made under the lock, so every connection id has its link. Spawning and
@@ -229,7 +229,8 @@ impl Links {
         self.batches.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Returns the link to `to`, and starts a dial if there is none.
+    /// Returns the link to `to`, and starts a dial if there is none. Fails if the node has too many
+    /// connections or has shut down.
     pub(crate) fn find_or_dial(
         self: &Arc<Self>,
         now: Now,

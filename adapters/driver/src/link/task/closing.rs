@@ -59,9 +59,10 @@ impl LinkTask {
         Ok(written + moved(stream.poll_read(cx, &mut [0; DISCARDED_LEN])?)? > 0)
     }
 
-    /// Writes the last output as far as possible without waiting, and closes the socket. That is a
-    /// `GoAway` at shutdown, or the hello that shows the peer a mismatch (`docs/protocol.md`
-    /// §5.1.5). Does nothing if the node ends abruptly.
+    /// Writes the last output as far as possible without waiting, and closes the socket. That
+    /// output is a `GoAway` at shutdown, or the hello that shows the peer a mismatch
+    /// (`docs/protocol.md` §5.1.5). Does nothing if the node ends abruptly, or the sending half is
+    /// already closed.
     pub(super) fn farewell(&mut self, cx: &mut Context<'_>, now: Now) {
         if self.node.life.ends_abruptly() || self.is_half_closed {
             return;

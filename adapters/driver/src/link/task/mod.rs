@@ -1,4 +1,4 @@
-//! [`LinkTask`]: the one task that owns a connection's stream.
+//! [`LinkTask`]: the one task that owns a connection's socket.
 //!
 //! Each loop iteration reads once, dispatches the state machine's events, runs short handlers
 //! inline, and writes the pending output. Reading never waits for writing. The state machine
@@ -72,7 +72,7 @@ pub(crate) struct LinkTask {
     is_refused: bool,
     /// Whether the socket failed after the hello, while neither side was going away.
     is_broken: bool,
-    /// Whether the sending half of the stream is closed.
+    /// Whether the sending half of the socket is closed.
     is_half_closed: bool,
     has_finished: bool,
     _alive: Alive,

@@ -24,7 +24,8 @@ enum Fill {
 /// queue output as fast as it is written.
 const WRITES_MAX: usize = 4;
 
-/// The size in bytes from which one write is enough before the task reads again.
+/// The size in bytes from which a write counts as large. After one, the task reads before it writes
+/// again.
 const WRITE_LEN_MUCH: usize = 16 * 1024;
 
 impl LinkTask {
