@@ -72,8 +72,8 @@ impl Arrivals {
         }
     }
 
-    /// Finds or creates the record of the peer's mailboxes, and sends the peer its token. Call it
-    /// once the peer's hello is accepted.
+    /// Finds or creates the record of the peer's mailboxes, and sends the peer that record's id,
+    /// which its one-way messages wait for. Call it once the peer's hello is accepted.
     #[cold]
     pub(super) fn connect(&mut self) {
         let named = self.link.name_record(|origin| self.shared.mailboxes.connect(origin));

@@ -26,8 +26,8 @@ pub struct Context {
     request: InboundRequest,
     /// The headers and attachments to send with the answer. Allocated on first use.
     beside: OnceLock<Arc<Mutex<Beside>>>,
-    /// The caller number under which the handler's own calls queue for capacity. Assigned on first
-    /// use.
+    /// The handler's id as a caller. Callers whose calls wait for a peer's capacity are served in
+    /// rotation. Assigned on first use.
     number: OnceLock<u64>,
 }
 
@@ -165,8 +165,8 @@ impl Context {
         self.request.depth.saturating_add(1)
     }
 
-    /// Returns the number that identifies this handler as a caller when its own calls queue for
-    /// capacity. Assigns the number on first use.
+    /// Returns the handler's id as a caller, and assigns it on first use. Callers whose calls wait
+    /// for a peer's capacity are served in rotation.
     pub(crate) fn caller_number(&self) -> u64 {
         *self.number.get_or_init(|| self.shared.next_caller())
     }

@@ -170,8 +170,8 @@ impl InboundCalls {
         }
     }
 
-    /// Returns the time since the batch began at `now`. From `LONG_BATCH` on, marks the methods
-    /// that ran inline as slow, so that they get their own tasks, even in the rest of this batch.
+    /// Returns the time since the batch began at `now`. If that is at least `LONG_BATCH`, marks the
+    /// methods that ran inline as slow, so that they get tasks, even in the rest of this batch.
     fn time_batch(&self, now: Now) -> Duration {
         let took = self.shared.node.runtime.now().mono.since(now.mono);
         if took >= LONG_BATCH {
@@ -303,7 +303,7 @@ impl InboundCalls {
         }
     }
 
-    /// Looks up a method that is not cached in the registry, by the name that the peer has
+    /// Handles a cache miss: finds the method in the registry by the name that the peer has
     /// announced for `method_id`, and caches it.
     #[cold]
     fn look_up(&mut self, method_id: u16) -> Result<Arc<dyn Endpoint>, Status> {

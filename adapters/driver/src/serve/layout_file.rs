@@ -1,4 +1,5 @@
-//! [`check_layouts`]: a service's layouts as text, compared with a file that is checked in.
+//! [`check_layouts`]: compares the structure of a service's message types (its *layouts*) with a
+//! text file that is checked in.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -200,7 +200,8 @@ impl Queue {
         self.entries.is_empty()
     }
 
-    /// Frees the spare capacity of an empty queue. Keeps four entries if a link is attached.
+    /// Frees the spare capacity of an empty queue. Keeps room for four entries if a link is
+    /// attached.
     fn shrink(&mut self) {
         if self.entries.is_empty() {
             self.entries.shrink_to(if self.links.is_empty() { 0 } else { 4 });
@@ -209,8 +210,8 @@ impl Queue {
 }
 
 impl Confirm {
-    /// Returns whether a message with `other`, queued after one with `self`, keeps no additional
-    /// link allocated. It is then not charged for the overhead of a link.
+    /// Returns `false` if `other` refers to a link and `self`, that of the previous queued message,
+    /// does not refer to the same one. The new message is then charged for that link's memory.
     fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Count(one), Self::Count(other)) => one.ptr_eq(other),

@@ -28,8 +28,8 @@ pub(super) struct MailboxTask {
     _work: Work,
 }
 
-/// The numbers of unnumbered one-way messages that have started or were dropped since the last
-/// report to their sender.
+/// Counts of the one-way messages that have started or were dropped since the last report to their
+/// sender. Used for a sender that does not number its messages.
 #[derive(Default)]
 pub(super) struct Counts {
     begun: u64,
@@ -82,7 +82,7 @@ impl MailboxTask {
     }
 
     /// Tells the sender which messages have started or were refused. With `Pause::Moving`, the
-    /// receipt also says that the next message waits behind handlers that make progress.
+    /// receipt also says that the next message waits behind other senders that make progress.
     fn report(&mut self, pause: Pause) {
         let now = self.shared.node.runtime.now();
         self.report_at = now.mono + RECEIPT_INTERVAL;

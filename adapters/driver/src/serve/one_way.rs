@@ -45,7 +45,7 @@ pub(crate) struct Parcel {
 pub(crate) enum Pause {
     /// The message is about to wait.
     Begins,
-    /// The message still waits, but the handlers ahead of it have made progress.
+    /// The message waits behind other senders, whose handlers have made progress.
     Moving,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Opener {
     /// The number of messages processed since the task last yielded. A slow handler sets it to
     /// `STREAK_MAX`, which forces a yield.
     streak: u32,
-    /// Whether the last handler was long, or of a method that is not known to be short.
+    /// Whether the last message was slow to start, or its method is not known to be fast.
     pub(super) was_long: bool,
     /// The service of the last message. `waited` is the total time that its consecutive messages
     /// have waited to start.
@@ -96,8 +96,8 @@ impl Opener {
         }
     }
 
-    /// Resets the waiting time behind the warning about a slow service. Call it when the mailbox is
-    /// empty.
+    /// Resets the accumulated waiting time that triggers the warning about a slow service. Call it
+    /// when the mailbox is empty.
     pub(crate) fn rest(&mut self) {
         self.waited = Duration::ZERO;
     }

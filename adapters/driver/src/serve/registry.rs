@@ -280,7 +280,7 @@ pub(crate) struct Registry {
     /// down.
     writer: Mutex<bool>,
     meters: Meters,
-    /// The node's task scope, in which services are dropped.
+    /// The node's task scope, through which a service's drop is moved to the node's thread.
     home: Option<Arc<Scope>>,
 }
 

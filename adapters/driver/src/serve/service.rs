@@ -84,11 +84,11 @@ impl<S: Service> Service for Arc<S> {
 /// `M` is a [`Message`](crate::Message), whose request arrives as a [`View`](crate::View) of it, or
 /// any other [`Method`].
 ///
-/// A future that is known to be short is first polled in the connection's task, and becomes a task
-/// if it waits. Any other future gets a task from the start. It is dropped when the caller cancels,
-/// the deadline passes, or the connection ends. A panic fails only this call, with
-/// [`Code::Internal`](crate::Code::Internal). Every error that the handler returns tells the caller
-/// that the handler may have run.
+/// For a peer's call, a handler that is known to be short is first polled in the connection's task,
+/// and gets its own task if it waits. Any other gets a task from the start. A call's handler is
+/// dropped when the caller cancels, the deadline passes, or the connection ends. A panic fails only
+/// this call, with [`Code::Internal`](crate::Code::Internal). Every error that the handler returns
+/// tells the caller that the handler may have run.
 ///
 /// Sending a message to a service that does not handle it is a compile error:
 ///

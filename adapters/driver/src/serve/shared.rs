@@ -197,8 +197,8 @@ impl Shared {
         handle
     }
 
-    /// Returns a new number that identifies a caller on this node, such as a client or a handler,
-    /// when its calls queue for capacity (docs/protocol.md §5.12.2).
+    /// Returns a new id for a caller on this node, such as a client or a handler. Callers whose
+    /// calls wait for a peer's capacity are served in rotation (docs/protocol.md §5.12.2).
     pub(crate) fn next_caller(&self) -> u64 {
         self.callers.next()
     }
@@ -215,9 +215,9 @@ impl Shared {
         }
     }
 
-    /// Publishes a new member list, and the `events` that led to it, to the node's watchers. Also
-    /// updates the security state and the connection table. The seal and the table must have
-    /// processed these events already.
+    /// Reports membership `events` to the security state, and publishes them with the new member
+    /// list to the node's watchers. Then closes the connections that they have ended. The seal
+    /// (datagram encryption) and the connection table must have processed the events already.
     pub(crate) fn publish(&self, snapshot: Option<Snapshot>, events: &[Event]) {
         if let Some(security) = self.node.security.as_ref().filter(|_| !events.is_empty()) {
             for event in events {

@@ -158,8 +158,8 @@ impl Borrowed for Context {
     }
 }
 
-/// Maps a service function's return type to its reply type: the type itself, or `T` of a `Result<T,
-/// E>` if `IS_FALLIBLE`.
+/// Maps a service function's return type to its reply type. That is the `T` of a `Result<T, E>` if
+/// `IS_FALLIBLE`, and otherwise the type itself.
 #[diagnostic::on_unimplemented(
     message = "a call cannot return `{Self}`",
     label = "expected a reply, or a `Result` of one whose error converts into `Status`",

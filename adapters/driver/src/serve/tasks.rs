@@ -241,8 +241,8 @@ impl Home {
             let why = format!("the service {service:?} was removed before the call began");
             return Poll::Ready(Status::never_ran(Code::UnknownService, why).into());
         }
-        // A short method runs in a task only because of this call, such as its large request. Its
-        // time says nothing about the method.
+        // A method that is known to be fast got a task for a reason specific to this call, such as
+        // a large request. Timing this poll would say nothing about the method.
         if about.pace.is_short() {
             return Pin::new(&mut begun.future).poll(cx);
         }
