@@ -120,8 +120,8 @@ pub struct MethodCounts {
     pub one_ways: u64,
     /// The number of failures for each status code, with the code's name.
     pub errors: Vec<(String, u64)>,
-    /// A histogram of call durations, in ascending order. Each entry is a bucket's inclusive upper
-    /// bound in nanoseconds, and the number of calls in that bucket. The counts are not cumulative.
+    /// A histogram of call durations, ascending and without empty buckets. Each entry is a bucket's
+    /// inclusive upper bound in nanoseconds, and its number of calls, which is not cumulative.
     pub latency: Vec<(u64, u64)>,
 }
 

@@ -140,7 +140,7 @@ impl fmt::Debug for InstallKey {
     }
 }
 
-/// A command that makes the node encrypt with another installed key, with
+/// A command that switches the node's encryption to another installed key. See
 /// [`Security::use_key`](chinwag::Security::use_key).
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
