@@ -60,9 +60,10 @@ impl StoreExtension {
         self
     }
 
-    /// Sets how old a tombstone (the record of a delete) must be before it may be purged. Default 1
-    /// h, which leaves time for a new member to become known, and for an operator to find out why a
-    /// key is gone.
+    /// Sets how old a tombstone (the record of a delete) must be before it may be purged.
+    ///
+    /// Default 1 h, which leaves time for a new member to become known, and for an operator to find
+    /// out why a key is gone.
     #[must_use]
     pub fn purge_after(mut self, age: Duration) -> Self {
         self.config.purge_after = age;

@@ -116,7 +116,7 @@ impl Store {
     /// [`replicas_at_least`](crate::StoreExtension::replicas_at_least) to make it wait for others.
     ///
     /// # Errors
-    /// [`ReadError::Closed`] if the node ended first.
+    /// [`ReadError::Closed`] if the store was closed or its node ended first.
     pub async fn ready(&self) -> Result<(), ReadError> {
         loop {
             let stirred = self.shared.replica.stirred();

@@ -136,8 +136,8 @@ impl Keyspace {
 
 impl Reading<'_> {
     /// Requests from `peer` the documents that are newer than the local ones, and stores them
-    /// locally, or returns them if `is_remote` is set. Keys that are older on `peer` are queued for
-    /// sending to it (docs/protocol.md §6.3.5).
+    /// locally. If `is_remote` is set, returns them instead, provided that `peer` is a voter. Keys
+    /// that are older on `peer` are queued for sending to it (docs/protocol.md §6.3.5).
     async fn ask(&self, peer: NodeId) -> Result<Answer, Status> {
         let Self { keyspace: Keyspace { shared, name }, node, plan, until, asked, .. } = *self;
         let (client, replica) = (node.client::<StoreService>(peer).until(until), &shared.replica);
