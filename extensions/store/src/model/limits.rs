@@ -53,8 +53,8 @@ pub const TAKEN_LEN_MAX: usize = 32 << 20;
 /// most 64 times 16 checksums or entries, which is below 32 KiB unless key hashes collide.
 pub const COMPARE_MAX: usize = 64;
 
-/// The maximum number of key-hash ranges whose documents one message requests. They hold as many
-/// entries as a few replies about [`COMPARE_MAX`] ranges list.
+/// The maximum number of key-hash ranges whose documents one message requests. It is enough for the
+/// differences that a few comparisons of [`COMPARE_MAX`] ranges find.
 pub const RANGES_MAX: usize = 256;
 
 /// The maximum number of entries that a replica lists for one compared key-hash range. For a fuller
