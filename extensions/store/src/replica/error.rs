@@ -22,7 +22,8 @@ pub enum LimitError {
     /// A value is longer than [`VALUE_LEN_MAX`]. Holds its length in bytes.
     #[error("a value has at most {VALUE_LEN_MAX} bytes, not {0}")]
     Value(usize),
-    /// A batch has more than [`BATCH_MAX`] keys. Holds their number.
+    /// A batch has more than [`BATCH_MAX`] keys. Holds the number counted, which stops at the first
+    /// key beyond the limit.
     #[error("a batch has at most {BATCH_MAX} keys, not {0}")]
     Batch(usize),
     /// The keys and values of a batch exceed [`BATCH_LEN_MAX`]. Holds their total length in bytes.

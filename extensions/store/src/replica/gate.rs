@@ -24,10 +24,10 @@ impl Gate {
         Self { first: BTreeMap::new(), purges }
     }
 
-    /// Returns whether a message of `from` was composed after all purges. Either its turn (sequence
-    /// number) is high enough, or its ticket (an echo of the purge counter) was issued under the
-    /// local `epoch` after the sender's last purge. So a turn that a third node invents costs only
-    /// one retry.
+    /// Returns whether a message of `from` was composed after every purge that named `from`. Either
+    /// its turn (sequence number) is high enough, or its ticket (an echo of the purge counter) was
+    /// issued under the local `epoch` after those purges. So a turn that a third node invents costs
+    /// only one retry.
     pub(crate) fn admits(&self, from: NodeId, origin: &Origin, epoch: u64) -> bool {
         let Some((first, purge)) = self.first.get(&from) else { return true };
         let Ticket { epoch: of, purges } = origin.ticket;

@@ -41,8 +41,9 @@ impl Replica {
         Ok((ledger.to_claim(self.node()?.now().wall), ledger.header(join.is_joining)))
     }
 
-    /// Validates the ledger that `peer` has sent, records it with the peer's clock reading, and
-    /// updates the saved state from it. Returns the validated ledger and the peer's badge.
+    /// Validates the ledger (record of replicas and purges) that `peer` has sent, records it with
+    /// the peer's clock reading, and updates the saved state from it. Returns the validated ledger
+    /// and the peer's badge (its phase and roster id).
     pub(crate) async fn listen(
         &self,
         peer: NodeId,

@@ -443,7 +443,7 @@ pub enum OpenError {
     #[error("{0}")]
     Storage(#[source] StorageError),
     /// The saved cluster state exists but cannot be decoded. Without it, deleted keys could come
-    /// back: restore the storage, or start with an empty one.
+    /// back: fix the damage, or start with an empty storage.
     #[error("what the store remembers of the cluster cannot be read")]
     Mark,
     /// The node already has a store, or another service with the store's service name.

@@ -186,7 +186,7 @@ impl Replica {
     }
 
     /// Merges `documents` into the storage, then into the index. A storage error marks the index
-    /// for rebuilding. The caller must hold the gate for reading.
+    /// for rebuilding. The caller must hold the lock `gate` for reading, to exclude purges.
     async fn store(
         &self,
         keyspace: &str,
@@ -206,11 +206,10 @@ impl Replica {
         Ok(())
     }
 
-    /// Purges tombstones that all voters have confirmed. From now on, a node's messages from before
-    /// its entry in `turns` are refused as stale (docs/protocol.md §6.5.3).
+    /// Purges tombstones that all voters have confirmed. From now on, a node's messages are refused
+    /// as stale if their sequence number is below its entry in `turns` (docs/protocol.md §6.5.3).
     ///
-    /// Returns the number purged, or `None` without purging if the gate cannot track that many
-    /// nodes.
+    /// Returns the number purged, or `None` without purging if there are too many nodes to track.
     pub(crate) async fn purge(
         self: &Arc<Self>,
         keyspace: &str,
@@ -268,7 +267,7 @@ impl Replica {
     }
 
     /// Removes `entries` from the storage, then from the index, and returns the number removed. The
-    /// caller must hold the gate for writing.
+    /// caller must hold the lock `gate` for writing, to exclude writes of documents.
     async fn forget(
         &self,
         keyspace: &str,

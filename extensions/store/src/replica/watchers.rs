@@ -81,7 +81,8 @@ impl Interest {
         lock(&self.pending).ahead.remove(key);
     }
 
-    /// Returns whether every key that existed at the start of the watch has been delivered.
+    /// Returns whether every key that existed at the start of the watch has been taken for
+    /// delivery. The watcher may still be reading the value of the last one.
     pub(crate) fn has_passed_initial(&self) -> bool {
         lock(&self.pending).initial.is_empty()
     }

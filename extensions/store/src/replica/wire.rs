@@ -26,7 +26,8 @@ pub(crate) struct OriginClaim {
     pub(crate) turn: TurnClaim,
     /// The number (generation) of the latest missed purge that the sender has cleaned up after.
     pub(crate) cleansed: GenerationClaim,
-    /// The ticket from the receiver's latest `Stale` reply, or the default if there was none.
+    /// The receiver's purge counter, echoed from its latest `Stale` reply to prove that the
+    /// documents were read again since. The default if there was no such reply.
     pub(crate) ticket: Ticket,
 }
 
@@ -190,7 +191,8 @@ pub(crate) struct Confirm {
 #[message]
 pub(crate) struct Confirmed {
     pub(crate) is_held: bool,
-    /// The responder's ticket if it refused the request as stale. The caller retries with it.
+    /// The responder's purge counter if it refused the request as predating a purge. The caller
+    /// echoes it in a retry.
     pub(crate) stale: Option<Ticket>,
     /// The responder's turn (sequence number). Documents that it reads from now on have a later
     /// one.
@@ -328,7 +330,8 @@ impl ArchivedOriginClaim {
 }
 
 impl ArchivedTicket {
-    /// Returns the ticket without validating it. The gate later checks that this replica issued it.
+    /// Decodes the ticket (an echoed purge counter) without validating it. The replica that issued
+    /// the ticket checks it in `Gate::admits`.
     pub(crate) fn check(&self) -> Ticket {
         Ticket { epoch: self.epoch.to_native(), purges: self.purges.to_native() }
     }
