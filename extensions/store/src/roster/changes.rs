@@ -142,8 +142,8 @@ impl Census<'_> {
         }
     }
 
-    /// Returns whether the local replica should propose its own removal now: `intent` calls for it,
-    /// and a majority of the other voters is live.
+    /// Returns whether the local replica should propose its own removal now: it is retiring, or
+    /// leaving a roster whose size is not three, and a majority of the other voters is live.
     fn may_go(&self, intent: Intent) -> bool {
         let others = self.roster().voters().len().saturating_sub(1);
         self.wants_to_go(intent) && 2 * self.voting_peers().count() > others
@@ -236,8 +236,10 @@ impl Census<'_> {
     }
 
     /// Returns a new roster if the local replica should create one now without a ballot. That
-    /// requires the lowest id among the replicas of this release, and no existing voter that could
-    /// still vote. The origin is `drawn`, unless the store was created by an earlier release.
+    /// requires the lowest id among the replicas of this release, a report from every live replica,
+    /// no existing voter that could still vote, and a majority of the configured minimum. The
+    /// origin (the id of the chain of rosters) is `drawn`. A store that an earlier release created
+    /// gets the result of `upgrade` instead.
     pub(crate) fn founding(&self, drawn: Lineage) -> Option<Roster> {
         let (me, roster) = (self.state.me, self.roster());
         let new_peers = || self.peers.iter().filter(|peer| !peer.is_old);

@@ -6,7 +6,7 @@
 //! | [`Roster`] | the numbered list of voters on which replicas agree |
 //! | [`state::State`] | one replica's saved state, and its Paxos acceptor rules |
 //! | [`badge::Badge`] | the sender's phase, storage id and roster id in a message header |
-//! | [`census::Census`] | the saved state beside the live replicas; it decides counts and changes |
+//! | [`census::Census`] | the saved state and live replicas; decides quorums and roster changes |
 
 pub(crate) mod badge;
 pub(crate) mod census;

@@ -52,8 +52,8 @@ pub(crate) struct Away {
 
 impl State {
     /// Builds the state from the records of a storage. Without a saved agreement, a joining replica
-    /// gets the random storage id `drawn`. Any other was used by an earlier release, and gets
-    /// `StorageId::UPGRADED`.
+    /// gets the random storage id `drawn`. One that is not joining has run an earlier release, and
+    /// gets `StorageId::UPGRADED`.
     pub(crate) fn open(
         me: NodeId,
         (ledger, agreement, join): (Ledger, Option<Agreement>, JoinMark),
