@@ -74,7 +74,7 @@ pub(crate) struct Exchange<'a> {
     idle: AtomicUsize,
 }
 
-/// The parameters of an exchange. It resumes an interrupted exchange only if theirs are equal.
+/// The parameters of an exchange. An interrupted exchange is resumed only with equal parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Terms {
     /// The peer's epoch, which changes when the peer restarts. `None` if the peer is not a member.
@@ -122,7 +122,8 @@ struct Differences {
 }
 
 impl Differences {
-    /// Returns whether no fetch and no surplus key is pending. Ranges to compare may remain.
+    /// Returns whether nothing is waiting to be fetched, sent or dropped. Ranges to compare may
+    /// remain.
     const fn is_moved(&self) -> bool {
         self.fetch.is_empty() && self.surplus.is_empty()
     }

@@ -185,8 +185,8 @@ impl Exchanger {
             Event::Joined(member) | Event::Updated(member) | Event::Recovered(member)
                 if members::is_replica(member) =>
             {
-                // About two replicas start an exchange, whatever the cluster's size, so that a
-                // returning peer is not sent the same documents by all of them.
+                // Among the ready replicas, about two start an exchange, whatever the cluster's
+                // size, so that a returning peer is not sent the same documents by all of them.
                 let others = replica.peers().len().max(1);
                 if !replica.is_ready() || self.rng.index(others) < 2 {
                     self.shared.spread.ring(member.id);

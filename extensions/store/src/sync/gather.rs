@@ -208,7 +208,8 @@ impl Patience {
     }
 
     /// Returns how long to wait for an answer before also asking another replica: the 99th
-    /// percentile of recent response times, kept between 5 ms and half of `timeout`.
+    /// percentile of recent response times, or a fiftieth of `timeout` until enough are recorded.
+    /// The result is kept between 5 ms and half of `timeout`.
     pub(crate) fn wait(&self, timeout: Duration) -> Duration {
         let wait = lock(&self.latest).wait.unwrap_or(timeout / PATIENCE_FIRST);
         wait.max(PATIENCE_LEAST).min(timeout / 2)

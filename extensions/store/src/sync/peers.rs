@@ -74,8 +74,9 @@ pub(crate) async fn hail(replica: &Replica, peer: NodeId, until: Instant) -> Res
     }
 }
 
-/// Sends the local ledger to a peer in a `Roots` request, and records the peer's ledger. Returns
-/// the reply with the peer's root hashes, the validated ledger, and the peer's badge.
+/// Sends the local ledger (record of replicas and purges) to a peer in a `Roots` request, and
+/// records the peer's ledger. Returns the reply with the peer's root hashes, the validated ledger,
+/// and the peer's badge (its phase and roster id).
 pub(crate) async fn ask_roots(
     replica: &Replica,
     client: &Client<StoreService>,
