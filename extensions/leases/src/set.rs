@@ -29,8 +29,9 @@ pub(crate) struct Set {
 
 pub(crate) struct State {
     pub(crate) holder: Holder,
-    /// The nodes that compete for the slots. Suspect members are excluded, so that their slots can
-    /// move before they are declared dead.
+    /// The nodes to which slots can be assigned: those that compete and reach a majority of the
+    /// voters. Suspect members are excluded, so that their slots can move before they are declared
+    /// dead.
     pub(crate) candidates: Topology,
     pub(crate) is_competing: bool,
     /// Whether `Slots::next` should wait for more leases. After this node stops competing, it stays
@@ -39,7 +40,8 @@ pub(crate) struct State {
     /// The number of handles from `Leases::open` that are still in use, directly or through a clone
     /// or a lease.
     pub(crate) users: usize,
-    /// Leases that `Slots::next` has not returned yet.
+    /// The leases that this node has won and `Slots::next` has not returned yet, each with any
+    /// state that its previous holder handed over.
     pub(crate) untaken: BTreeMap<Ticket, Cargo>,
     /// The end notification of each lease that `Slots::next` has returned and that is not yet
     /// ending.

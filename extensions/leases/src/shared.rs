@@ -62,9 +62,9 @@ impl Shared {
     }
 }
 
-/// Writes to the node's metadata the mark (name hash) of each set that competes, and of `joining`,
-/// a set that is about to compete. A set that reaches no majority of the voters gets a placeholder
-/// that matches no name, which keeps its space reserved.
+/// Writes to the node's metadata a hash of each lease name in `sets` that this node competes for,
+/// and of `joining`, for which it is about to compete. A name for which the node reaches no
+/// majority of the voters gets a placeholder that matches no name and keeps its space reserved.
 pub(crate) fn announce(node: &Node, sets: &Sets, joining: Option<&Set>) -> Result<(), LeasesError> {
     let marks = sets.values().filter_map(|set| {
         let state = set.state();

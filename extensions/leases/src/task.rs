@@ -20,7 +20,7 @@ struct Task {
     voters: Vec<Client<Voting>>,
     /// A description of each voter's latest reply, for use in log warnings.
     news: Arc<Mutex<Vec<String>>>,
-    /// The number of held leases that this set has added to the node-wide `held` gauge.
+    /// The number of held leases that this task has added to the node-wide `held` gauge.
     held: usize,
     /// The time since which this node has requested slots without winning one. It is moved into the
     /// future after a warning, to delay the next warning.
@@ -233,8 +233,8 @@ impl Drop for Task {
     }
 }
 
-/// Stores a description of a voter's `answer` in `news`, for later warnings. Logs it at once if it
-/// is a new refusal of the whole request, as for different settings.
+/// Stores a description of a voter's `answer` in `news`, for later warnings. Logs it at once if the
+/// voter has newly refused the whole message, for example because its settings differ.
 fn note(set: &Set, news: &Mutex<Vec<String>>, voter: usize, answer: &Result<Answer, Status>) {
     let has = |answer: &Answer, is_so: fn(&Verdict) -> bool| answer.verdicts.iter().any(is_so);
     let said = match answer {

@@ -52,9 +52,9 @@ impl Holder {
         (self.common.is_competing, self.is_stalled) = (false, false);
     }
 
-    /// Starts to take over the slot of the previous holder's lease `before`, and keeps trying for
-    /// two windows (rule 8). Returns `false` if the slot does not exist, or if this node already
-    /// holds it or is taking it over.
+    /// Starts to take over the slot of the previous holder's lease `before`, and keeps trying for a
+    /// quarter of the term (rule 8). Returns `false` if the slot does not exist, or if this node
+    /// already holds it or is taking it over.
     pub fn inherit(&mut self, now: Instant, before: Ticket) -> bool {
         let Some(slot) = self.slots.get_mut(before.slot as usize) else { return false };
         if slot.heir_of.is_some() || slot.leases.iter().any(|it| it.phase != Phase::Passing) {
@@ -131,7 +131,8 @@ impl Holder {
     }
 
     /// Returns the requests to send to `voter`, including renewals that are due. Returns `None` if
-    /// there are none, or until [`Holder::handle_answer`] has completed the previous message.
+    /// nothing is due, or until [`Holder::handle_answer`] has completed the previous message. A
+    /// node that is cut off from the voters gets an empty list, to send as a probe.
     pub fn poll_asks(&mut self, now: Instant, voter: usize) -> Option<Vec<(Ask, Ticket)>> {
         let line = &mut self.common.lines[voter];
         if line.sent.is_some() {
@@ -152,7 +153,7 @@ impl Holder {
         (is_due || !line.queued.is_empty()).then(|| line.send(now))
     }
 
-    /// Returns the next event.
+    /// Removes and returns the oldest unreported change in this node's leases, if any.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.common.events.pop_front()
     }
@@ -171,8 +172,8 @@ impl Holder {
         self.is_stalled
     }
 
-    /// Returns the indices of the voters that, for half a term, have answered no message within one
-    /// window. They count as unreachable.
+    /// Returns the indices of the voters that count as unreachable: for half a term, they have
+    /// answered no message within an eighth of the term.
     pub fn silent_voters(&self) -> impl Iterator<Item = usize> {
         let silences = self.common.lines.iter().map(|line| line.silent_at(self.common.term));
         (0..)
@@ -181,7 +182,8 @@ impl Holder {
             .map(|it| it.0)
     }
 
-    /// Returns the lease that this node holds on `slot`.
+    /// Returns the unexpired lease that this node holds on `slot`, if any. A lease that is being
+    /// handed over does not count.
     pub fn held(&self, now: Instant, slot: u32) -> Option<Ticket> {
         let leases = &self.slots.get(slot as usize)?.leases;
         leases.iter().find(|lease| lease.is_held(now)).map(|lease| lease.ticket)
@@ -208,8 +210,8 @@ impl Holder {
         (leases.filter(|lease| lease.is_held(now)).count(), asking.count())
     }
 
-    /// Returns whether this node neither has nor requests a lease, and no request (such as a
-    /// release) is queued or in flight for a majority of the voters.
+    /// Returns whether this node has finished giving up its slots: it neither has nor requests a
+    /// lease, and a majority of the voters has no request (such as a release) queued or in flight.
     pub fn is_settled(&self) -> bool {
         let is_free = |slot: &Slot| slot.leases.is_empty() && !slot.is_asking();
         self.slots.iter().all(is_free) && self.has_majority(Line::is_idle)

@@ -16,10 +16,11 @@ pub(super) struct Line {
     /// The message in flight: the time just before it was sent, and its requests.
     pub(super) sent: Option<(Instant, Vec<(Ask, Ticket)>)>,
     pub(super) renew_at: Instant,
-    /// Whether the voter's last reply came within one window and said that it grants new leases.
+    /// Whether the voter's last reply came within an eighth of the term, and said that the voter
+    /// grants new leases.
     pub(super) is_ready: bool,
-    /// The send time of the first message since the voter last replied within one window `W`.
-    /// `None` if no message was sent since then.
+    /// The send time of the first message since the voter's last prompt reply (one within an eighth
+    /// of the term), or `None` if none was sent since. It detects an unreachable voter.
     pub(super) silent_since: Option<Instant>,
 }
 
@@ -39,8 +40,8 @@ impl Line {
         self.silent_since.map(|since| since + term.0 / 2)
     }
 
-    /// Cancels an attempt: removes it from the queue if it is unsent, and otherwise queues an
-    /// `Undo`.
+    /// Cancels an attempt to acquire a slot at this voter: removes the request from the queue if it
+    /// is unsent, and otherwise queues an `Undo`.
     pub(super) fn undo(&mut self, ticket: Ticket) {
         if self.queued.remove(&ticket).is_none() {
             self.queued.insert(ticket, Ask::Undo);

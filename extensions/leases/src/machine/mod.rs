@@ -90,7 +90,7 @@ pub enum Ask {
     Undo,
     /// Frees the slot of a lease that has ended.
     Release,
-    /// Extends a lease by one term.
+    /// Extends the voter's grant of a lease to one term from now.
     Renew,
     /// Requests a new lease on a vacant slot.
     Attempt,
@@ -108,7 +108,8 @@ pub enum Verdict {
     Outranked,
     /// The renewal is refused, because the lease was released or a later one has begun.
     Superseded,
-    /// The slot is granted to another attempt or lease, or the voter has started too recently.
+    /// The slot is granted to another attempt or lease, the lease to replace no longer has the
+    /// grant, the slot does not exist, or the voter has started too recently.
     Refused,
     /// The attempt's fencing token is too low or too far ahead. The value is a token to retry with.
     Token(u64),
@@ -118,7 +119,7 @@ pub enum Verdict {
 #[message]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Whether the voter has run for a full term, and so grants new leases.
+    /// Whether the voter has run for a full term (the length of a grant), and so grants new leases.
     pub is_ready: bool,
     /// One verdict for each request, in the order of the requests.
     pub verdicts: Vec<Verdict>,

@@ -29,7 +29,7 @@ impl Common {
     }
 
     /// Returns the time at which a slot may be requested again: the end of the current pause, or of
-    /// a new random pause of at most one window `W` (rule 1).
+    /// a new random pause of at most an eighth of the term (rule 1).
     pub(super) fn pause(&mut self, now: Instant) -> Instant {
         if self.pause_until <= now {
             let pause = 1 + self.rng.below_u64(nanos(self.term.window()));
@@ -89,8 +89,8 @@ impl Slot {
         self.heir_of.is_some() || (self.is_wanted && self.leases.is_empty())
     }
 
-    /// Cancels the current attempt, if any, at each voter that may have granted it, and schedules
-    /// the next attempt.
+    /// Cancels the current attempt to acquire the slot, if any, at each voter that may have granted
+    /// it, and schedules the next attempt.
     pub(super) fn undo(&mut self, now: Instant, common: &mut Common) {
         let Some(attempt) = self.attempt.take() else { return };
         let mut offers = Vec::new();
@@ -123,8 +123,9 @@ impl Slot {
     }
 }
 
-/// Marks `lease` as ending, or releases it at the voters, if that is due. Returns `false` if the
-/// lease has been ending for too long and must be removed.
+/// Marks `lease` as ending (to be given up soon) if it should move, is about to expire, has an
+/// outdated fencing token, or this node no longer competes. Releases it at the voters once it has
+/// expired or has been ending for too long. Returns `false` in the last case: remove it then.
 ///
 /// `is_misplaced` says that another node should hold the slot.
 fn advance_lease(

@@ -16,8 +16,9 @@ pub struct Voter {
     /// The fencing token that every new lease must exceed. It is at least as high as every token
     /// that the voter has forgotten, by a restart or by evicting a name.
     floor: u64,
-    /// The highest wall time seen, which limits the tokens that are accepted. With the maximum,
-    /// tokens can still rise after the clock was set back.
+    /// The highest wall time seen, and at least the start time plus one term. Fencing tokens more
+    /// than half a term ahead of it are refused. It never falls, so that tokens can still rise
+    /// after the clock was set back.
     wall_max: WallTime,
     names: BTreeMap<String, Grants>,
 }
@@ -111,8 +112,9 @@ impl Voter {
         Ok(Answer { is_ready, verdicts: asks.iter().map(decide).collect() })
     }
 
-    /// Checks that the voter can track `name` with `count` slots. If the table is full, evicts all
-    /// names without an unexpired grant. If `name` has another count, evicts it on that condition.
+    /// Checks that the voter can track the lease `name` with `count` slots. To make that possible,
+    /// it evicts names without an unexpired grant: all of them if the table is full, or only `name`
+    /// if that is recorded with another count.
     fn make_room(&mut self, now: Instant, name: &str, count: u32) -> Result<(), VoterError> {
         if name.len() > NAME_LEN_MAX || count > SLOTS_MAX {
             return Err(VoterError::TooLarge);
