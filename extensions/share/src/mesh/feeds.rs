@@ -18,8 +18,8 @@ pub(super) fn announces<P: Protocol>(member: &Member) -> bool {
     member.has(P::NAME, VERSION)
 }
 
-/// The reading side of a mesh: the state machine that applies updates, and the status of the stream
-/// from each member.
+/// The reading side of an extension's streams: the *sink* (the state machine that applies updates),
+/// and the status of the stream from each member.
 pub(crate) struct Feeds<P: Protocol> {
     pub(crate) sink: P::Sink,
     all: BTreeMap<NodeId, Feed>,
@@ -48,8 +48,9 @@ impl<P: Protocol> Feeds<P> {
         Self { sink, all: BTreeMap::new(), tickets: Tickets::default(), broken }
     }
 
-    /// Starts, drains or cancels the stream from `member` after a membership change. Returns a
-    /// ticket if the caller must spawn a task to read a new stream.
+    /// Starts or cancels the stream from `member` after a membership change. With `READS_LEAVERS`,
+    /// the open stream of a member that has left is read to its end instead. Returns a ticket if
+    /// the caller must spawn a task to read a new stream.
     pub(super) fn handle_member(
         &mut self,
         member: &Member,
@@ -76,8 +77,8 @@ impl<P: Protocol> Feeds<P> {
     }
 
     /// Cancels the streams of members that are missing from `view` or have restarted, after
-    /// membership events were lost. Also reports departed members to the sink, including those that
-    /// joined and left meanwhile.
+    /// membership events were lost. Also reports departed members to the sink (the state machine
+    /// that applies updates), including members that joined and left meanwhile.
     pub(super) fn handle_lost_events(&mut self, view: &Snapshot, effects: &mut Effects) {
         let is_gone =
             |feed: &Feed| view.get(feed.ticket.run.id).map(Run::of) != Some(feed.ticket.run);
@@ -94,7 +95,8 @@ impl<P: Protocol> Feeds<P> {
         self.all.get(&ticket.run.id).is_some_and(|feed| feed.ticket.number == ticket.number)
     }
 
-    /// Returns whether a stream from `run` is open, or will be opened.
+    /// Returns whether a stream from `run` (one process lifetime of a member) is open, or will be
+    /// opened.
     pub(crate) fn follows(&self, run: Run) -> bool {
         self.phase(run).is_some_and(|phase| phase != Phase::Finished)
     }
@@ -107,15 +109,16 @@ impl<P: Protocol> Feeds<P> {
         self.all.get(&run.id).filter(|feed| feed.ticket.run == run).map(|feed| feed.phase)
     }
 
-    /// Records that a new stream from the member of `ticket` is open, and tells the sink. The
-    /// ticket must be current.
+    /// Records that a new stream from the member of `ticket` is open, and tells the state machine
+    /// that applies updates. The caller must have checked the ticket with `has`.
     pub(super) fn handle_attached(&mut self, ticket: &Ticket) {
         self.all.entry(ticket.run.id).and_modify(|feed| feed.phase = Phase::Attached);
         self.sink.attach(ticket.run, ticket.bell.clone());
     }
 
-    /// Records that the stream of `ticket` has failed or could not be opened. Tells the sink once
-    /// per outage. The ticket must be current.
+    /// Records that the stream of `ticket` has failed or could not be opened. Tells the state
+    /// machine that applies updates once per outage. The caller must have checked the ticket with
+    /// `has`.
     pub(super) fn handle_broken(&mut self, ticket: &Ticket, effects: &mut Effects) {
         let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
         let before = std::mem::replace(&mut feed.phase, Phase::Broken);
@@ -129,7 +132,7 @@ impl<P: Protocol> Feeds<P> {
     }
 
     /// Records that the member of `ticket` has sent all its data and is leaving, and tells the
-    /// sink. The ticket must be current.
+    /// state machine that applies updates. The caller must have checked the ticket with `has`.
     pub(super) fn handle_finished(&mut self, ticket: &Ticket, effects: &mut Effects) {
         let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
         if std::mem::replace(&mut feed.phase, Phase::Finished) == Phase::Draining {
@@ -147,7 +150,8 @@ impl<P: Protocol> Feeds<P> {
         }
     }
 
-    /// Cancels all incoming streams, and closes the sink.
+    /// Cancels all incoming streams and wakes the application's pending futures, because this node
+    /// has left or ended.
     pub(super) fn close(&mut self, effects: &mut Effects) {
         std::mem::take(&mut self.all).values().for_each(|feed| effects.ring(&feed.ticket.bell));
         self.sink.close(effects);

@@ -116,9 +116,9 @@ impl<P: Protocol> Reader<'_, P> {
         Ok(call)
     }
 
-    /// Sends the sink's requests to the member. When the connection is replaced, finishes the
-    /// sending direction, which asks the member to move the stream. Never returns: the receiving
-    /// direction reports how the stream ends.
+    /// Sends this node's requests (acknowledgements or subscriptions) to the member. When the
+    /// connection is replaced, finishes the sending direction, which asks the member to move the
+    /// stream. Never returns: the receiving direction reports how the stream ends.
     async fn send_requests(
         &self,
         requests: &mut Outgoing<P::Request>,
@@ -158,8 +158,8 @@ impl<P: Protocol> Reader<'_, P> {
         Ok(())
     }
 
-    /// Calls `work` with the locked `Feeds`. Returns `None` without calling it if this reader task
-    /// has been cancelled or replaced.
+    /// Calls `work` with the locked state of the incoming streams. Returns `None` without calling
+    /// it if this reader task has been cancelled or replaced.
     fn with<T>(&self, work: impl FnOnce(&mut Feeds<P>, &mut Effects) -> T) -> Option<T> {
         self.mesh.with(|state, effects| {
             state.feeds.has(self.ticket).then(|| work(&mut state.feeds, effects))

@@ -14,8 +14,8 @@ use super::{Mesh, reader};
 /// read the last chunks.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the task that starts and stops stream readers as members come and go. Dropping the task
-/// closes the mesh, even if it was never polled.
+/// Returns the task that starts and stops stream readers as members come and go. Dropping the task,
+/// even if it was never polled, ends all of the extension's streams.
 pub(super) fn follow_view<P: Protocol>(
     mesh: Arc<Mesh<P>>,
     watch: Watch,
@@ -61,8 +61,8 @@ impl<P: Protocol> Roster<P> {
         }
     }
 
-    /// Marks the mesh as closed, and cancels all incoming streams. Each outgoing stream sends its
-    /// queued data, and then ends with `Ending::Finished`.
+    /// Marks the extension as closed, and cancels all incoming streams. Each outgoing stream sends
+    /// its queued data, and then ends with `Ending::Finished`.
     fn close(&self) {
         self.0.with(|state, effects| {
             state.is_closed = true;

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use super::protocol::{Bell, Effects, Protocol, Run, Source};
 use super::ticket::{Ticket, Tickets};
 
-/// The serving side of a mesh: the state machine that produces updates, and one session for each
-/// member that reads them.
+/// The serving side of an extension's streams: the state machine that produces updates, and a
+/// session (state that outlasts a change of connection) for each member that reads them.
 pub(crate) struct Sessions<P: Protocol> {
     pub(crate) source: P::Source,
     all: BTreeMap<Run, Session>,
@@ -25,8 +25,8 @@ impl<P: Protocol> Sessions<P> {
         Self { source, all: BTreeMap::new(), tickets: Tickets::default() }
     }
 
-    /// Begins a session for `reader`, and ends its earlier one, if any. Returns the ticket that
-    /// identifies the new session's stream.
+    /// Begins a session (this node's state for one reading member) for `reader`, and ends its
+    /// earlier one, if any. Returns the ticket that identifies the new session's stream.
     pub(super) fn begin(&mut self, reader: Run, effects: &mut Effects) -> Ticket {
         self.end(reader, effects);
         let ticket = self.tickets.issue(reader, Bell::default());
@@ -55,7 +55,8 @@ impl<P: Protocol> Sessions<P> {
         self.all.get(&ticket.run).is_some_and(|session| session.ticket.number == ticket.number)
     }
 
-    /// Ends the session of `reader`, if any, and wakes its stream, which then fails.
+    /// Discards this node's state for the reading member `reader`, if any, and wakes the stream to
+    /// that member, which then fails.
     pub(crate) fn end(&mut self, reader: Run, effects: &mut Effects) {
         if let Some(session) = self.all.remove(&reader) {
             self.source.detach(reader, effects);

@@ -13,7 +13,7 @@ use crate::error::SyncError;
 use crate::limits::MEMBER_WAIT_MAX;
 
 /// The time after this node adds an extension during which other members are likely to be adding it
-/// too.
+/// too. During this time, every wait asks members directly if they have not announced it.
 const STARTING_TIME: Duration = Duration::from_secs(5);
 
 /// The policy for when a wait asks members directly whether they run the extension, if their
@@ -22,8 +22,8 @@ const STARTING_TIME: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Probing {
     Always,
-    /// Ask only during `STARTING_TIME`. This is for frequent waits, which must not call those
-    /// members every time.
+    /// Ask only during `STARTING_TIME`. This is for frequent waits, which must not call every
+    /// member without the extension each time.
     WhileStarting,
 }
 
@@ -51,7 +51,8 @@ impl<P: Protocol> Mesh<P> {
     }
 
     /// Waits up to `timeout` until `is_done` holds for each member that runs the extension. Members
-    /// that have finished their stream because they are leaving are skipped.
+    /// that have finished their stream because they are leaving are skipped. `probing` says whether
+    /// to first ask the members that have not announced the extension if they run it.
     pub(crate) async fn wait(
         &self,
         probing: Probing,

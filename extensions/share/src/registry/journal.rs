@@ -116,7 +116,8 @@ impl Journal {
         Some(old.key.clone())
     }
 
-    /// Raises the version, and wakes the streams that were up to date.
+    /// Raises the version for a change to this node's entries, and wakes the streams that were up
+    /// to date, so that they send the change.
     fn advance(&mut self, effects: &mut Effects) {
         let idle = self.readers.values().filter(|reader| reader.cut_at == Some(self.version));
         idle.for_each(|reader| effects.ring(&reader.bell));

@@ -31,7 +31,8 @@ pub(super) enum Queued {
     Gap(NodeId, GapReason),
 }
 
-/// The queue capacity and the gap counter, which all subscriptions of a node share.
+/// The settings that all subscriptions of a node share: the queue capacity, and the metric that
+/// counts gaps (losses of messages).
 #[derive(Default)]
 pub(super) struct Terms {
     /// The capacity of a subscription's queue, in bytes. Above it, new batches are dropped.
@@ -41,7 +42,8 @@ pub(super) struct Terms {
 
 pub(super) struct Inbox {
     pub(super) bell: Bell,
-    /// Whether `subscribe` has returned. Until then, a publisher's late confirmation causes no gap.
+    /// Whether `subscribe` has returned. Messages missed before then are no loss, so a publisher's
+    /// late confirmation of the subscription causes no gap (notice of lost messages).
     pub(super) is_open: bool,
     topic: Arc<str>,
     /// The fingerprint of the subscribed type.
@@ -49,8 +51,8 @@ pub(super) struct Inbox {
     terms: Arc<Terms>,
     queue: VecDeque<Queued>,
     len: usize,
-    /// The publishers whose last queued item is a gap. That gap also covers further losses, so gaps
-    /// need not count against the queue's capacity.
+    /// The publishers whose last queued item is a gap (a notice of lost messages). That gap also
+    /// covers further losses, so gaps need not count against the queue's capacity.
     gapped: BTreeSet<NodeId>,
     /// The gap reasons already logged for this subscription. Each is logged only once.
     logged: Vec<GapReason>,

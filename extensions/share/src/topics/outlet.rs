@@ -47,8 +47,9 @@ impl Outlet {
         Self { mesh, room, turn_len, published, stall_timeout, introduces_until, is_introduced }
     }
 
-    /// Queues `message` for all subscribers, and first waits if a send queue is full. It is cancel
-    /// safe: the message is queued only in the poll that returns `Ok`.
+    /// Queues `message` for all subscribers, and first waits if a send queue is full. The first
+    /// call also waits briefly to learn the other members' subscriptions. It is cancel safe: the
+    /// message is queued only in the poll that returns `Ok`.
     pub(super) async fn publish(&self, message: Message<'_>) -> Result<(), PublishError> {
         if !self.is_introduced.load(Ordering::Relaxed) {
             Box::pin(self.introduce()).await;

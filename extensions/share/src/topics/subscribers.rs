@@ -51,14 +51,16 @@ struct Topic {
 #[derive(Default)]
 struct Stream {
     bell: Bell,
-    /// The highest topic number sent to the publisher, or `None` before the first request.
+    /// The highest sequence number of a topic sent to the publisher, or `None` before the first
+    /// request.
     sent: Option<u64>,
     /// The topics that this node has unsubscribed from, and that the publisher must still be told
     /// to drop.
     dropped: Vec<Arc<str>>,
     /// Whether the last request completed the list of this node's topics.
     is_complete: bool,
-    /// The highest topic number that the publisher has confirmed.
+    /// The sequence number up to which the publisher has confirmed this node's subscribed topics,
+    /// or `None` before the first confirmation.
     confirmed: Option<u64>,
 }
 
@@ -111,8 +113,8 @@ impl Subscribers {
         self.topics.get_mut(&id.topic)?.inboxes.get_mut(&id.inbox)
     }
 
-    /// Returns whether `subscribe` can stop waiting for `publisher`, because it has confirmed the
-    /// topic of `id` or is already marked as late.
+    /// Returns whether `subscribe` can stop waiting for `publisher`: it has confirmed the topic of
+    /// `id`, or is marked as late because it missed an earlier deadline or its stream broke.
     pub(super) fn is_settled(&self, id: InboxId, publisher: Run) -> bool {
         self.confirmed(publisher) >= Some(id.topic) || self.late.contains(&publisher)
     }
@@ -134,8 +136,8 @@ impl Subscribers {
         }
     }
 
-    /// Marks the subscription `id` as established. Queues a `Late` gap for each late publisher that
-    /// has not confirmed its topic.
+    /// Marks the subscription `id` as established. Queues a `Late` gap (a notice that messages may
+    /// be missing) for each publisher that is marked as late and has not confirmed the topic.
     pub(super) fn open(&mut self, id: InboxId, effects: &mut Effects) {
         let late = self.late.iter().filter(|run| self.confirmed(**run) < Some(id.topic));
         let late: Vec<_> = late.map(|run| run.id).collect();
@@ -164,8 +166,9 @@ impl Topic {
         self.inboxes.values_mut().for_each(|inbox| inbox.push(&batch, effects));
     }
 
-    /// Queues a `Late` gap for each established subscription, because `from` may have published to
-    /// the topic before it learned that this node subscribes.
+    /// Queues a `Late` gap (a notice that messages may be missing) for each established
+    /// subscription, because `from` may have published to the topic before it learned that this
+    /// node subscribes.
     fn report_late(&mut self, from: NodeId, effects: &mut Effects) {
         let open = self.inboxes.values_mut().filter(|inbox| inbox.is_open);
         open.for_each(|inbox| inbox.push_gap(from, GapReason::Late, effects));
