@@ -40,7 +40,7 @@ pub(super) struct Backoff {
     /// The number of consecutive connections that ended early: without a successful call, and
     /// within `WORKED_AFTER` of the hello.
     early_ends: u32,
-    /// Whether a call has given up waiting for a dial since the last one that succeeded.
+    /// Whether a call has given up waiting for a dial since the last successful dial.
     is_slow: bool,
     pub(super) until: Instant,
     /// The error of the last failed dial.
@@ -86,15 +86,16 @@ impl Backoffs {
         }
     }
 
-    /// Clears the backoff of `to` after a successful dial. Keeps the count of early ends, because
-    /// the new connection may also end early.
+    /// Clears the backoff of `to` after a successful dial. Keeps the count of connections that
+    /// ended soon after their hello, because the new one may do so too.
     pub(super) fn reached(&mut self, to: Destination) {
         if let Some(backoff) = self.by_place.get_mut(&(to.addr, to.id)) {
             *backoff = Backoff { early_ends: backoff.early_ends, ..Backoff::NONE };
         }
     }
 
-    /// Resets the count of early ends, because a connection to `to` has proved to work.
+    /// Resets the count of connections to `to` that ended soon after their hello, because one has
+    /// now lasted or carried a successful call.
     pub(super) fn worked(&mut self, to: Destination) {
         if let Some(backoff) = self.by_place.get_mut(&(to.addr, to.id)) {
             backoff.early_ends = 0;

@@ -27,7 +27,8 @@ pub(super) struct Entry {
     /// The time from which the connection counts as working, so that its end causes no dial backoff
     /// (docs/protocol.md §5.9.7).
     pub(super) has_worked_at: Instant,
-    /// Whether the connection's outcome (worked or ended early) has been recorded in the backoffs.
+    /// Whether the dial backoff has recorded that this connection worked, or that it ended too
+    /// soon. The flag prevents counting it twice.
     pub(super) is_judged: bool,
     /// The time at which the peer's hello arrived.
     pub(super) greeted_at: Option<Instant>,
@@ -74,8 +75,8 @@ impl Entry {
         }
     }
 
-    /// Returns whether this is a pending dial to an address other than the one in the hello that
-    /// `connected` has received.
+    /// Returns whether this is a pending dial to an address other than the one that the peer
+    /// announced on `connected`. Such a dial is probably outdated.
     fn misses(&self, connected: &Self) -> bool {
         let target = self.target.filter(|_| self.peer.is_none());
         target.zip(connected.peer).is_some_and(|(target, peer)| target.addr != peer.addr)

@@ -340,8 +340,9 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         action
     }
 
-    /// Seals `payload` in place if the node has a seal, and returns the output for the driver.
-    /// Returns `None` and leaves `payload` unchanged if the seal needs random bytes first.
+    /// Encrypts `payload` in place if the node encrypts datagrams, and returns the output for the
+    /// driver. Returns `None` and leaves `payload` unchanged if encryption needs random bytes
+    /// first.
     fn seal(&mut self, now: Now, to: Destination, payload: &mut Vec<u8>) -> Option<Output> {
         let Some(seal) = &mut self.seal else { return Some(Output::Datagram(to.addr)) };
         // A destination without an id is a rival that claims this node's id (docs/protocol.md

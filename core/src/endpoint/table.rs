@@ -37,7 +37,8 @@ pub struct Table {
     routes: BTreeMap<NodeId, ConnectionId>,
     /// The epoch (start time) and address of each live member, according to membership.
     held: BTreeMap<NodeId, (Epoch, SocketAddr)>,
-    /// The addresses of the members whose epochs `forget_runs` has discarded.
+    /// The addresses of the members whose epochs (start times) `forget_runs` has discarded, kept so
+    /// that they can still be dialled.
     forgotten: BTreeMap<NodeId, SocketAddr>,
     /// Connections to outdated runs (process lifetimes) of members, which `handle_published`
     /// closes.
@@ -532,8 +533,8 @@ impl Table {
     }
 }
 
-/// Records in `backoffs` whether a dialled connection has worked or has ended early. Does nothing
-/// for an accepted connection, or when called again.
+/// Records in `backoffs` whether a dialled connection has worked, or has ended soon after its hello
+/// without a successful call. Does nothing for an accepted connection, or when called again.
 fn judge(entry: &mut Entry, now: Instant, backoffs: &mut Backoffs) {
     let is_first = !core::mem::replace(&mut entry.is_judged, true);
     match entry.target.filter(|_| is_first) {
