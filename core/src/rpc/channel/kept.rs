@@ -13,12 +13,14 @@ use super::message::{Load, Message};
 /// The queue capacity, in entries, above which an idle channel frees its queue.
 const RESTING_CAPACITY: usize = 16;
 
-/// The way in which a message was accepted.
+/// Whether a one-way message entered the send buffer within the flow-control window, or regardless
+/// of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
-    /// The message was accepted within the window. Its sender waited for capacity if necessary.
+    /// The message was accepted within the flow-control window. Its sender waited for capacity if
+    /// necessary.
     Awaited,
-    /// The message was queued regardless of the window.
+    /// The message was queued at once, even if the flow-control window was full.
     Queued,
 }
 
@@ -42,13 +44,14 @@ pub(super) struct Kept {
     sent: usize,
     /// Bytes of the items that were never sent.
     unsent_len: u64,
-    /// The total size of the stored `Entry::Awaited` items.
+    /// The total size of the stored messages whose senders checked or waited for capacity.
     awaited: Load,
-    /// The total size of all `Entry::Queued` items ever added. `queued_out` is the part that has
-    /// been removed since.
+    /// The total size of all messages ever queued without waiting for capacity. `queued_out` is the
+    /// part that has been removed since.
     queued_in: Load,
     queued_out: Load,
-    /// Messages that are settled or lost. The driver drops them, because that may run user code.
+    /// Messages that are acknowledged or lost. The driver drops them outside its locks, because
+    /// that may run user code.
     pub(super) finished: Vec<Message>,
 }
 
@@ -73,7 +76,7 @@ impl Kept {
         self.sent
     }
 
-    /// Returns whether every item has been sent over the current connection.
+    /// Returns whether every stored message has been sent over the current connection.
     pub(super) fn is_in_flight(&self) -> bool {
         self.cursor == self.items.len()
     }
@@ -86,14 +89,15 @@ impl Kept {
         self.items.front()
     }
 
-    /// Returns the total size of all `Entry::Queued` items so far, as a mark for
-    /// [`Kept::load_before`].
+    /// Returns the total size of all messages ever queued without waiting for capacity. A sender
+    /// that begins to wait keeps it for [`Kept::load_before`], which ignores later such messages.
     pub(super) const fn mark(&self) -> Load {
         self.queued_in
     }
 
     /// Returns the size of the stored messages ahead of a sender that began to wait at `mark`.
-    /// `Entry::Queued` items added since then do not count, so that they cannot starve the sender.
+    /// Messages queued without waiting since then do not count, so that they cannot starve the
+    /// sender.
     pub(super) fn load_before(&self, mark: Load) -> Load {
         self.awaited + (mark - self.queued_out)
     }
@@ -133,7 +137,8 @@ impl Kept {
         self.in_flight = Load::default();
     }
 
-    /// Removes the `count` oldest items.
+    /// Removes the `count` oldest messages, which are acknowledged or lost, and moves them to
+    /// `finished` for the driver to drop.
     pub(super) fn remove(&mut self, count: usize) {
         self.finished.reserve(count);
         for (at, Item { message, load, entry }) in self.items.drain(..count).enumerate() {

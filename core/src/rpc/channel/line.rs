@@ -51,8 +51,8 @@ pub enum Standing {
 #[derive(Debug)]
 struct Waiter {
     load: Load,
-    /// The value of `Kept::mark` when the sender began to wait. Messages queued without waiting
-    /// after that do not count against it.
+    /// The total size of the messages ever queued without waiting, when this sender began to wait.
+    /// Later such messages do not count against it.
     mark: Load,
     called_at: Instant,
     group: Group,
@@ -64,8 +64,8 @@ struct Waiter {
 pub(super) struct Line {
     waiters: BTreeMap<u64, Waiter>,
     by_group: BTreeSet<(Group, u64)>,
-    /// Tickets of parked senders that the driver must wake, so that they check their standing
-    /// again.
+    /// Tickets of waiting senders that the driver must wake, so that they check again whether they
+    /// may send.
     pub(super) promoted: Vec<Ticket>,
     /// Whether no connection takes new messages, so that senders cannot use their reserved
     /// capacity.
@@ -112,7 +112,8 @@ impl Line {
         (found == group).then_some(ticket)
     }
 
-    /// Returns whether the ticket is in the queue, behind another ticket of the same group.
+    /// Returns whether an earlier sender of the same group (senders whose messages keep their
+    /// order) is still in the queue. Returns `false` if `ticket` is not in it.
     pub(super) fn is_behind(&self, ticket: Ticket) -> bool {
         self.waiters.get(&ticket.0).is_some_and(|it| self.first_of(it.group) != Some(ticket.0))
     }
@@ -121,8 +122,9 @@ impl Line {
         self.waiters.entry(ticket.0).and_modify(|waiter| waiter.is_parked = true);
     }
 
-    /// Records whether the channel lacks a usable connection. Reservations do not expire meanwhile.
-    /// On resuming, restarts their timers and wakes their parked senders.
+    /// Records whether the channel lacks a usable connection. Capacity reserved for senders does
+    /// not expire meanwhile. On resuming, restarts the expiry timers and marks those senders to be
+    /// woken, if they asked for it.
     #[inline]
     pub(super) fn set_suspended(&mut self, now: Instant, is_suspended: bool) {
         if core::mem::replace(&mut self.is_suspended, is_suspended) && !is_suspended {
@@ -187,14 +189,15 @@ impl Line {
         }
     }
 
-    /// Returns the time at which the oldest reservation expires. Returns `None` if there is none,
-    /// or while suspended.
+    /// Returns the time at which the oldest capacity reserved for a sender expires unused. Returns
+    /// `None` if there is none, or while the channel has no usable connection.
     pub(super) fn lapses_at(&self) -> Option<Instant> {
         let (_, first) = self.waiters.range(..self.called).next()?;
         (!self.is_suspended).then(|| first.called_at + HOLD_MAX)
     }
 
-    /// Removes the senders whose reservations have expired unused. Returns whether there were any.
+    /// Removes the senders that have not used the capacity reserved for them in time. Returns
+    /// whether there were any.
     pub(super) fn lapse(&mut self, now: Instant) -> bool {
         let count = self.waiters.len();
         while self.lapses_at().is_some_and(|at| at <= now)
@@ -205,7 +208,8 @@ impl Line {
         self.waiters.len() < count
     }
 
-    /// Invalidates all tickets, and marks the parked senders to be woken.
+    /// Removes all waiting senders, which invalidates their tickets. Lists those that asked to be
+    /// woken in `promoted`.
     pub(super) fn dismiss(&mut self) {
         let mut promoted = core::mem::take(&mut self.promoted);
         let parked = self.waiters.iter().filter(|(_, waiter)| waiter.is_parked);

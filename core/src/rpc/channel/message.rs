@@ -20,7 +20,7 @@ use crate::time::Instant;
 /// may use.
 const LARGE_WINDOW: u64 = 8 * 1024 * 1024;
 
-/// Bytes of bookkeeping that a queued message counts in addition to its `Load`.
+/// Bytes of bookkeeping that a queued message counts against memory limits, beside its contents.
 const ENTRY_LEN: u64 = 128;
 
 /// A one-way message that owns its contents.
@@ -60,8 +60,8 @@ impl Message {
     }
 }
 
-/// The bytes that messages use of a channel's two windows: `window` for headers and up to 8 KiB of
-/// each body, and `large` for bodies over 8 KiB.
+/// The bytes that messages use of a channel's two flow-control windows: `window` for headers and up
+/// to 8 KiB of each body, and `large` for bodies over 8 KiB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Load {
     window: u64,
@@ -69,7 +69,8 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Returns whether a message of size `next` fits both windows while `self` is in use.
+    /// Returns whether a message of size `next` fits both flow-control windows, beside the `self`
+    /// bytes already in use.
     pub(super) fn has_room_for(self, next: Self) -> bool {
         let fits_large = self.large == 0 || self.large + next.large <= LARGE_WINDOW;
         self.window + next.window <= MAILBOX_WINDOW as u64 && (next.large == 0 || fits_large)

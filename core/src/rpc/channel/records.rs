@@ -9,7 +9,8 @@ use crate::rpc::wire::numbered::{MailboxId, Origin, Token};
 
 /// The byte limit on the records of disconnected senders. It is enough for about 13,000 senders.
 const IDLE_LEN_MAX: usize = 16 * 1024 * 1024;
-/// The estimated bytes of one record. Each of its channels adds `CHANNEL_LEN`.
+/// The estimated bytes of the duplicate-detection record of one sender. Each of its channels adds
+/// `CHANNEL_LEN`.
 const RECORD_LEN: usize = 256;
 const CHANNEL_LEN: usize = 1_024;
 
@@ -22,8 +23,8 @@ pub struct Records<T> {
     /// records.
     idle: BTreeMap<u64, Origin>,
     idle_len: usize,
-    /// A counter that rises when a sender connects or becomes idle. It yields tokens and the keys
-    /// of `idle`.
+    /// A counter that rises when a sender connects or becomes idle. It yields the tokens (ids of
+    /// records) and the keys that order `idle`.
     serial: u64,
     seed: u64,
     channels_max: usize,

@@ -19,8 +19,8 @@ use crate::rpc::wire::numbered::{Label, MailboxId, Receipt, Record};
 use crate::time::{Instant, Now};
 
 /// The initial delay before resending messages that the receiver dropped for lack of memory. It
-/// doubles until a message is settled, up to `BACKOFF_MAX`, which is well below a sender's default
-/// timeout.
+/// doubles until a message is acknowledged, up to `BACKOFF_MAX`, which is well below a sender's
+/// default timeout.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
@@ -77,21 +77,22 @@ pub struct Channel {
     waiting_len_max: u64,
     kept: Kept,
     line: Line,
-    /// The receiver's record of this sender, as named on the last attached connection. `heard` is
-    /// the latest receipt from that record.
+    /// The id of the record in which the receiver tracks this sender's message numbers, from the
+    /// last attached connection. `heard` is the latest acknowledgement from that record.
     record: Option<Record>,
     heard: Receipt,
     /// The time at which to resend after the receiver dropped a message. `backoff` is the delay
     /// after the next drop.
     resend_at: Option<Instant>,
     backoff: Duration,
-    /// One past the number of the last message from `queue_stalled`. The channel counts as stalled
-    /// until that message is settled.
+    /// One past the number of the last message whose sender gave up waiting for capacity. Until
+    /// that message is acknowledged, handlers queue their messages without waiting.
     stalled_end: u64,
     stalled_until: Instant,
     stall_len: Duration,
     moved_at: Instant,
-    /// Whether the carrier at the last `pump` was [finishing](Carrier::Finishing).
+    /// Whether, at the last `pump`, the connection was [finishing](Carrier::Finishing): closing,
+    /// and sending only the messages already accepted.
     is_finishing: bool,
     losses: VecDeque<Lost>,
 }
@@ -195,8 +196,8 @@ impl Channel {
         self.stalled_until = now + self.stall_len;
     }
 
-    /// Returns whether a message of size `load` fits within `waiting_len_max`. A message of any
-    /// size fits if no other is waiting.
+    /// Returns whether a message of size `load` may wait to be sent without the waiting bytes
+    /// exceeding `waiting_len_max`. A message of any size may if no other is waiting.
     fn may_wait(&self, load: Load) -> bool {
         let waiting = self.kept.unsent_len() + self.line.len();
         waiting == 0 || waiting + load.held_len() <= self.waiting_len_max
@@ -325,7 +326,7 @@ impl Channel {
     }
 
     /// Discards expired messages at the front and reports them as lost. Does nothing while any sent
-    /// message is unsettled.
+    /// message is unacknowledged.
     fn expire(&mut self, now: Instant) {
         while self.kept.sent() == 0
             && let Some(message) = self.kept.front().and_then(|item| item.message.as_ref())

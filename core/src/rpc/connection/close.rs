@@ -113,7 +113,8 @@ impl Connection {
     }
 
     /// Removes the deadline, the stream and the queued messages of an outbound call that was just
-    /// taken out of `calls`. Returns whether part of its request was still queued in its flow.
+    /// taken out of `calls`. Returns whether part of its request was still queued, and so is never
+    /// sent.
     #[inline(always)]
     pub(crate) fn close_call(&mut self, call: CallId, open: &Open) -> bool {
         if open.has_deadline {
@@ -134,7 +135,7 @@ impl Connection {
     }
 
     /// Discards the queued messages of an ended call, and notifies the streams that this unblocks.
-    /// Returns whether part of the call's request was still queued in its flow.
+    /// Returns whether part of the call's request was among those messages.
     #[inline(always)]
     pub(crate) fn drop_queued(&mut self, owner: Owner) -> bool {
         let has_request =
@@ -251,9 +252,9 @@ impl Connection {
         }
     }
 
-    /// Closes the connection. Fails or sets aside every outbound call, in slot order, and then
-    /// emits `Closed` (§5.9.4). On a closed connection, it only stops the orderly shutdown of the
-    /// socket.
+    /// Closes the connection. Fails every outbound call or keeps it for the next connection, in
+    /// slot order, and then emits `Closed` (§5.9.4). On a closed connection, it only stops the
+    /// orderly shutdown of the socket.
     pub(crate) fn close(&mut self, reason: CloseReason) {
         self.away.closing = matches!(reason, CloseReason::Drained).then(Closing::default);
         if self.is_closed() {

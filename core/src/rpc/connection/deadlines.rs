@@ -100,7 +100,8 @@ impl Deadlines {
         *self = Self::default();
     }
 
-    /// Returns the number of entries, including stale ones. A test checks that it is bounded.
+    /// Returns the number of entries, including those of ended calls. A test checks that it is
+    /// bounded.
     #[cfg(test)]
     pub(crate) fn held(&self) -> usize {
         self.queue.len() + self.heap.len()

@@ -20,11 +20,11 @@ use crate::time::Now;
 enum Verdict {
     /// Receive the whole frame, or reassemble the message if it is fragmented.
     Take,
-    /// Append this `Fragment` to the message on its lane.
+    /// Append this `Fragment` to the partly received message on its lane (reassembly slot).
     Piece,
-    /// Discard the message on the lane of this aborting `Fragment`.
+    /// Discard the partly received message that this `Fragment` aborts.
     Abort,
-    /// Decide again once the frame's extension has arrived.
+    /// Decide again once the frame's extension (the metadata between header and body) has arrived.
     Wait,
     /// Discard the frame, which is already handled or is to be ignored.
     Skip,

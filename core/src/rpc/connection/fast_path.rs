@@ -92,9 +92,9 @@ impl Connection {
         Some(call)
     }
 
-    /// Answers an open call with a small body on the fast path. Returns `false`, and changes
-    /// nothing, if the call has ended or has chunks queued, or if the body exceeds the peer's
-    /// limit.
+    /// Sends a small successful response on the fast path, and ends the peer's call. Returns
+    /// `false`, and changes nothing, if the call has ended or has chunks queued, or if the body
+    /// exceeds the peer's limit.
     pub(crate) fn respond_plain(&mut self, now: Now, id: InboundId, body: &[u8]) -> bool {
         let is_taken = self.peer().is_some_and(|peer| !exceeds(body.len(), peer.message_len_max));
         if !is_taken || self.flows.has(Owner::Inbound(id.call)) || !self.close_inbound(id) {

@@ -38,7 +38,7 @@ pub(crate) struct GoAway {
     pub(crate) closing: Option<Closing>,
 }
 
-/// The state of the orderly socket shutdown that follows a successful drain.
+/// The state of the orderly socket shutdown that follows a graceful close in which all calls ended.
 #[derive(Debug, Default)]
 pub(crate) struct Closing {
     /// The time at which bytes were last read or written; `None` until the first `poll_closing`.
@@ -60,7 +60,8 @@ impl GoAway {
         self.drains_since.get_or_insert(now);
     }
 
-    /// Returns whether no drain timer runs, so that open calls may continue without a time limit.
+    /// Returns whether no drain timer runs. During a graceful close, that means that another
+    /// connection replaces this one, and open calls have no time limit.
     pub(crate) const fn is_only_replaced(&self) -> bool {
         self.drains_since.is_none()
     }
@@ -71,8 +72,9 @@ impl GoAway {
         self.is_owed && !self.is_only_replaced() && !self.is_shut_out && self.of_local.is_none()
     }
 
-    /// Records `why` this side no longer trusts the peer. If this side has gone away already,
-    /// schedules another `GoAway` with the reason. Returns `false` if a reason was recorded before.
+    /// Records `why` this side no longer trusts the peer. If this side has begun a graceful close
+    /// already, schedules another `GoAway` with the reason. Returns `false` if a reason was
+    /// recorded before.
     pub(crate) fn distrust(&mut self, why: Distrust) -> bool {
         let is_first = self.of_peer.is_none();
         self.of_peer.get_or_insert(why);
@@ -131,8 +133,9 @@ impl GoAway {
         self.closing.take_if(|_| until <= now).is_none().then_some(until)
     }
 
-    /// Restarts a running drain timer, unless the peer is shut out. Called when a one-way message
-    /// is settled, so that a slow receiver loses no messages (§5.9.3).
+    /// Restarts the time limit of a graceful close, if one runs and the peer is still trusted.
+    /// Called when a one-way message is acknowledged, so that a slow receiver loses no messages
+    /// (§5.9.3).
     pub(crate) fn prolong(&mut self, now: Instant) {
         if let Some(since) = self.drains_since.as_mut().filter(|_| !self.is_shut_out) {
             *since = now;

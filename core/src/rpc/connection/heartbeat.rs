@@ -7,16 +7,16 @@
 use crate::rpc::types::config::Config;
 use crate::time::Instant;
 
-/// Bytes that must have arrived since the last send before a heartbeat is due. That is more than
-/// keepalives add up to, and about one second of the slowest link.
+/// Bytes that must have arrived since the last send before a heartbeat (an unsolicited pong) is
+/// due. That is more than keepalives add up to, and about one second of the slowest link.
 const RECEIVED_MIN: u64 = 4 * 1024;
 
-/// The number of heartbeats per `keepalive_calls` interval. There are several, so that one may be
-/// late.
+/// The number of heartbeats (unsolicited pongs from a side that only receives) per
+/// `keepalive_calls` interval. There are several, so that one may be late.
 const BEATS: u32 = 4;
 
 /// The time at which this side last sent anything, and the total bytes that it had received by
-/// then.
+/// then. They decide when a side that only receives sends a pong to show that it is alive.
 #[derive(Debug)]
 pub(super) struct Heartbeat {
     sent_at: Instant,
@@ -24,7 +24,8 @@ pub(super) struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Returns the state after a send at `now`. `received` is the total bytes received so far.
+    /// Returns the heartbeat timer, restarted by a send at `now`. `received` is the total bytes
+    /// received so far.
     pub(super) fn after_sending(now: Instant, received: u64) -> Self {
         Self { sent_at: now, received }
     }

@@ -394,9 +394,9 @@ impl Connection {
         moved
     }
 
-    /// Returns whether a capacity report or a credit grant has to be sent. Always `false` once
-    /// closed: the driver may hold half a frame, and the peer would read the grant as its other
-    /// half.
+    /// Returns whether a flow-control frame has to be sent: a report of freed capacity, or a grant
+    /// of credit. Always `false` once closed: the driver may hold half a frame, and the peer would
+    /// read the grant as its other half.
     pub(crate) fn is_grant_due(&self) -> bool {
         !self.is_closed()
             && (self.streams.is_grant_due()
@@ -516,7 +516,7 @@ impl Connection {
     }
 
     /// Returns the number of open calls in both directions, plus one if any one-way message is
-    /// unsettled.
+    /// queued or unacknowledged.
     pub(crate) fn open(&self) -> u32 {
         self.calls_open() + self.inbound_open() + u32::from(self.has_one_ways())
     }

@@ -110,8 +110,8 @@ impl Connection {
             .or_else(|| Some(&mut *self.unsent.calls.get_mut(&call)?.request))
     }
 
-    /// Stores a copy of a streaming call's request for a retry, if the driver moves calls and the
-    /// call has retries left.
+    /// Stores a copy of a streaming call's request for a retry on the next connection, if the
+    /// driver has enabled such retries and the call has some left.
     pub(super) fn keep_repeat(&mut self, call: CallId, request: &WaitingCall) {
         if self.unsent.is_enabled
             && request.repeats < REPEATS_MAX
@@ -121,15 +121,15 @@ impl Connection {
         }
     }
 
-    /// Sets a streaming call aside for the next connection, if the peer refused it as `Unavailable`
-    /// while this connection is going away. Returns whether it did.
+    /// Keeps a streaming call for a retry on the next connection, if the peer refused it as
+    /// `Unavailable` while this connection is closing. Returns whether it did.
     pub(super) fn repeat_refused(&mut self, call: CallId, status: &Status) -> bool {
         status.code == Code::Unavailable && self.is_going_away() && self.set_aside(call, status)
     }
 
     /// Moves an open call to `unsent`, to be sent on the next connection. Returns `false`, and
-    /// leaves it open, unless the driver moves calls, `status` says that the call has not run, and
-    /// its request is still stored.
+    /// leaves it open, unless the driver has enabled that, `status` says that the call has not run,
+    /// and its request is still stored.
     pub(super) fn set_aside(&mut self, call: CallId, status: &Status) -> bool {
         if !self.unsent.is_enabled || status.may_have_run() {
             return false;
@@ -165,8 +165,8 @@ impl Connection {
         true
     }
 
-    /// Opens a call that another connection has set aside, and returns its new id. The caller must
-    /// still put it into a wait queue.
+    /// Opens a call that an earlier connection to the peer could not deliver, and returns its new
+    /// id. The caller must still put it into a wait queue.
     fn adopt(&mut self, UnsentCall { class, request, is_finished, .. }: UnsentCall) -> CallId {
         let WaitingCall { shape, chunk_len_max, deadline, .. } = *request;
         let call = self.room.open(class, request, &mut self.calls);

@@ -38,8 +38,8 @@ impl Connection {
         self.reports.agreed.is_some_and(|offer| offer.nonce.is_some())
     }
 
-    /// Records the features that both hellos offer (reports, channels), and the peer's identity as
-    /// a sender of one-way messages. `theirs` is the peer's offer.
+    /// Records the features that both hellos offer (capacity reports, numbered one-way messages),
+    /// and the peer's identity as a sender of one-way messages. `theirs` is the peer's offer.
     pub(super) fn agree(&mut self, peer: &PeerHello, theirs: Option<Offer>) {
         let Phase::Greeting { hello, .. } = &self.phase else { return };
         let both = self.reports.offered.zip(theirs);
@@ -99,8 +99,8 @@ impl Connection {
         }
     }
 
-    /// Returns the label of a received `OneWay` frame whose extension holds `number`. Returns
-    /// `None` if the message is not numbered.
+    /// Returns the label (mailbox and sequence number) of a received `OneWay` frame whose extension
+    /// holds `number`. Returns `None` if the message is not numbered.
     pub(super) fn label_of(&self, header: FrameHeader, number: u64) -> Option<Label> {
         let is_oldest = header.flags & FLAG_OLDEST != 0;
         let label = Label { mailbox: MailboxId(header.call), number, is_oldest };
@@ -147,16 +147,17 @@ impl Connection {
         self.takes_channels() || self.finishes_channels()
     }
 
-    /// Records whether the channel to `mailbox` still stores messages, and sends a pending `GoAway`
-    /// if nothing delays it any more.
+    /// Records whether any one-way message to `mailbox` is still unsent or unacknowledged, which
+    /// can delay `GoAway`. Sends a pending `GoAway` if nothing delays it any more.
     #[inline]
     pub(crate) fn set_backlog(&mut self, mailbox: MailboxId, has_backlog: bool) {
         self.reports.heard_of.set_backlog(mailbox, has_backlog);
         self.send_owed_go_away();
     }
 
-    /// Applies the acknowledgements in a `Room` frame to this side's channels. `more` counts the
-    /// one-way messages that the frame newly reports, and `receipts` is the rest of its body.
+    /// Applies the acknowledgements of one-way messages in a capacity report (`Room` frame). `more`
+    /// counts the messages that the report newly acknowledges, and `receipts` is the rest of its
+    /// body.
     pub(super) fn on_receipts(
         &mut self,
         now: Now,
@@ -184,8 +185,8 @@ impl Connection {
         self.reports.heard_of.needs = needs;
     }
 
-    /// Returns whether the channel to `mailbox` may send `need` bytes now. If not, `poll_channels`
-    /// returns `true` once it may.
+    /// Returns whether the connection and the peer have capacity for `need` bytes of one-way
+    /// messages to `mailbox` now. If not, `poll_channels` returns `true` once they have.
     pub(crate) fn ask_room(&mut self, mailbox: MailboxId, need: Need) -> bool {
         let fits = self.fits(mailbox, need);
         if !fits {
@@ -209,13 +210,14 @@ impl Connection {
         has_window && (need.large == 0 || has_budget())
     }
 
-    /// Returns the flow for messages to `mailbox`. For a peer without channels all mailboxes share
-    /// one flow, because that peer acknowledges by count and so needs one order.
+    /// Returns the key of the send queue for messages to `mailbox`. If the peer does not support
+    /// numbered messages, all mailboxes share one queue, because that peer acknowledges by count
+    /// and so needs one order.
     fn owner_of(&self, mailbox: MailboxId) -> Owner {
         if self.has_channels() { Owner::Mailbox(mailbox) } else { Owner::UNNUMBERED }
     }
 
-    /// Sends a message of a channel, even an expired one: only the receiver may refuse it.
+    /// Sends a numbered one-way message, even an expired one: only the receiver may refuse it.
     /// `is_promised` means that the channel [asked for capacity](Self::ask_room) before it accepted
     /// the message. Such a message does not wait for the socket's backlog.
     ///
@@ -248,8 +250,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Checks the connection's state, the peer's limits and the capacity for a channel's message.
-    /// Returns the id of its method.
+    /// Checks that a numbered one-way message may be sent now: the connection takes messages, and
+    /// the peer's limits and capacity allow it. Returns the id of its method.
     fn admit_numbered(
         &mut self,
         mailbox: MailboxId,

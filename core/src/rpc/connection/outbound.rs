@@ -29,8 +29,8 @@ impl Connection {
     /// Returns the current limits on starting outbound calls; `None` before the peer's hello.
     ///
     /// Only a backlog of small messages delays a small request. A backlog delays a large request
-    /// only if it would also have to wait for a lane. So one large message never blocks other calls
-    /// (§5.12.2).
+    /// only if it would also have to wait for a lane (one of a few slots for fragmented messages).
+    /// So one large message never blocks other calls (§5.12.2).
     #[inline(always)]
     pub(crate) fn call_limits(&self) -> Option<CallLimits> {
         let peer = self.peer()?;
@@ -47,8 +47,8 @@ impl Connection {
         })
     }
 
-    /// Sends the waiting calls that have capacity now, the most deeply nested first, and then the
-    /// waiting one-way messages.
+    /// Sends the waiting calls that have capacity now, those nested in the most handlers first, and
+    /// then the waiting one-way messages.
     #[inline(always)]
     pub(crate) fn begin_waiting(&mut self, now: Now) {
         if self.has_waiting() {
@@ -271,8 +271,8 @@ impl Connection {
         }
     }
 
-    /// Moves up to `len_max` bytes of the next ready flow to the outbox. Returns whether any flow
-    /// could send.
+    /// Moves up to `len_max` bytes of queued chunks or large bodies to the outbox, from the call or
+    /// mailbox that is next in rotation. Returns whether any could send.
     pub(crate) fn turn(&mut self, now: Now, len_max: usize) -> bool {
         let Some(turn) = self.flows.turn(now.mono, &mut self.outbox, len_max) else {
             return false;

@@ -25,9 +25,9 @@ use crate::rpc::types::sizes::LEVELS;
 use crate::rpc::types::trash::Trash;
 use crate::time::{Instant, Now};
 
-/// The number of queues per nesting depth: one for each combination of long or short timeout,
-/// streaming or unary, and large or small request. They are served round-robin, so no call waits
-/// behind one that needs another resource.
+/// The number of queues of waiting calls per depth (the number of handlers that a call is nested
+/// in): one for each combination of long or short timeout, streaming or unary, and large or small
+/// request. They are served round-robin, so no call waits behind one that needs another resource.
 const QUEUES_OF_LEVEL: usize = 8;
 
 /// The number and the bytes of one caller's waiting calls.
@@ -37,7 +37,7 @@ struct Usage {
     len: usize,
 }
 
-/// The waiting calls that have the same nesting depth and need the same resources.
+/// The waiting calls that are nested in equally many handlers and need the same resources.
 #[derive(Debug, Default)]
 struct Queue {
     waiters: WaitQueue,
@@ -61,9 +61,11 @@ pub(crate) struct Room {
     nested: Allowance,
     /// The memory budget for waiting calls that no task awaits.
     detached: Arc<Budget>,
-    /// `QUEUES_OF_LEVEL` queues per nesting depth, up to the deepest in use.
+    /// The queues of waiting calls: `QUEUES_OF_LEVEL` for each depth (the number of handlers that a
+    /// call is nested in), up to the deepest in use.
     queues: Vec<Queue>,
-    /// For each nesting depth, the index of the queue to try next.
+    /// For each depth (the number of handlers that a call is nested in), the index of the queue to
+    /// try next.
     turns: [u8; LEVELS],
     /// The number of waiting calls. `len` is their bytes.
     count: usize,
@@ -106,12 +108,14 @@ impl Room {
         self.count > 0
     }
 
-    /// Returns whether the queue for `class` has entries. New calls must not overtake them.
+    /// Returns whether any call may be waiting in the queue for `class`. New calls of that class
+    /// must not overtake it.
     pub(crate) fn has_calls_of(&self, class: Class) -> bool {
         self.queues.get(index_of(class)).is_some_and(|queue| !queue.waiters.is_empty())
     }
 
-    /// Returns the number of nesting depths that currently have queues.
+    /// Returns the number of depths (how many handlers a call is nested in) that currently have
+    /// queues of waiting calls.
     pub(crate) fn levels(&self) -> usize {
         self.queues.len() / QUEUES_OF_LEVEL
     }
@@ -122,13 +126,14 @@ impl Room {
         self.queues.get(index_of(class))?.lack
     }
 
-    /// Returns whether any queue is blocked on the peer's request budget.
+    /// Returns whether any queue of calls is blocked on the peer's memory budget for large
+    /// requests.
     pub(crate) fn lacks_budget(&self) -> bool {
         self.queues.iter().any(|queue| queue.lack == Some(Lack::Budget))
     }
 
-    /// Returns whether a call of `len` bytes from `caller` fits the queue limits. A caller that
-    /// already has waiting calls may not hold more than is still free.
+    /// Returns whether a call of `len` bytes from `caller` fits the queue limits. For fairness, a
+    /// caller that already has waiting calls may not hold more than is still free.
     fn takes(&self, caller: u64, len: usize) -> bool {
         let calls_left = self.calls_max.saturating_sub(self.count);
         let len_left = self.len_max.saturating_sub(self.len());
@@ -242,9 +247,9 @@ impl Room {
         mem::take(&mut self.gossip)
     }
 
-    /// Dequeues the next call at nesting depth `level` that has capacity, and gives it a slot.
-    /// Returns its local id, its id on the wire, and its request. The queues of a depth are served
-    /// round-robin, and so are the callers of a queue.
+    /// Dequeues the next call that is nested in `level` handlers and has capacity, and gives it a
+    /// slot. Returns its local id, its id on the wire, and its request. The queues of a level are
+    /// served round-robin, and so are the callers of a queue.
     pub(crate) fn next(
         &mut self,
         level: usize,
@@ -282,8 +287,8 @@ impl Room {
         None
     }
 
-    /// Returns the earliest time at which a waiting call may have to be refused, because it is
-    /// stalled or its queue is overloaded (§5.12.2, §5.12.12).
+    /// Returns the earliest time at which a waiting call may have to be refused, because the
+    /// capacity that it needs may never be freed, or its queue is overloaded (§5.12.2, §5.12.12).
     pub(crate) fn next_at(&self) -> Option<Instant> {
         let timers = |queue: &Queue| [queue.ends_at(self.stall_max), queue.overload.next_at()];
         self.queues.iter().flat_map(timers).flatten().min()
@@ -316,9 +321,9 @@ impl Room {
         })
     }
 
-    /// Dequeues a call that has been stalled for `stall_max`, and returns it with the resource that
-    /// blocks it. The most deeply nested goes first, because its failure also ends the calls that
-    /// it is nested in.
+    /// Dequeues a call that has waited `stall_max` for capacity that may never be freed, and
+    /// returns it with the resource that blocks it. The most deeply nested goes first, because its
+    /// failure also ends the calls that it is nested in.
     pub(crate) fn pop_stalled(&mut self, now: Instant, calls: &Calls) -> Option<(CallId, Lack)> {
         self.queues.iter_mut().rev().find_map(|queue| {
             queue.waiters.next(|call| calls.is_waiting(call))?;
@@ -327,7 +332,8 @@ impl Room {
         })
     }
 
-    /// Dequeues any waiting call; only a unary one if `keeps_streams`.
+    /// Dequeues any waiting call, so that a closing connection can fail or move it. Skips streaming
+    /// calls if `keeps_streams`.
     pub(crate) fn pop(&mut self, calls: &Calls, keeps_streams: bool) -> Option<CallId> {
         // Streaming calls have the queues with odd indexes.
         self.queues.iter_mut().step_by(1 + usize::from(keeps_streams)).find_map(|queue| {
@@ -336,7 +342,8 @@ impl Room {
         })
     }
 
-    /// Subtracts a call that has begun or ended from the totals of waiting calls.
+    /// Subtracts a call that has begun or ended from the number and bytes of waiting calls, overall
+    /// and for its caller.
     pub(crate) fn leave(&mut self, waiting: &WaitingCall) {
         let len = waiting.len();
         (self.count, self.len) = (self.count - 1, self.len - len);
@@ -351,7 +358,7 @@ impl Room {
         }
     }
 
-    /// Returns the number of entries in all queues, including stale ones.
+    /// Returns the number of entries in all queues, including those of calls that no longer wait.
     #[cfg(test)]
     pub(crate) fn queued(&self) -> usize {
         self.queues.iter().map(|queue| queue.waiters.len()).sum()
@@ -359,8 +366,8 @@ impl Room {
 }
 
 impl Queue {
-    /// Returns the time at which the oldest call of a stalled queue is refused. If that call has
-    /// ended, the time is too early, and nothing happens then.
+    /// Returns the time at which the oldest call is refused, if the queue waits for capacity that
+    /// may never be freed. If that call has ended, the time is too early, and nothing happens then.
     fn ends_at(&self, stall_max: Duration) -> Option<Instant> {
         Some(self.stalled_since?.max(self.waiters.oldest_since()?) + stall_max)
     }

@@ -119,7 +119,7 @@ impl Connection {
         Ok(call)
     }
 
-    /// Reserves memory for a waiting call that is detached or was made by a handler, because
+    /// Reserves memory for a waiting call that no task awaits or that a handler made, because
     /// nothing else limits those. Fails the call as `Overloaded` if there is not enough
     /// (`docs/protocol.md` §5.12.2).
     pub(super) fn charge_waiting(&mut self, now: Now, call: CallId) {
@@ -382,9 +382,9 @@ impl Connection {
         self.offer(self.reports.offered.and_then(|offer| offer.nonce));
     }
 
-    /// Replaces the queued hello with one that offers capacity reports, and also channels if
-    /// `nonce` is given. Does nothing once any byte was transmitted, or the peer's hello was
-    /// accepted.
+    /// Replaces the queued hello with one that offers capacity reports, and also numbered one-way
+    /// messages if `nonce` is given. Does nothing once any byte was transmitted, or the peer's
+    /// hello was accepted.
     pub(super) fn offer(&mut self, nonce: Option<u64>) {
         if let Phase::Greeting { hello, .. } = &self.phase
             && self.outbox.bytes_left() == 0

@@ -11,15 +11,16 @@ use crate::rpc::types::config::Config;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::outbox::Outbox;
 
-/// The window number by which a `Credit` frame refers to the window for responses.
+/// The `code` of a `Credit` frame that grants flow-control credit for responses, not for a stream.
 pub(crate) const ANSWERS: u16 = 3;
 
 #[derive(Debug)]
 pub(crate) struct Answers {
-    /// Bytes of responses that may be queued without using the node's overflow budget.
+    /// Bytes of responses that may be queued before they use the overflow budget, which all
+    /// connections of the node share.
     queued_max: usize,
-    /// The reservation in the node's overflow budget for queued bytes beyond `queued_max`. `None`
-    /// if the connection has no node budget.
+    /// The reservation, in memory that all connections share, for queued response bytes beyond
+    /// `queued_max`. `None` if the connection has no node budget.
     beyond: Option<Charge>,
     pub(crate) has_granted: bool,
     pub(crate) is_grant_due: bool,
@@ -38,8 +39,8 @@ impl Answers {
         self.beyond.as_mut().map_or(beyond == 0, |charge| charge.resize(beyond))
     }
 
-    /// Shrinks the reservation in the node's overflow budget, now that `len` bytes of responses are
-    /// queued. Only the bytes beyond `queued_max` stay reserved.
+    /// Shrinks the reservation in the memory that all connections share, now that `len` bytes of
+    /// responses are queued. Only the bytes beyond `queued_max` stay reserved.
     #[inline]
     pub(crate) fn shrink(&mut self, len: usize) {
         if let Some(charge) = &mut self.beyond {
@@ -47,7 +48,8 @@ impl Answers {
         }
     }
 
-    /// Records that a large response has begun to arrive. The first one makes the grant due.
+    /// Records that a large response has begun to arrive. After the first one, this side must grant
+    /// the peer unlimited credit for responses.
     pub(crate) fn begin(&mut self) {
         self.is_grant_due = !self.has_granted;
     }

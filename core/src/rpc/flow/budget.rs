@@ -31,7 +31,8 @@ pub struct Budget {
     max: usize,
     /// The enclosing budget. Every reservation in this budget is also made in the parent.
     parent: Option<Arc<Self>>,
-    /// Whether a reservation may use this whole budget. Its `quarters` then limit only the parent.
+    /// Whether every reservation may use this whole budget. The fraction (`quarters`) that a
+    /// reservation is limited to then applies only to the parent.
     is_undivided: bool,
     /// A second budget of the same size, for connections that exceed an [`Allowance`]. Only a
     /// node's budget has one.
@@ -57,7 +58,8 @@ impl Allowance {
         self.own.draw(amount, ALL_OF_IT).or_else(beyond)
     }
 
-    /// Returns the reserved bytes, without those in the node's overflow budget.
+    /// Returns the bytes reserved within the connection's own limit, without those in the budget
+    /// that all connections share.
     #[cfg(test)]
     pub(crate) fn held(&self) -> usize {
         self.own.held()
@@ -78,7 +80,7 @@ impl Budget {
     }
 
     /// Returns a new budget of `max` bytes with the same parent. Every reservation may use all of
-    /// it, regardless of `quarters`.
+    /// it, even one that is otherwise limited to a fraction (`quarters`).
     pub(crate) fn undivided(&self, max: usize) -> Arc<Self> {
         Arc::new(Self { is_undivided: true, ..Self::bare(max, self.parent.clone()) })
     }
@@ -92,7 +94,7 @@ impl Budget {
     }
 
     /// Returns whether `amount` more bytes fit within `quarters` fourths of this budget, or within
-    /// all of it if it is undivided. Ignores the parent.
+    /// all of it if `is_undivided` is set. Ignores the parent.
     pub(crate) fn has_room(&self, amount: usize, quarters: usize) -> bool {
         self.held().checked_add(amount).is_some_and(|sum| sum <= self.limit(quarters))
     }
@@ -111,8 +113,8 @@ impl Budget {
         self.max
     }
 
-    /// Reserves `amount` bytes here and in every parent. Returns `None` if any would exceed its
-    /// usable part, which is `quarters` fourths of it unless it is undivided.
+    /// Reserves `amount` bytes here and in every parent. Returns `None` if any would become more
+    /// than `quarters` fourths full (or overfull, if it has `is_undivided` set).
     pub(crate) fn draw(self: &Arc<Self>, amount: usize, quarters: usize) -> Option<Charge> {
         self.add(amount, quarters)
             .then(|| Charge { budget: self.clone(), amount: AtomicUsize::new(amount) })

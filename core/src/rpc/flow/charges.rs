@@ -9,7 +9,7 @@ use crate::rpc::types::sizes::{LANES, charge_of};
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 
 /// Memory budgets for the peer's large messages, and the reservations of partly received ones: one
-/// unfragmented message, and one fragmented message per lane.
+/// unfragmented message, and one fragmented message per lane (reassembly slot).
 #[derive(Debug)]
 pub(crate) struct Charges {
     /// The budget for received requests and one-way messages. They count until their bytes are
@@ -94,8 +94,8 @@ pub(crate) fn depth_of(header: FrameHeader) -> u8 {
     u8::try_from(header.code).unwrap_or(u8::MAX)
 }
 
-/// Returns how many quarters of the request budget requests at this nesting depth may use
-/// (§5.12.3).
+/// Returns how many quarters of the request budget may be used by requests that are nested in
+/// `depth` handlers. The rest is kept for deeper calls, so that they cannot deadlock (§5.12.3).
 fn quarters_of(depth: u8) -> usize {
     match depth {
         0 => 2,
@@ -104,7 +104,8 @@ fn quarters_of(depth: u8) -> usize {
     }
 }
 
-/// Returns how many of the `budget` bytes requests at this nesting depth may use (§5.12.3).
+/// Returns how many of the `budget` bytes may be used by requests that are nested in `depth`
+/// handlers. The rest is kept for deeper calls, so that they cannot deadlock (§5.12.3).
 pub(crate) fn share_of_budget(budget: usize, depth: u8) -> usize {
     share(budget, quarters_of(depth))
 }

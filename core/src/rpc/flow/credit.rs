@@ -19,8 +19,8 @@ pub(crate) struct Inflow {
     received: u64,
     released: u64,
     granted: u64,
-    /// The time, and the value of `released`, at the start of the current measurement of the
-    /// reader's speed.
+    /// The start of the current measurement of the reader's speed, which decides whether the window
+    /// grows. `weighed` is the value of `released` at that time.
     weighed_at: Instant,
     weighed: u64,
 }
@@ -81,19 +81,20 @@ impl Inflow {
         self.window
     }
 
-    /// Returns the bytes of messages that have begun to arrive and are not released yet.
+    /// Returns the bytes of messages that have begun to arrive, and that the application has not
+    /// consumed yet.
     pub(crate) fn held(&self) -> u64 {
         self.received - self.released
     }
 
-    /// Returns whether to send a new grant: the total has risen by half the window, or the last
-    /// grant may be too small for the sender's next chunk (§5.12.8).
+    /// Returns whether to grant the sender more credit: half a window more can be granted, or the
+    /// last grant may be too small for its next chunk (§5.12.8).
     pub(crate) fn is_grant_due(&self) -> bool {
         let may_wait = self.granted < self.released + self.largest;
         may_wait || self.released + self.window >= self.granted + (self.window / 2).max(1)
     }
 
-    /// Raises the granted total to the released bytes plus the window, and returns it.
+    /// Raises the sender's cumulative credit to the consumed bytes plus the window, and returns it.
     pub(crate) fn grant(&mut self) -> u64 {
         self.granted = self.released + self.window;
         self.granted
@@ -107,7 +108,7 @@ pub(crate) struct Outflow {
     granted: u64,
 }
 
-/// The error that the peer granted a lower total than before (§5.12.8).
+/// The error that the peer lowered the cumulative bytes of credit that it had granted (§5.12.8).
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TakenBack;
 
@@ -136,7 +137,8 @@ impl Outflow {
         self.sent += u64::from(charge);
     }
 
-    /// Records the peer's new granted `total` of bytes. Fails if it is lower than the previous one.
+    /// Records `total` as the cumulative bytes of credit that the peer has granted. Fails if it is
+    /// lower than before.
     pub(crate) fn raise(&mut self, total: u64) -> Result<(), TakenBack> {
         if total < self.granted {
             return Err(TakenBack);

@@ -12,10 +12,11 @@ use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::wire::numbered::{Label, MailboxId, Origin, Receipt, Record, Token};
 use crate::wire::Reader;
 
-/// The maximum number of receipts in one frame, chosen to keep its body below [`COPY_LEN_MAX`].
+/// The maximum number of receipts (acknowledgements of one-way messages) in one frame, chosen to
+/// keep its body below [`COPY_LEN_MAX`].
 const RECEIPTS_OF_FRAME_MAX: usize = COPY_LEN_MAX / Receipt::LEN - 1;
 
-/// The acknowledgement state of the one-way messages that one channel sent over this connection.
+/// The acknowledgement state of the one-way messages that this connection carried to one mailbox.
 #[derive(Debug, Default)]
 struct Carried {
     receipt: Receipt,
@@ -39,16 +40,17 @@ impl Carried {
     }
 }
 
-/// The receiver's state: the receipts to send for the peer's one-way messages.
+/// The receiver's state: the acknowledgements (receipts) to send for the peer's one-way messages.
 #[derive(Debug, Default)]
 pub(crate) struct Owed {
     pub(crate) origin: Option<Origin>,
     /// The label (mailbox and number) of each `OneWay` event, until the driver takes it. Filled
-    /// only if both sides support channels.
+    /// only if both sides support numbered messages.
     pub(crate) labels: VecDeque<Option<Label>>,
     token: Option<Token>,
     is_due: bool,
-    /// The state of each channel, and whether its receipt has changed since it was last sent.
+    /// The acknowledgement state for each mailbox, and whether it has changed since it was last
+    /// sent.
     channels: BTreeMap<MailboxId, (Carried, bool)>,
 }
 
@@ -58,16 +60,16 @@ impl Owed {
         self.token.get_or_insert(token);
     }
 
-    /// Records that a message is passed to the driver and needs a receipt. Returns `false` if the
-    /// peer would exceed `channels_max` channels.
+    /// Records that a one-way message is passed to the driver and must be acknowledged. Returns
+    /// `false` if the peer would use more than `channels_max` mailboxes.
     pub(crate) fn arrive(&mut self, label: Label, channels_max: u16) -> bool {
         let Some((carried, _)) = self.channel(label.mailbox, channels_max) else { return false };
         carried.end = carried.end.max(label.number.saturating_add(1));
         true
     }
 
-    /// Queues `receipt` for sending, unless it adds nothing to the previous one. Returns whether it
-    /// acknowledges at least one more message.
+    /// Queues `receipt`, an acknowledgement of messages to `mailbox`, unless it adds nothing to the
+    /// previous one. Returns whether it acknowledges at least one more message.
     pub(crate) fn add(&mut self, mailbox: MailboxId, receipt: Receipt, channels_max: u16) -> bool {
         let has_token = self.token.is_some();
         let Some((carried, is_due)) = self.channel(mailbox, channels_max) else { return false };
@@ -92,7 +94,8 @@ impl Owed {
         self.channels.get(&mailbox).is_some_and(|(carried, _)| carried.is_unsettled())
     }
 
-    /// Returns whether a receipt is due now, or will be once a received message is settled.
+    /// Returns whether an acknowledgement is due now, or will be once a received one-way message is
+    /// started or refused.
     #[inline]
     pub(crate) fn is_busy(&self) -> bool {
         !self.channels.is_empty()
@@ -104,7 +107,8 @@ impl Owed {
         self.is_due
     }
 
-    /// Appends the token and the receipts that are due to the body of a `Room` frame.
+    /// Appends the due acknowledgements of one-way messages to a capacity report (`Room` frame),
+    /// after the token that identifies this side's record of the sender.
     pub(crate) fn encode(&mut self, out: &mut Vec<u8>) {
         let Some(token) = self.token.filter(|_| self.is_due) else { return };
         out.extend_from_slice(&token.0.to_le_bytes());
@@ -117,7 +121,7 @@ impl Owed {
     }
 }
 
-/// The capacity that a blocked channel needs before it can send its next messages.
+/// The capacity that a blocked sender of one-way messages needs before it can continue.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Need {
     /// Bytes of bodies over 8 KiB, which need the peer's request budget.
@@ -126,7 +130,7 @@ pub(crate) struct Need {
     pub(crate) window: usize,
 }
 
-/// The sender's state: the receipts received for this side's one-way messages.
+/// The sender's state: the acknowledgements (receipts) received for this side's one-way messages.
 #[derive(Debug, Default)]
 pub(crate) struct Heard {
     /// The identity of the record in which the peer tracks this node's message numbers. `None`
@@ -135,13 +139,14 @@ pub(crate) struct Heard {
     pub(crate) has_news: bool,
     pub(crate) needs: BTreeMap<MailboxId, Need>,
     channels: BTreeMap<MailboxId, Carried>,
-    /// Unacknowledged messages to a peer without channels, which acknowledges only by count. Each
-    /// has its sequence number on this connection.
+    /// Unacknowledged messages to an older peer, which acknowledges only by count. Each has its
+    /// sequence number on this connection.
     counted: VecDeque<(u64, Label)>,
 }
 
 impl Heard {
-    /// Starts tracking receipts for `mailbox`. Receipts for untracked mailboxes are ignored.
+    /// Starts tracking the peer's acknowledgements for `mailbox`. Those for untracked mailboxes are
+    /// ignored.
     pub(crate) fn watch(&mut self, mailbox: MailboxId) {
         self.channels.entry(mailbox).or_default();
     }
@@ -175,8 +180,9 @@ impl Heard {
         self.channels.get_mut(&mailbox).map_or_else(Receipt::default, |it| it.receipt.take())
     }
 
-    /// Applies the token and receipts at the end of a `Room` frame. Returns whether they
-    /// acknowledge at least one more message. The error names the violated protocol rule.
+    /// Applies the end of a capacity report (`Room` frame): the id of the peer's record of this
+    /// sender, and acknowledgements of one-way messages. Returns whether they acknowledge at least
+    /// one more message. The error names the violated protocol rule.
     pub(crate) fn hear(&mut self, bytes: &[u8]) -> Result<bool, &'static str> {
         let mut rest = Reader::new(bytes);
         let Some(record) = rest.u64().map(|token| Record::Named(Token(token))) else {
@@ -196,16 +202,17 @@ impl Heard {
         Ok(has_moved)
     }
 
-    /// Records that the message `label` went to a peer without channels, as the connection's
-    /// one-way message `number`.
+    /// Records that the message `label` was sent as the connection's one-way message `number`, to
+    /// an older peer that acknowledges only by count.
     pub(crate) fn count(&mut self, number: u64, label: Label) {
         self.counted.push_back((number, label));
     }
 
-    /// Converts the counts of a peer without channels into receipts. `settled` is its total, and
-    /// `dropped` counts the drops among the newly settled messages.
+    /// Converts an older peer's acknowledgement by count into one per mailbox. `settled` is the
+    /// number of all one-way messages that it has started or dropped, and `dropped` counts the new
+    /// drops.
     ///
-    /// The peer does not say which messages it dropped. So every channel with newly settled
+    /// The peer does not say which messages it dropped. So every mailbox with newly acknowledged
     /// messages assumes that up to `dropped` of them were.
     pub(crate) fn settle_counted(&mut self, settled: u64, dropped: u64) {
         let count = self.counted.partition_point(|&(number, _)| number < settled);

@@ -16,47 +16,49 @@ use crate::wire::Reader;
 /// to poll, because dropping a request's bytes wakes no task at the peer.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A capacity report, as a `Room` frame carries it: the request bytes freed and the one-way
-/// messages dealt with since the connection began.
+/// A capacity report, as a `Room` frame carries it: the request bytes freed, and the one-way
+/// messages started or dropped, since the connection began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
     /// Bytes of large requests that the receiver has freed, or refused without reserving memory.
     released: u64,
     /// The number of one-way messages whose handler has started, or that were dropped.
     pub(crate) settled: u64,
-    /// The number of settled one-way messages that were dropped.
+    /// The number of one-way messages that the receiver dropped. They are included in `settled`.
     pub(crate) dropped: u64,
 }
 
 /// The state of the capacity reports (`Room` frames) that this side sends and receives.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    /// The offer of reports in this side's hello, if it made one.
+    /// The offer to exchange capacity reports that this side's hello made, if any.
     pub(crate) offered: Option<Offer>,
-    /// The peer's offer, if both hellos offered reports. While it is `None`, no reports are sent.
+    /// The peer's offer, if both hellos offered capacity reports. While it is `None`, none are
+    /// sent.
     pub(crate) agreed: Option<Offer>,
-    /// The total bytes of the peer's large requests and one-way messages, as the request budget
-    /// counts them. It includes refused ones.
+    /// The cumulative bytes of large requests and one-way messages received from the peer, as the
+    /// request budget counts them. It includes refused ones.
     pub(crate) arrived: u64,
     /// Whether the peer has sent `GoAway`. It then needs no more request budget, and may be about
     /// to close.
     pub(crate) has_peer_gone: bool,
-    /// The number of one-way messages that the driver has received and not settled yet.
+    /// The number of one-way messages that the driver has received, and has not started or dropped
+    /// yet.
     unsettled: u64,
-    /// The counts of one-way messages for the next report. Its `released` is unused, and computed
-    /// when sending.
+    /// The counts of started and dropped one-way messages for the next capacity report. Its
+    /// `released` is unused, and computed when sending.
     next: Report,
-    /// The last report that was sent.
+    /// The last capacity report that was sent, kept to detect whether there is anything new.
     told: Report,
-    /// Total bytes that this side's large requests and one-way messages count against the peer's
-    /// request budget.
+    /// The cumulative bytes of large requests and one-way messages sent to the peer, as its request
+    /// budget counts them.
     pub(crate) sent: u64,
-    /// The last report received from the peer.
+    /// The last capacity report received from the peer.
     heard: Report,
-    /// The time of the next ping that prompts the peer for a report.
+    /// The time of the next ping that prompts the peer to report its freed request memory.
     pub(crate) ask_at: Option<Instant>,
-    /// The receipts to send (`owed`) and those received (`heard_of`). Receipts follow the totals in
-    /// a `Room` frame.
+    /// The per-mailbox acknowledgements of one-way messages that are to be sent (`owed`), and those
+    /// received (`heard_of`). They travel at the end of a `Room` frame.
     pub(crate) owed: Owed,
     pub(crate) heard_of: Heard,
 }
@@ -80,7 +82,8 @@ impl Report {
 impl Reports {
     // ---- as the receiver ----
 
-    /// Counts a one-way message that was passed to the driver, which must settle it later.
+    /// Counts a one-way message that was passed to the driver, and must be acknowledged once it is
+    /// started or dropped. Does nothing unless both sides send capacity reports.
     pub(crate) fn deliver(&mut self) {
         self.unsettled += u64::from(self.agreed.is_some());
     }
@@ -108,7 +111,8 @@ impl Reports {
         self.unsettled > 0 || self.next.settled != self.told.settled
     }
 
-    /// Returns whether there is anything new to report. `requests` is this side's request budget.
+    /// Returns whether there are newly freed request bytes or new acknowledgements to report to the
+    /// peer. `requests` is this side's request budget.
     #[inline]
     pub(crate) fn is_due(&self, requests: &Budget) -> bool {
         self.next.settled != self.told.settled
@@ -159,8 +163,8 @@ impl Reports {
         Ok(more)
     }
 
-    /// Starts the timer that pings the peer for a report if `is_wanted`, and stops it otherwise. A
-    /// running timer is not restarted.
+    /// Starts the timer that pings the peer for a report of freed request memory if `is_wanted`,
+    /// and stops it otherwise. A running timer is not restarted.
     pub(crate) fn want(&mut self, now: Instant, is_wanted: bool) {
         let is_asked = is_wanted && self.agreed.is_some();
         self.ask_at = is_asked.then(|| self.ask_at.unwrap_or(now + ASK_INTERVAL));

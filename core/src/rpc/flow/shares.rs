@@ -71,36 +71,38 @@ pub(crate) enum Lack {
 struct Tally {
     calls: u32,
     streams: u32,
-    /// The parts of `calls` and `streams` that have a long timeout or none.
+    /// The number of `calls` that have a long timeout or none. `patient_streams` is the same for
+    /// `streams`.
     patient_calls: u32,
     patient_streams: u32,
     charged: u64,
     reserved: u64,
 }
 
-/// The slots and bytes of the peer's budgets used by begun outbound calls, in total and per nesting
-/// depth.
+/// The call slots and the bytes of the peer's budgets that outbound calls in progress use, in total
+/// and per depth (the number of handlers that a call is nested in).
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
     all: Tally,
     levels: [Tally; LEVELS],
-    /// The part of each entry of `levels` that belongs to streams without a deadline.
+    /// The slots and bytes used by streams without a deadline, which may never free them. They are
+    /// included in the same entry of `levels`.
     endless: [Tally; LEVELS],
 }
 
 impl Shares {
-    /// Returns the number of open calls that have a slot.
+    /// Returns the number of outbound calls in progress, without those that wait for capacity.
     pub(crate) fn count(&self) -> u32 {
         self.all.calls
     }
 
-    /// Counts the slot and bytes of a call that begins.
+    /// Counts the call slot and the bytes of the peer's budgets that a starting call uses.
     #[inline(always)]
     pub(crate) fn add(&mut self, class: Class) {
         self.change(class, Tally::plus);
     }
 
-    /// Subtracts the slot and bytes of a call that was counted with `add`.
+    /// Stops counting the call slot and budget bytes of a call that was counted with `add`.
     #[inline(always)]
     pub(crate) fn remove(&mut self, class: Class) {
         self.change(class, Tally::minus);
@@ -128,7 +130,8 @@ impl Shares {
     }
 
     /// Returns whether a call blocked on `lack` could wait forever. That is so if it would not fit
-    /// even after all calls at least as deep had ended, other than streams without a deadline.
+    /// even after all calls nested in at least as many handlers had ended, other than streams
+    /// without a deadline.
     pub(crate) fn may_stall(&self, limits: CallLimits, class: Class, lack: Lack) -> bool {
         let level = class.level();
         if lack == Lack::Socket || level == LEVELS - 1 {
@@ -183,8 +186,8 @@ impl Tally {
         }
     }
 
-    /// Returns the numbers of calls and of streams in this tally that use the same pool of slots as
-    /// `class`.
+    /// Returns the numbers of calls and of streams in this tally that compete with `class` for call
+    /// slots. Calls with short and long timeouts may have separate pools.
     #[inline(always)]
     fn rivals(self, limits: CallLimits, class: Class) -> (u32, u32) {
         match (limits.is_divided(), class.is_patient) {
@@ -256,7 +259,8 @@ impl CallLimits {
         self.in_flight_max == SLOTS_MAX
     }
 
-    /// Returns the size of the pool of slots that a call of this class uses.
+    /// Returns the number of call slots in the pool that a call of this class uses. Calls with
+    /// short and long timeouts may have separate pools.
     #[inline(always)]
     fn slots_of(self, class: Class) -> u32 {
         match (self.is_divided(), class.is_patient) {

@@ -37,7 +37,8 @@ impl Inbound {
         self.slots.count()
     }
 
-    /// Returns whether the slot in the wire id `call` is within the limit and free.
+    /// Returns whether the peer may open a call with the wire id `call`: the table slot that the id
+    /// encodes is within the limit and free.
     pub(crate) fn has_room(&self, call: u32) -> bool {
         slot(call) < self.slots_max as usize && self.slots.get(slot(call)).is_none()
     }
@@ -64,7 +65,8 @@ impl Inbound {
         (entry.id.call == call).then_some((entry.id, entry.ends.is_streaming))
     }
 
-    /// Removes the call and returns its cleanup flags. Returns `None` if it has ended already.
+    /// Removes the call, and returns whether it has a deadline or a stream to clean up. Returns
+    /// `None` if it has ended already.
     pub(crate) fn end(&mut self, id: InboundId) -> Option<Ends> {
         Some(self.slots.take_if(id.slot(), |entry| entry.id == id)?.ends)
     }

@@ -22,9 +22,9 @@ enum Lane {
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
     lanes: [Lane; LANES as usize],
-    /// The fragment being read: its lane, and its remaining bytes.
+    /// The fragment being read: the lane (reassembly slot) of its message, and its remaining bytes.
     piece: Option<(usize, usize)>,
-    /// The lane whose message is complete and not taken yet.
+    /// The lane (reassembly slot) whose message is complete and not taken yet.
     whole: Option<usize>,
 }
 
@@ -132,7 +132,8 @@ impl Lanes {
         len
     }
 
-    /// Takes the message whose last fragment has arrived, if any, and frees its lane.
+    /// Takes the message whose last fragment has arrived, if any, and frees its lane (reassembly
+    /// slot).
     pub(crate) fn finished(&mut self) -> Option<Large> {
         match core::mem::take(&mut self.lanes[self.whole.take()?]) {
             Lane::Taking(large) => Some(large),
@@ -140,8 +141,8 @@ impl Lanes {
         }
     }
 
-    /// Discards the partial message on the lane of `header`. Returns that message's header, or
-    /// `None` if it was being skipped. Fails if the lane is idle.
+    /// Discards the partly received message on the lane (reassembly slot) that `header` names.
+    /// Returns that message's header, or `None` if it was being skipped. Fails if the lane is idle.
     pub(crate) fn abort(
         &mut self,
         header: FrameHeader,

@@ -6,7 +6,8 @@ use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::sizes::padded;
 use crate::rpc::wire::frame::{EXTENSION_FIXED_LEN, FrameHeader};
 
-/// Bytes before the body of a plain frame: the frame header, the timestamp and the timeout.
+/// Bytes before the body of a small message without headers or attachments: the frame header, the
+/// timestamp and the timeout.
 pub(crate) const HEAD_LEN: usize = FrameHeader::LEN + EXTENSION_FIXED_LEN;
 
 /// The parsed start of a small request or successful response that has no flags, headers or

@@ -27,8 +27,8 @@ use crate::rpc::types::sizes::padded;
 use crate::rpc::wire::frame::{Extension, FrameHeader, Kind};
 use crate::time::Instant;
 
-/// Bytes that a frame's extension may have beyond `headers_len_max`, for its fixed fields and for
-/// fields of later versions.
+/// Bytes that a frame's extension (the metadata between header and body) may have beyond
+/// `headers_len_max`, for its fixed fields and for fields of later versions.
 const EXTENSION_SLACK: usize = 1_024;
 /// The initial size of the read buffer, in bytes: enough for a hello and a few small frames.
 const SLAB_LEN_MIN: usize = 2_048;
@@ -48,8 +48,8 @@ const OVER_LEN: usize = 64;
 /// The largest initial size of a large body's buffer, in bytes, unless large bodies arrived
 /// recently.
 const LARGE_FIRST_LEN: usize = 64 * 1024;
-/// The most bytes of consecutive plain (fast-path) frames that are copied into the arena at once,
-/// unless the first frame is longer. If one of them leaves the fast path, the rest are copied
+/// The most bytes of consecutive small (fast-path) frames that are copied out of the read buffer at
+/// once, unless the first frame is longer. If one of them leaves the fast path, the rest are copied
 /// again.
 const RUN_LEN_MAX: usize = 2_048;
 
@@ -85,13 +85,13 @@ pub(crate) struct Large {
 /// that reading needs no lock.
 pub struct Receiver {
     slab: Vec<u8>,
-    /// The size in bytes to which `slab` may grow once the peer's hello has arrived.
+    /// The size in bytes to which the read buffer may grow once the peer's hello has arrived.
     slab_len_max: usize,
     has_greeted: bool,
-    /// Whether the last read filled the slab to its end, so that the slab should grow.
+    /// Whether the read buffer is too short: the last read filled it to its end, so it should grow.
     is_short: bool,
     /// Whether the last frame was large. The next read is then kept short, because another large
-    /// body would have to be copied out of the slab.
+    /// body would have to be copied out of the read buffer.
     is_after_large: bool,
     /// The start of the unparsed bytes, which are `slab[start..end]`.
     start: usize,
@@ -173,8 +173,8 @@ impl Receiver {
         self.rest();
     }
 
-    /// Frees the buffers of an idle connection. Keeps the slab if it holds unparsed bytes, or a
-    /// large body is arriving.
+    /// Frees the buffers of an idle connection. Keeps the main read buffer if it holds unparsed
+    /// bytes, or a large body is arriving.
     pub(crate) fn rest(&mut self) {
         if self.start == self.end && self.large.is_none() {
             (self.start, self.end) = (0, 0);
@@ -184,7 +184,8 @@ impl Receiver {
         self.pool.clear();
     }
 
-    /// Grows or compacts the slab as needed, so that at least one byte is free after `end`.
+    /// Grows or compacts the read buffer as needed, so that at least one byte is free for the next
+    /// read.
     fn make_room(&mut self) {
         if self.start == self.end {
             (self.start, self.end) = (0, 0);
@@ -283,8 +284,9 @@ impl Receiver {
         body
     }
 
-    /// Returns a copy of the slab from offset `at`, where the current frame's body starts, through
-    /// the complete plain frames that follow within `RUN_LEN_MAX` bytes.
+    /// Returns a copy of the read buffer from offset `at`, where the current frame's body starts,
+    /// through the complete fast-path frames that follow within `RUN_LEN_MAX` bytes. One copy then
+    /// serves all their bodies.
     fn copy_run(&mut self, at: usize) -> Bytes {
         let mut rest = &self.slab[self.start..self.end.min(at + RUN_LEN_MAX).max(self.start)];
         let limit = self.start + rest.len();
@@ -296,19 +298,21 @@ impl Receiver {
         self.arena.copy(&self.slab[at..limit - rest.len()])
     }
 
-    /// Returns whether the frame's extension is within the length limit.
+    /// Returns whether the frame's extension (the metadata between header and body) is within the
+    /// length limit.
     pub(crate) fn is_extension_fitting(&self, header: FrameHeader) -> bool {
         usize::from(header.extension_len) <= self.extension_len_max
     }
 
-    /// Returns the extension of the next frame, or `None` if it has not fully arrived.
+    /// Returns the next frame's extension (the metadata between header and body), or `None` if it
+    /// has not fully arrived.
     pub(crate) fn extension(&self, header: FrameHeader) -> Option<&[u8]> {
         let padded = self.waiting().get(FrameHeader::LEN..)?.get(..header.extension_padded())?;
         padded.get(..usize::from(header.extension_len))
     }
 
-    /// Consumes the opening frame of a fragmented message, and sets up its buffer. The extension
-    /// must have arrived, the length must be acceptable, and the lane must be free.
+    /// Consumes the opening frame of a fragmented message, and sets up its buffer. That frame must
+    /// be complete, the length must be acceptable, and the lane (reassembly slot) must be free.
     pub(crate) fn begin(&mut self, header: FrameHeader, now: Instant) -> Result<(), CloseReason> {
         let extension = self.decode_extension(header)?;
         self.start += FrameHeader::LEN + header.extension_padded();
@@ -319,8 +323,8 @@ impl Receiver {
         Ok(())
     }
 
-    /// Discards the next frame. If it opens a fragmented message, its lane must be free, and its
-    /// fragments will be discarded too (§5.10.4).
+    /// Discards the next frame. If it opens a fragmented message, its lane (reassembly slot) must
+    /// be free, and its fragments will be discarded too (§5.10.4).
     pub(crate) fn pass_over(&mut self, header: FrameHeader) {
         let head_len = FrameHeader::LEN + header.extension_padded();
         if header.is_fragmented() {
@@ -331,8 +335,8 @@ impl Receiver {
         }
     }
 
-    /// Checks that a fragmented message has a body and a free lane (§5.10.2). Other frames always
-    /// pass.
+    /// Checks that a fragmented message has a body and a free lane (reassembly slot, §5.10.2).
+    /// Other frames always pass.
     pub(crate) fn check_fragmented(&self, header: FrameHeader) -> Result<(), &'static str> {
         if !header.is_fragmented() {
             Ok(())
@@ -362,8 +366,7 @@ impl Receiver {
         Ok(self.finished())
     }
 
-    /// Returns whether the last fragment was read completely, so that another frame may follow in
-    /// the buffer.
+    /// Returns whether no fragment is partly read, so that the read buffer may hold another frame.
     pub(crate) fn has_more(&self) -> bool {
         !self.lanes.is_reading()
     }
@@ -498,8 +501,8 @@ impl fmt::Debug for Large {
     }
 }
 
-/// Returns the buffer size for a body of `target` bytes: the whole body plus `OVER_LEN` if `target`
-/// is at most `len_max`, otherwise `len_max`.
+/// Returns the buffer size for a body of `target` bytes: the whole body plus `OVER_LEN` spare bytes
+/// if `target` is at most `len_max`, otherwise `len_max`.
 fn len_of_buffer(target: usize, len_max: usize) -> usize {
     if target <= len_max { target + OVER_LEN } else { len_max }
 }

@@ -18,8 +18,8 @@ use crate::time::Instant;
 const SLOT_BITS: u32 = SLOTS_MAX.trailing_zeros();
 const GENERATIONS: u32 = 1 << (u32::BITS - SLOT_BITS);
 
-/// The minimum number of slots used in rotation, so that ids repeat late even if only one call is
-/// open at a time (§5.4.1).
+/// The minimum number of call slots used in rotation, so that call ids on the wire repeat late even
+/// if only one call is open at a time (§5.4.1).
 const SLOTS_TURNING: u32 = 64;
 
 /// The state of an outbound call that has not ended.
@@ -36,7 +36,7 @@ pub(crate) enum Progress {
     /// The request waits for the peer's hello, or for capacity.
     Waiting(Box<WaitingCall>),
     /// The call has a slot, and `number` is its id on the wire. `position` is the request's offset
-    /// in the outgoing byte stream; `None` while it is queued in a flow. `late_timeout_ms` is the
+    /// in the outgoing byte stream; `None` while it is still queued. `late_timeout_ms` is the
     /// call's timeout, if it spent over a tenth of that waiting for capacity.
     Begun { number: u32, position: Option<u64>, late_timeout_ms: Option<NonZeroU32> },
 }
@@ -50,7 +50,7 @@ struct Entry {
 #[derive(Debug, Default)]
 struct WireSlot {
     generation: u32,
-    /// The index in `entries` of the call that uses this wire slot.
+    /// The index in `entries` of the call whose id on the wire encodes this slot.
     call: Option<u32>,
 }
 
@@ -59,9 +59,9 @@ pub(crate) struct Calls {
     entries: Slots<Entry>,
     serial: u32,
     wire: Vec<WireSlot>,
-    /// Indexes of unused wire slots, in the order in which they were freed.
+    /// Indexes of the unused slots for call ids on the wire, in the order in which they were freed.
     free: VecDeque<u32>,
-    /// The slots and bytes of the peer's budgets that the begun calls use.
+    /// The call slots and the bytes of the peer's budgets that the calls in progress use.
     pub(crate) shares: Shares,
 }
 
@@ -77,7 +77,7 @@ impl Calls {
         self.shares.count()
     }
 
-    /// Adds a call to the table and returns its new id. Assigns no wire slot.
+    /// Adds a call to the table and returns its new local id. Assigns no id on the wire.
     #[inline(always)]
     pub(crate) fn open(&mut self, open: Open) -> CallId {
         self.serial = self.serial.wrapping_add(1);
@@ -85,7 +85,7 @@ impl Calls {
         CallId { slot: self.entries.insert(Entry { serial, open }), serial }
     }
 
-    /// Opens a call with a wire slot, and returns its local id and its id on the wire. Returns
+    /// Opens a call that begins at once, and returns its local id and its id on the wire. Returns
     /// `None` if `limits` do not let it begin now. `position` is the request's offset in the
     /// outgoing byte stream, if known.
     #[inline(always)]
@@ -106,8 +106,8 @@ impl Calls {
         Some((call, number))
     }
 
-    /// Assigns a wire slot to a waiting call. Returns its id on the wire and its stored request.
-    /// Check [`Shares::lack`] first.
+    /// Starts a call that waited for capacity. Returns its new id on the wire and its stored
+    /// request. Check [`Shares::lack`] first.
     pub(crate) fn begin(
         &mut self,
         now: Instant,
@@ -152,7 +152,7 @@ impl Calls {
         (entry.serial == call.serial).then_some(&entry.open)
     }
 
-    /// Returns whether the call is open and has no wire slot yet.
+    /// Returns whether the call is open and still waits for capacity or for the peer's hello.
     pub(crate) fn is_waiting(&self, call: CallId) -> bool {
         self.get(call).is_some_and(|open| open.number().is_none())
     }
@@ -206,8 +206,8 @@ impl Calls {
         }
     }
 
-    /// Removes the call, frees its wire slot, and returns its state. Returns `None` if it is not
-    /// open.
+    /// Removes the call, frees the capacity that it used, and returns its entry. Returns `None` if
+    /// it is not open.
     #[inline(always)]
     pub(crate) fn end(&mut self, call: CallId) -> Option<Open> {
         let entry = self.entries.remove_if(call.slot, |entry| entry.serial == call.serial)?;
@@ -233,8 +233,8 @@ impl Open {
         if let Progress::Begun { number, .. } = self.progress { Some(number) } else { None }
     }
 
-    /// Returns the call's timeout if it has spent over a tenth of that waiting for capacity
-    /// (§5.12.12).
+    /// Returns the call's timeout if it has spent over a tenth of that waiting for capacity. A
+    /// missed deadline then counts as a sign of overload (§5.12.12).
     pub(crate) fn timeout_if_late(&self, now: Instant) -> Option<Duration> {
         match &self.progress {
             Progress::Waiting(waiting) => {

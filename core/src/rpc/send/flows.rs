@@ -35,8 +35,8 @@ pub(crate) use message::Owner;
 use message::{Lens, Queue, hash};
 pub(crate) use outgoing::Outgoing;
 
-/// The largest message, in bytes, that may take the last free lane. That lane is kept for messages
-/// that finish quickly (§5.10.5).
+/// The largest message, in bytes, that may take the last free lane (one of a few slots for messages
+/// sent in fragments). That lane is kept for messages that finish quickly (§5.10.5).
 const LAST_LANE_LEN_MAX: usize = 256 * 1024;
 
 /// The queued messages of one call or mailbox, which are sent in order (`docs/protocol.md`
@@ -47,7 +47,8 @@ struct Flow {
     /// A serial number that distinguishes this flow from earlier ones at the same table index.
     serial: u32,
     queue: Queue,
-    /// The lane and the remaining bytes of the first message, while it is being sent in fragments.
+    /// The lane (fragment slot) and the remaining bytes of the first message, while it is being
+    /// sent in fragments.
     under_way: Option<(u8, usize)>,
     /// Whether the first message is a response that waits for credit.
     is_parked: bool,
@@ -59,7 +60,7 @@ struct Key {
     serial: u32,
 }
 
-/// The result of one flow's turn at sending.
+/// The result of letting one call or mailbox send some of its queued data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FlowStep {
     /// The call whose request started in this turn, and the request's offset in the outgoing byte
@@ -70,15 +71,18 @@ pub(crate) struct FlowStep {
 #[derive(Debug, Default)]
 pub(crate) struct Flows {
     flows: Slots<Flow>,
-    /// Indexes into `flows`, hashed by the flow's owner.
+    /// Indexes into `flows`, to find the send queue of a call or mailbox by its hash.
     index: HashTable<u32>,
-    /// The round-robin queue of flows that are ready to send. Keys of removed flows are skipped.
+    /// The round-robin order of the flows (send queues of calls and mailboxes) that are ready to
+    /// send. Keys of removed flows are skipped.
     ring: VecDeque<Key>,
-    /// Flows whose first message must be fragmented and waits for a free lane.
+    /// Flows (send queues) whose first message must be fragmented, and waits because too many
+    /// others are partly sent.
     laneless: VecDeque<Key>,
-    /// Flows whose first message is a response that waits for credit.
+    /// Flows (send queues) whose first message is a response that waits for the peer's credit.
     parked: VecDeque<Key>,
-    /// A bit mask of the lanes in use. `aborts` marks the lanes whose message has to be aborted.
+    /// A bit mask of the lanes (slots for messages sent in fragments) in use. `aborts` marks the
+    /// lanes whose message has to be aborted.
     lanes: u8,
     aborts: u8,
     lanes_max: u8,
@@ -86,12 +90,12 @@ pub(crate) struct Flows {
     outbound_len_max: usize,
     lens: Lens,
     serial: u32,
-    /// The offset in the outgoing byte stream at which the last turn ended, or at which a flow
-    /// became ready while no other was.
+    /// The offset in the outgoing byte stream at which a flow (send queue) last sent, or became
+    /// ready while no other was. It shows how long small messages have delayed the flows.
     turned_at: u64,
     /// The credit that the peer has granted for large responses.
     answers: Outflow,
-    /// The number of flows that belong to the peer's calls.
+    /// The number of the peer's calls that have a response or chunk queued.
     inbound_count: u32,
 }
 
@@ -103,18 +107,19 @@ impl Flows {
         Self { lanes_max, turn_len, outbound_len_max, ..Self::default() }
     }
 
-    /// Returns the queued bytes of all flows, counting bodies and frame headers.
+    /// Returns the queued bytes of all calls and mailboxes, counting bodies and frame headers.
     pub(crate) fn len(&self) -> usize {
         self.lens.all
     }
 
-    /// Returns whether there are at least as many flows as lanes, so that another large message
-    /// might have to wait for a lane.
+    /// Returns whether another large message might have to wait for a lane (a slot for sending in
+    /// fragments), because there are at least as many send queues as lanes.
     pub(crate) fn are_lanes_wanted(&self) -> bool {
         self.flows.count() >= u32::from(self.lanes_max)
     }
 
-    /// Returns the queued bytes, without the responses that wait for credit.
+    /// Returns the queued bytes that wait for the socket: all but the responses that wait for
+    /// credit.
     pub(crate) fn socket_len(&self) -> usize {
         self.lens.all - self.lens.parked
     }
@@ -129,12 +134,14 @@ impl Flows {
         self.inbound_count
     }
 
-    /// Returns the length of the round-robin queue of ready flows. It may include removed ones.
+    /// Returns the number of flows (send queues) that are ready to send. It may include removed
+    /// ones.
     pub(crate) fn ready_count(&self) -> u32 {
         u32::try_from(self.ring.len()).unwrap_or(u32::MAX)
     }
 
-    /// Returns whether `turn` may have something to send.
+    /// Returns whether any queued data, or the abort of a partly sent message, may be ready to
+    /// send.
     #[inline]
     pub(crate) fn is_ready(&self) -> bool {
         !self.ring.is_empty() || self.aborts != 0 || self.has_lane_for_waiting()
@@ -156,16 +163,16 @@ impl Flows {
         self.flows.iter().any(Flow::has_new_call)
     }
 
-    /// Returns whether a ready flow must get a turn, because three fragment lengths of small
-    /// messages were queued since the last one (§5.10.6). `position` is the outbox's current
+    /// Returns whether queued chunks or large bodies must be sent next, because three fragment
+    /// lengths of small messages have overtaken them (§5.10.6). `position` is the outbox's current
     /// offset.
     #[inline]
     pub(crate) fn is_overdue(&self, position: u64) -> bool {
         self.is_ready() && position - self.turned_at >= 3 * self.turn_len as u64
     }
 
-    /// Appends `message` to the flow of `owner`, creating the flow if needed. `position` is the
-    /// outbox's current offset.
+    /// Appends `message` to the send queue of `owner`, creating the queue if needed. `position` is
+    /// the outbox's current offset.
     fn push(&mut self, owner: Owner, message: Message, position: u64) {
         if !self.is_ready() {
             self.turned_at = position;
@@ -192,8 +199,8 @@ impl Flows {
         self.answers = Outflow::new(window);
     }
 
-    /// Raises the credit for large responses to `total` bytes, and reschedules the flows that
-    /// waited for it. Fails if `total` is lower than before.
+    /// Raises the cumulative credit for large responses to `total` bytes, and reschedules the
+    /// responses that waited for it. Fails if `total` is lower than before.
     pub(crate) fn grant_answers(&mut self, total: u64) -> Result<(), &'static str> {
         self.answers.raise(total).map_err(|TakenBack| TakenBack::RULE)?;
         for key in core::mem::take(&mut self.parked) {
@@ -214,8 +221,8 @@ impl Flows {
         self.flows.get_mut(at as usize).expect("a flow that was found")
     }
 
-    /// Moves data of the next ready flow to `outbox`: at most `len_max` bytes of bodies, plus their
-    /// headers. Returns `None` if no flow can send.
+    /// Moves data of the next ready flow (the send queue of one call or mailbox) to `outbox`: at
+    /// most `len_max` bytes of bodies, plus their headers. Returns `None` if no flow can send.
     pub(crate) fn turn(
         &mut self,
         now: Instant,
@@ -245,16 +252,17 @@ impl Flows {
         None
     }
 
-    /// Returns whether the flow's first message has more than [`LAST_LANE_LEN_MAX`] bytes left to
-    /// send.
+    /// Returns whether the first message of the send queue `key` has more than
+    /// [`LAST_LANE_LEN_MAX`] bytes (256 KiB) left to send.
     fn is_very_long(&self, key: Key) -> bool {
         let len =
             |flow: &Flow| Some(flow.under_way.map_or(flow.queue.front()?.content.len(), |it| it.1));
         key.flow(&self.flows).and_then(len).is_some_and(|len| len > LAST_LANE_LEN_MAX)
     }
 
-    /// Moves about `len_max` bytes of the flow `key` to `outbox`, then requeues the flow or removes
-    /// it if empty. Returns `None` if it sent nothing, because it waits for a lane or for credit.
+    /// Moves about `len_max` bytes of the send queue `key` to `outbox`, then reschedules the queue
+    /// or removes it if empty. Returns `None` if it sent nothing, because it waits for credit or
+    /// for a lane (a slot for sending in fragments).
     fn turn_of(
         &mut self,
         key: Key,
@@ -305,7 +313,7 @@ impl Flows {
         has_sent.then_some(turn)
     }
 
-    /// Suspends a flow until the peer grants credit for the response at its front.
+    /// Suspends the send queue `key` until the peer grants credit for the response at its front.
     fn park(&mut self, key: Key) {
         let flow = self.flow_mut(key.at);
         flow.is_parked = true;
@@ -320,8 +328,8 @@ impl Flows {
         self.turn_len + self.turn_len / 4
     }
 
-    /// Moves the first message of the flow `at` to `outbox`. If `is_long`, only takes a lane and
-    /// writes the opening frame; the fragments follow later.
+    /// Moves the first message of the send queue `at` to `outbox`. If `is_long`, only takes a lane
+    /// (fragment slot) and writes the opening frame; the fragments follow later.
     fn begin_first(&mut self, at: u32, now: Instant, outbox: &mut Outbox, is_long: bool) {
         let flow = self.flows.get_mut(at as usize).expect("a flow that was found");
         let Some(message) = flow.queue.front_mut() else { return };
@@ -342,8 +350,8 @@ impl Flows {
         }
     }
 
-    /// Moves the next fragment of the flow's first message to `outbox`, and returns its length: at
-    /// most `len_max` bytes.
+    /// Moves the next fragment of the first message in the send queue `at` to `outbox`, and returns
+    /// its length: at most `len_max` bytes.
     fn continue_first(&mut self, at: u32, outbox: &mut Outbox, len_max: usize) -> usize {
         let flow = self.flows.get_mut(at as usize).expect("a flow that was found");
         let (Some((lane, rest)), Some(message)) = (flow.under_way, flow.queue.front_mut()) else {
@@ -364,8 +372,9 @@ impl Flows {
         piece
     }
 
-    /// Discards the queued messages of an ended call, and aborts a partly sent one (§5.10.8).
-    /// Returns whether its request was not completely sent.
+    /// Discards the queued messages of an ended call, and aborts a partly sent one (§5.10.8). Their
+    /// buffers go to `trash`, to be dropped outside locks. Returns whether the call's request was
+    /// not completely sent.
     pub(crate) fn drop_call(&mut self, owner: Owner, trash: &mut Trash) -> bool {
         let Some(at) = self.find(owner) else { return false };
         let flow = self.flow(at);
@@ -377,7 +386,8 @@ impl Flows {
         has_request
     }
 
-    /// Discards all queued messages and resets the scheduler.
+    /// Resets the scheduler, and moves the buffers of all queued messages to `trash`, to be dropped
+    /// outside locks.
     pub(crate) fn clear(&mut self, config: &Config, trash: &mut Trash) {
         for flow in self.flows.drain() {
             flow.queue.into_messages().for_each(|message| message.content.discard(trash));
@@ -396,8 +406,9 @@ impl Flows {
         }
     }
 
-    /// Returns whether a lane is free for a message of `len` bytes. The last lane is kept for
-    /// messages of at most 256 KiB, which finish quickly (§5.10.5).
+    /// Returns whether a lane (a slot for sending in fragments) is free for a message of `len`
+    /// bytes. The last lane is kept for messages of at most 256 KiB, which finish quickly
+    /// (§5.10.5).
     fn has_lane(&self, len: usize) -> bool {
         let max = match self.lanes_max {
             max @ 2.. if len > LAST_LANE_LEN_MAX => max - 1,
@@ -406,7 +417,8 @@ impl Flows {
         self.lanes.count_ones() < u32::from(max)
     }
 
-    /// Returns whether any flow that waits for a lane can get one now.
+    /// Returns whether any large message that waits for a lane (a slot for sending in fragments)
+    /// can get one now.
     #[inline]
     fn has_lane_for_waiting(&self) -> bool {
         !self.laneless.is_empty() && self.laneless.iter().any(|&key| self.fits_lane(key))
@@ -417,8 +429,8 @@ impl Flows {
         first.is_none_or(|first| self.has_lane(first.content.len()))
     }
 
-    /// Dequeues the flow that sends next. A flow that waited for a lane and can now get one goes
-    /// first.
+    /// Dequeues the flow (send queue) that sends next. A flow that waited for a lane (a slot for
+    /// sending in fragments) and can now get one goes first.
     fn next(&mut self) -> Option<Key> {
         if let Some(at) = self.laneless.iter().position(|&key| self.fits_lane(key)) {
             return self.laneless.remove(at);
@@ -433,7 +445,8 @@ impl Flows {
         self.index.find(hash(owner), |&at| self.flow(at).owner == owner).copied()
     }
 
-    /// Removes the flow at index `at`, and discards its remaining messages.
+    /// Removes the send queue at index `at`. Its remaining buffers go to `trash`, to be dropped
+    /// outside locks.
     fn remove(&mut self, at: u32, trash: &mut Trash) {
         let owner = self.flow(at).owner;
         if let Ok(entry) = self.index.find_entry(hash(owner), |&other| other == at) {
@@ -453,8 +466,9 @@ impl Flows {
         self.sweep();
     }
 
-    /// Purges the keys of removed flows from the queues, once they far outnumber the live ones.
-    /// Otherwise calls that are cancelled while the socket is blocked could fill memory with keys.
+    /// Purges the keys of removed flows (send queues) from the scheduling lists, once they far
+    /// outnumber the live ones. Otherwise calls that are cancelled while the socket is blocked
+    /// could fill memory with keys.
     fn sweep(&mut self) {
         let live = self.flows.count() as usize;
         let keys = self.ring.len() + self.laneless.len() + self.parked.len();
@@ -469,7 +483,7 @@ impl Flows {
 }
 
 impl Key {
-    /// Returns the flow that this key refers to, or `None` if it was removed.
+    /// Returns the flow (send queue) that this key refers to, or `None` if it was removed.
     fn flow(self, flows: &Slots<Flow>) -> Option<&Flow> {
         flows.get(self.at as usize).filter(|flow| flow.serial == self.serial)
     }

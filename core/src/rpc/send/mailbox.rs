@@ -87,12 +87,13 @@ pub(crate) struct Mailbox {
     /// The count of lost messages that were never sent.
     pub(crate) never_sent: u64,
     loss: Option<Loss>,
-    /// The number of the first message that was still queued when the connection ended or shut its
-    /// peer out.
+    /// The number of the first message that was still queued when the connection ended or stopped
+    /// trusting its peer.
     unsent: Option<u64>,
     /// One past the highest number of a detached message (one whose sender stopped waiting for it).
     detached_until: u64,
-    /// The time at which a message was last settled, or was accepted while all others were settled.
+    /// The time of the last progress: a message was acknowledged, or was accepted while no other
+    /// was outstanding.
     pub(crate) moved_at: Option<Instant>,
     pub(crate) is_paused: bool,
     /// Whether the first queued message is blocked on the peer's request budget.
@@ -133,13 +134,14 @@ impl Mailbox {
         has_window && has_budget
     }
 
-    /// Returns whether sending is not paused and the window has `part` bytes free.
+    /// Returns whether sending is not paused and the flow-control window for one-way messages has
+    /// `part` bytes free.
     pub(crate) fn has_window(&self, part: usize) -> bool {
         !self.is_paused && self.in_flight_len + part <= MAILBOX_WINDOW
     }
 
-    /// Queues `message` until there is capacity. Returns `false`, and discards it, if the queue
-    /// would exceed its byte limits.
+    /// Queues a one-way `message` until there is capacity. Returns `false` if the queue would
+    /// exceed its byte limits. The message then goes to `trash`, to be dropped outside locks.
     pub(crate) fn keep(
         &mut self,
         message: WaitingCall,
@@ -195,8 +197,9 @@ impl Mailbox {
         Some(letter.message)
     }
 
-    /// Records that the message `number` was sent, and uses `part` bytes of the window. Counts it
-    /// as lost if the peer sends no reports (`is_reported` is false).
+    /// Records that the message `number` was sent, and uses `part` bytes of the flow-control
+    /// window. Counts it as lost instead if the peer sends no acknowledgements (`is_reported` is
+    /// false).
     pub(crate) fn begin(&mut self, number: u64, part: usize, is_reported: bool) {
         if is_reported {
             self.in_flight.push_back((number, part));
@@ -206,8 +209,9 @@ impl Mailbox {
         }
     }
 
-    /// Frees the window of the oldest `more.settled` sent messages, and counts `more.dropped` as
-    /// lost. Fails if the peer acknowledges more messages than are in flight.
+    /// Applies an acknowledgement: frees the window bytes of the oldest `more.settled` sent
+    /// messages, and counts `more.dropped` as lost. Fails if the peer acknowledges more messages
+    /// than are in flight.
     pub(crate) fn settle(&mut self, now: Instant, more: Report) -> Result<(), &'static str> {
         let count =
             usize::try_from(more.settled).ok().filter(|&count| count <= self.in_flight.len());
@@ -229,7 +233,8 @@ impl Mailbox {
         }
     }
 
-    /// Discards the queued messages whose senders still wait. They do not count as lost.
+    /// Moves the queued messages whose senders still wait to `trash`, to be dropped outside locks.
+    /// They do not count as lost.
     pub(crate) fn withdraw_awaited(&mut self, trash: &mut Trash) {
         for letter in core::mem::take(&mut self.waiting) {
             if letter.is_awaited {
@@ -241,8 +246,8 @@ impl Mailbox {
         }
     }
 
-    /// Discards all queued messages, because nothing more will be sent. Those that no sender waits
-    /// for count as lost.
+    /// Moves all queued messages to `trash` (dropped outside locks), because nothing more will be
+    /// sent. Those that no sender waits for count as lost.
     pub(crate) fn end_waiting(&mut self, trash: &mut Trash) {
         self.unsent = self.unsent.or(self.waiting.front().map(|letter| letter.number));
         self.withdraw_awaited(trash);
@@ -251,8 +256,8 @@ impl Mailbox {
         (self.waiting_len, self.unawaited_len, self.lacks_budget) = (0, 0, false);
     }
 
-    /// Discards all messages when the connection ends. Sent but unacknowledged ones count as lost,
-    /// as do queued ones that no sender waits for.
+    /// Discards all messages when the connection ends, into `trash` (dropped outside locks). Sent
+    /// but unacknowledged ones count as lost, as do queued ones that no sender waits for.
     pub(crate) fn close(&mut self, trash: &mut Trash) {
         self.lose(self.in_flight.len() as u64, Loss::Closed);
         (self.in_flight, self.in_flight_len) = Default::default();

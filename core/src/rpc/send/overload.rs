@@ -19,8 +19,8 @@ const WAIT_DIVISOR: u32 = 10;
 /// hanging handlers do not trigger load shedding.
 const MISS_WEIGHT: u32 = 32;
 
-/// The cap on the count of open calls that `debt` must exceed before load is shed. So nine missed
-/// deadlines in a row always trigger it.
+/// The cap on the threshold (the number of calls in progress) that the overload score must exceed
+/// before load is shed. So nine missed deadlines in a row always trigger shedding.
 const OPEN_MAX: u32 = 8 * MISS_WEIGHT;
 
 /// The load-shedding state of one queue of calls: the deadlines missed since it was last empty, and
@@ -30,7 +30,8 @@ pub(crate) struct Overload {
     /// The overload score: `MISS_WEIGHT` for each missed deadline, minus 1 for each call that
     /// began.
     debt: u32,
-    /// Calls with a timeout up to this are refused early. Zero while no load is shed.
+    /// The longest timeout of the calls that load shedding refuses early. Zero while no load is
+    /// shed.
     timeout_max: Duration,
     /// The calls to refuse early, by the time of refusal. Some may have begun or ended since.
     refusals: BinaryHeap<Reverse<(Instant, CallId)>>,

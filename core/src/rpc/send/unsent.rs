@@ -14,7 +14,7 @@ use crate::time::Instant;
 /// `Response` event was emitted for them.
 #[derive(Debug, Default)]
 pub(crate) struct Unsent {
-    /// Whether the driver moves calls between connections. If not, no call is set aside.
+    /// Whether the driver moves undelivered calls to the next connection. If not, they fail.
     pub(crate) is_enabled: bool,
     /// Whether the peer's hello has arrived, and the driver has not rejected that peer.
     pub(crate) was_established: bool,
@@ -28,7 +28,7 @@ pub(crate) struct UnsentCall {
     pub(crate) request: Box<WaitingCall>,
     /// Whether the caller has ended its half of the stream, without sending any chunk.
     pub(crate) is_finished: bool,
-    /// Whether the call was set aside because its connection was never established.
+    /// Whether the call is unsent because its connection was never established.
     pub(crate) has_dial_failed: bool,
     /// The status with which the call fails if it does not move to another connection.
     pub(crate) status: Status,

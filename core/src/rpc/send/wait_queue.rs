@@ -37,7 +37,7 @@ struct CallerQueue {
 }
 
 impl WaitQueue {
-    /// Returns the number of entries, including stale ones.
+    /// Returns the number of entries, including those of calls that no longer wait.
     pub(crate) fn len(&self) -> usize {
         self.by_age.len()
     }
@@ -91,7 +91,7 @@ impl WaitQueue {
         }
     }
 
-    /// Removes and returns the oldest entry, which may be stale.
+    /// Removes and returns the oldest entry, whose call may no longer be waiting.
     pub(crate) fn pop_oldest(&mut self) -> Option<Waiter> {
         let oldest = self.by_age.pop_front()?;
         let first = self.callers.get(&oldest.caller).and_then(|queue| queue.calls.front());
@@ -124,12 +124,12 @@ impl WaitQueue {
         });
     }
 
-    /// Returns all entries, oldest first, including stale ones.
+    /// Returns all entries, oldest first, including those of calls that no longer wait.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Waiter> {
         self.by_age.iter().copied()
     }
 
-    /// Returns the time at which the oldest entry began to wait. That entry may be stale.
+    /// Returns the time at which the oldest entry began to wait. Its call may no longer be waiting.
     pub(crate) fn oldest_since(&self) -> Option<Instant> {
         Some(self.by_age.front()?.since)
     }

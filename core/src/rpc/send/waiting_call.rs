@@ -24,7 +24,7 @@ pub(crate) const WAITING_OVERHEAD: usize = 256;
 /// Whether a waiting call survives a failed attempt to connect to the peer (§5.9.8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dials {
-    /// The call fails with a failed dial. That changes once it has waited on an established
+    /// The call fails if a dial fails. It may become `Until` once it has waited on an established
     /// connection.
     NoneYet,
     /// The call always fails with a failed dial, because its caller has other peers to try.
@@ -50,8 +50,8 @@ pub(crate) struct WaitingCall {
     pub(crate) since: Instant,
     /// The id of the client or handler that made the call.
     pub(crate) caller: u64,
-    /// The memory reserved for the call while it waits. Only nested and detached calls have a
-    /// reservation: the application limits the others by awaiting them.
+    /// The memory reserved for the call while it waits. Only calls that a handler made or that no
+    /// task awaits have a reservation: the application limits the others by awaiting them.
     pub(crate) charge: Option<Charge>,
     /// Whether no task awaits the call's response.
     pub(crate) is_detached: bool,

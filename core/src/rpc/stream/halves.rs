@@ -17,7 +17,7 @@ use crate::rpc::wire::frame::{FLAG_END, FLAG_FROM_CALLEE, FrameHeader, Kind};
 /// variant: the stream is removed then.
 #[derive(Debug)]
 pub(super) enum Sending {
-    /// This side sends no chunks in a call of this shape.
+    /// This side sends no chunks, because the call does not stream in this direction.
     None,
     /// The call's request is still queued, so no chunk may be sent yet.
     Held {
@@ -54,28 +54,30 @@ pub(super) enum Reading {
     Aborted,
 }
 
-/// The memory that a receiver has reserved for one stream's window (§5.12.5, §5.12.6). It is
-/// released when the stream has ended and all its chunks have been taken.
+/// The memory that a receiver has reserved for one stream's flow-control window (§5.12.5, §5.12.6).
+/// It is released when the stream has ended and the application has taken all its chunks.
 #[derive(Debug)]
 pub(crate) struct WindowCharge {
     pub(super) _reserve: Charge,
-    /// The reservation in the connection's stream pool, for the window's growth beyond its initial
-    /// size.
+    /// The memory reserved for the window's growth beyond its initial size, from a budget that the
+    /// connection's streams share.
     pub(super) pool: Charge,
-    /// The reservation in the node's overflow budget, for growth that did not fit the pool. `None`
-    /// if the connection has no node budget.
+    /// The memory reserved from a budget that all connections share, for window growth that did not
+    /// fit `pool`. `None` if the connection has no node budget.
     pub(super) overflow: Option<Charge>,
 }
 
 impl Reader {
-    /// Grows the window to `window` bytes, if the pool then stays at most half full. Idle streams
-    /// keep their windows, so the other half is saved for streams that are read fast.
+    /// Grows the receive window to `window` bytes, if the connection's budget for window growth
+    /// then stays at most half full. Idle streams keep their windows, so the other half is saved
+    /// for streams that are read fast.
     pub(super) fn widen_to(&mut self, window: u64) {
         self.widen(window, |charge, more| charge.pool.add(more, HALF_OF_IT));
     }
 
-    /// Grows the window of a stream that is read fast to `window` bytes, if there is memory. It may
-    /// use the whole pool, and then half of the node's overflow budget.
+    /// Grows the receive window of a stream that is read fast to `window` bytes, if there is
+    /// memory. It may use the connection's whole budget for window growth, and then half of the
+    /// overflow budget that all connections share.
     pub(super) fn speed_up_to(&mut self, window: u64) {
         self.widen(window, |WindowCharge { pool, overflow, .. }, more| {
             pool.add(more, ALL_OF_IT)
@@ -112,7 +114,7 @@ pub(crate) struct Stream {
     /// A copy of an outbound call's request, for a retry on another connection. It is discarded
     /// once a chunk has been sent or received (§5.9.8).
     pub(super) repeat: Option<Box<WaitingCall>>,
-    /// Whether this side receives chunks in a call of this shape.
+    /// Whether the call streams chunks towards this side.
     pub(super) reads: bool,
     /// Whether `send` returned `Blocked`, and no `Sendable` event has been emitted since.
     pub(super) is_blocked: bool,
@@ -141,7 +143,7 @@ impl Stream {
         }
     }
 
-    /// Returns the initial window of either direction, in bytes (§5.12.5).
+    /// Returns the initial flow-control window of either direction, in bytes (§5.12.5).
     pub(super) fn first_window(&self) -> u32 {
         reserve_of(self.chunk_len_max)
     }
@@ -223,8 +225,8 @@ impl Stream {
         None
     }
 
-    /// Applies the peer's grant of `total` bytes for this stream's chunks. The error names the
-    /// violated protocol rule.
+    /// Raises the cumulative credit for this stream's chunks to the `total` bytes that the peer has
+    /// granted. The error names the violated protocol rule.
     pub(crate) fn raise(&mut self, total: u64) -> Result<(), &'static str> {
         match &mut self.sending {
             Sending::Open(outflow) => outflow.raise(total).map_err(|TakenBack| TakenBack::RULE),

@@ -51,15 +51,15 @@ pub(crate) struct Streams {
     pub(crate) blocked: VecDeque<StreamRef>,
     /// Streams that have a credit grant to send. Some may have ended since.
     due: Vec<StreamRef>,
-    /// The stream whose fragmented chunk is arriving on each lane. It is stored because the wire id
-    /// may belong to another call by the time the chunk is complete.
+    /// The stream whose fragmented chunk is arriving on each lane (reassembly slot). It is stored
+    /// because the wire id may belong to another call by the time the chunk is complete.
     arriving: [Option<StreamRef>; LANES as usize],
     /// The budget for the initial receive windows of the peer's calls. `own_reserves` is the same
     /// for outbound calls.
     pub(crate) reserves: Arc<Budget>,
     pub(crate) own_reserves: Allowance,
     /// The budget for growing receive windows beyond their initial size. Fast streams may also use
-    /// `overflow`, the node's overflow budget.
+    /// `overflow`, a budget that all connections of the node share.
     pub(crate) pool: Arc<Budget>,
     overflow: Option<Arc<Budget>>,
     /// The size in bytes to which a busy stream's window grows. `window_max` is the limit for a
@@ -179,7 +179,8 @@ impl Streams {
         Some(&mut self.table.get(StreamRef::Call(call))?.repeat)
     }
 
-    /// Discards the stream's stored request, so that the call will not be retried.
+    /// Moves the copy of the request that was kept for a retry to `trash`, to be dropped outside
+    /// locks. The call can then no longer be retried.
     pub(in crate::rpc) fn discard_repeat(&mut self, of: StreamRef, trash: &mut Trash) {
         if let Some(request) = self.table.get(of).and_then(|stream| stream.repeat.take()) {
             request.discard(trash);
@@ -281,8 +282,9 @@ impl Streams {
 
     // ---- chunks that come in ----
 
-    /// Counts a chunk that begins to arrive against the stream's credit. Grows the window from the
-    /// pool once half of it is in use (§5.12.6). The error names the violated protocol rule.
+    /// Counts a chunk that begins to arrive against the stream's credit. Grows the window, if there
+    /// is memory, once half of the window is in use (§5.12.6). The error names the violated
+    /// protocol rule.
     pub(crate) fn begin_chunk(
         &mut self,
         of: StreamRef,
@@ -310,16 +312,16 @@ impl Streams {
         Ok(())
     }
 
-    /// Marks the fragmented chunk on `lane` as complete. Returns its stream, or `None` if the call
-    /// has ended meanwhile.
+    /// Marks the fragmented chunk on `lane` (its reassembly slot) as complete. Returns its stream,
+    /// or `None` if the call has ended meanwhile.
     pub(crate) fn end_chunk(&mut self, lane: usize) -> Option<StreamRef> {
         let of = self.arriving[lane].take()?;
         self.reader(of)?.state = Reading::Open;
         Some(of)
     }
 
-    /// Records that the peer aborted the fragmented chunk on `lane`. Its stream accepts no more
-    /// chunks.
+    /// Records that the peer aborted the fragmented chunk on `lane` (its reassembly slot). Its
+    /// stream accepts no more chunks.
     pub(crate) fn abort_chunk(&mut self, lane: usize) {
         if let Some(of) = self.arriving[lane].take()
             && let Some(reader) = self.reader(of)

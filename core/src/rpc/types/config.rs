@@ -67,8 +67,8 @@ pub const SLOTS_MAX: u32 = 1 << 14;
 /// (§5.12.2). At 100 µs per call, that allows ten million calls a second.
 pub const BRIEF_SLOTS: u32 = 1_024;
 
-/// The timeout above which a call is *patient*, and uses the larger pool of slots. It is twice the
-/// default timeout.
+/// The timeout above which a call counts as long-running (*patient*), and uses the larger of two
+/// pools of call slots. It is twice the default timeout.
 pub(crate) const PATIENT_AFTER: Duration = Duration::from_secs(10);
 
 /// The default of [`Config::stream_reserve_max`].
@@ -94,8 +94,9 @@ const BUDGET_CEILING: u32 = 1024 * 1024 * 1024;
 /// one round trip.
 pub const MAILBOX_WINDOW: usize = 1024 * 1024;
 
-/// Bytes of waiting calls made by handlers that one connection may hold before it uses the node's
-/// overflow budget. Detached calls (which no task awaits) have a separate limit of the same size.
+/// Bytes of waiting calls made by handlers that one connection may hold before it uses the budget
+/// that all connections share. Detached calls (which no task awaits) have a separate limit of the
+/// same size.
 pub(crate) const WAITING_ALLOWANCE: usize = 128 * 1024 * 1024;
 
 /// The maximum number of detached calls (which no task awaits) that may wait for capacity on one
@@ -387,14 +388,16 @@ impl Config {
     }
 
     /// Returns the most bytes of large requests held for a peer that sends capacity reports:
-    /// `request_budget`, plus one largest message for each nesting depth above 0.
+    /// `request_budget`, plus one largest message for each level of calls nested in handlers, so
+    /// that those cannot deadlock.
     pub(crate) fn requests_held_max(&self) -> usize {
         let largest = padded(self.message_len_max as usize) + MESSAGE_CHARGE;
         (self.request_budget as usize).saturating_add(largest.saturating_mul(LEVELS - 1))
     }
 
-    /// Returns the bytes of received, untaken responses that a connection may hold before it uses
-    /// the node's overflow budget. It covers at least one largest message per lane.
+    /// Returns the bytes of received responses that may wait for the application before the
+    /// connection uses the budget that all connections share. It covers at least as many largest
+    /// messages as can arrive interleaved.
     pub(crate) fn untaken_max(&self) -> usize {
         let largest = padded(self.message_len_max as usize) + MESSAGE_CHARGE;
         self.answers_out_max.max(largest.saturating_mul(LANES.into()))

@@ -117,7 +117,8 @@ impl LayoutHashes {
         CallPart::ALL.into_iter().filter_map(move |part| Some((part, self.get(part)?)))
     }
 
-    /// Appends a tag, a length and the hash for each known part.
+    /// Appends a tag, a length and the layout hash for each part of the call (request, reply, …)
+    /// that has one.
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
         for (part, hash) in self.iter() {
             out.extend_from_slice(&[part as u8, 4]);
@@ -125,7 +126,8 @@ impl LayoutHashes {
         }
     }
 
-    /// Decodes the hashes at the end of an `Intern` frame. Skips unknown and malformed entries.
+    /// Decodes the layout hashes at the end of a method's definition (`Intern` frame). Skips
+    /// unknown and malformed entries.
     pub(crate) fn decode(mut bytes: &[u8]) -> Self {
         let mut hashes = Self::NONE;
         while let [tag, len, rest @ ..] = bytes

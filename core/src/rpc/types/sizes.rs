@@ -11,8 +11,8 @@ pub const STREAM_VERSION_MAX: u8 = 1;
 /// The number of lanes per direction. Each lane carries the fragments of one message at a time.
 pub(crate) const LANES: u8 = 4;
 
-/// The number of nesting depths that have their own share of capacity. Deeper calls use the last
-/// one.
+/// The number of call depths (how many handlers a call is nested in) whose capacity is tracked
+/// separately, so that nested calls do not deadlock. Deeper calls count as the last depth.
 pub(crate) const LEVELS: usize = 8;
 
 /// Returns `len` rounded up to a multiple of [`ALIGN`].
@@ -20,8 +20,8 @@ pub(crate) const fn padded(len: usize) -> usize {
     len.next_multiple_of(ALIGN)
 }
 
-/// Bytes of overhead that each message counts beside its padded body. That is about the size of its
-/// event, so that a flood of empty chunks is bounded too.
+/// Bytes of overhead that each message counts against budgets and windows, beside its padded body.
+/// That is about the size of its event, so that a flood of empty chunks is bounded too.
 pub(crate) const MESSAGE_CHARGE: usize = 128;
 
 /// Returns the bytes that a message counts against budgets and windows: its padded body plus a

@@ -8,7 +8,8 @@ use core::fmt;
 use super::config::STATUS_MESSAGE_LEN_MAX;
 use super::headers::Headers;
 
-/// The message of [`Status::untaken`].
+/// The message of [`Status::untaken`], for a response that was dropped because responses that the
+/// application has not taken fill the node's memory.
 pub(crate) const UNTAKEN: &str =
     "the answer was dropped: answers that nobody has taken fill this node (`held_max`)";
 

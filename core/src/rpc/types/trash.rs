@@ -19,8 +19,8 @@ impl Trash {
         self.0.push(bytes);
     }
 
-    /// Keeps an owned `body` that was copied or will not be sent, to be dropped later. Ignores a
-    /// borrowed one.
+    /// Keeps an owned `body` that was copied or will not be sent, to be dropped later outside
+    /// locks, because that may run user code. Ignores a borrowed one.
     pub(crate) fn put_body(&mut self, body: Body<'_>) {
         if let Body::Owned(bytes) = body {
             self.put(bytes);

@@ -23,8 +23,8 @@ use crate::rpc::types::headers::{Headers, HeadersError};
 use crate::rpc::types::status::{Code, Status};
 
 /// The prefix of the header keys that carry an application error. The header with exactly this key
-/// holds the hash of the error's deep layout, so a node that forwards the error forwards its hash
-/// too.
+/// holds the hash of the error's fields and variants, so a node that forwards the error forwards
+/// its hash too.
 const PREFIX: &str = "error.";
 
 /// The maximum nesting depth of pointers in an archived error. It is the same as for messages.

@@ -13,8 +13,9 @@ use crate::rpc::types::sizes::{LANES, padded};
 use crate::rpc::types::status::{Code, Status};
 use crate::wire::Reader;
 
-/// Bytes of the extension's fixed fields: timestamp and timeout. They fill one 16-byte unit, so an
-/// extension without headers needs no padding.
+/// Bytes of the fixed fields (timestamp and timeout) in the extension, the metadata between a
+/// frame's header and body. They fill one 16-byte unit, so an extension without headers needs no
+/// padding.
 pub(crate) const EXTENSION_FIXED_LEN: usize = 16;
 
 /// The value of the timeout field that means "no deadline".
@@ -78,7 +79,8 @@ impl Kind {
         }
     }
 
-    /// Returns whether frames of this kind carry a message, and so have an extension (§5.3).
+    /// Returns whether frames of this kind carry a message, and so have an extension: metadata
+    /// between the header and the body (§5.3).
     pub(crate) const fn has_extension(self) -> bool {
         matches!(self, Self::Request | Self::OneWay | Self::Response | Self::Data)
     }
@@ -94,7 +96,7 @@ pub(crate) const FLAG_STREAMS_OUT: u8 = 0x02;
 pub(crate) const FLAG_END: u8 = 0x01;
 /// The `Data` or `Credit` flag that says that the frame's receiver made the call.
 pub(crate) const FLAG_FROM_CALLEE: u8 = 0x02;
-/// The `Fragment` flag that aborts the partly sent message on its lane.
+/// The `Fragment` flag that tells the receiver to discard the partly sent message.
 pub(crate) const FLAG_ABORT: u8 = 0x01;
 /// The message flag that says that the body follows in `Fragment` frames (§5.10).
 pub(crate) const FLAG_MORE: u8 = 0x10;
@@ -103,7 +105,8 @@ pub(crate) const FLAG_MORE: u8 = 0x10;
 pub(crate) const FLAG_ESSENTIAL: u8 = 0x80;
 
 impl Shape {
-    /// Returns the flags that encode this shape in a `Request` frame (`docs/protocol.md` §5.2.4).
+    /// Returns the flags that encode, in a `Request` frame, the directions in which the call
+    /// streams (`docs/protocol.md` §5.2.4).
     pub(crate) const fn flags(self) -> u8 {
         (if self.streams_in { FLAG_STREAMS_IN } else { 0 })
             | if self.streams_out { FLAG_STREAMS_OUT } else { 0 }
@@ -119,7 +122,8 @@ impl Shape {
 
 const LANE_SHIFT: u32 = 5;
 
-/// Returns the flag bits that encode `lane`.
+/// Returns the frame flag bits that encode `lane`, the slot that tells interleaved fragmented
+/// messages apart.
 pub(crate) const fn lane_flags(lane: u8) -> u8 {
     lane << LANE_SHIFT
 }
@@ -175,8 +179,9 @@ impl FrameHeader {
         }
     }
 
-    /// Returns the frame's kind if it is a request or a successful response, without flags and with
-    /// only the fixed part of an extension. One masked comparison per kind tests all of that.
+    /// Returns the frame's kind if it qualifies for the fast path: a request or a successful
+    /// response, without flags and with no metadata but timestamp and timeout. One masked
+    /// comparison per kind tests all of that.
     #[inline(always)]
     pub(crate) fn plain_kind(encoded: &[u8; Self::LEN]) -> Option<Kind> {
         let back = u64::from_le_bytes(*encoded.last_chunk()?);
@@ -199,12 +204,13 @@ impl FrameHeader {
             && matches!(self.kind, Kind::Request | Kind::OneWay | Kind::Response | Kind::Data)
     }
 
-    /// Returns the lane, 0 to 3, of a fragment or a fragmented message.
+    /// Returns the lane (reassembly slot), 0 to 3, of a fragment or a fragmented message.
     pub(crate) const fn lane(self) -> usize {
         (self.flags >> LANE_SHIFT) as usize % LANES as usize
     }
 
-    /// Returns the extension's length in bytes, including padding.
+    /// Returns the bytes of the extension (the metadata between header and body), including
+    /// padding.
     pub(crate) const fn extension_padded(self) -> usize {
         padded(self.extension_len as usize)
     }
@@ -235,8 +241,9 @@ pub(crate) struct Extension {
 }
 
 impl Extension {
-    /// Decodes an extension. Returns `None` if its header block or attachment table is malformed.
-    /// Missing fields get their defaults, and trailing bytes are ignored.
+    /// Decodes the metadata between a frame's header and body. Returns `None` if its header block
+    /// or attachment table is malformed. Missing fields get their defaults, and trailing bytes are
+    /// ignored.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut rest = Reader::new(bytes);
         let stamp = Timestamp::from_raw(rest.u64().unwrap_or(0));
@@ -251,12 +258,13 @@ impl Extension {
         Some(Self { stamp, timeout, headers, parts, chunk_len_max, number })
     }
 
-    /// Decodes the extension of a `Data` frame, which has only an attachment table (§5.3.6).
+    /// Decodes the metadata of a `Data` frame (a stream's chunk), which is only a table of
+    /// attachment lengths (§5.3.6).
     pub(crate) fn decode_data(bytes: &[u8]) -> Option<Self> {
         Some(Self { parts: decode_parts(&mut Reader::new(bytes))?, ..Self::default() })
     }
 
-    /// Returns the unpadded bytes of an extension that has the fixed fields and `headers`.
+    /// Returns the unpadded bytes of a frame's metadata made of timestamp, timeout and `headers`.
     pub(crate) fn len_with(headers: &Headers) -> usize {
         if headers.is_empty() {
             EXTENSION_FIXED_LEN
@@ -301,8 +309,8 @@ pub(crate) fn split(body: Bytes, parts: &[u32]) -> Option<(Bytes, Vec<Bytes>)> {
     rest.is_empty().then(|| (pieces.remove(0), attachments))
 }
 
-/// Returns the length of the header block in an encoded extension, so that the limit can be checked
-/// before decoding.
+/// Returns the bytes of key/value headers in a frame's encoded metadata, so that the limit can be
+/// checked before decoding.
 pub(crate) fn headers_len(extension: &[u8]) -> usize {
     match extension.get(EXTENSION_FIXED_LEN..EXTENSION_FIXED_LEN + 2) {
         Some(len) => usize::from(u16::from_le_bytes([len[0], len[1]])),

@@ -77,24 +77,26 @@ pub struct PeerHello {
     pub request_budget: u32,
 }
 
-/// Bytes of the prefix: magic, payload length, zeros.
+/// Bytes of the hello's prefix: magic, payload length, zeros.
 const PREFIX_LEN: usize = ALIGN;
-/// Bytes of the payload's fixed part, which never changes (§5.1.2).
+/// Bytes of the fixed part of the hello's payload, which never changes (§5.1.2).
 const FIXED_LEN: usize = 80;
 /// The hello flag of a guest, which calls members without being one.
 const IS_GUEST: u32 = 1;
 /// The hello flag that offers capacity reports, sent as `Room` frames (§5.12.11).
 const REPORTS_ROOM: u32 = 2;
-/// The hello flag that offers channels for one-way messages (§5.6). The node's nonce then follows
-/// the cluster's name.
+/// The hello flag that offers channels: numbered one-way messages that survive a reconnection
+/// (§5.6). The node's nonce then follows the cluster's name.
 const HAS_CHANNELS: u32 = 4;
 
 /// The extra fields of a hello that offers capacity reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Offer {
-    /// The sender's `stream_reserve_max`, in bytes.
+    /// The sender's `stream_reserve_max`: the bytes that it reserves for the initial receive
+    /// windows of streams.
     pub(crate) reserve_max: u32,
-    /// The random number that identifies the sender's node, if the hello also offers channels.
+    /// The random number that identifies the sender's node, if the hello also offers numbered
+    /// one-way messages.
     pub(crate) nonce: Option<u64>,
 }
 
@@ -107,7 +109,8 @@ pub(crate) struct Accepted {
 }
 
 impl Hello {
-    /// Encodes the hello with the versions and limits from `config`, and no offer of reports.
+    /// Encodes the hello with the versions and limits from `config`, and no offer of capacity
+    /// reports.
     pub(crate) fn encode(&self, config: &Config) -> Vec<u8> {
         self.encode_with(config, None)
     }

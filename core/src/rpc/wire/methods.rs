@@ -133,8 +133,8 @@ impl Methods {
         Some(self.last)
     }
 
-    /// Records the method that the peer defines in an `Intern` frame. Fails if `id` is out of order
-    /// or not below `max`, or if `body` is malformed.
+    /// Records the method that the peer defines under `id` in an `Intern` frame. Fails if `id` is
+    /// out of order or not below `max`, or if `body` is malformed.
     pub(crate) fn define(&mut self, id: u16, body: &[u8], max: u16) -> Result<(), &'static str> {
         if usize::from(id) != self.theirs.len() || id >= max {
             return Err("method ids count up from 0, below the limit");

@@ -46,8 +46,8 @@ pub struct Label {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Origin {
     pub(crate) id: NodeId,
-    /// The random number in the sender's hello, or the sender's epoch if the connection has no
-    /// channels.
+    /// The random number in the sender's hello, or its epoch (start time) if the connection has no
+    /// numbered messages. It tells processes with the same node id apart.
     pub(crate) nonce: u64,
     /// The epoch of the receiver's run (process lifetime). Channels to different runs are numbered
     /// independently.
@@ -108,7 +108,8 @@ impl Receipt {
         *self = Self { is_dropped, is_moving, ..later };
     }
 
-    /// Returns the receipt, and clears its flags.
+    /// Returns a copy of the receipt, and clears only the dropped and moving flags in `self`, so
+    /// that each is reported once.
     pub(crate) fn take(&mut self) -> Self {
         core::mem::replace(self, Self { is_dropped: false, is_moving: false, ..*self })
     }
@@ -124,7 +125,8 @@ impl Receipt {
         }
     }
 
-    /// Reads the next receipt, if a whole one is left.
+    /// Reads the next receipt (an acknowledgement of one-way messages) and its mailbox, if a whole
+    /// one is left.
     pub(crate) fn decode(rest: &mut Reader<'_>) -> Option<(MailboxId, Self)> {
         let mailbox = MailboxId(rest.u32()?);
         let flags = rest.u16()?;

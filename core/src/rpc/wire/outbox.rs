@@ -85,7 +85,7 @@ impl Outbox {
         self.queued += bytes.len() as u64;
     }
 
-    /// Queues a frame without an extension, and copies `body` into it.
+    /// Queues a frame that has only a header and a copy of `body`, with no metadata between them.
     pub(crate) fn plain(&mut self, mut header: FrameHeader, body: &[u8]) {
         header.body_len =
             u32::try_from(body.len()).expect("bodies are checked against limits below 4 GiB");
@@ -172,7 +172,7 @@ impl Outbox {
         self.queued += len as u64;
     }
 
-    /// Queues only the frame header and the extension of `message`. Its body must follow, directly
+    /// Queues only the frame header and the metadata of `message`. Its body must follow, directly
     /// or in fragments.
     pub(crate) fn head(&mut self, now: Instant, message: &Message) {
         let Message { header, stamp, deadline, headers, content, chunk_len_max, number } = message;

@@ -10,16 +10,16 @@ use crate::rpc::wire::numbered::MailboxId;
 /// The call or mailbox that a flow (an ordered queue of outgoing messages) belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Owner {
-    /// An outbound call. Its flow carries the request and the caller's chunks.
+    /// An outbound call. Its send queue carries the request and the caller's chunks.
     Call(CallId),
-    /// A call from the peer, by its id on the wire. Its flow carries chunks and the response.
+    /// A call from the peer, by its id on the wire. Its send queue carries chunks and the response.
     Inbound(u32),
-    /// A mailbox at the peer. Its flow carries the one-way messages to it, in order.
+    /// A mailbox at the peer. Its send queue carries the one-way messages to it, in order.
     Mailbox(MailboxId),
 }
 
 impl Owner {
-    /// The owner of the one-way messages that are sent without a channel's sequence number.
+    /// The key of the one send queue for all one-way messages that carry no sequence number.
     pub(crate) const UNNUMBERED: Self = Self::Mailbox(MailboxId::SHARED);
 }
 
@@ -32,23 +32,24 @@ impl From<StreamRef> for Owner {
     }
 }
 
-/// The messages of a flow, in order. The first is stored inline, so that a flow with a single
-/// message, such as that of a unary call, does not allocate.
+/// The unsent messages of one call or mailbox, in order. The first is stored inline, so that a
+/// single message, such as that of a unary call, does not allocate.
 #[derive(Debug)]
 pub(super) struct Queue {
-    /// The front message. `None` only after the last message was sent, just before the flow is
+    /// The front message. `None` only after the last message was sent, just before the queue is
     /// removed.
     first: Option<Message>,
     others: VecDeque<Message>,
 }
 
-/// Totals of queued bytes, counting bodies and frame headers.
+/// The bytes of messages queued for sending, counting bodies and frame headers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lens {
     pub(crate) all: usize,
-    /// The part of `all` that belongs to responses.
+    /// The queued bytes that belong to responses. They are included in `all`.
     pub(crate) answers: usize,
-    /// The part of `answers` that waits for credit, not for the socket.
+    /// The queued bytes of responses that wait for the peer's credit, not for the socket. They are
+    /// included in `answers`.
     pub(crate) parked: usize,
 }
 
@@ -95,7 +96,7 @@ impl Lens {
     }
 }
 
-/// Returns the hash by which the flow of `owner` is looked up.
+/// Returns the hash by which the send queue of `owner` is looked up.
 pub(crate) fn hash(owner: Owner) -> u64 {
     crate::rng::mix(match owner {
         Owner::Call(call) => u64::from(call.serial) | 2 << 32,

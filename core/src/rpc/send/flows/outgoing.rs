@@ -20,7 +20,7 @@ use crate::time::Instant;
 pub(crate) struct Outgoing<'a> {
     pub(crate) owner: Owner,
     pub(crate) header: FrameHeader,
-    /// The sender's HLC timestamp. Unused for a chunk.
+    /// The sender's hybrid logical clock timestamp. Unused for a chunk.
     pub(crate) stamp: Timestamp,
     /// Microseconds until the deadline.
     pub(crate) timeout: Option<u64>,
@@ -53,8 +53,8 @@ impl Flows {
     }
 
     /// Writes a small message straight to `outbox` if `is_next` (nothing has to be sent before it),
-    /// and returns its offset in the outgoing byte stream. Appends any other message to its owner's
-    /// flow, and returns `None`.
+    /// and returns its offset in the outgoing byte stream. Appends any other message to the send
+    /// queue of its call or mailbox, and returns `None`.
     ///
     /// Always inlined, so that the parts of a small message stay in registers.
     #[inline(always)]
@@ -99,9 +99,9 @@ impl Flows {
         self.send_message(now, outbox, owner, message, is_next)
     }
 
-    /// Writes an owned message straight to `outbox` if it is small and `is_next`, and returns its
-    /// offset in the outgoing byte stream. Otherwise appends it to the flow of `owner`, and returns
-    /// `None`.
+    /// Writes an owned message straight to `outbox` if it is small and `is_next` (nothing has to be
+    /// sent before it), and returns its offset in the outgoing byte stream. Otherwise appends it to
+    /// the send queue of `owner`, and returns `None`.
     #[inline]
     pub(crate) fn send_message(
         &mut self,
