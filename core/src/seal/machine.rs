@@ -17,9 +17,9 @@ use crate::id::{Epoch, Fence, NodeId};
 use crate::time::Now;
 use crate::wire::datagram::{self, HEADER_LEN};
 
-/// The length in bytes of a sealed datagram's unencrypted head: version, key id and counter. The
-/// head overwrites the version and fence (cluster hash) of the plain payload, which the receiver
-/// knows, so the remaining bytes do not move.
+/// The length in bytes of an encrypted datagram's unencrypted head: version, key id and counter.
+/// The head overwrites the version and fence (cluster hash) of the plain payload, which the
+/// receiver knows, so the remaining bytes do not move.
 const HEAD_LEN: usize = 9;
 
 /// The number of bytes that sealing adds to a payload.
@@ -28,7 +28,7 @@ pub const OVERHEAD: usize = TAG_LEN + SALT_LEN;
 /// The byte offset of the sender's id in a decrypted datagram.
 const SENDER_AT: usize = HEAD_LEN;
 
-/// The bit in a datagram's first byte that marks the datagram as sealed.
+/// The bit in a datagram's first byte that marks the datagram as encrypted.
 const SEALED: u8 = 0x80;
 
 /// How a node with a secret treats nodes that do not encrypt (`docs/protocol.md` §2.10).
@@ -144,7 +144,8 @@ impl<C: Cryptography> Seal<C> {
         self.sending = Some(Sending::new(hash, now, self.key_in_use()));
     }
 
-    /// Advances the counter of the current sending session so that only one value is left.
+    /// Advances the datagram counter for the key in use so that only one value is left, to test its
+    /// exhaustion.
     #[cfg(test)]
     pub(super) fn use_up(&mut self) {
         let sending = self.sending.as_mut().expect("a draw");

@@ -40,12 +40,14 @@ pub struct Stats {
 pub struct Opened {
     /// The length in bytes of the plain payload, which starts at the front of the buffer.
     pub(super) len: usize,
-    /// The datagram's sender and session, or `None` if the datagram was plaintext.
+    /// The sender, key and counter of an encrypted datagram, or `None` if the datagram was
+    /// plaintext.
     pub(super) by: Option<SealedBy>,
     pub(super) is_proven: bool,
 }
 
-/// The origin of a sealed datagram: its sender, its session, and its counter and timestamp.
+/// The origin of an encrypted datagram: its sender, the key and salt used, and its counter and
+/// timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SealedBy {
     pub(super) salt: Salt,

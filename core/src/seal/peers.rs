@@ -6,7 +6,7 @@ use alloc::collections::BTreeMap;
 use super::keyring::KeyId;
 use crate::id::{Epoch, NodeId};
 
-/// The maximum number of nodes remembered only for having sent a sealed datagram.
+/// The maximum number of nodes remembered as encrypting without being members that announce a key.
 const HEARD_MAX: usize = 1_024;
 
 /// A member's epoch (start time) and the key that its metadata announces.
@@ -17,7 +17,7 @@ struct Member {
     key: Option<KeyId>,
 }
 
-/// The evidence of which nodes encrypt: their metadata, and sealed datagrams received from them.
+/// The evidence of which nodes encrypt: their metadata, and encrypted datagrams received from them.
 #[derive(Default)]
 pub(super) struct Peers {
     /// The current members, with the keys that their metadata announces.
@@ -43,7 +43,8 @@ impl Peers {
         }
     }
 
-    /// Records that node `id` encrypts in `epoch`, as a sealed datagram from it shows.
+    /// Records that node `id` encrypts in the process that started at `epoch`, unless its metadata
+    /// already says so.
     pub(super) fn heard(&mut self, id: NodeId, epoch: Epoch) {
         if self.members.get(&id).is_some_and(|member| member.epoch >= epoch && member.key.is_some())
         {

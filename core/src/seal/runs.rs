@@ -8,8 +8,8 @@ use super::opened::SealedBy;
 use crate::clock::Timestamp;
 use crate::id::{Epoch, NodeId};
 
-/// The size of `Runs` at which all non-members are removed from it. Removal is safe: it costs a
-/// peer at most one round trip.
+/// The number of remembered peers at which the keys and timestamps of all non-members are
+/// forgotten. That is safe: it costs a peer at most one round trip.
 const RUNS_MAX: usize = 8_192;
 
 /// The announced key and newest datagram of each peer's latest run (process lifetime). An entry
@@ -54,14 +54,15 @@ impl Runs {
         self.0.entry(id).or_default()
     }
 
-    /// Returns the latest timestamp accepted from node `id` in `epoch`, if one is remembered.
+    /// Returns the latest timestamp accepted from node `id` started at `epoch`, if one is
+    /// remembered. It serves to rule out replays.
     pub(super) fn newest(&self, id: NodeId, epoch: Epoch) -> Option<Timestamp> {
         let newest = self.0.get(&id)?.newest?;
         (newest.epoch == epoch).then_some(newest.stamp)
     }
 
-    /// Returns the key that node `id` announces, to seal with instead of `in_use`. Returns `None`
-    /// if the node announces no key, or sealed its newest datagram with `in_use`.
+    /// Returns the key that node `id` announces, to encrypt with instead of `in_use`. Returns
+    /// `None` if the node announces no key, or encrypted its newest datagram with `in_use`.
     ///
     /// The datagram wins because metadata travels by gossip and can be late: the node may already
     /// have removed the key that it announced.

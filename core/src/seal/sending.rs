@@ -8,21 +8,22 @@ use super::sessions::Subkey;
 use super::{Cryptography, SALT_LEN, Salt};
 use crate::time::Now;
 
-/// The time after which the sending sessions are replaced by ones with new salts.
+/// The time after which outgoing datagrams get new random salts, and so new derived keys.
 const SALT_AGE_MAX: Duration = Duration::from_secs(600);
 
-/// The divergence of wall clock and monotonic clock at which new salts are drawn. A host that was
-/// suspended or cloned thus gets sessions of its own.
+/// The divergence of wall clock and monotonic clock at which new encryption salts are drawn. A host
+/// that was suspended or cloned thus gets derived keys of its own.
 const CLOCKS_PART_MAX: Duration = Duration::from_secs(1);
 
-/// The node's sending sessions. A key gets its session when it first encrypts. All their salts
-/// derive from one draw of random bytes.
+/// The node's sending sessions: for each key, a salt, a derived key and a datagram counter. A key
+/// gets its session when it first encrypts. All their salts derive from one draw of random bytes.
 pub(super) struct Sending<C: Cryptography> {
     /// The source of the next salt. It is hashed again after each salt, so no salt repeats, even
     /// for a key that is removed and installed again.
     seed: [u8; 32],
     began: Now,
-    /// The key that was in use when the random bytes were drawn.
+    /// The default key for sending when the random bytes were drawn. If it changes, new ones are
+    /// needed.
     in_use: KeyId,
     sessions: Vec<Outgoing<C>>,
 }
@@ -52,7 +53,8 @@ impl<C: Cryptography> Sending<C> {
             || expected > wall + CLOCKS_PART_MAX
     }
 
-    /// Returns the sending session for `key`, and creates it if there is none.
+    /// Returns the session (salt, derived key and counter) for encrypting with `key`, and creates
+    /// it if there is none.
     pub(super) fn session(&mut self, crypto: &C, key: &Entry<C>) -> &mut Outgoing<C> {
         let known = self.sessions.iter().position(|session| session.key_id == key.id);
         let at = known.unwrap_or_else(|| {

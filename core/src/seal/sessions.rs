@@ -37,8 +37,8 @@ impl<C: Cryptography> Subkey<C> {
     }
 }
 
-/// The receiver's state for one session of one peer: the key to decrypt with, and the replay
-/// window.
+/// The receiver's state for one session (the datagrams that a peer encrypts with one salt): the key
+/// to decrypt with, and the replay window.
 pub(super) struct Session<C: Cryptography> {
     pub(super) key_id: KeyId,
     pub(super) subkey: Subkey<C>,
@@ -70,12 +70,13 @@ impl<C: Cryptography> Session<C> {
     }
 }
 
-/// Peers' sessions by salt, in two generations that approximate an LRU cache. When `young` is full,
-/// `old` is discarded and `young` replaces it. A session that is used moves to `young`.
+/// The decryption keys and replay state of peers' sessions, by salt, in two generations that
+/// approximate an LRU cache. When `young` is full, `old` is discarded and `young` replaces it. A
+/// session that is used moves to `young`.
 pub(super) struct Sessions<C: Cryptography> {
     young: BTreeMap<Salt, Box<Session<C>>>,
     old: BTreeMap<Salt, Box<Session<C>>>,
-    /// The timestamp at which this node started.
+    /// The timestamp at which this node started. Earlier datagrams may be replays.
     started: Timestamp,
     /// For each key, the latest timestamp of any discarded session; earlier datagrams may be
     /// replays. It is per key, so that the holder of one key cannot raise it for another. Only keys
@@ -95,8 +96,8 @@ impl<C: Cryptography> Sessions<C> {
         self.young.get_mut(salt).map(|session| &mut **session)
     }
 
-    /// Returns the session for `salt` without marking it as used, because the datagram has not been
-    /// authenticated yet.
+    /// Returns the session for `salt` without protecting it from eviction, because the datagram has
+    /// not been authenticated yet.
     pub(super) fn find(&mut self, salt: &Salt) -> Option<&mut Session<C>> {
         let found = self.young.get_mut(salt).or_else(|| self.old.get_mut(salt));
         found.map(|session| &mut **session)
