@@ -21,7 +21,7 @@ pub const STAMP_AT: Range<usize> = HEADER_LEN - 8..HEADER_LEN;
 pub(crate) const BUCKETS: usize = 64;
 /// The maximum number of bytes before a message's body: its kind, and a length below 2 MiB.
 pub(crate) const MESSAGE_HEADER_LEN_MAX: usize = 4;
-/// The length in bytes of a payload that contains only a ping.
+/// The length in bytes of a datagram payload that contains only a ping.
 pub(crate) const PING_LEN: usize = HEADER_LEN + 2 + 4 + MARK_LEN;
 /// The maximum length in bytes of a payload that contains only an ack.
 pub(crate) const ACK_LEN_MAX: usize = HEADER_LEN + 2 + 4 + 5;
@@ -101,9 +101,9 @@ const MARK_LEN: usize = 6;
 /// check that it is the intended target (§2.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
-    /// The low four bytes of the node id after `mix`.
+    /// The low four bytes of the node id's hash.
     pub(crate) id: [u8; 4],
-    /// The low two bytes of the epoch.
+    /// The low two bytes of the node's epoch (start time).
     pub(crate) epoch: [u8; 2],
 }
 
@@ -173,13 +173,13 @@ impl<'a> Digest<'a> {
         bytes.as_chunks().0.try_into().ok().map(Self::Buckets)
     }
 
-    /// Returns the short digest of a table: the XOR of its bucket hashes.
+    /// Returns the short digest (hash summary) of a member table: the XOR of its bucket hashes.
     pub(crate) fn short(buckets: &[u64; BUCKETS]) -> Self {
         Self::Short(buckets.iter().fold(0, |all, bucket| all ^ bucket))
     }
 
-    /// Returns a bit mask of the buckets in which this digest and `own` may differ. A short digest
-    /// that differs sets all bits.
+    /// Returns a bit mask of the member table's buckets in which this digest and the local hashes
+    /// `own` may differ. A short digest (one hash for all buckets) that differs sets all bits.
     pub(crate) fn differing(self, own: &[u64; BUCKETS]) -> u64 {
         match self {
             Self::Short(_) if self == Self::short(own) => 0,
@@ -417,8 +417,9 @@ pub(crate) mod encode {
         put_message(out, kind::UPDATE, |out| update.encode(out));
     }
 
-    /// Appends an update that declares `run` dead, without a cause. `run` has the receiver's own
-    /// id, so the update makes the receiver move to a later epoch (`docs/protocol.md` §4.9.2).
+    /// Appends an update that declares `run` (one process lifetime of a node) dead, without a
+    /// cause. `run` has the receiver's own id, so the update makes the receiver move to a later
+    /// epoch (`docs/protocol.md` §4.9.2).
     pub(crate) fn over(out: &mut Vec<u8>, run: Run, incarnation: Incarnation) {
         let (Run { id, epoch }, state, accusers) = (run, State::Dead, Accusers::new());
         let (cause, age, details) = (None, None, None);

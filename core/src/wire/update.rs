@@ -63,10 +63,11 @@ impl fmt::Display for State {
     }
 }
 
-/// The ids of the members that suspect a member, or that observed its death.
+/// The ids of the members that suspect a member, or on whose evidence it was declared dead.
 pub(crate) type Accusers = SmallVec<[NodeId; 4]>;
 
-/// A gossiped claim that member `id` was in `state` at the given epoch and incarnation.
+/// A gossiped claim that member `id` was in `state` at the given epoch (start time) and incarnation
+/// (a counter that the member raises to override older claims).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Update<'a> {
     pub(crate) id: NodeId,
@@ -74,7 +75,7 @@ pub(crate) struct Update<'a> {
     pub(crate) incarnation: Incarnation,
     pub(crate) state: State,
     /// For a suspect, the distinct members whose probes failed. For a dead member with a cause, the
-    /// members that observed the death.
+    /// members on whose evidence it was declared dead.
     pub(crate) accusers: Accusers,
     /// The cause of death, if the member is dead and the sender knows why.
     pub(crate) cause: Option<Cause>,
@@ -87,7 +88,8 @@ pub(crate) struct Update<'a> {
 /// The part of an update that only the member itself can set: address, versions and metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Details<'a> {
-    /// The incarnation in which the member published these details. It is at most the update's.
+    /// The incarnation (the member's own version counter) in which it published these details. It
+    /// is at most the update's.
     pub(crate) incarnation: Incarnation,
     /// The protocol versions that the member supports: the lowest in bits 4 to 6, and the highest
     /// in bits 0 to 3. Bit 7 is [`REFUSAL_COUNTS`](crate::wire::REFUSAL_COUNTS).
@@ -98,7 +100,7 @@ pub(crate) struct Details<'a> {
 }
 
 impl<'a> Update<'a> {
-    /// Appends the claim to `out`.
+    /// Appends the encoded update and its checksum to `out`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let older = self.details.filter(|details| details.incarnation != self.incarnation);
         let mut flags = self.state as u8;
@@ -141,7 +143,8 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// Returns the cause and observers of the member's death, or `None` if the update has no cause.
+    /// Returns the cause of the member's death and the members on whose evidence it was declared,
+    /// or `None` if the update has no cause.
     pub(crate) fn death(&self) -> Option<Death> {
         self.cause.map(|cause| Death::new(cause, self.accusers.iter().copied()))
     }
@@ -215,8 +218,8 @@ impl<'a> Details<'a> {
     }
 }
 
-/// Decodes an epoch. Returns `None` above 47 bits, because no later epoch could supersede such a
-/// value (§1).
+/// Decodes an epoch (a node's start time). Returns `None` above 47 bits, because no later epoch
+/// could supersede such a value (§1).
 pub(crate) fn decode_epoch(reader: &mut Reader<'_>) -> Option<Epoch> {
     let raw = reader.u48()?;
     (raw <= Epoch::MAX.get()).then(|| Epoch::new(raw))
