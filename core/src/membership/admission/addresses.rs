@@ -18,12 +18,14 @@ use crate::membership::table::ring::Slot;
 use crate::membership::{ADDRESSES_ASKED_MAX, Event};
 use crate::wire::datagram::{Header, PING_LEN, Run};
 
-/// The verified source addresses, one per member, and the limit on replies to unverified ones.
+/// The source addresses that members have verified by acking a ping, one per member, and the byte
+/// limit on replies to unverified ones.
 #[derive(Debug, Default)]
 pub(crate) struct Addresses {
     proven: BTreeMap<NodeId, (Epoch, SocketAddr)>,
-    /// The bytes that a reply to the current payload may have if its source address is unverified.
-    /// Starts at the payload's length, and is 0 after the first reply (§4.6).
+    /// The maximum length in bytes of a reply to the payload being read, if its source address is
+    /// unverified and so may be forged. Starts at the payload's length, and is 0 after the first
+    /// reply (§4.6).
     pub(crate) answer_len_max: usize,
 }
 
@@ -96,8 +98,9 @@ impl Addresses {
         cx.out.answer(speaker.reply, speaker.plane, Body::Ping { seq, target });
     }
 
-    /// Records the address in `question` as verified for `subject`. Emits the user messages
-    /// buffered from there, answers a buffered accusation, and returns the buffered broadcasts.
+    /// Records the address in `question` as verified, after `subject` acked a ping there. Emits the
+    /// user messages buffered from there, answers a buffered accusation, and returns the buffered
+    /// broadcasts.
     pub(crate) fn acked(
         &mut self,
         cx: &mut Context<'_>,

@@ -24,8 +24,9 @@ pub enum Certified {
 }
 
 impl Certified {
-    /// Returns the transport for claims that would end a run: a stream if certificates are in use,
-    /// because the receiver may refuse such a claim in a datagram.
+    /// Returns the transport for claims that would end a run (a member's process lifetime): a
+    /// stream if certificates are in use, because the receiver may refuse such a claim in a
+    /// datagram.
     pub(crate) const fn plane(self) -> Plane {
         match self {
             Self::Nobody => Plane::Datagram,
@@ -33,23 +34,25 @@ impl Certified {
         }
     }
 
-    /// Returns whether `update` must be refused because it needs a proven sender and came in a
-    /// datagram. A true claim also arrives over a connection.
+    /// Returns whether to refuse `update`: all members have certificates, and it would end, replace
+    /// or move a member but came in a datagram, which proves no sender. A true claim also arrives
+    /// over a connection.
     #[inline]
     pub(crate) fn refuses(self, cx: &Context<'_>, plane: Plane, update: &Update<'_>) -> bool {
         self == Self::All && plane == Plane::Datagram && needs_proof(cx.table, cx.config, update)
     }
 
-    /// Returns whether `update` must be forwarded over connections, because peers may refuse it in
-    /// a datagram. Call this before the claim is applied to the table.
+    /// Returns whether `update` must be forwarded over connections: certificates are in use, and it
+    /// ends, replaces or moves a member, so peers may refuse it in a datagram. Call this before the
+    /// claim is applied to the table.
     #[inline]
     pub(crate) fn passes_on(self, cx: &Context<'_>, update: &Update<'_>) -> bool {
         self != Self::Nobody && needs_proof(cx.table, cx.config, update)
     }
 
-    /// Returns whether to drop a payload because it is a datagram from an evicted run. With a
-    /// revoked certificate, that run cannot learn of its eviction. The missing answers show it that
-    /// it is cut off.
+    /// Returns whether to drop a payload because it is a datagram from an evicted process, and all
+    /// members have certificates. With a revoked certificate, that process cannot learn of its
+    /// eviction. The missing replies show it that it is cut off.
     #[inline]
     pub(crate) fn shuts_out(self, table: &Table, speaker: &Speaker) -> bool {
         let is_evicted = |slot| {
@@ -62,8 +65,8 @@ impl Certified {
     }
 }
 
-/// Returns whether `update` needs a proven sender: it would end a known member's run, replace that
-/// run, or change its address.
+/// Returns whether `update` needs a sender proven by a certificate: it would end a known member's
+/// run (process lifetime), replace that run, or change its address.
 fn needs_proof(table: &Table, config: &Config, update: &Update<'_>) -> bool {
     let Some(slot) = table.find(update.id) else { return false };
     let (known, claim) = (table.get(slot), rank(update));

@@ -38,20 +38,23 @@ use crate::wire::REFUSAL_COUNTS;
 use crate::wire::datagram::Run;
 use crate::wire::update::{Accusers, Details, Update};
 
-/// The action that the machine must take as the result of an address check.
+/// The action that the machine must take after an address check (pings that decide a doubtful claim
+/// about a member).
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "there is one for a moment when a check ends")]
 pub(crate) enum Settled {
-    /// Apply the check's claim as if it had arrived by this route. Then send the member table to
-    /// the peer that requested it, if there is one.
+    /// Apply the check's claim to the member table as if it had arrived by this route. Then send
+    /// the table to the peer that requested it, if there is one.
     Apply(Via, Check),
-    /// Send this peer the member table, with the recorded run of its id marked dead, so that the
-    /// peer moves to a later epoch.
+    /// Send this peer the member table, with the recorded run (process lifetime) of its id marked
+    /// dead, so that the peer takes a later epoch and can join.
     MovePast(Asker),
-    /// Suspect the run `held`, which did not answer at `addr`. The rival claim keeps waiting, and
-    /// `asker` (the claimant, if it requested the table) is notified of the wait.
+    /// Suspect `held`, the process in the member table, which did not answer at `addr`. The rival
+    /// claim to its id keeps waiting, and `asker` (the claimant, if it requested the table) is
+    /// notified of the wait.
     Suspect { held: Run, addr: SocketAddr, asker: Option<Asker> },
-    /// Move the local node past this epoch, which an ended run of its own id has used (§4.9.3).
+    /// Give the local node a later epoch (start time) than this one, which an ended process with
+    /// its id has used (§4.9.3).
     Pass(Epoch),
     /// Declare this run dead: it had the local node's address before, and does not answer there
     /// (§4.9.11).
@@ -72,18 +75,18 @@ impl Checks {
         self.due
     }
 
-    /// Returns the number of claims set aside. Checks of members that are already in the table are
-    /// not counted.
+    /// Returns the number of claims set aside until their addresses answer pings. Checks of members
+    /// that are already in the table are not counted.
     pub(crate) fn kept_len(&self) -> usize {
         self.open.iter().filter(|check| !check.is_admitted).count()
     }
 
-    /// Returns the pinged run and address of every open check, whether answered or not.
+    /// Returns the ping targets (process and address) of all open address checks, answered or not.
     fn questions(&self) -> impl Iterator<Item = &Asked> {
         self.open.iter().flat_map(|check| check.claimed.iter().chain(&check.held))
     }
 
-    /// Returns whether an open check pings `run` at `addr`.
+    /// Returns whether an open address check pings the process `run` at `addr`.
     pub(crate) fn is_asking(&self, run: Run, addr: SocketAddr) -> bool {
         self.questions().any(|asked| asked.run == run && asked.addr == addr)
     }
@@ -92,7 +95,7 @@ impl Checks {
         self.due = self.open.iter().map(Check::due).min();
     }
 
-    /// Returns the open check that has set aside a claim about `run`, if there is one.
+    /// Returns the open address check that has set aside a claim about `run`, if there is one.
     fn about(&mut self, run: Run) -> Option<&mut Check> {
         self.open.iter_mut().find(|check| check.claim.run == run && !check.is_admitted)
     }
@@ -125,8 +128,8 @@ impl Checks {
         }
     }
 
-    /// Starts checking that a newly admitted joiner answers at the address in its claim `own`
-    /// (§4.8.5). Skips the check if half of `CHECKS_MAX` are open.
+    /// Starts checking that a newly admitted joiner answers pings at the address in `own`, its
+    /// claim about itself (§4.8.5). Skips the check if half of `CHECKS_MAX` are open.
     pub(crate) fn ask_admitted(
         &mut self,
         cx: &mut Context<'_>,
@@ -168,8 +171,9 @@ impl Checks {
         }
     }
 
-    /// Opens a check for `update`. Pings the claimed run if the claim says that it is live, and the
-    /// run in the table if that has another address. Returns `None` if `update` has no details.
+    /// Opens an address check for `update`. Pings the claimed address if the claim says alive or
+    /// suspect, and the member's recorded address if that differs. Returns `None` if `update` has
+    /// no address.
     fn ask(
         &mut self,
         cx: &mut Context<'_>,
@@ -215,8 +219,8 @@ impl Checks {
         self.open.last_mut()
     }
 
-    /// Attaches the table request of `asker`, the claimant itself, to the open check of `run`, to
-    /// be answered after the decision. Returns `false` if there is no such check.
+    /// Defers the member table request of `asker` until the open address check of `run`, the
+    /// asker's own process, is decided. Returns `false` if there is no such check.
     pub(crate) fn await_decision(&mut self, run: Run, asker: Asker, out: &mut Outbox) -> bool {
         let Some(check) = self.about(run) else { return false };
         check.asker = Some(asker);
@@ -254,8 +258,8 @@ impl Checks {
     }
 
     /// Handles an ack which may show that another node, `speaker`, has taken over a checked
-    /// address. Held runs of other ids at that address then count as refused, unless they answer by
-    /// `until` (§4.9.1).
+    /// address. Other members recorded at that address then count as absent from it, unless they
+    /// answer by `until` (§4.9.1).
     ///
     /// Returns whether `seq` was a check's ping to the speaker's address.
     pub(crate) fn occupied(&mut self, seq: u32, speaker: &Speaker, until: Instant) -> bool {
@@ -271,8 +275,8 @@ impl Checks {
         true
     }
 
-    /// Records a refused connection in every check that pings `addr`. The refusal counts unless the
-    /// pinged run answers by `until`.
+    /// Records a refused connection in every address check that pings `addr`. The pinged process
+    /// counts as absent from there unless it answers by `until`.
     pub(crate) fn refused(&mut self, addr: SocketAddr, until: Instant) {
         let asked = self.open.iter_mut().flat_map(Check::asked);
         asked.filter(|asked| asked.addr == addr).for_each(|asked| asked.refuse(until));
@@ -304,8 +308,8 @@ impl Checks {
         None
     }
 
-    /// Decides the check at index `at` if the answers so far allow it. Returns the action left to
-    /// the caller, or `None` if there is none or the check is still undecided.
+    /// Decides the address check at index `at` if its ping results so far allow it. Returns the
+    /// action left to the caller, or `None` if there is none or the check is still undecided.
     pub(crate) fn resolve(&mut self, cx: &mut Context<'_>, at: usize) -> Option<Settled> {
         let check = &mut self.open[at];
         if check.is_admitted || check.claim.run.id == cx.table.local().id {
@@ -364,9 +368,9 @@ impl Checks {
         None
     }
 
-    /// Finishes the check of a member that is already in the table; `is_alive` says whether it
-    /// answered. A silent joiner is sent `Unreached` (§4.8.5). For a silent former owner of the
-    /// local address, returns `Settled::Ended` (§4.9.11).
+    /// Finishes the address check of a member that is already in the table; `is_alive` says whether
+    /// it answered. A silent joiner is told that its address is unreachable (§4.8.5). For a silent
+    /// former owner of the local address, returns `Settled::Ended` to declare it dead (§4.9.11).
     fn end_admission(
         &mut self,
         cx: &mut Context<'_>,
@@ -387,9 +391,9 @@ impl Checks {
         is_over.then_some(Settled::Ended(run))
     }
 
-    /// Finishes the check of a rival: another run that claims the local node's own id (§4.9.3).
-    /// Reports a conflict if the rival answered, and otherwise returns `Settled::Pass` with its
-    /// epoch.
+    /// Finishes the check of a rival: another process that claims the local node's id (§4.9.3).
+    /// Reports a conflict if the rival answered. Otherwise returns `Settled::Pass`, so that the
+    /// local node takes a later epoch than the rival's.
     fn end_rivalry(
         &mut self,
         cx: &mut Context<'_>,
@@ -405,7 +409,7 @@ impl Checks {
         (!is_alive).then_some(Settled::Pass(claim.run.epoch))
     }
 
-    /// Reports that two live runs have one id: emits the event, and sends each run a Conflict
+    /// Reports that two live processes have one node id: emits the event, and sends each a Conflict
     /// message that names the other (§4.9.2). Repeats are suppressed, except to a claimant that
     /// requested the table.
     fn notify_both(&mut self, cx: &mut Context<'_>, check: &Check) {
@@ -426,8 +430,8 @@ impl Checks {
         }
     }
 
-    /// Makes due at once the checks that wait for the suspected member `id` to refute or die. Call
-    /// it when the record of `id` changes.
+    /// Makes the address checks that wait for the suspected member `id` to refute or die due now.
+    /// Call it when the record of `id` changes.
     pub(crate) fn hasten(&mut self, now: Instant, id: NodeId) {
         for check in &mut self.open {
             if check.is_waiting && check.claim.run.id == id {
@@ -450,14 +454,15 @@ impl Checks {
     }
 }
 
-/// An owned copy of a claim about a member, kept while its address check runs.
+/// An owned copy of a claim about a member, kept while pings check the claimed address.
 #[derive(Clone, Debug)]
 pub(crate) struct Claim {
     pub(crate) run: Run,
     pub(crate) incarnation: Incarnation,
     pub(crate) state: State,
     pub(crate) age: Option<u32>,
-    /// The incarnation in which the member announced `versions`, `addr` and `metadata`.
+    /// The incarnation (the member's own version counter) in which it announced `versions`, `addr`
+    /// and `metadata`.
     pub(crate) details: Incarnation,
     pub(crate) versions: u8,
     pub(crate) addr: SocketAddr,
@@ -465,8 +470,9 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// Copies `update` and `details`. A suspect claim becomes an alive claim in the incarnation of
-    /// its details, because it is applied only if the run answers.
+    /// Copies `update` and its `details` (address, metadata) for an address check. A suspect claim
+    /// becomes an alive claim in the incarnation of its details, because it is applied only if the
+    /// member answers.
     pub(crate) fn of(update: &Update<'_>, details: &Details<'_>) -> Self {
         let is_live = update.state.is_live();
         Self {
@@ -501,7 +507,8 @@ impl Claim {
     }
 }
 
-/// One target of an address check: a run, the address at which it is pinged, and the result so far.
+/// One target of an address check: a member's process, the address at which it is pinged, and the
+/// result so far.
 #[derive(Debug)]
 pub(crate) struct Asked {
     pub(crate) seq: u32,
@@ -514,15 +521,16 @@ pub(crate) struct Asked {
 }
 
 impl Asked {
-    /// Records evidence that the run is not at this address. The result becomes `Refused` at
-    /// `until`, unless the run answers first.
+    /// Records evidence, such as a refused connection, that the pinged process is not at this
+    /// address. The result becomes `Refused` at `until`, unless the process answers first.
     pub(crate) fn refuse(&mut self, until: Instant) {
         if matches!(self.answer, Answer::Open | Answer::Silent) {
             self.refused_until.get_or_insert(until);
         }
     }
 
-    /// Pings the run over `plane`, unless its result is already known.
+    /// Pings the target over the transport `plane`, unless it has already answered, timed out or
+    /// been refused.
     pub(crate) fn ping(&self, plane: Plane, out: &mut Outbox) {
         if self.answer == Answer::Open {
             out.ping_at(self.addr, self.run, self.seq, plane);
@@ -530,31 +538,32 @@ impl Asked {
     }
 }
 
-/// One address check: a claim, and the state of the pings that decide it.
+/// One address check: a doubtful claim about a member, and the state of the pings that decide it.
 #[derive(Debug)]
 pub(crate) struct Check {
     pub(crate) claim: Claim,
     pub(crate) via: Via,
-    /// The ping state of the claimed run at the claimed address; `None` if the claim says dead or
-    /// left.
+    /// The target and result of the pings to the address in the claim; `None` if the claim says
+    /// dead or left.
     pub(crate) claimed: Option<Asked>,
-    /// The ping state of the run in the member table; `None` unless that run has another address
-    /// than the claimed one.
+    /// The target and result of the pings to the member's address in the table; `None` unless that
+    /// differs from the claimed address.
     pub(crate) held: Option<Asked>,
     pub(crate) asker: Option<Asker>,
     /// Whether the checked member is already in the table, so that only its address is tested. With
-    /// an `asker` it is a joiner, which is notified if the address is silent (§4.8.5). Without one
-    /// it had the local node's address before (§4.9.11).
+    /// an `asker` (a requester of the table) it is a joiner, which is notified if the address is
+    /// silent (§4.8.5). Without one it had the local node's address before (§4.9.11).
     pub(crate) is_admitted: bool,
     /// The time at which unanswered pings are next repeated.
     pub(crate) next_at: Instant,
     /// The time at which unanswered pings expire. While `is_waiting`, the time of the next attempt
     /// to decide.
     pub(crate) ends: Instant,
-    /// Whether the claim waits for the held run, which was silent and is now suspected, to refute
-    /// or die.
+    /// Whether the claim waits for its rival in the member table, which was silent and is now
+    /// suspected, to refute or die.
     pub(crate) is_waiting: bool,
-    /// Whether the claimed address needs no further ping over a connection.
+    /// Whether the claimed address needs no ping over a connection: it has had one, or is the local
+    /// node's own.
     pub(crate) is_dialled: bool,
 }
 
@@ -563,9 +572,10 @@ impl Check {
         self.claimed.iter_mut().chain(&mut self.held)
     }
 
-    /// Marks the held address as silent if its ack came from the process that made the claim: `run`
-    /// is the claimed run, and its `incarnation` is no older than the claim's details. That process
-    /// has moved and is still reachable at its old address, so it is no rival (§4.9.7).
+    /// Discounts an ack from the member's recorded address if it came from the process that made
+    /// the claim: `run` is the claimed one, and its `incarnation` is no older than the claimed
+    /// address. That process has moved and is still reachable at its old address, so it is no rival
+    /// (§4.9.7).
     pub(crate) fn notice_move(&mut self, run: Run, incarnation: Incarnation) {
         if let Some(held) = self.held.as_mut().filter(|held| held.answer == Answer::Alive)
             && held.run == run
@@ -584,7 +594,8 @@ impl Check {
         }
     }
 
-    /// Returns the decision about the claim, given the answers so far and the current member table.
+    /// Returns what to do with the claim that was set aside, given the ping results so far and the
+    /// current member table.
     pub(crate) fn decide(&mut self, claims: &Claims) -> Decision {
         let table = claims.table();
         let record = table.find(self.claim.run.id).map(|slot| table.get(slot));

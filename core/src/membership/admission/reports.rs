@@ -10,8 +10,9 @@ use crate::membership::{CHECKS_MAX, CONFLICT_QUIET, Event};
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
-/// The recent reports, oldest first, kept to suppress repeats. Each has a key (the run, its
-/// address, and `false` for a conflict or `true` for any other report) and the time of the report.
+/// The recent reports of id conflicts and address problems, oldest first, kept to suppress repeats.
+/// Each has a key (the process, its address, and `false` for a conflict or `true` for any other
+/// report) and the time of the report.
 #[derive(Debug, Default)]
 pub(crate) struct Reports(Vec<((Run, SocketAddr, bool), Instant)>);
 
@@ -50,8 +51,8 @@ impl Reports {
         }
     }
 
-    /// Emits a `Conflict` event: `rival`, at `other`, claims the id of the run at `known`. Returns
-    /// `false` and emits nothing if the same conflict was reported recently.
+    /// Emits a `Conflict` event: the process `rival`, at `other`, claims the id of the node at
+    /// `known`. Returns `false` and emits nothing if the same conflict was reported recently.
     pub(crate) fn conflict(
         &mut self,
         cx: &mut Context<'_>,
@@ -68,6 +69,7 @@ impl Reports {
 
     /// Returns `true`, and records the time, unless the same `run`, `addr` and `is_awaited` were
     /// recorded within the last [`CONFLICT_QUIET`]. This rate-limits events and checks.
+    /// `is_awaited` only separates conflicts (`false`) from other reports.
     pub(crate) fn is_news(
         &mut self,
         now: Instant,

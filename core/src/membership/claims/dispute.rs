@@ -8,16 +8,16 @@ use crate::membership::table::ring::Slot;
 use crate::wire::update::Update;
 
 impl Claims {
-    /// Returns whether `update` has details, and names another epoch or address than the record in
-    /// `slot`.
+    /// Returns whether `update` carries an address, and names another epoch (process start) or
+    /// address than the record in `slot`. Two processes may then compete for one id.
     #[inline]
     pub(super) fn is_disputed(&self, slot: Slot, update: &Update<'_>) -> bool {
         let Some(details) = &update.details else { return false };
         update.epoch != self.table.get(slot).epoch || details.addr != self.table.addr(slot)
     }
 
-    /// Compares `update` with the table's record of the same id, and returns the input for `decide`
-    /// (§4.9).
+    /// Compares the claim `update` with the table's record of the same id. From the result,
+    /// `decide` chooses which process keeps that id (§4.9).
     pub(crate) fn case(&self, update: &Update<'_>, via: Via) -> Case {
         let slot = self.table.find(update.id);
         let record = slot.map(|slot| self.table.get(slot));
@@ -48,9 +48,9 @@ impl Claims {
         }
     }
 
-    /// Judges a claim of another run or address before any ping is sent. Returns `true` if the
-    /// claim is refused or set aside for an address check, and `false` if the caller should merge
-    /// it.
+    /// Judges a claim that names another epoch (process start) or address than the record in
+    /// `slot`, before any ping is sent. Returns `true` if the claim is refused or set aside for an
+    /// address check, and `false` if the caller should merge it.
     #[cold]
     pub(super) fn dispute(
         &mut self,

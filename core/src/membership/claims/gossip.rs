@@ -16,8 +16,8 @@ use crate::time::Instant;
 use crate::wire::datagram::encode;
 use crate::wire::update::{Accusers, Details, Update};
 
-/// The number of rumours that may be skipped as too long for the remaining space, before a queue
-/// stops filling the payload.
+/// The number of queued gossip entries that may be skipped as too long for the remaining space,
+/// before their queue stops filling the payload.
 const MISFITS_MAX: usize = 4;
 
 impl Claims {
@@ -72,8 +72,9 @@ impl Claims {
         }
     }
 
-    /// Returns the record in `slot` as a claim, or `None` if the slot is empty. `with_details` adds
-    /// a tombstone's age, and the details that otherwise only an alive claim carries.
+    /// Returns the record in `slot` as a claim to send, or `None` if the slot is empty.
+    /// `with_details` adds the time since the member died or left, and the address and metadata
+    /// that otherwise only an alive claim carries.
     pub(crate) fn update_of(
         &self,
         slot: Slot,
@@ -172,9 +173,9 @@ impl Claims {
         }
     }
 
-    /// Trims a long rumour queue after an exchange has found two tables equal. Drops the rumours
-    /// about alive members that were sent at least `retransmit_mult` times: peers have them
-    /// already, or get them in an exchange (§4.6).
+    /// Trims a long gossip queue after this node's member table was found equal to a peer's. Drops
+    /// the entries about alive members that were sent at least `retransmit_mult` times: peers have
+    /// them already, or get them in a table exchange (§4.6).
     pub(crate) fn end_burst(&mut self, config: &Config) {
         let queue = &mut self.queues[OF_MEMBERS];
         if queue.len() <= RELAYED_RUMORS_MAX {

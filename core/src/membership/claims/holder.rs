@@ -6,11 +6,11 @@
 
 use core::cmp::Ordering;
 
-/// The state in the member table of the id that a claim is about.
+/// Whether the id in a claim is unknown, gone or live in the member table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IdHolder {
     Nobody,
-    /// The member's run is dead or has left.
+    /// The table has the member as dead or left.
     Gone,
     Live,
 }
@@ -18,81 +18,87 @@ pub(crate) enum IdHolder {
 /// The source of a claim, which decides how far the claim is trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Voice {
-    /// The subject of the claim itself, in its request for the member table.
+    /// The claim comes from the node that it is about, in that node's request for the member table.
     Claimant,
-    /// A live member, in a table exchange over its own connection.
+    /// The claim comes from a live member, in a table exchange over that member's connection.
     Member,
     Anybody,
 }
 
-/// A claim compared with the member table's record of the same id: the input of `decide`.
+/// A claim compared with the member table's record of the same id. From it, `decide` chooses which
+/// process keeps that id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Case {
     pub(crate) held: IdHolder,
-    /// The claimed epoch compared with the recorded one: `Greater` if the claim is later.
+    /// The claimed epoch (process start time) compared with the recorded one: `Greater` if the
+    /// claim is later or the id is unknown.
     pub(crate) order: Ordering,
     /// Whether the claimed address equals the recorded one.
     pub(crate) is_same_address: bool,
     /// Whether the claim says alive or suspect.
     pub(crate) is_live: bool,
-    /// Whether the claim's details (address, metadata) have a later incarnation than the recorded
-    /// ones. Meaningful only if both are about the same run.
+    /// Whether the claim's address and metadata are newer, by incarnation, than the recorded ones.
+    /// Meaningful only if both are about the same process.
     pub(crate) is_later_word: bool,
     pub(crate) voice: Voice,
 }
 
-/// The result of pinging one run at one address.
+/// The result of pinging one process at one address, to decide a claim.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// The result is not known yet.
+    /// The ping has no result yet.
     #[default]
     Open,
-    /// The pinged run has answered.
+    /// The pinged process has acked.
     Alive,
-    /// The run has not answered by the deadline.
+    /// The pinged process has not acked by the deadline.
     Silent,
-    /// The host refused a connection, or another node has the address, and the run has not answered
-    /// since.
+    /// The host refused a connection, or another node has the address, and the pinged process has
+    /// not acked since.
     Refused,
 }
 
 impl Answer {
-    /// Returns whether the run was not found at the address: silent or refused.
+    /// Returns whether the pinged process was not found at the address: silent or refused.
     const fn is_missing(self) -> bool {
         matches!(self, Self::Silent | Self::Refused)
     }
 }
 
-/// The ping results of the claimed run and of the held run (the one in the member table).
+/// The ping results of two processes that may compete for one id: the one in a claim, and the one
+/// held in the member table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Answers {
     pub(crate) claimed: Answer,
     pub(crate) held: Answer,
 }
 
-/// The decision about a claim that may compete with the held run (the one in the member table).
+/// The decision about a claim that may compete for a node id with the process in the member table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// No two runs compete, so the normal order of claims decides (§4.2).
+    /// No two processes compete for the id, so merge the claim as usual: the newer record wins
+    /// (§4.2).
     Merge,
     /// Undecided: ping the addresses, or keep waiting for their answers.
     Ask,
-    /// Replace the record with the claim.
+    /// Replace the member table's record with the claim.
     Take,
     Refuse,
-    /// Both runs are alive: keep the held run, and notify both.
+    /// Two live processes have one id: keep the one in the member table, and notify both.
     Conflict,
-    /// Suspect the silent held run, and keep the claim until that run refutes or dies.
+    /// Suspect the silent process in the member table, and keep the rival claim until that process
+    /// refutes or dies.
     Wait,
-    /// Tell the claimant that the held run is dead, so that the claimant moves to a later epoch.
+    /// Tell the claimant that the recorded process with its id is dead, so that the claimant takes
+    /// a later epoch (start time) and can join.
     MovePast,
-    /// Tell the held run that the claimed, later run is gone, so that the held run moves to an even
-    /// later epoch.
+    /// Tell the live process in the member table that the claimed, later process with its id is
+    /// gone, so that it takes an even later epoch (start time) and outranks the claim.
     HeldMovesPast,
 }
 
-/// Decides between a claim and the run in the member table, from their comparison `case` and the
-/// ping results so far. Returns `Ask` if it needs more answers.
+/// Decides whether a claim or the process in the member table keeps a node id, from their
+/// comparison `case` and the ping results so far. Returns `Ask` if it needs more results.
 pub(crate) fn decide(case: Case, answers: Answers) -> Decision {
     let Case { held, order, is_same_address, is_live, is_later_word, voice } = case;
     let is_elsewhere = !is_same_address;

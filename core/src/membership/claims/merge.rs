@@ -96,8 +96,8 @@ impl Claims {
         }
     }
 
-    /// Merges a claim that does not outrank the record. Only its new accusers and its newer details
-    /// (address, metadata, versions) are taken.
+    /// Merges a claim that does not outrank the record in `slot` by epoch, incarnation and state.
+    /// Only its new accusers and its newer details (address, metadata, versions) are taken.
     #[inline]
     fn merge_lesser(
         &mut self,
@@ -132,8 +132,9 @@ impl Claims {
         }
     }
 
-    /// Stores `details` if they are from a later incarnation than the recorded ones, and leaves the
-    /// member's rank unchanged (§4.2). Returns whether they were stored.
+    /// Stores `details` (address, metadata, versions) if they are newer than the recorded ones.
+    /// Leaves the member's epoch, incarnation and state unchanged (§4.2). Returns whether they were
+    /// stored.
     fn learn(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -259,8 +260,8 @@ impl Claims {
         changed
     }
 
-    /// Evicts the run in `slot`: declares it dead in the last incarnation, which it cannot refute
-    /// (§4.9.8).
+    /// Evicts the member in `slot`: declares it dead in the highest possible incarnation, so that
+    /// it cannot refute that (§4.9.8).
     pub(crate) fn evict(&mut self, inputs: &mut ClaimInputs<'_>, slot: Slot) -> Changed {
         let evicted = Rank::eviction(self.table.get(slot).epoch);
         let own = self.table.local().id;
@@ -287,8 +288,8 @@ impl Claims {
         self.end(inputs, slot, dead, death)
     }
 
-    /// Sets the record in `slot` to the rank `dead`, which must be of the same epoch. Cancels its
-    /// suspicion, stores `death`, and gossips the change.
+    /// Marks the member in `slot` as dead, with the incarnation in `dead`, which must be of the
+    /// same epoch. Cancels its suspicion, stores `death`, and gossips the change.
     fn end(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -308,8 +309,8 @@ impl Claims {
     }
 
     /// Returns the death to record for the suspect in `slot` (§4.14). That is the death that
-    /// another node reported, if any. Otherwise the observers are the accusers, and the cause is
-    /// `Silence`, or `OneWay` if the suspect was heard meanwhile.
+    /// another node reported, if any. Otherwise it names the accusers, and the cause is `Silence`,
+    /// or `OneWay` if the suspect has shown meanwhile that it can still send.
     fn suspected_death(&self, slot: Slot) -> Arc<Death> {
         let suspicion = self.suspicions.get(slot);
         let reported = suspicion.and_then(|suspicion| suspicion.reported.clone());
@@ -332,8 +333,8 @@ impl Claims {
         }
     }
 
-    /// Returns the member in `slot` as dead with the cause `Superseded`, if `claim` replaces its
-    /// live run `known` with another live run (§4.14).
+    /// Returns a copy of the member in `slot`, marked dead as `Superseded`, if `claim` replaces its
+    /// live process `known` with another live one, as after a restart (§4.14).
     fn ended(&self, known: Rank, claim: Rank, slot: Slot) -> Option<Member> {
         let is_replaced =
             claim.epoch != known.epoch && known.state.is_live() && claim.state.is_live();
@@ -343,8 +344,8 @@ impl Claims {
         })
     }
 
-    /// Sets the rank of the record in `slot` to `claim`. Also stores `details` if they are newer or
-    /// belong to another run.
+    /// Overwrites the epoch, incarnation and state of the record in `slot` with `claim`. Also
+    /// stores `details` (address, metadata, versions) if they are newer or belong to another epoch.
     #[inline]
     fn adopt(
         &mut self,
@@ -371,8 +372,9 @@ impl Claims {
         });
     }
 
-    /// Returns the event for the change of the member in `slot` from the rank `known` to its
-    /// current record. Returns `None` if the member was dead or left, and still is.
+    /// Returns the event for the change of the member in `slot` from `known`, its previous epoch
+    /// and state, to its current record. Returns `None` if the member was dead or left, and still
+    /// is.
     #[inline]
     fn transition(&self, known: Rank, slot: Slot) -> Option<Event> {
         let record = self.table.get(slot);
@@ -392,8 +394,9 @@ impl Claims {
         })
     }
 
-    /// Completes a change of the record in `slot`, whose rank was `known` before: puts the event
-    /// and the follow-up actions into `changed`, and queues the record for gossip.
+    /// Completes a change of the record in `slot`, whose epoch and state were `known` before: puts
+    /// the event and the follow-up actions into `changed`. Queues the record for gossip if its
+    /// route `via` calls for that.
     #[inline]
     fn settle(
         &mut self,

@@ -52,15 +52,15 @@ pub(crate) struct ClaimInputs<'a> {
     pub(crate) rng: &'a mut Rng,
 }
 
-/// The result of one input to `Claims`: its outcome, its event, and the actions left to the caller.
+/// The result of one input to the member table: its outcome, event, and actions left to the caller.
 ///
 /// The caller of [`Claims::apply`] reuses one empty value. Most claims change nothing, and building
 /// and dropping a value for each would cost more than judging the claim.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Changed {
     pub(crate) outcome: ClaimOutcome,
-    /// The final record of a run or member that another one has replaced. Its `Died` event is
-    /// emitted before `event`.
+    /// The final record of a process that a restart has replaced, or of a member dropped from a
+    /// full table. Its `Died` event is emitted before `event`.
     pub(crate) ended: Option<Member>,
     /// The event that describes the change of the member list, if it changed.
     pub(crate) event: Option<Event>,
@@ -106,20 +106,21 @@ pub(crate) enum Effect {
     Reconnect,
     /// Ping this member at once with the local record of it, so that it can refute the accusation.
     Warn(Slot),
-    /// Send this member's record to the ring neighbours at once, over connections, as after a
-    /// reported crash (§4.15.5).
+    /// Send this member's record at once, over connections, to this node's crash-detection
+    /// neighbours, as after a reported crash (§4.15.5).
     PassOn(NodeId),
-    /// Start a local crash check of this member, because the report of its crash is not trusted.
+    /// Dial and ping this member to check for a crash, because another node's report of its crash
+    /// is not trusted.
     LookInto(Slot),
     /// Set the claim aside and ping the addresses involved (§4.9.1, §4.9.3, §4.9.4). The field is
     /// the route by which the claim arrived.
     Ask(Via),
-    /// The local node has refuted a claim about itself: worsen its awareness score, and push the
-    /// refutation (§4.4).
+    /// The local node has refuted a claim about itself: worsen its health score, and gossip the
+    /// refutation at once (§4.4).
     Refuted,
     /// The local node was evicted: report that, and stop taking part (§4.9.8).
     Evicted,
-    /// This member's tombstone was removed: drop all other state about the member.
+    /// This member's record was removed from the table: drop all other state about the member.
     Forgot(NodeId),
 }
 
@@ -127,7 +128,7 @@ pub(crate) enum Effect {
 /// a probe (§4.1.1). If a third have never answered, the sample misses once in 650 times.
 const PHANTOMS_DRAWN: usize = 16;
 
-/// The index in `Claims::queues` of the rumours about members.
+/// The index in `Claims::queues` of the gossip queue for member records.
 const OF_MEMBERS: usize = 0;
 
 /// The index in `Claims::queues` of the local node's own broadcasts.
@@ -143,7 +144,8 @@ pub(crate) struct Claims {
     table: Table,
     /// The gossip queues, indexed by [`OF_MEMBERS`], [`OWN`] and [`RELAYED`].
     queues: [Rumors; 3],
-    /// The index of the queue that went first in the last payload. It rotates for fairness.
+    /// The index of the gossip queue that wrote first into the last payload. It rotates for
+    /// fairness.
     first_queue: usize,
     suspicions: Suspicions,
     metadata_read: Recent,
@@ -338,8 +340,8 @@ impl Claims {
         true
     }
 
-    /// Removes the oldest tombstone if there are more than `tombstones_max`. One removal is enough,
-    /// because no input adds more than one.
+    /// Removes the oldest record of a dead or left member if there are more than `tombstones_max`.
+    /// One removal is enough, because no input adds more than one.
     fn trim_tombstones(&mut self, config: &Config, changed: &mut Changed) {
         if self.table.tombstone_count() > config.tombstones_max
             && let Some((_, slot)) = self.table.oldest_tombstone()
@@ -348,13 +350,15 @@ impl Claims {
         }
     }
 
-    /// Removes the oldest tombstone if its lifetime is over, and returns that member's id.
+    /// Removes the oldest record of a dead or left member if `tombstone_lifetime` is over, and
+    /// returns that member's id.
     pub(crate) fn forget_due(&mut self, now: Instant, config: &Config) -> Option<NodeId> {
         let (since, slot) = self.table.oldest_tombstone()?;
         (since.plus(config.tombstone_lifetime) <= now).then(|| self.forget(slot))
     }
 
-    /// Removes the tombstone in `slot` and its queued rumour. Returns the member's id.
+    /// Removes the record of the dead or left member in `slot`, and its queued gossip. Returns the
+    /// member's id.
     fn forget(&mut self, slot: Slot) -> NodeId {
         let record = self.table.get(slot);
         let (id, rumor) = (record.id, record.rumor);

@@ -14,12 +14,12 @@ use crate::membership::{Death, Metadata, State};
 use crate::wire::update::Update;
 
 /// The number of the local node's former addresses that are remembered. A claim that puts the node
-/// at one of them is outdated, and not about a rival.
+/// at one of them is outdated, and not about another process with its id.
 const HOMES_KEPT: usize = 8;
 
 impl Claims {
     /// Returns whether `update` says that the local node is suspect, dead or left. An echo of the
-    /// node's own record, as in quarantine, does not count.
+    /// node's own record, as when it has declared itself dead, does not count.
     #[inline]
     pub(crate) fn is_accusation(&self, update: &Update<'_>) -> bool {
         let own = self.table.local();
@@ -71,9 +71,9 @@ impl Claims {
         self.raise(inputs, claim, changed);
     }
 
-    /// Raises the local node's rank above `claim`, and gossips its record. Takes the next
-    /// incarnation, or a later epoch if the claim's epoch is later or incarnations have run out
-    /// (§4.2).
+    /// Refutes `claim`: makes the local node's record newer than it, and gossips the record. Takes
+    /// the next incarnation, or a later epoch if the claim's epoch is later or incarnations have
+    /// run out (§4.2).
     ///
     /// A claim in the last possible epoch, which only a forger makes, cannot be outranked. The
     /// record is gossiped even then.
@@ -101,8 +101,9 @@ impl Claims {
         self.spread(LOCAL, changed);
     }
 
-    /// Moves the local node to an epoch after `epoch`, which an ended run of its id used while its
-    /// clock was ahead (§4.9.3). Does nothing if the node has left or is already past it.
+    /// Gives the local node a later epoch (start time) than `epoch`, which an ended process with
+    /// its id used while its clock was ahead (§4.9.3). Does nothing if the node has left or is
+    /// already past it.
     pub(crate) fn pass(&mut self, inputs: &mut ClaimInputs<'_>, epoch: Epoch) -> Changed {
         let mut changed = Changed::default();
         let own = self.table.local().rank();
@@ -140,8 +141,8 @@ impl Claims {
         self.restate(inputs, self.table.local().rank(), |record| record.versions = versions)
     }
 
-    /// Enters quarantine: marks the local node's own record as dead with the cause `death`, at a
-    /// rank above `claim` (§4.16).
+    /// Enters quarantine (a voluntary absence while the link is bad): marks the local node's record
+    /// as dead with the cause `death`, and as newer than `claim` (§4.16).
     pub(crate) fn withdraw(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -152,15 +153,15 @@ impl Claims {
         self.restate(inputs, claim, |record| record.state = State::Dead)
     }
 
-    /// Ends quarantine: marks the local node's record as alive in the next incarnation.
+    /// Ends quarantine (a voluntary absence while the link is bad): marks the local node's record
+    /// as alive in the next incarnation.
     pub(crate) fn come_back(&mut self, inputs: &mut ClaimInputs<'_>) -> Changed {
         self.table.set_own_death(None);
         self.restate(inputs, self.table.local().rank(), |record| record.state = State::Alive)
     }
 
-    /// Announces a change that the local node makes to its own record: metadata, address or
-    /// quarantine. Raises the record's rank above `claim`, applies `change`, and gossips the
-    /// result.
+    /// Announces a change that the local node makes to its own record: metadata, address or state.
+    /// Makes the record newer than `claim`, applies `change`, and gossips the result.
     fn restate(
         &mut self,
         inputs: &mut ClaimInputs<'_>,

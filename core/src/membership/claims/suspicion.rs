@@ -111,8 +111,9 @@ impl Suspicions {
         true
     }
 
-    /// Returns whether the member in `slot` has been suspected in `life`, on an accusation, for at
-    /// least the minimum time. A reported death is then accepted at once (§4.5.1).
+    /// Returns whether the member in `slot` has had the minimum time to refute a suspicion of its
+    /// epoch and incarnation `life`, begun by a failed probe. A reported death is then accepted at
+    /// once (§4.5.1).
     pub(crate) fn has_heard_out(
         &self,
         slot: Slot,

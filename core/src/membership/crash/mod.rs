@@ -33,36 +33,40 @@ use crate::wire::REFUSAL_COUNTS;
 use crate::wire::datagram::{Run, Vote};
 use crate::wire::update::Update;
 
-/// The cluster size up to which the table is scanned for observers at most once per
-/// [`WALK_INTERVAL`]. Larger clusters scan proportionally less often.
+/// The cluster size up to which the table is scanned at most once per [`WALK_INTERVAL`], to choose
+/// which members watch which for a crash. Larger clusters scan proportionally less often.
 const WALK_MEMBERS: usize = 256;
-/// The largest number of live members at which observers are chosen, connected and pinged without
-/// delay. A crash right after the start of a small cluster is then detected quickly, rumours still
-/// reach every member, and the cost is negligible.
+/// The largest number of live members at which the members to watch for a crash are chosen,
+/// connected and pinged without delay. A crash right after the start of a small cluster is then
+/// detected quickly, rumours still reach every member, and the cost is negligible.
 const FEW: usize = 16;
-/// The number of live members drawn at random in search of one on a third host.
+/// The number of live members drawn at random to find one to dial as a test of the local network,
+/// on neither the local host nor that of the possibly crashed member.
 const OTHERS_DRAWN: usize = 8;
 
-/// Detects crashed members by their broken and refused connections. Holds the node's neighbours on
-/// the observer rings, the connections to keep, and the evidence.
+/// Detects crashed members by their broken and refused connections. Holds the members that this
+/// node watches and is watched by, the connections to keep, and the evidence.
 ///
 /// Call [`carry_out`](Self::carry_out) after each input to perform the resulting actions.
 #[derive(Debug, Default)]
 pub(crate) struct CrashDetector {
     pub(crate) refusals: Refusals,
     neighbours: Neighbours,
-    /// The time at which the neighbours are next recomputed; `None` until the view changes.
+    /// The time at which to recompute which members this node watches for a crash, and which watch
+    /// it; `None` until the member table changes.
     walk_at: Option<Instant>,
     /// A counter that rises whenever `lifelines`, the members to stay connected to, changes.
     pub(crate) version: u64,
     pub(crate) lifelines: Vec<Destination>,
     /// Addresses that the driver must dial, to learn whether they refuse connections.
     pub(crate) dials: Vec<SocketAddr>,
-    /// The actions that [`Refusals`] has requested; empty between two inputs.
+    /// The actions (dials, pings, votes, verdicts) that [`Refusals`] has requested and that are not
+    /// yet performed; empty between two inputs.
     effects: Vec<Effect>,
 }
 
-/// Returns the member `id` as an `Observer`; `None` if it is unknown or the local node.
+/// Returns the id and IP address of the member `id`, as a voter on crashes; `None` if it is unknown
+/// or the local node.
 fn observer(table: &Table, id: NodeId) -> Option<Observer> {
     let slot = table.find(id).filter(|&slot| slot != LOCAL)?;
     Some(Observer { id, host: table.addr(slot).ip() })
@@ -84,7 +88,8 @@ fn inputs(cx: &Context<'_>, ping_wait: Duration) -> RefusalInputs {
     RefusalInputs { now: cx.now, ping_wait, vote_wait: cx.config.probe_timeout_max, own }
 }
 
-/// Returns zero if at most `FEW` other members are live, and otherwise `wait`.
+/// Returns zero if at most `FEW` other members are live, and otherwise `wait`. Small clusters thus
+/// set up crash detection without delay.
 fn unless_few(table: &Table, wait: Duration) -> Duration {
     if table.live_count() <= FEW { Duration::ZERO } else { wait }
 }
@@ -95,7 +100,8 @@ impl CrashDetector {
         self.walk_at.map_or(due, |at| Some(due.map_or(at, |due| due.min(at))))
     }
 
-    /// Handles due timers: recomputes the neighbours if that is due, and advances the crash checks.
+    /// Handles due timers: recomputes the members to watch for a crash if that is due, and advances
+    /// the crash checks.
     pub(crate) fn pass(&mut self, cx: &Context<'_>, ping_wait: Duration) {
         if self.walk_at.is_some_and(|at| at <= cx.now) {
             self.walk_at = None;
@@ -105,7 +111,7 @@ impl CrashDetector {
     }
 
     /// Handles a change of the record of `member`: drops its obsolete crash checks, and schedules a
-    /// recomputation of the neighbours.
+    /// recomputation of the members to watch for a crash.
     pub(crate) fn review(&mut self, cx: &Context<'_>, member: &Member) {
         let live = member.state.is_live().then_some(Run { id: member.id, epoch: member.epoch });
         self.refusals.changed(member.id, live);
@@ -122,8 +128,8 @@ impl CrashDetector {
         }
     }
 
-    /// Recomputes the node's neighbours on the observer rings, and updates the members that it
-    /// watches for a crash and the connections to keep to them (§4.15.1).
+    /// Recomputes which members watch this node for a crash and which it watches, and updates the
+    /// connections to keep to the latter (§4.15.1).
     fn find_neighbours(&mut self, now: Instant, table: &Table) {
         self.neighbours =
             if table.has_left() { Neighbours::default() } else { Neighbours::of(table) };
@@ -141,8 +147,8 @@ impl CrashDetector {
         }
     }
 
-    /// Handles a connection to `run` that ended without a go-away frame. Starts a crash check if
-    /// the local node observes that run.
+    /// Handles a connection to the process `run` that ended without a graceful close. Starts a
+    /// crash check if this node is one of those that watch `run` for a crash.
     pub(crate) fn lost(&mut self, cx: &Context<'_>, ping_wait: Duration, run: Run) {
         if !self.refusals.is_observed(run) || cx.table.has_left() {
             return;
@@ -177,7 +183,7 @@ impl CrashDetector {
     }
 
     /// Handles the vote of `speaker` on whether `subject` has crashed (§4.15.3). A vote counts only
-    /// over a live member's connection, and `Dead` only from an observer of `subject`.
+    /// over a live member's connection, and `Dead` only from a member assigned to watch `subject`.
     pub(crate) fn voted(
         &mut self,
         cx: &mut Context<'_>,
@@ -299,8 +305,9 @@ impl CrashDetector {
         slot.is_none_or(|slot| self.admits(now, slot, table))
     }
 
-    /// Sends the record of `id` over connections to the node's observers and to the members that it
-    /// observes (§4.15.5). If the news originates here (`is_own`), other data centres get it too.
+    /// Sends the record of `id` over connections to the members that watch this node for a crash
+    /// and those that it watches (§4.15.5). If the news originates here (`is_own`), other data
+    /// centres get it too.
     pub(crate) fn pass_on(&self, cx: &mut Context<'_>, id: NodeId, is_own: bool) {
         let neighbours = &self.neighbours;
         let abroad = neighbours.abroad.iter().filter(|_| is_own);

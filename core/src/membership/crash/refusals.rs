@@ -39,29 +39,31 @@ use crate::membership::crash::refusals::case::CrashCheck;
 use crate::time::Instant;
 use crate::wire::datagram::{Run, Vote};
 
-/// The delay between scans of the table that recompute observers, for up to 256 members. It grows
-/// with the cluster beyond that, so that the scans cost the same at any size.
+/// The delay between scans of the table that choose which members watch which for a crash, for up
+/// to 256 members. It grows with the cluster beyond that, so that the scans cost the same at any
+/// size.
 pub(crate) const WALK_INTERVAL: Duration = Duration::from_millis(200);
 /// The number of pings that a member must leave unanswered before it is accused of a crash. At 20 %
-/// loss each way, all four are lost once in 60 times, and at two observers once in 3,500.
+/// loss each way, all four are lost once in 60 times, and at two accusers once in 3,500.
 const PINGS: u32 = 4;
-/// The minimum time between the two refused dials that an observer needs when no other observer
-/// exists.
+/// The minimum time between the two refused dials that prove a crash when no other member exists to
+/// confirm it.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// The first delay before a member is dialled again after an accepted dial. An ending process may
-/// still have its listener after its connections have closed.
+/// The first delay before a possibly crashed member is dialled again after an accepted dial. An
+/// ending process may still have its listener after its connections have closed.
 const ACCEPTED_AGAIN: Duration = Duration::from_millis(10);
-/// The limit up to which the delay between accepted dials doubles while the member is silent. A
-/// verdict takes up to 50 ms more, so it comes within 100 ms after the listener closes.
+/// The limit up to which the delay between dials to a possibly crashed member doubles, while it
+/// accepts them but answers no ping. A verdict takes up to 50 ms more, so it comes within 100 ms
+/// after the listener closes.
 const ACCEPTED_AGAIN_MAX: Duration = Duration::from_millis(30);
 /// The maximum duration of a crash check. It covers a dial whose first packet is lost, which
 /// completes after one second.
 pub(crate) const CASE_LIFETIME: Duration = Duration::from_secs(3);
-/// The maximum number of concurrent crash checks. Further members are left to the probes. It is far
-/// above the number that one node observes, and small in memory.
+/// The maximum number of concurrent crash checks. Further members are left to the regular probes.
+/// It is far above the number that one node watches, and small in memory.
 pub(crate) const CASES_MAX: usize = 64;
 /// How long a member's datagram counts as proof that datagrams from it get through. Without that
-/// proof, unanswered pings are no evidence.
+/// proof, unanswered pings are no evidence of a crash.
 const HEARD_FOR: Duration = Duration::from_secs(30);
 /// The time without a datagram after which this node pings a member that it watches for a crash, so
 /// that the ack arrives before `HEARD_FOR` runs out.
@@ -73,19 +75,20 @@ pub(crate) const PING_FIRST: Duration = Duration::from_secs(1);
 /// The interval between pings to a quiet member that this node watches for a crash. They repeat
 /// until a datagram from the member proves that its datagrams get through.
 const PING_AGAIN: Duration = Duration::from_secs(2);
-/// How long the outcome of a dial counts when the node judges its own network.
+/// How long the outcome of a dial counts as evidence of whether the local network works.
 const DIALS_FOR: Duration = Duration::from_secs(5);
 /// The maximum number of dial outcomes kept to judge the node's own network.
 const DIALS_MAX: usize = 128;
 /// The maximum number of other members that one crash check dials to test the local network.
 const OTHERS_MAX: u8 = 3;
-/// The time window of the rate limit on deaths by refusal, which counts hosts.
+/// The time window of the rate limit on declaring members dead for refused connections. The limit
+/// counts hosts, not members.
 const DEATHS_FOR: Duration = Duration::from_secs(10);
-/// The number of hosts whose members may die by refusal within [`DEATHS_FOR`], in a cluster of any
-/// size.
+/// The number of hosts whose members may be declared dead for refused connections within
+/// [`DEATHS_FOR`], however small the cluster is.
 const DEATHS_MIN: usize = 3;
-/// The divisor that scales the rate limit on deaths by refusal: one host in this many is allowed,
-/// if that exceeds `DEATHS_MIN`.
+/// The divisor that scales the rate limit on declaring members dead for refused connections: one of
+/// the cluster's hosts in this many per `DEATHS_FOR`, if that exceeds `DEATHS_MIN`.
 const DEATHS_SHARE: usize = 20;
 /// The minimum time between two `Unreachable` events about one run, which refuses connections but
 /// answers pings.
@@ -102,15 +105,16 @@ pub enum Dialed {
     Failed,
 }
 
-/// The current time, timeouts and local identity, passed with each input to `Refusals`.
+/// The current time, timeouts and local identity, passed with each input to the crash checks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RefusalInputs {
     pub(crate) now: Instant,
     /// The time that a member has to answer the last ping of a crash check.
     pub(crate) ping_wait: Duration,
-    /// The time that the other observers have to vote after the local node's accusation.
+    /// The time that the member's other watchers have to vote after this node accuses it of a
+    /// crash.
     pub(crate) vote_wait: Duration,
-    /// The local node, as an observer.
+    /// The local node's id and IP address.
     pub(crate) own: Observer,
 }
 
@@ -121,7 +125,7 @@ pub(crate) struct Observer {
     pub(crate) host: IpAddr,
 }
 
-/// The observers of a member, other than the local node.
+/// The other nodes that watch a member for a crash, and so vote on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "there is one for a moment when a connection breaks")]
 pub(crate) enum Observers {
@@ -130,36 +134,36 @@ pub(crate) enum Observers {
     Members(SmallVec<[Observer; 8]>),
 }
 
-/// An action that `Refusals` asks its caller to perform.
+/// An action that the crash checks ask their caller to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Dial this address.
+    /// Dial this address, to learn whether it refuses connections.
     Dial(SocketAddr),
     /// Dial a live member other than the one at this address, on another host if possible, to test
     /// the local network.
     DialOther(SocketAddr),
-    /// Ping this run at this address.
+    /// Ping this member's process at this address.
     Ping(Run, SocketAddr),
-    /// Send this observer the local node's vote on whether this run has crashed.
+    /// Send this fellow watcher the local node's vote on whether this process has crashed.
     Vote(NodeId, Run, Vote),
-    /// Declare this run dead, with this cause and these observers.
+    /// Declare this member's process dead, with this cause and these accusers.
     DeclareDead(Run, Arc<Death>),
-    /// Report that this run refuses connections but is alive.
+    /// Report that this member's process refuses connections but is alive.
     Unreachable(Run),
 }
 
-/// A member that the local node observes.
+/// A member that the local node watches for a crash.
 #[derive(Clone, Copy, Debug)]
 struct Subject {
     run: Run,
     addr: SocketAddr,
-    /// The arrival time of the last datagram from this run.
+    /// The arrival time of the last datagram from the watched member.
     heard: Option<Instant>,
     ping_at: Instant,
 }
 
-/// The evidence for crash detection: the members that the local node observes, the open crash
-/// checks, and the recent dials, deaths and reports.
+/// The evidence for crash detection by refused connections: the members that this node watches, the
+/// open crash checks, and the recent dials, deaths and reports.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     subjects: SmallVec<[Subject; 8]>,
@@ -208,7 +212,7 @@ impl Refusals {
         self.refresh();
     }
 
-    /// Returns whether the local node observes `run`.
+    /// Returns whether the local node watches the process `run` for a crash.
     pub(crate) fn is_observed(&self, run: Run) -> bool {
         self.subjects.iter().any(|subject| subject.run == run)
     }
@@ -236,7 +240,7 @@ impl Refusals {
     }
 
     /// Ends the crash check of `run` if a payload arriving now proves that it is alive. Votes
-    /// `Alive`, and reports the run as unreachable if it refused a connection (§4.15.8).
+    /// `Alive`, and reports the member as unreachable if it refused a connection (§4.15.8).
     #[cold]
     fn lives(&mut self, now: Instant, run: Run, out: &mut Vec<Effect>) {
         let is_it = |case: &CrashCheck| case.subject == run && case.is_heard();
@@ -269,7 +273,7 @@ impl Refusals {
     }
 
     /// Starts or continues a crash check of `run`, a member that this node watches, whose
-    /// connection ended without a go-away frame (§4.15.2). Does nothing unless a datagram from it
+    /// connection ended without a graceful close (§4.15.2). Does nothing unless a datagram from it
     /// arrived within `HEARD_FOR`.
     pub(crate) fn lost(
         &mut self,
@@ -305,8 +309,8 @@ impl Refusals {
         self.refresh();
     }
 
-    /// Records the vote of another observer on `run`, and reaches a verdict if possible (§4.15.3).
-    /// Only a `Dead` vote opens a new crash check.
+    /// Records another watcher's vote on whether `run` has crashed, and reaches a verdict if
+    /// possible (§4.15.3). Only a `Dead` vote opens a new crash check.
     pub(crate) fn voted(
         &mut self,
         inputs: RefusalInputs,
@@ -378,8 +382,8 @@ impl Refusals {
         hosts.len() <= 2 * connected
     }
 
-    /// Drops the crash checks of the member `id`, except the one about `live`, its current live
-    /// run.
+    /// Drops the crash checks of the member `id`, whose record has changed, except the one about
+    /// `live`, its current process.
     pub(crate) fn changed(&mut self, id: NodeId, live: Option<Run>) {
         if !self.cases.is_empty() {
             self.cases.retain(|case| case.subject.id != id || Some(case.subject) == live);
@@ -413,8 +417,9 @@ impl Refusals {
         self.refresh();
     }
 
-    /// Returns whether the rate limit allows a death by refusal on `host` now, and if so counts
-    /// that host. `hosts` is the number of hosts in the cluster, which scales the limit (§4.15.6).
+    /// Returns whether the rate limit allows declaring a member on `host` dead for refused
+    /// connections now, and if so counts that host. `hosts` is the number of hosts in the cluster,
+    /// which scales the limit (§4.15.6).
     pub(crate) fn admits(&mut self, now: Instant, host: IpAddr, hosts: usize) -> bool {
         self.deaths.retain(|&(at, _)| now.since(at) < DEATHS_FOR);
         if self.deaths.iter().any(|&(_, known)| known == host) {

@@ -27,15 +27,15 @@ use crate::membership::State;
 use crate::membership::table::{LOCAL, Record, Table};
 use crate::rng::mix;
 
-/// The number of hash rings on which observers are chosen.
+/// The number of hash rings on which each member's successors are chosen to watch it for a crash.
 const RINGS: usize = 3;
-/// The number of observers that a member has on each ring.
+/// The number of successors that watch a member for a crash, on each hash ring.
 const OBSERVERS: [usize; RINGS] = [2, 1, 1];
-/// The number of live members that a data centre needs to supply its own observers. A smaller one
-/// gets its observers from the whole cluster.
+/// The number of live members that a data centre needs for them to watch each other for crashes.
+/// Members of a smaller one are watched from the whole cluster.
 const LOCAL_MIN: usize = 3;
-/// The number of nearest members tracked per ring and direction. It exceeds the number of
-/// observers, because suspects do not observe and are skipped.
+/// The number of nearest members tracked per hash ring and direction. It exceeds the number that
+/// watch a member for a crash, because suspects do not watch and are skipped.
 const NEAR_MAX: usize = 4;
 /// The maximum number of other data centres that a node notifies of a death.
 const ABROAD_MAX: usize = 8;
@@ -43,31 +43,33 @@ const ABROAD_MAX: usize = 8;
 /// A short list of member ids.
 pub(crate) type Members = SmallVec<[NodeId; 8]>;
 
-/// The local node's neighbours on all observer rings.
+/// The local node's neighbours on the hash rings that decide which members watch which for a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Neighbours {
-    /// The members that the local node observes, in ring order and without duplicates.
+    /// The members that the local node watches for a crash, in ring order and without duplicates.
     pub(crate) subjects: Members,
-    /// The members that observe the local node.
+    /// The members that watch the local node for a crash.
     pub(crate) observers: Members,
-    /// One member of each other data centre, for up to `ABROAD_MAX` data centres.
+    /// One member of each other data centre, to notify of a death; at most `ABROAD_MAX`.
     pub(crate) abroad: Members,
-    /// The number of distinct IP addresses among the live members and the local node.
+    /// The number of distinct IP addresses among the live members and the local node. It scales the
+    /// rate limit on crash verdicts.
     pub(crate) hosts: usize,
 }
 
-/// Returns the position of the member `id` on ring number `ring`, as a hash of both.
+/// Returns the position of the member `id` on hash ring number `ring`, as a hash of both.
 fn place(ring: usize, id: NodeId) -> u64 {
     mix(id.get() ^ mix(ring as u64 + 1))
 }
 
-/// The `NEAR_MAX` nearest members in one direction on one ring.
+/// The `NEAR_MAX` members nearest to a node, in one direction on one hash ring.
 #[derive(Clone)]
 struct Near {
-    /// Each member's distance, id, and whether it is alive (not suspect), nearest first.
+    /// Each member's distance on the hash ring, id, and whether it is alive (not suspect), nearest
+    /// first.
     members: SmallVec<[(u64, NodeId, bool); NEAR_MAX]>,
-    /// The distance of the last member once the list is full. This one comparison rejects most
-    /// candidates.
+    /// The ring distance of the farthest member kept, once the list is full. This one comparison
+    /// rejects most candidates.
     distance_max: u64,
 }
 
@@ -95,16 +97,16 @@ impl Near {
         }
     }
 
-    /// Returns the nearest members of `self` and `other` combined.
+    /// Returns the union of `self` and `other`, cut to the `NEAR_MAX` nearest members.
     fn and(&self, other: &Self) -> Self {
         let mut both = self.clone();
         other.members.iter().for_each(|&member| both.insert(member));
         both
     }
 
-    /// Adds to `subjects` the members that the local node observes, given that `self` lists its
-    /// predecessors on a ring. These pass `is_observed`, and have fewer than `count` alive members
-    /// between them and the node.
+    /// Adds to `subjects` the members that the local node watches for a crash, given that `self`
+    /// lists its predecessors on a hash ring. These pass the filter `is_observed`, and have fewer
+    /// than `count` alive members between them and the node.
     fn observed(&self, count: usize, is_observed: impl Fn(NodeId) -> bool, subjects: &mut Members) {
         let mut between = 0;
         for &(_, id, is_alive) in &self.members {
@@ -115,7 +117,8 @@ impl Near {
         }
     }
 
-    /// Adds the nearest `count` alive members to `observers`, without duplicates.
+    /// Adds the nearest `count` alive members to `observers`, a member's crash watchers, without
+    /// duplicates.
     fn observers(&self, count: usize, observers: &mut Members) {
         let alive = self.members.iter().filter(|(.., is_alive)| *is_alive);
         alive.take(count).for_each(|&(_, id, _)| push(observers, id));
@@ -146,7 +149,7 @@ fn count_hosts(table: &Table) -> usize {
 }
 
 impl Neighbours {
-    /// Finds the neighbours of the local node in `table`.
+    /// Computes from `table` which members the local node watches for a crash, and which watch it.
     pub(crate) fn of(table: &Table) -> Self {
         let home = table.local().metadata.data_center_bytes();
         let own: [u64; RINGS] = core::array::from_fn(|ring| place(ring, table.local().id));
@@ -195,9 +198,9 @@ impl Neighbours {
     }
 }
 
-/// Returns the observers of `subject`, which may include the local node, plus the next `more`
-/// members on each ring. `more = 1` also covers the observers from just before a member joined or
-/// left.
+/// Returns the members that watch `subject` for a crash, which may include the local node, plus the
+/// next `more` members on each hash ring. `more = 1` also covers the watchers from just before a
+/// member joined or left.
 pub(crate) fn observers_of(table: &Table, subject: NodeId, more: usize) -> Members {
     let mut observers = Members::new();
     let Some(slot) = table.find(subject) else { return observers };

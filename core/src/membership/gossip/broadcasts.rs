@@ -54,8 +54,8 @@ const _: () = assert!(
     "a receiver tells apart more numbers than an origin can have on the way at once"
 );
 
-/// The broadcast numbers already received from one run of an origin: the highest, and those within
-/// [`BROADCAST_WINDOW`] of it.
+/// A duplicate filter: the broadcast numbers already received from one sending process, namely the
+/// highest and those within [`BROADCAST_WINDOW`] of it.
 #[derive(Debug)]
 pub(crate) struct Window {
     epoch: Epoch,
@@ -69,7 +69,7 @@ pub(crate) enum Verdict {
     New,
     /// The broadcast is a duplicate.
     Seen,
-    /// The broadcast is older than the window, so it may or may not be a duplicate.
+    /// The broadcast's number is older than those remembered, so it may or may not be a duplicate.
     Unknown,
 }
 
@@ -92,31 +92,33 @@ impl Window {
     }
 }
 
-/// The state of user broadcasts: the number sent, a duplicate filter per origin, and the queue for
-/// the successor. Filters exist only for members in the table, which bounds their number.
+/// The state of user broadcasts: the number sent, a duplicate filter per original sender, and the
+/// queue for the next member in hash order. Filters exist only for members in the table, which
+/// bounds their number.
 #[derive(Debug, Default)]
 pub(crate) struct Broadcasts {
     pub(crate) sent: u32,
     pub(crate) windows: BTreeMap<NodeId, Window>,
-    /// The broadcasts not yet sent to this node's successor in the probe circle, oldest first.
+    /// The broadcasts not yet sent to the next member in hash order, oldest first. Each node
+    /// forwards to its successor, so that random gossip misses no member.
     for_successor: VecDeque<Broadcast>,
 }
 
-/// The maximum bytes that an encoded broadcast adds to its payload: origin, number, stamp and
-/// length.
+/// The maximum number of bytes that encoding adds to a broadcast's payload: origin, sequence
+/// number, timestamp and length.
 const OVERHEAD_MAX: usize = MESSAGE_HEADER_LEN_MAX + RUN_LEN + 4 + 8 + 2;
 
 impl Broadcasts {
-    /// Queues `broadcast` for the node's successor in the probe circle. Drops it if that queue is
-    /// full.
+    /// Queues `broadcast` for the next member in hash order, so that random gossip misses no
+    /// member. Drops it if that queue is full.
     pub(crate) fn forward(&mut self, broadcast: Broadcast) {
         if self.for_successor.len() < BROADCASTS_MAX + RELAYED_BROADCASTS_MAX {
             self.for_successor.push_back(broadcast);
         }
     }
 
-    /// Removes and returns the oldest broadcasts queued for the successor, as many as fit into
-    /// `room` encoded bytes.
+    /// Removes and returns the oldest broadcasts queued for the next member in hash order, as many
+    /// as fit into `room` encoded bytes.
     pub(crate) fn take_forwarded(&mut self, room: usize) -> Vec<Broadcast> {
         let mut len = 0;
         let fitting = self.for_successor.iter().take_while(|broadcast| {
@@ -127,7 +129,7 @@ impl Broadcasts {
         self.for_successor.drain(..count).collect()
     }
 
-    /// Returns the number of origins that have a duplicate filter.
+    /// Returns the number of members whose broadcast numbers are tracked to detect duplicates.
     pub(crate) fn origins_len(&self) -> usize {
         self.windows.len()
     }
@@ -137,7 +139,7 @@ impl Broadcasts {
     }
 
     /// Returns whether broadcast `number` of `origin` is new, a duplicate or too old, and marks a
-    /// new one as received. Another epoch of the origin resets its filter.
+    /// new one as received. A restart of the origin resets its duplicate filter.
     pub(crate) fn admit(&mut self, origin: Run, number: u32) -> Verdict {
         let fresh = || Window::new(origin.epoch);
         let window = self.windows.entry(origin.id).or_insert_with(fresh);

@@ -9,8 +9,8 @@ mod tests;
 use crate::membership::{Config, PUSH_AGAIN, PUSH_FANOUT};
 use crate::time::Instant;
 
-/// The number of rounds in a push of urgent news. The first reaches a whole cluster of 1,000,
-/// except for members that lost a datagram.
+/// The number of gossip rounds in a push (early, wider gossip of urgent news). The first reaches a
+/// whole cluster of 1,000, except for members that lost a datagram.
 const TIMES: u8 = 2;
 
 /// The gossip timer: the time of the next tick, and whether that tick is a push (an early, wider
@@ -19,9 +19,10 @@ const TIMES: u8 = 2;
 pub(crate) struct Ticks {
     /// The time of the next tick; `None` while there is nothing to gossip.
     at: Option<Instant>,
-    /// The number of rounds left in the current push.
+    /// The number of rounds left in the current push (early, wider gossip of urgent news).
     left: u8,
-    /// The earliest start of the next push, so that a burst of news causes no storm.
+    /// The earliest start of the next push (early, wider gossip of urgent news), so that a burst of
+    /// news does not flood the network.
     not_before: Instant,
 }
 
@@ -36,8 +37,8 @@ impl Ticks {
         self.at = self.at.or(Some(now));
     }
 
-    /// Schedules a push of urgent news as early as the rate limit allows. Does nothing during a
-    /// push, which carries the news too.
+    /// Schedules a push (early, wider gossip of urgent news) as soon as the rate limit allows. Does
+    /// nothing during a push, which carries the news too.
     pub(crate) fn push(&mut self, now: Instant) {
         if self.left == 0 {
             self.left = TIMES;
@@ -46,8 +47,8 @@ impl Ticks {
         }
     }
 
-    /// Stops the timer and cancels any push, because there is nothing to send or no member to send
-    /// it to.
+    /// Stops the gossip timer, including urgent rounds, because there is nothing to send or no
+    /// member to send it to.
     pub(crate) fn rest(&mut self) {
         (self.at, self.left) = (None, 0);
     }

@@ -32,15 +32,16 @@ use crate::time::Instant;
 /// cluster with more members than this, each node looks up less often.
 const LOOKUP_SHARERS: u32 = 8;
 
-/// The state of the join attempts at one seed address.
+/// The state of the join attempts at one seed, an address through which the node may join.
 #[derive(Clone, Copy, Debug)]
 struct Seed {
     /// The id of the node that last answered at this address.
     id: Option<NodeId>,
-    /// The count of the node's tries when this address was last tried or found to be a live
-    /// member's; 0 if never. The lowest goes next.
+    /// The number of the node's join attempt at which this address was last tried or found to be a
+    /// live member's; 0 if never. The address with the lowest is tried next.
     tried: u64,
-    /// The last round in which this address was tried or found to be a live member's.
+    /// The last round of join attempts in which this address was tried or found to be a live
+    /// member's.
     round: u64,
     /// A random tie-breaker, so that each node orders untried addresses differently.
     order: u64,
@@ -50,27 +51,29 @@ struct Seed {
 /// looked up and tried.
 #[derive(Debug, Default)]
 pub(crate) struct Join {
-    /// The start time of the next round; `None` until the user calls `join`.
+    /// The start time of the next round of looking up and trying the seeds; `None` until the user
+    /// calls `join`.
     due: Option<Instant>,
-    /// The backoff delay after the next round, if the node is still alone.
+    /// The backoff delay after the next round of join attempts, if the node is still alone.
     wait: Duration,
     is_lookup_wanted: bool,
-    /// Whether the user requested the next round. Its start then does not mean that the previous
-    /// round failed.
+    /// Whether the user requested the next round of join attempts. Its start then does not mean
+    /// that the previous round failed.
     is_early: bool,
     seeds: BTreeMap<SocketAddr, Seed>,
-    /// Whether the last look-up gave the node's own address and no other one.
+    /// Whether the last lookup of the seeds gave only the node's own address. Being alone is then
+    /// not reported as isolation.
     is_own_seed: bool,
-    /// The number of rounds begun.
+    /// The number of rounds of looking up and trying the seeds begun so far.
     round: u64,
-    /// The number of tries begun. A try is a table request to one seed address.
+    /// The number of join attempts begun. Each asks one seed address for its member table.
     tries: u64,
     /// The index of the batch of [`SEEDS_MAX`] addresses in use, if the seeds have more addresses
     /// than that.
     window: usize,
-    /// The number of tries that may still begin without waiting for `SEED_TRY_INTERVAL`.
+    /// The number of seeds that may still be tried without waiting for `SEED_TRY_INTERVAL`.
     burst: usize,
-    /// The start time of the next try; `None` if none is scheduled.
+    /// The time at which the next seed address is tried; `None` if none is scheduled.
     try_at: Option<Instant>,
     /// Whether `Event::Isolated` was emitted since the node last had another live member.
     is_isolation_reported: bool,
@@ -81,19 +84,20 @@ impl Join {
         Self { wait: config.join_retry_min, ..Self::default() }
     }
 
-    /// Schedules a round for `now` and resets the backoff, at the user's request.
+    /// Schedules a round of join attempts for `now` and resets the backoff, at the user's request.
     pub(crate) fn begin_now(&mut self, now: Instant, config: &Config) {
         self.due = Some(now);
         self.is_early = true;
         self.wait = config.join_retry_min;
     }
 
-    /// Moves the next round forward to `now`, if the node has begun to join.
+    /// Moves the next round of join attempts forward to `now`, if the node has begun to join.
     pub(crate) fn hurry(&mut self, now: Instant) {
         self.due = self.due.map(|due| due.min(now));
     }
 
-    /// Returns whether the seeds are to be looked up: true once for each round.
+    /// Returns whether the caller should resolve the seeds' names: true once per round of join
+    /// attempts.
     #[inline]
     pub(crate) fn poll_lookup(&mut self) -> bool {
         core::mem::take(&mut self.is_lookup_wanted)
@@ -133,7 +137,8 @@ impl Join {
         self.seeds = seeds;
     }
 
-    /// Begins the next round if it is due, and tries as many seeds as the limits allow now.
+    /// Begins the next round of join attempts if it is due, and tries as many seeds as the limits
+    /// allow now.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy) {
         if cx.table.has_left() {
             (self.due, self.try_at) = (None, None);

@@ -13,15 +13,16 @@ use crate::membership::table::ring::Slot;
 use crate::membership::types::since::jitter;
 use crate::time::{Instant, nanos};
 
-/// The number of `reconnect_interval`s for which a member that fell silent is pinged at the full
-/// rate: five minutes in the preset `lan`.
+/// The number of `reconnect_interval`s after its death for which a member that fell silent is
+/// pinged at the full rate, in case it is back: five minutes in the preset `lan`.
 const FRESH_IF_SILENT: u32 = 150;
 /// The number of `reconnect_interval`s for which a member whose process is known to have ended is
 /// pinged at the full rate: one minute in `lan`. Only a new process can answer there.
 const FRESH_IF_ENDED: u32 = 30;
 /// The maximum number of dead members drawn for a ping in one interval.
 pub(crate) const DRAWS_MAX: usize = 8;
-/// The number of dead members per draw: each interval draws once for every this many.
+/// The number of dead members per random pick: each `reconnect_interval` picks one candidate to
+/// ping for every this many.
 const DEAD_PER_DRAW: usize = 8;
 /// The approximate limit on the nodes that ping one dead member per interval, in a cluster of any
 /// size.
@@ -67,8 +68,8 @@ impl Reconnect {
     }
 }
 
-/// Returns whether the process of the dead member in `slot` may still be running: it was not
-/// refused, superseded or evicted.
+/// Returns whether the process of the dead member in `slot` may still be running: it did not die by
+/// refused connections, a restart or an eviction.
 fn is_silent(cx: &Context<'_>, slot: Slot) -> bool {
     let cause = cx.table.death(slot).map(|death| death.cause);
     !matches!(cause, Some(Cause::Refused | Cause::Superseded | Cause::Evicted))

@@ -57,10 +57,12 @@ struct Farewell {
     /// The members whose hosts refused a connection. Their processes have ended, so they are not
     /// awaited.
     refused: BTreeSet<NodeId>,
-    /// The table slot after which the search for the next member to dial resumes.
+    /// The table slot after which the search resumes for the next member to send the Leave to over
+    /// a connection.
     cursor: Slot,
-    /// The nodes whose acks are required in any case, each with the sequence number of its Leave.
-    /// They are seeds that may still admit this node, or members that take over its broadcasts.
+    /// The nodes whose acks of the leave are required in any case, each with the sequence number of
+    /// its Leave. They are seeds that may still admit this node, or members that take over its
+    /// unsent broadcasts.
     awaited: Vec<(u32, Destination)>,
     /// The number of rounds of Leave messages sent so far.
     rounds: u32,
@@ -285,8 +287,8 @@ impl Leave {
         true
     }
 
-    /// Completes the leave if enough staying members have acknowledged it, and no required ack is
-    /// outstanding.
+    /// Completes the leave if enough staying members have acknowledged it, and so have all nodes
+    /// that must (seeds being joined, or members that take over its broadcasts).
     #[inline(always)]
     pub(crate) fn review(&mut self, cx: &mut Context<'_>) {
         let Some(farewell) = &mut self.running else { return };

@@ -77,8 +77,8 @@ impl Membership {
         self.change_claims(now, |claims, inputs| claims.accuse(inputs, slot, witnesses));
     }
 
-    /// Runs `change` on the member state, then emits the event and performs the actions that it
-    /// returns.
+    /// Runs `change` on the member table and its suspicions, then emits the event and performs the
+    /// actions that it returns.
     pub(super) fn change_claims(
         &mut self,
         now: Now,
@@ -101,8 +101,9 @@ impl Membership {
         }
     }
 
-    /// Emits an event about a member, after notifying the parts that track members. Address checks
-    /// that wait for this member become due (§4.9.2), and urgent news is pushed.
+    /// Emits an event about a member, after notifying the components that track members. Address
+    /// checks that wait for this member become due (§4.9.2), and a suspicion, recovery or death is
+    /// gossiped at once.
     #[inline]
     fn emit_change(&mut self, now: Now, event: Event) {
         if let Some(member) = event.member() {
@@ -219,17 +220,17 @@ impl Membership {
         self.arm_gossip(now);
     }
 
-    /// Sends the record of `id` to the ring neighbours over connections, if certificates are in
-    /// use. Call it when a run has ended or moved, because peers may refuse that claim in a
-    /// datagram.
+    /// Sends the record of `id` over connections to this node's crash-detection neighbours, if
+    /// certificates are in use. Call it when a member has ended or moved, because peers may refuse
+    /// that claim in a datagram.
     pub(super) fn gossip_certified(&mut self, now: Now, id: NodeId) {
         if self.out.certified != Certified::Nobody {
             self.crashes.pass_on(&mut context!(self, now), id, true);
         }
     }
 
-    /// Performs the crash detector's pending actions, and declares the runs dead that it has found
-    /// crashed.
+    /// Performs the crash detector's pending dials, pings and votes, and declares dead the members
+    /// that it has found crashed.
     pub(super) fn carry_out_refusals(&mut self, now: Now) {
         while let Some((run, death)) = {
             let mut cx = context!(self, now);
@@ -239,8 +240,9 @@ impl Membership {
         }
     }
 
-    /// Declares `run` dead because its process has ended, and notifies the ring neighbours
-    /// (§4.15.4). Does nothing if the run is not live, or the rate limit on such deaths is reached.
+    /// Declares `run` dead because its process has ended, and notifies this node's crash-detection
+    /// neighbours (§4.15.4). Does nothing if it is not live, or the rate limit on such deaths is
+    /// reached.
     pub(super) fn declare_dead(&mut self, now: Now, run: Run, death: Arc<Death>) {
         let table = self.claims.table();
         let slot = table.find_live(run);
@@ -272,8 +274,9 @@ impl Membership {
         self.out.emit(Event::LeaveCompleted { acked: 0, needed: 0 });
     }
 
-    /// Passes an accusation of the local node to the quarantine logic. Returns `true` if the claim
-    /// must not be refuted, because the node has entered quarantine or waits for more information.
+    /// Passes an accusation of the local node to the check of its own link. Returns `true` if the
+    /// claim must not be refuted: the node has withdrawn into quarantine for a bad link, or waits
+    /// for the cause of its reported death.
     pub(super) fn hear_accusation(&mut self, now: Now, update: &Update<'_>, via: Via) -> bool {
         let (own, claim) = (self.claims.table().local().rank(), rank(update));
         let is_of_this_run = claim.epoch == own.epoch
@@ -308,8 +311,8 @@ impl Membership {
         false
     }
 
-    /// Enters quarantine for `cause`: marks the local node as dead at a rank above `claim`,
-    /// notifies the cluster, and emits `Quarantined`.
+    /// Enters quarantine (a voluntary absence while the link is bad) for `cause`: marks the local
+    /// node as dead in a record newer than `claim`, notifies the cluster, and emits `Quarantined`.
     pub(super) fn withdraw(&mut self, now: Now, claim: Rank, cause: Cause) {
         self.roll_call.abandon();
         self.fitness.begin(FitnessInputs::of(now.mono, &self.config, &self.claims));
@@ -352,9 +355,9 @@ impl Membership {
     }
 }
 
-/// Returns whether `update` names an epoch over a day ahead of the wall clock, so it is probably
-/// forged (§4.9.10). Runs already in the table are exempt. So is the local id, because a node whose
-/// clock is behind must learn of its earlier runs to move past them.
+/// Returns whether `update` names an epoch (process start time) over a day ahead of the wall clock,
+/// so it is probably forged (§4.9.10). Epochs already in the table are exempt. So is the local id,
+/// because a node whose clock is behind must learn its earlier epochs to exceed them.
 fn is_of_the_future(table: &Table, now: Now, update: &Update<'_>) -> bool {
     let is_held = |slot| table.get(slot).epoch == update.epoch;
     update.id != table.local().id

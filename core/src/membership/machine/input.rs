@@ -187,7 +187,7 @@ impl Membership {
         }
     }
 
-    /// Compensates for a pause of the local node that made its timers `late` (§4.4). Answers may be
+    /// Compensates for a pause of the local node that made its timers `late` (§4.4). Acks may be
     /// waiting unread in its sockets, so deadlines are postponed, and running probes and tests end
     /// without a verdict.
     fn excuse_pause(&mut self, now: Now, late: Duration) {
@@ -232,8 +232,8 @@ impl Membership {
         }
     }
 
-    /// Sends one datagram of pending broadcasts to the node's successor in the probe circle, so
-    /// that random gossip misses no member (§4.10). Returns whether any were pending.
+    /// Sends one datagram of pending broadcasts to the next member in hash order, so that random
+    /// gossip misses no member (§4.10). Returns whether any were pending.
     pub(super) fn forward_broadcasts(&mut self) -> bool {
         let some = self.broadcasts.take_forwarded(self.config.datagram_len_max - HEADER_LEN);
         let has_any = !some.is_empty();

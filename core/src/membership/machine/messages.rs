@@ -319,8 +319,9 @@ impl Membership {
         });
     }
 
-    /// Sends the local node's current record to `speaker`, which has accused it. Attaches the
-    /// record to the reply that was just queued, if there is one.
+    /// Sends the local node's current record to `speaker`, to refute its accusation. Attaches the
+    /// record to the reply that was just queued, if there is one. Waits if the sender's address is
+    /// unverified.
     fn answer_accuser(&mut self, now: Now, speaker: &Speaker) {
         if self.has_left() {
             return;
@@ -528,8 +529,9 @@ impl Membership {
         self.arm_gossip(now);
     }
 
-    /// Handles the header of a table chunk, and advances the local exchange that it answers, if
-    /// any. Returns the route to assign to the claims that follow in the payload.
+    /// Handles the header of a chunk of a peer's member table, and advances this node's request
+    /// that it answers, if any. Returns the route, which sets the trust, of the claims that follow
+    /// in the payload.
     pub(super) fn on_sync_chunk(
         &mut self,
         now: Now,

@@ -20,7 +20,8 @@ use crate::rng::Rng;
 use crate::time::{Instant, Now};
 use crate::wire::datagram::{Digest, Header, encode};
 
-/// The number of other members suggested to a peer whose table request is declined as busy.
+/// The number of other members suggested to a peer when this node is too busy to send it the member
+/// table.
 const ALTERNATIVES: usize = 8;
 
 /// The minimum encoded length, in bytes, of a claim that a member has left.

@@ -47,16 +47,17 @@ enum Stage {
 #[derive(Debug, Default)]
 pub(crate) struct Contact {
     stage: Stage,
-    /// The member that answered last. In a small part of a split cluster, random pings miss it.
+    /// The member that answered last. It is pinged in every round, because in a small part of a
+    /// split cluster random pings miss it.
     last: Option<NodeId>,
-    /// The sequence number shared by all pings of the latest series of rounds.
+    /// The sequence number shared by all pings of the latest test of whether the node is cut off.
     seq: Option<u32>,
     /// Whether a host has refused a connection since the last ack or nack, which shows that the
     /// network works.
     is_refused: bool,
 }
 
-/// Returns how long the node waits after the last answer before its first round of pings.
+/// Returns how long the node waits after the last ack or nack before it tests if it is cut off.
 ///
 /// The node then reports being cut off about when the others declare it dead, and within twice
 /// `pause_forgiven`. The wait exceeds two probe intervals, the longest gap between probes, so a
@@ -94,9 +95,9 @@ impl Contact {
         };
     }
 
-    /// Starts the timer when the first member joins, and stops it when the last one leaves or is
-    /// known to have ended. If the last member only fell silent, the timer keeps running, because
-    /// the fault may be local.
+    /// Starts the timer that detects being cut off when the first member joins, and stops it when
+    /// the last one leaves or is known to have ended. If the last member only fell silent, the
+    /// timer keeps running, because the fault may be local.
     pub(crate) fn review(&mut self, cx: &Context<'_>, event: &Event) {
         let is_new_start = match (event, cx.table.live_count()) {
             (Event::Left(_), 0) => true,
@@ -118,8 +119,8 @@ impl Contact {
         self.is_refused = true;
     }
 
-    /// Restarts the timer after an ack or nack from `speaker`, if that is a member at a verified
-    /// address. Emits `Reconnected` if the node was cut off.
+    /// Restarts the timer that detects being cut off, after an ack or nack from `speaker`, if that
+    /// is a member at a verified address. Emits `Reconnected` if the node was cut off.
     #[inline]
     pub(crate) fn answered(&mut self, cx: &mut Context<'_>, speaker: &Speaker) {
         if !speaker.is_proven || speaker.slot.is_none() || cx.table.has_left() {

@@ -20,11 +20,11 @@ use crate::membership::table::ring::Slot;
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
-/// The number of rounds of datagram pings in one test. Together they take twice
+/// The number of rounds of pings in one test for blocked datagrams. Together they take twice
 /// `probe_timeout_max`.
 const ROUNDS: u32 = 4;
-/// The number of pings per round to the tested member. Other members get as many. At 50 % loss each
-/// way, all 24 pings go unanswered once in 1,000 times.
+/// The number of pings per round to the member whose datagrams may be blocked. Other members get as
+/// many. At 50 % loss each way, all 24 pings go unanswered once in 1,000 times.
 const PINGS_PER_ROUND: usize = 3;
 /// The maximum number of open pings that test for blocked datagrams.
 pub(crate) const PINGS_MAX: usize = 32;
@@ -45,7 +45,8 @@ struct Test {
     due: Instant,
     /// The number of ping rounds sent so far.
     rounds: u32,
-    /// The sequence number of the final ping over a connection, once that is sent.
+    /// The sequence number of the final ping over a connection, once that is sent. Its ack shows
+    /// that only datagrams are blocked.
     by_stream: Option<u32>,
     /// Whether a member other than `subject` has answered by datagram during the test.
     has_answer: bool,
@@ -89,13 +90,14 @@ impl Fallback {
         }
     }
 
-    /// Cancels the running test without a result, as after a pause of the local node.
+    /// Cancels the running test for blocked datagrams without a result, as after a pause of the
+    /// local node.
     pub(crate) fn abandon(&mut self) {
         self.test = None;
     }
 
-    /// Advances the test: sends the next round of datagrams, then one ping over a connection, and
-    /// ends the test if that ping times out.
+    /// Advances the test for blocked datagrams: sends the next round of them, then one ping over a
+    /// connection, and ends the test if that ping times out.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) {
         let Some(test) = &mut self.test else { return };
         let slot = cx.table.find_live(test.subject).filter(|_| test.by_stream.is_none());

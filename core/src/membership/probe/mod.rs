@@ -154,7 +154,8 @@ impl Prober {
         self.awareness.scale(self.healthy_wait(config))
     }
 
-    /// Returns [`ping_wait`](Self::ping_wait) before it is scaled by the local health score.
+    /// Returns how long to wait for an ack before a ping is repeated:
+    /// [`ping_wait`](Self::ping_wait) without its scaling by the local health score.
     pub(crate) fn healthy_wait(&self, config: &Config) -> Duration {
         let (min, max) = (config.probe_timeout_min, config.probe_timeout_max);
         let pings = u32::try_from(PINGS_MAX).expect("a few");
@@ -242,7 +243,8 @@ impl Prober {
     }
 
     /// Returns the member to probe now, and schedules the following probe. With
-    /// `probes_as_published`, only returns the next member in random round-robin order.
+    /// `probes_as_published` (plain SWIM), only returns the next member in random round-robin
+    /// order.
     pub(crate) fn next(
         &mut self,
         now: Now,
@@ -261,8 +263,8 @@ impl Prober {
         claims.probed(turn)
     }
 
-    /// Returns whether the current probe accepts an ack sent by `from`: its target, or a helper
-    /// that was asked.
+    /// Returns whether the current probe accepts an ack sent by `from`: its target, or a member
+    /// that was asked to ping the target.
     pub(crate) fn takes_ack(&self, from: Run) -> bool {
         let round = self.probe.round();
         round.is_some_and(|round| from == round.target || round.relays().contains(&from.id))
@@ -278,7 +280,8 @@ impl Prober {
     }
 }
 
-/// Returns whether at least two members accuse the member in `slot`.
+/// Returns whether at least two members accuse the member in `slot`, so that its silence is
+/// probably not the local node's fault.
 fn is_witnessed(cx: &Context<'_>, slot: Slot) -> bool {
     cx.claims.suspicions().get(slot).is_some_and(|suspicion| suspicion.accusers.len() > 1)
 }
@@ -303,7 +306,8 @@ pub(crate) enum Probe {
 /// The state of one running probe of one member.
 #[derive(Debug)]
 pub(crate) struct Round {
-    /// The time of the next step: repeating the ping, asking helpers, or the verdict.
+    /// The time of the probe's next step: repeating the ping, asking other members to ping, or the
+    /// verdict.
     pub(crate) due: Instant,
     /// The time at which direct pings stop and other members are asked to ping the target.
     pub(crate) helped_at: Instant,
@@ -312,10 +316,11 @@ pub(crate) struct Round {
     /// The target's table slot when the probe began. The slot may since have been reused for
     /// another member.
     pub(crate) slot: Slot,
-    /// The target's epoch and incarnation when the probe began. A claim with later ones counts as
-    /// an answer.
+    /// The target's epoch and incarnation when the probe began. If they change, the target has
+    /// restarted or refuted, and is not accused.
     pub(crate) life: (Epoch, Incarnation),
-    /// The sequence number of the first ping, which the helpers' replies also carry.
+    /// The sequence number of the first ping. The members asked to ping the target also use it in
+    /// their replies.
     pub(crate) seq: u32,
     pub(crate) began: Instant,
     /// Whether any traffic from the target has arrived since the probe began.
@@ -332,9 +337,11 @@ pub(crate) enum Stage {
     Indirect {
         /// The members that were asked to ping the target.
         relays: SmallVec<[NodeId; 4]>,
-        /// The relays that have sent a nack, to report that the target did not ack their ping.
+        /// The members that were asked to ping the target, and reported by a nack that they got no
+        /// ack.
         nacks: SmallVec<[NodeId; 4]>,
-        /// The relays whose nack came late enough to show that they pinged the target and waited.
+        /// The members asked to ping the target whose nack (report of no ack) came late enough to
+        /// show that they pinged and waited. They join the accusation.
         witnesses: SmallVec<[NodeId; 4]>,
     },
 }
@@ -368,8 +375,8 @@ impl Probe {
         }
     }
 
-    /// Records a nack from `relay` in the running probe. Returns `false` if that member was not
-    /// asked, or has already sent one.
+    /// Records a nack (report of no ack) from `relay`, a member asked to ping the probe's target.
+    /// Returns `false` if that member was not asked, or has already sent one.
     pub(crate) fn nacked(&mut self, now: Instant, relay: NodeId) -> bool {
         let Self::Running(Round { stage, helped_at, ends, .. }) = self else { return false };
         let Stage::Indirect { relays, nacks, witnesses } = stage else { return false };
@@ -411,7 +418,8 @@ impl Round {
         }
     }
 
-    /// Returns the number of members that were asked to ping the target and have sent no nack.
+    /// Returns the number of members that were asked to ping the target and have sent no nack
+    /// (report of no ack). Missing nacks suggest a local fault.
     pub(crate) fn missing_nacks(&self) -> usize {
         match &self.stage {
             Stage::Direct => 0,
@@ -434,16 +442,16 @@ impl Pace {
         Self { turn: 0, at: Instant::ZERO }
     }
 
-    /// Returns the current turn: the wall time divided by `interval`. If that is at most one turn
-    /// from the scheduled turn, returns the scheduled turn, because the wall clock and the timer's
-    /// clock drift apart.
+    /// Returns the index of the current probe interval (turn): the wall time divided by `interval`.
+    /// If that is at most one from the scheduled turn, returns the scheduled turn, because the wall
+    /// clock and the timer's clock drift apart.
     pub(crate) fn current(&self, now: Now, interval: Duration) -> u64 {
         let turn = now.wall.as_nanos() / nanos(interval);
         if turn.abs_diff(self.turn) <= 1 { self.turn } else { turn }
     }
 
-    /// Schedules the next probe in `turn`, at the offset within that turn that the id `probed`
-    /// hashes to.
+    /// Schedules the next probe in `turn`, the index of a probe interval on the wall clock. The
+    /// offset within it is a hash of the target's id, `probed`.
     pub(crate) fn wait_for(&mut self, now: Now, interval: Duration, turn: u64, probed: NodeId) {
         let interval = nanos(interval);
         let moment = turn.saturating_mul(interval).saturating_add(mix(probed.get()) % interval);

@@ -18,12 +18,13 @@ use crate::membership::{RELAYS_MAX, State};
 use crate::time::Instant;
 use crate::wire::datagram::{NACK_LEN, Run};
 
-/// The window within which relay timers are handled together. A roll call sends many requests in
-/// one burst.
+/// The window within which the timers of pings sent for other members are handled together, because
+/// such requests can come in bursts.
 const TOGETHER_WITHIN: Duration = Duration::from_millis(1);
 
 /// Handles a PingReq: pings `target` on behalf of `speaker`, which has `budget_ms` left (§4.3.3).
-/// Nacks at once if either is unknown, or too many relays are open. A budget of 0 requests no nack.
+/// Reports failure (a nack) at once if either is unknown, or too many such pings are open. A budget
+/// of 0 requests no nack.
 pub(crate) fn ask(
     cx: &mut Context<'_>,
     addresses: &mut Addresses,
@@ -77,7 +78,8 @@ pub(crate) fn acked(cx: &mut Context<'_>, relay: &Relay, subject: Run, ends: Ins
     }
 }
 
-/// Sends the due nacks of relayed pings, and removes the expired pings.
+/// Sends the due nacks (reports of no ack) for pings made on behalf of other members, and removes
+/// the expired pings.
 pub(crate) fn pass(cx: &mut Context<'_>) {
     let soon = cx.now + TOGETHER_WITHIN;
     cx.pings.pass_relays(|relay, subject, ends| {

@@ -29,58 +29,67 @@ use crate::membership::{Config, RELAYS_MAX};
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
-/// The number of members pinged as a sample before a full roll call. If a quarter of the cluster is
-/// silent, the sample shows that nine times in ten.
+/// The number of members pinged as a sample, to decide whether to probe all members at once. If a
+/// quarter of the cluster is silent, the sample shows that nine times in ten.
 const SAMPLE: usize = 8;
-/// The maximum number of pings to a silent member of the sample, one per step, while no loss is
-/// seen.
+/// The maximum number of pings to a silent member of the sample that precedes a probe of all
+/// members, while no packet loss is seen.
 const SAMPLE_PINGS: u8 = 5;
-/// The number of roll call steps per `probe_timeout_max`.
+/// The number of timer steps per `probe_timeout_max` in a roll call (a probe of many members at
+/// once).
 const STEPS: u32 = 5;
-/// The number of steps over which the first pings to all members are spread, as far as
-/// [`CALLS_PER_STEP`] allows.
+/// The number of timer steps over which a roll call (a probe of all members) spreads its first
+/// pings, as far as [`CALLS_PER_STEP`] allows.
 const CALLING_STEPS: usize = 15;
-/// The minimum and maximum number of members that get their first ping in one step.
+/// The lower and upper limit on the members that get their first ping in one timer step of a roll
+/// call (a probe of all members).
 const CALLS_PER_STEP: (usize, usize) = (32, 256);
-/// The number of pings to a silent member while no packet loss is seen.
+/// The number of pings to a silent member in a roll call (a probe of all members), while no packet
+/// loss is seen.
 const PINGS: u8 = 3;
 /// The number of pings to a silent member once loss is seen: another member answered only a
 /// repeated ping. At 20 % loss each way, all eight fail once in 3,500 times.
 const PINGS_WITH_LOSS: u8 = 8;
-/// The maximum number of PingReqs that a roll call sends about one silent member.
+/// The maximum number of times that a roll call (a probe of all members) asks others to ping one
+/// silent member.
 const REQUESTS_MAX: u8 = 8;
-/// The maximum number of open PingReqs. One witness may get them all, so this stays below its relay
-/// limit.
+/// The maximum number of open requests that other members ping a silent one. One member may get
+/// them all, so this stays below its limit on relayed pings.
 const REQUESTS_OPEN_MAX: usize = RELAYS_MAX * 3 / 4;
 /// The maximum number of silent members that are also pinged over a connection, in case only
 /// datagrams fail. Without a limit, each lost member would cost a connection attempt.
 const DIALS_MAX: u8 = 8;
-/// The maximum number of answering members that are kept as possible witnesses.
+/// The maximum number of answering members that are remembered, to be asked to ping the silent
+/// ones.
 const PRESENT_MAX: usize = 32;
-/// The maximum number of answering members that are sent new accusations directly.
+/// The maximum number of members that answered a roll call (a probe of all members) and are sent
+/// its accusations directly.
 const TOLD_MAX: usize = 8;
 /// The number of suspicions that fit into the smallest allowed datagram.
 const SUSPICIONS_PER_DATAGRAM: usize = 24;
 /// The maximum number of reminders (pings that carry the target's suspicion) sent in one step.
 const REMINDERS_PER_STEP: usize = 128;
 
-/// The running roll call (a probe of many members at once), and the reminders scheduled for the
-/// members that it has accused.
+/// The running roll call (a probe of many members at once), and the pings scheduled to tell the
+/// members that it has accused of their suspicion.
 #[derive(Debug, Default)]
 pub(crate) struct RollCall {
     running: Option<Roll>,
     /// The times at which suspects are pinged with their suspicion, so that one that is back can
     /// refute. Gossip alone may have reached only silent members.
     reminders: BTreeSet<(Instant, NodeId)>,
-    /// The earliest time for the next reminder, which enforces `REMINDERS_PER_STEP`.
+    /// The earliest time for the next reminder (a ping that tells a suspect of its suspicion). It
+    /// enforces `REMINDERS_PER_STEP`.
     reminds_at: Instant,
-    /// The earliest time at which a refutation may again trigger all reminders at once.
+    /// The earliest time at which one suspect's refutation may again cause all other suspects to be
+    /// pinged at once.
     hurries_at: Instant,
 }
 
 #[derive(Debug)]
 struct Roll {
-    /// The one sequence number shared by all pings and PingReqs of this roll call.
+    /// The one sequence number shared by all direct and indirect pings of this roll call (a probe
+    /// of many members at once).
     seq: u32,
     due: Instant,
     scope: Scope,
@@ -88,7 +97,8 @@ struct Roll {
     uncalled: Vec<NodeId>,
     /// Members that were pinged and have not answered.
     calls: BTreeMap<NodeId, Call>,
-    /// The members that have answered, and can serve as witnesses; at most `PRESENT_MAX`.
+    /// The members that have answered, and can be asked to ping the silent ones; at most
+    /// `PRESENT_MAX`.
     present: Vec<NodeId>,
     has_loss: bool,
     dials: u8,
@@ -96,7 +106,8 @@ struct Roll {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
-    /// Only a few members are pinged, while the regular probe of `probed` runs until `ends`.
+    /// Only a few members are pinged, to see whether many are silent, while the regular probe of
+    /// `probed` runs until `ends`.
     Sample {
         probed: NodeId,
         ends: Instant,
@@ -104,11 +115,12 @@ enum Scope {
     Everybody,
 }
 
-/// The roll call's state for one member that has not answered yet.
+/// The pings and witnesses of one member that has not yet answered a roll call (a probe of many
+/// members at once).
 #[derive(Debug)]
 struct Call {
-    /// The member's epoch and incarnation when its call began. A claim with later ones counts as an
-    /// answer.
+    /// The member's epoch and incarnation at its first ping. If they change, it has restarted or
+    /// refuted, and is not accused.
     life: (Epoch, Incarnation),
     began: Instant,
     pings: u8,
@@ -118,7 +130,8 @@ struct Call {
     witnesses: Witnesses,
 }
 
-/// A PingReq sent to a possible witness, which awaits that member's nack.
+/// An open request that another member ping a silent one. Its nack (report of no ack) confirms the
+/// silence.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     to: NodeId,
@@ -127,14 +140,14 @@ struct Request {
 }
 
 impl Request {
-    /// Returns whether the request's time budget is still running, so that the witness may still be
-    /// pinging.
+    /// Returns whether the request's time budget is still running, so that the asked member may
+    /// still be pinging the target.
     fn is_open(self, now: Instant) -> bool {
         now < self.sent + self.budget
     }
 
-    /// Returns whether a nack would still count: within twice the budget. A later one shows that
-    /// this node reads too slowly.
+    /// Returns whether the asked member's nack (report of no ack) would still count: within twice
+    /// the request's time budget. A later one shows that this node reads too slowly.
     fn is_awaited(self, now: Instant) -> bool {
         now < self.sent + 2 * self.budget
     }
@@ -149,7 +162,8 @@ fn find_live(table: &Table, id: NodeId) -> Option<Slot> {
     table.find(id).filter(|&slot| table.get(slot).state.is_live())
 }
 
-/// Returns whether the member in `slot` has a suspicion that is already at its minimum length.
+/// Returns whether the member in `slot` has a suspicion that is already at its minimum length, so
+/// that it needs no further accuser.
 fn is_confirmed(cx: &Context<'_>, slot: Slot) -> bool {
     cx.claims.suspicions().get(slot).is_some_and(|suspicion| suspicion.is_shortest())
 }
@@ -161,9 +175,9 @@ impl RollCall {
         self.running.as_ref().map(|roll| roll.due).into_iter().chain(reminder).min()
     }
 
-    /// Starts pinging a sample of other members, because the probe of `probed`, which runs until
-    /// `ends`, got no direct answer. Does nothing during a full roll call, or if witnesses are
-    /// impossible.
+    /// Starts pinging a sample of other members to see whether many are silent, because the probe
+    /// of `probed`, which runs until `ends`, got no direct ack. Does nothing while all members are
+    /// being probed, or if no other member could confirm a silence.
     pub(crate) fn sample(&mut self, cx: &mut Context<'_>, probed: NodeId, ends: Instant) {
         let config = cx.config;
         let has_witnesses = config.nacks && config.indirect_probes > 0 && cx.table.live_count() > 1;
@@ -184,13 +198,13 @@ impl RollCall {
         });
     }
 
-    /// Returns whether a full roll call is running, and not just a sample.
+    /// Returns whether all members are being probed at once, and not just a sample.
     pub(super) fn calls_everybody(&self) -> bool {
         self.running.as_ref().is_some_and(|roll| roll.scope == Scope::Everybody)
     }
 
-    /// Cancels a running sample, because the probe that started it was answered. A full roll call
-    /// continues.
+    /// Stops pinging the sample of members, because the probe that started it was answered. A probe
+    /// of all members continues.
     #[inline]
     pub(crate) fn probe_answered(&mut self) {
         if self.running.is_some() && !self.calls_everybody() {
@@ -198,8 +212,8 @@ impl RollCall {
         }
     }
 
-    /// Handles the failure of the probe that started the sample. Widens the roll call to all
-    /// members if a sampled member is silent too, and otherwise ends it. Returns whether the whole
+    /// Handles the failure of the probe that started pinging a sample of members. Goes on to probe
+    /// all members if a sampled one is silent too, and otherwise stops. Returns whether the whole
     /// sample is silent.
     pub(crate) fn probe_failed(&mut self, now: Instant) -> bool {
         let Some(roll) = &mut self.running else { return false };
@@ -214,12 +228,14 @@ impl RollCall {
         roll.present.is_empty()
     }
 
-    /// Ends the roll call without accusing any member, as after a pause or on entering quarantine.
+    /// Ends the roll call (a probe of many members at once) without accusing any member, as after a
+    /// local pause or when the local link is bad.
     pub(crate) fn abandon(&mut self) {
         self.running = None;
     }
 
-    /// Records that a payload from `run` has arrived, which counts as its answer.
+    /// Records that a payload from `run` has arrived, so that the running probe of many members
+    /// counts it as alive.
     #[inline]
     pub(crate) fn heard(&mut self, run: Run) {
         if let Some(roll) = &mut self.running {
@@ -227,8 +243,8 @@ impl RollCall {
         }
     }
 
-    /// Handles an ack about `subject`, direct or relayed by `from`, and stops calling that member.
-    /// Returns whether `seq` belongs to the running roll call.
+    /// Handles an ack about `subject`, direct or relayed by `from`, and stops pinging that member.
+    /// Returns whether `seq` belongs to the running roll call (a probe of many members at once).
     pub(crate) fn acked(&mut self, from: Run, seq: u32, subject: Run) -> bool {
         let Some(roll) = self.running.as_mut().filter(|roll| roll.seq == seq) else { return false };
         if from == subject {
@@ -239,8 +255,9 @@ impl RollCall {
         true
     }
 
-    /// Handles a nack from `from` about `subject`. Returns whether it answers a PingReq with the
-    /// right timing, which makes `from` a witness of the silence.
+    /// Handles a nack: `from` reports that `subject` did not ack its ping. Returns whether this
+    /// node asked for that ping and the nack is neither too early nor too late. `from` then counts
+    /// as a witness of the silence.
     pub(crate) fn nacked(&mut self, now: Instant, from: NodeId, seq: u32, subject: Run) -> bool {
         let roll = self.running.as_mut().filter(|roll| roll.seq == seq);
         let Some(call) = roll.and_then(|roll| roll.calls.get_mut(&subject.id)) else {
@@ -257,8 +274,9 @@ impl RollCall {
         is_witness
     }
 
-    /// Sends the due reminders, and runs the roll call's next step if it is due. Unanswered pings
-    /// are repeated after `wait`. Returns the members to accuse, each with its witnesses.
+    /// Pings the suspects that are due to be told of their suspicion, and advances the roll call (a
+    /// probe of many members at once) if it is due. Unanswered pings are repeated after `wait`.
+    /// Returns the members to accuse, each with the others that pinged it in vain.
     pub(crate) fn pass(
         &mut self,
         cx: &mut Context<'_>,
@@ -300,8 +318,9 @@ impl RollCall {
         }
     }
 
-    /// Schedules an immediate reminder for every suspect that has one pending, at most once per
-    /// `probe_interval`. Call it when a suspect refutes, because the others may be back too.
+    /// Schedules an immediate ping, carrying the suspicion, for every suspect that has one pending;
+    /// at most once per `probe_interval`. Call it when a suspect refutes, because the others may be
+    /// back too.
     pub(crate) fn recovered(&mut self, cx: &Context<'_>) {
         if !self.reminders.is_empty() && cx.now >= self.hurries_at {
             self.hurries_at = cx.now + cx.config.probe_interval;
@@ -373,9 +392,9 @@ impl Roll {
         }
     }
 
-    /// Pings the silent members again, and asks witnesses to ping them. Returns the members whose
-    /// silence is now established, with their witnesses. An empty witness list means that other
-    /// nodes confirmed the suspicion meanwhile.
+    /// Pings the silent members again, and asks answering members to ping them. Returns the members
+    /// whose silence is now established, each with its witnesses (those that also pinged in vain).
+    /// An empty list means that other nodes confirmed the suspicion meanwhile.
     fn step(&mut self, cx: &mut Context<'_>, wait: Duration) -> Vec<(NodeId, Witnesses)> {
         let (now, config, table) = (cx.now, cx.config, cx.table);
         let (seq, pings_wanted) = (self.seq, self.pings_wanted());
@@ -420,8 +439,8 @@ impl Roll {
         accused
     }
 
-    /// Queues enough gossip datagrams for `count` new accusations to members that have answered,
-    /// because random members are mostly gone. The datagrams are encoded later, when the
+    /// Queues enough gossip datagrams for `count` new accusations, addressed to members that have
+    /// answered, because random members are mostly gone. The datagrams are filled later, once the
     /// accusations are queued.
     fn spread(&self, cx: &mut Context<'_>, count: usize) {
         for slot in self.present.iter().take(TOLD_MAX).filter_map(|&id| cx.table.find(id)) {
@@ -431,8 +450,8 @@ impl Roll {
         }
     }
 
-    /// Returns whether the roll call is finished: every member is decided, or all calls have timed
-    /// out and no member has answered that could be a witness.
+    /// Returns whether the probe of all members is finished: each has been pinged, and either none
+    /// is undecided, or all have timed out and none has answered that could confirm a silence.
     fn is_over(&self, cx: &Context<'_>) -> bool {
         let is_silent = |call: &Call| cx.now >= call.began + cx.config.verdict_after();
         self.uncalled.is_empty()
@@ -460,8 +479,9 @@ impl Call {
         self.ping_at = cx.now + wait;
     }
 
-    /// Sends a PingReq for the member in `slot` to a random member of `present` that is not yet its
-    /// witness. Returns `false` if there is no such member.
+    /// Asks a random member of `present` (those that have answered) to ping the silent member in
+    /// `slot` within `budget`. Skips members that have already confirmed the silence, and returns
+    /// `false` if none is left.
     fn ask(
         &mut self,
         cx: &mut Context<'_>,

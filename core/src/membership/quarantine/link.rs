@@ -16,13 +16,13 @@ use crate::id::NodeId;
 use crate::membership::Cause;
 use crate::time::Instant;
 
-/// The number of pings that are spread evenly over a link check.
+/// The number of pings that are spread evenly over a check of the local node's own network link.
 const EVEN: u32 = 80;
-/// The number of pings sent together at the end of a link check. They detect a link that has just
-/// recovered.
+/// The number of pings sent together at the end of a check of the local network link. They detect a
+/// link that has just recovered.
 const LAST: u32 = 16;
-/// The total number of pings in a link check. One in 25 is answered at 80 % loss each way, one in 4
-/// at 50 %, and one in 3 at 40 %.
+/// The total number of pings in a check of the local network link. One in 25 is answered at 80 %
+/// loss each way, one in 4 at 50 %, and one in 3 at 40 %.
 pub(crate) const PINGS: u32 = EVEN + LAST;
 /// The number of acks that show a good link: over a tenth of the pings. At 80 % loss, a bad link
 /// passes once in 200 checks. A good one fails once in 5,000 at 50 % loss, and never at 40 %.
@@ -47,7 +47,8 @@ pub(crate) struct LinkCheck {
     answered: u32,
     /// The first distinct members that accused the local node during the check, up to `ACCUSERS`.
     accusers: SmallVec<[NodeId; ACCUSERS]>,
-    /// The other members that third nodes accused during the check.
+    /// The other members that third nodes accused during the link check. Many of them show that the
+    /// fault is not local.
     others: BTreeSet<NodeId>,
     /// Whether a member's datagram arrived in the middle half of the check, so the node is not
     /// simply cut off.
@@ -98,7 +99,8 @@ impl LinkCheck {
         self.answered >= ANSWERS_GOOD
     }
 
-    /// Records a datagram from a member, if it arrives in the middle half of the check.
+    /// Notes that a member's datagram has arrived, which shows that the node is not cut off. Counts
+    /// only in the middle half of the link check.
     pub(crate) const fn heard(&mut self) {
         self.is_in_touch |= self.sent > EVEN / 4 && self.sent <= EVEN / 4 * 3;
     }

@@ -33,25 +33,28 @@ use crate::wire::update::Update;
 
 /// The smallest cluster in which a node can tell whether its own link or a peer's is bad.
 const MEMBERS_MIN: usize = 3;
-/// The number of observers that the node's reported death must name to cause a quarantine. If the
-/// network has split into single nodes, no death has two.
+/// The number of accusers that a report of this node's death must name, for the node to blame its
+/// own link and withdraw. If the network has split into single nodes, no death has two.
 const WITNESSES: usize = 2;
-/// The window, in probe intervals, within which a second death of the node counts as flapping.
+/// The window, in probe intervals, within which being declared dead a second time makes the node
+/// withdraw for a flapping link.
 const FLAPS_WITHIN: u32 = 300;
-/// The number of consecutive answered probes that end a first quarantine. It is more than fit into
-/// the good half of a link that is bad for 20 s in every 40.
+/// The number of consecutive answered probes that end a first quarantine (a node's voluntary
+/// absence while its link is bad). It is more than fit into the good half of a link that is bad for
+/// 20 s in every 40.
 const ANSWERS: u32 = 30;
-/// The maximum number of times that repeated quarantines double `ANSWERS`. The resulting 960 probes
-/// take 16 minutes in the preset `lan`.
+/// The maximum number of times that repeated quarantines (absences for a bad link) double the
+/// answered probes needed to return. The resulting 960 probes take 16 minutes in the preset `lan`.
 const DOUBLINGS_MAX: u32 = 5;
-/// The number of probe intervals without hearing any member after which a node ends its quarantine,
-/// to try its link again.
+/// The number of probe intervals without hearing any member after which a node ends its quarantine
+/// (absence for a bad link), to try its link again.
 const SILENCE_MAX: u32 = ANSWERS << DOUBLINGS_MAX;
-/// The number of probe intervals outside quarantine after which the required answers reset to
-/// `ANSWERS`.
+/// The number of probe intervals after a quarantine (absence for a bad link) from which the next
+/// one needs only `ANSWERS` answered probes to end, not a doubled number.
 const FORGIVEN_AFTER: u32 = 3_600;
 
-/// The current time, cluster size and timeouts, passed with each input to `Fitness`.
+/// The current time, cluster size and timeouts, passed with each input to `Fitness`, which judges
+/// the local network link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FitnessInputs {
     pub(crate) now: Instant,
@@ -64,14 +67,15 @@ pub(crate) struct FitnessInputs {
     pub(crate) pause_forgiven: Duration,
 }
 
-/// The action that `Fitness` requests when its timer is due.
+/// The action that `Fitness`, which judges the local network link, requests when its timer is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Ping a random member, as part of the link check.
+    /// Ping a random member, to measure the local network link.
     Ping,
-    /// Enter quarantine for this cause, because the node's link is bad.
+    /// Enter quarantine: the node declares itself dead for this cause, because its link is bad.
     Withdraw(Cause),
-    /// End the quarantine, because no member is left that could answer the node's probes.
+    /// End the quarantine (absence for a bad link), because no member is left that could answer the
+    /// node's probes.
     ComeBack,
 }
 
@@ -82,27 +86,32 @@ pub(crate) struct Fitness {
     check: Option<Box<LinkCheck>>,
     /// The arrival time of the last payload from any known member, live or not.
     heard: Option<Instant>,
-    /// The time at which the last silence of at least `pause_forgiven` ended.
+    /// The time at which the node last heard a member again after hearing none for at least
+    /// `pause_forgiven`.
     silent_until: Option<Instant>,
-    /// The last time that the node learnt, after a silence, that others had declared it dead.
+    /// The last time that the node learnt, after hearing no member for long, that others had
+    /// declared it dead. A second such death soon after shows a flapping link.
     died: Option<Instant>,
-    /// The number of consecutive answered probes still needed to end the quarantine; `None` outside
-    /// quarantine.
+    /// The number of consecutive answered probes still needed to end the quarantine (absence for a
+    /// bad link); `None` outside quarantine.
     missing: Option<u32>,
-    /// The total number of consecutive answered probes that the current or last quarantine
-    /// requires.
+    /// The number of consecutive answered probes that ends the current or last quarantine (absence
+    /// for a bad link).
     wanted: u32,
-    /// The time at which the last quarantine ended.
+    /// The time at which the last quarantine (absence for a bad link) ended. One that follows soon
+    /// lasts longer.
     ended: Option<Instant>,
     /// The arrival time of the last payload from a live member. If none has arrived, the time at
     /// which the node began to wait for one.
     heard_live: Option<Instant>,
-    /// The next time to check whether the quarantine should end because no live member is heard.
+    /// The next time to check whether the quarantine (absence for a bad link) should end because no
+    /// live member is heard.
     missed_at: Option<Instant>,
 }
 
 impl Fitness {
-    /// Returns whether the node is in quarantine.
+    /// Returns whether the node is in quarantine: it has declared itself dead while its link is
+    /// bad.
     pub(crate) const fn is_in_quarantine(&self) -> bool {
         self.missing.is_some()
     }
@@ -113,8 +122,8 @@ impl Fitness {
         self.check.as_ref().map(|check| check.due()).or(self.missed_at)
     }
 
-    /// Handles the due timer: advances or finishes the link check, or tests whether the quarantine
-    /// should end. Returns the action to take, if any.
+    /// Handles the due timer: advances or finishes the check of the local link, or tests whether
+    /// the quarantine (absence for a bad link) should end. Returns the action to take, if any.
     pub(crate) fn next(&mut self, inputs: FitnessInputs) -> Option<Step> {
         if let Some(check) = &mut self.check {
             if inputs.members >= MEMBERS_MIN && check.goes_on(inputs.now) {
@@ -127,8 +136,8 @@ impl Fitness {
         self.is_left_alone(inputs).then_some(Step::ComeBack)
     }
 
-    /// Returns whether the quarantine should end because no live member is left to answer probes
-    /// (§4.16.3). If the test was due, schedules the next one.
+    /// Returns whether the quarantine (absence for a bad link) should end because no live member is
+    /// left to answer probes (§4.16.3). If the test was due, schedules the next one.
     fn is_left_alone(&mut self, inputs: FitnessInputs) -> bool {
         if self.missed_at.is_none_or(|at| inputs.now < at) {
             return false;
@@ -170,15 +179,16 @@ impl Fitness {
         self.heard.is_some_and(|heard| now.since(heard) >= pause_forgiven)
     }
 
-    /// Returns whether the node is in a long silence, or one ended within the last probe interval.
-    /// That margin is needed because other payloads may arrive before the news of its own death.
+    /// Returns whether the node has heard no member for `pause_forgiven`, or such a silence ended
+    /// within the last probe interval. That margin is needed because other payloads may arrive
+    /// before the news of its own death.
     pub(crate) fn was_silent(&self, inputs: FitnessInputs) -> bool {
         self.is_silent(inputs.now, inputs.pause_forgiven)
             || self.silent_until.is_some_and(|at| inputs.now.since(at) < inputs.probe_interval)
     }
 
-    /// Records that `accusers` accuse the local node. Starts a link check if `is_news`, which means
-    /// that the node must refute the accusation.
+    /// Records that `accusers` accuse the local node. Starts measuring its own link if `is_news`,
+    /// which means that the node has not refuted this accusation yet.
     pub(crate) fn accused(&mut self, inputs: FitnessInputs, is_news: bool, accusers: &[NodeId]) {
         if is_news {
             self.check_link(inputs);
@@ -216,9 +226,9 @@ impl Fitness {
         (self.check, self.silent_until, self.heard, self.heard_live) = (None, None, None, None);
     }
 
-    /// Handles the news that `observers` have declared the local node dead. Returns the cause for a
-    /// quarantine if the death followed a silence and was one-way or repeated, and otherwise `None`
-    /// (§4.16.2).
+    /// Handles the news that `observers` have declared the local node dead. Returns the cause for
+    /// withdrawing into quarantine if enough of them did, the node had long heard no member, and
+    /// the death was one-way or repeated. Otherwise returns `None` (§4.16.2).
     pub(crate) fn judge_death(
         &mut self,
         inputs: FitnessInputs,
@@ -236,8 +246,8 @@ impl Fitness {
         before.filter(|&at| inputs.now.since(at) < within).map(|_| Cause::Flapping)
     }
 
-    /// Starts a quarantine, and sets the number of answered probes that end it. The number doubles
-    /// if the last quarantine was recent (§4.16.3).
+    /// Starts a quarantine (absence for a bad link), and sets the number of answered probes that
+    /// end it. The number doubles if the last quarantine was recent (§4.16.3).
     pub(crate) fn begin(&mut self, inputs: FitnessInputs) {
         let forgiven = inputs.probe_interval * FORGIVEN_AFTER;
         let is_again = self.ended.is_some_and(|ended| inputs.now.since(ended) < forgiven);
@@ -248,7 +258,8 @@ impl Fitness {
         self.missed_at = Some(inputs.now + inputs.probe_interval * ANSWERS);
     }
 
-    /// Counts an answered probe. Returns whether it was the last one needed to end the quarantine.
+    /// Counts an answered probe during quarantine (absence for a bad link). Returns whether it was
+    /// the last one needed to end the quarantine.
     pub(crate) fn answered(&mut self) -> bool {
         let Some(missing) = &mut self.missing else { return false };
         *missing -= 1;
@@ -268,7 +279,7 @@ impl Fitness {
         }
     }
 
-    /// Ends the quarantine, and records when.
+    /// Ends the quarantine (absence for a bad link), and records when.
     pub(crate) fn end(&mut self, now: Instant) {
         (self.missing, self.missed_at, self.ended) = (None, None, Some(now));
     }
@@ -287,8 +298,8 @@ impl FitnessInputs {
     }
 }
 
-/// Returns whether the node may enter quarantine: the option is on, datagrams are enabled, and the
-/// node has not left (§4.16.4).
+/// Returns whether the node may enter quarantine (declare itself dead while its link is bad): the
+/// option is on, datagrams are enabled, and the node has not left (§4.16.4).
 pub(crate) fn judges_itself(config: &Config, claims: &Claims) -> bool {
     config.quarantine && config.planes == Planes::Both && !claims.table().has_left()
 }
@@ -317,7 +328,9 @@ impl Fitness {
         }
     }
 
-    /// Passes a failed probe that began at `since` to `missed`, if quarantine is enabled.
+    /// Handles a failed probe that began at `since`, if quarantine (absence for a bad link) is
+    /// enabled. It may start a check of the local link, or restart the count of answered probes
+    /// that ends a quarantine.
     pub(crate) fn probe_missed(&mut self, cx: &Context<'_>, since: Instant) {
         if judges_itself(cx.config, cx.claims) {
             self.missed(FitnessInputs::of(cx.now, cx.config, cx.claims), since);

@@ -65,8 +65,8 @@ pub(crate) struct Intent {
     pub(crate) to: Destination,
     pub(crate) plane: Plane,
     pub(crate) body: Body,
-    /// The recipient's table slot. If that record is not alive it is attached, so that the
-    /// recipient can refute it (Lifeguard's buddy system).
+    /// The recipient's table slot. If its record says suspect, dead or left, that record is
+    /// attached, so that the recipient can refute it (Lifeguard's buddy system).
     pub(crate) peer: Option<Slot>,
     /// Whether to attach the local node's own record.
     pub(crate) has_own_claim: bool,
@@ -90,7 +90,8 @@ impl Intent {
     }
 
     /// Returns whether the message may use a connection when datagrams are blocked (§4.19). An ack
-    /// must return over the transport of its ping, and a bare ping tests one transport or address.
+    /// must return over the transport of its ping, and a ping without `peer` tests one transport or
+    /// address.
     fn may_change_plane(&self) -> bool {
         match self.body {
             Body::Ack { .. } => false,
@@ -135,13 +136,13 @@ pub(crate) enum Body {
         subject: Run,
     },
     Gossip,
-    /// User broadcasts, sent to the node's successor in the probe circle or handed over by a
-    /// leaving node (`docs/protocol.md` §4.10, §4.11.4).
+    /// User broadcasts, forwarded to the next member in hash order or handed over by a leaving node
+    /// (`docs/protocol.md` §4.10, §4.11.4).
     Broadcasts(Vec<Broadcast>),
-    /// The current record of this member.
+    /// The member table's current record of the member with this id.
     Claim(NodeId),
-    /// A claim that `run`, a later run of the receiver's id, has ended. It makes the receiver move
-    /// to an even later epoch (`docs/protocol.md` §4.9.2).
+    /// A claim that `run`, a later process with the receiver's id, has ended. It makes the receiver
+    /// take an even later epoch (start time) (`docs/protocol.md` §4.9.2).
     Over {
         run: Run,
         incarnation: Incarnation,
@@ -175,7 +176,8 @@ pub(crate) enum Body {
     Conflict {
         rival: Run,
         addr: SocketAddr,
-        /// Whether the rival is silent, so that the receiver only has to wait for its death.
+        /// Whether the other process with the receiver's id is silent, so that the receiver only
+        /// has to wait until it is declared dead.
         is_awaited: bool,
     },
     Unreached {
@@ -197,7 +199,7 @@ pub(crate) struct Outbox {
     pub(crate) certified: Certified,
     /// The sequence number of the last ping.
     seq: u32,
-    /// The counters since the node started.
+    /// The membership statistics since the node started.
     pub(crate) stats: Stats,
 }
 
@@ -236,7 +238,7 @@ impl Outbox {
         self.intents.push_back(intent);
     }
 
-    /// Queues `body` alone, without attached records or rumours.
+    /// Queues any `body`, not only a reply, without attached records or rumours.
     pub(crate) fn answer(&mut self, to: Destination, plane: Plane, body: Body) {
         self.send(Intent {
             to,
@@ -254,8 +256,8 @@ impl Outbox {
         self.send(Intent::to_member(table, slot, plane, body));
     }
 
-    /// Queues a bare ping for `run` at `addr`. Over a stream it is routed by address only, because
-    /// an open connection to that id may lead to another address.
+    /// Queues a ping without gossip for the process `run` at `addr`. Over a stream it is routed by
+    /// address only, because an open connection to that id may lead to another address.
     pub(crate) fn ping_at(&mut self, addr: SocketAddr, run: Run, seq: u32, plane: Plane) {
         let is_datagram = plane == Plane::Datagram && !self.streams.is_configured();
         let to = Destination::new(addr, Some(run.id).filter(|_| is_datagram));

@@ -31,14 +31,14 @@ const CONTACT_MAX: usize = 32;
 /// The reason for a ping, which selects the part of the machine that handles its ack.
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
-    /// The current probe (§4.3). With `is_timed`, the delay of the ack is a round-trip sample; it
-    /// is unset if the ping may have waited for a connection. Each ping has its own number, so
-    /// samples are unambiguous.
+    /// A ping of the current probe (§4.3). With `is_timed`, the delay of the ack is a round-trip
+    /// sample; it is unset if the ping may have waited for a connection. Each ping has its own
+    /// number, so samples are unambiguous.
     Probe { is_timed: bool },
     /// A ping sent on behalf of another member's probe (§4.3.3).
     Relay(Box<Relay>),
-    /// The address check of a claim that is set aside (§4.9.1). The check removes its pings when it
-    /// is decided.
+    /// Tests an address to decide a doubtful claim about a member (§4.9.1). The check removes its
+    /// pings when it is decided.
     Check,
     /// Verifies an unadvertised address from which a member has sent a datagram (§4.9.6).
     Address(Box<Question>),
@@ -60,8 +60,8 @@ pub(crate) enum Purpose {
 pub(crate) struct Relay {
     pub(crate) asker: Speaker,
     pub(crate) asker_seq: u32,
-    /// The time at which to send the requester a nack; `None` once it is sent, or if none was
-    /// requested.
+    /// The time at which to tell the requester, by a nack, that the target has not acked; `None`
+    /// once that is sent, or if no nack was requested.
     pub(crate) nack_at: Option<Instant>,
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct Relay {
 #[derive(Clone, Debug)]
 pub(crate) struct Question {
     pub(crate) addr: SocketAddr,
-    /// The buffered user messages.
+    /// The user messages from this address, buffered until it is verified.
     pub(crate) messages: Vec<Bytes>,
     pub(crate) broadcasts: Vec<Broadcast>,
     /// Whether a payload from this address accused the local node, which replies after
@@ -108,8 +108,8 @@ pub(crate) struct Ping {
 }
 
 impl Ping {
-    /// Returns the time at which a relayed ping is nacked or expires. Returns `None` for all other
-    /// pings, which have no timer.
+    /// Returns the time at which a ping sent for another member is reported as unanswered or
+    /// expires. Returns `None` for all other pings, which have no timer.
     pub(crate) fn due(&self) -> Option<Instant> {
         let Purpose::Relay(relay) = &self.purpose else { return None };
         relay.nack_at.or(Some(self.ends))
@@ -219,7 +219,7 @@ impl Pings {
         ping
     }
 
-    /// Returns the number of relayed pings.
+    /// Returns the number of open pings sent on behalf of other members.
     pub(crate) fn relays_len(&self) -> usize {
         self.open.iter().filter_map(Ping::due).count()
     }

@@ -14,7 +14,7 @@ pub(crate) struct Speaker {
     /// The destination for replies: the source of the datagram, or the sender's connection.
     pub(crate) reply: Destination,
     pub(crate) plane: Plane,
-    /// The table slot of the sender's id, if it is a member or has a tombstone.
+    /// The table slot of the sender's id, if the table has it, even as dead or left.
     pub(crate) slot: Option<Slot>,
     /// Whether the source is verified: the payload came over a connection, from the member's
     /// advertised address, or from one that has answered a ping. Only then may a reply be longer
@@ -35,21 +35,24 @@ impl Speaker {
 /// gossiped on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Via {
-    /// Attached to another message. The claim is gossiped on.
+    /// The claim was attached to another message. It is gossiped on.
     Gossip,
-    /// Like `Gossip`, but over the connection of a live member's current run. A reported crash is
-    /// then accepted at once (§4.15.5).
+    /// The claim was gossiped over a live member's connection, which is trusted more than a
+    /// datagram. A reported crash is then accepted at once (§4.15.5).
     Link,
-    /// In a table transfer. The claim is gossiped on only while few rumours are queued (§4.7).
+    /// The claim came in a transfer of a peer's member table. It is gossiped on only while few
+    /// rumours are queued (§4.7).
     Transfer,
-    /// In a table transfer over the connection of a live member's current run (§4.9).
+    /// The claim came in a transfer of a live member's table, over that member's connection, so it
+    /// is trusted more (§4.9).
     MemberTransfer,
-    /// In the first table that a joiner receives. The claim is not gossiped on, because the cluster
-    /// knows it.
+    /// The claim came in the first member table that this node received on joining. It is not
+    /// gossiped on, because the cluster knows it.
     FirstTransfer,
-    /// From the claim's subject itself, in its request for the table (§4.8).
+    /// The claim came from the node that it is about, in that node's request for the member table
+    /// (§4.8).
     FirstHand,
-    /// From a finished address check, which has accepted the claim (§4.9).
+    /// The claim was set aside, and pings to the addresses involved have now confirmed it (§4.9).
     Decided,
 }
 

@@ -38,13 +38,13 @@ use crate::membership::{EXCHANGES_MAX, TRANSFERS_MAX};
 use crate::time::{Instant, nanos};
 use crate::wire::datagram::{BUCKETS, encode};
 
-/// The number of initial exchanges in which a new node asks for the whole table (§4.7.2). One is
-/// not enough: the first answerer may be new itself, or of a release that gives joiners no
-/// tombstones.
+/// The number of initial table exchanges in which a new node asks for the whole member table
+/// (§4.7.2). One is not enough: the first peer may be new itself, or of a release that gives
+/// joiners no dead or left members.
 const WHOLE_EXCHANGES: u8 = 2;
 
-/// How much earlier than the local node an unknown member must have started, to need an address
-/// check before it is admitted (§4.9.13). Nodes that start together do not check each other.
+/// How much earlier than the local node an unknown member must have started, to have to answer a
+/// ping before it is admitted (§4.9.13). Nodes that start together do not check each other.
 const STALE_AFTER: Duration = Duration::from_secs(30);
 
 /// The state of table synchronisation: the node's open requests (exchanges), the tables that it is
@@ -53,19 +53,19 @@ const STALE_AFTER: Duration = Duration::from_secs(30);
 pub(crate) struct AntiEntropy {
     due: Option<Instant>,
     pub(crate) interval: Duration,
-    /// The member to ask in the next exchange, instead of a random one.
+    /// The member to compare member tables with next, instead of a random one.
     hint: Option<NodeId>,
     exchanges: SmallVec<[Exchange; 4]>,
     transfers: VecDeque<Transfer>,
-    /// The number of the last exchange that this node began.
+    /// The sequence number of the last member table exchange that this node began.
     last_number: u32,
-    /// Set while the payload with an exchange's last chunk is read: `Stats::updates_applied` when
-    /// that exchange began.
+    /// The count of applied claims when the table exchange that is now ending began, to tell
+    /// whether it changed the table. `Some` only while the payload with its last chunk is read.
     ending: Option<u64>,
-    /// The number of this node's exchanges that were answered completely, capped at
-    /// [`WHOLE_EXCHANGES`].
+    /// The number of this node's table exchanges that were answered completely, capped at
+    /// [`WHOLE_EXCHANGES`]. Below that, the node still asks for the whole table.
     completed: u8,
-    /// The backoff delay before the next exchange if one fails.
+    /// The backoff delay before the next member table exchange if one fails.
     retry: Duration,
     /// The token bucket for table transfers: the bytes that may be sent now. Negative after an
     /// overdraft.
@@ -73,8 +73,8 @@ pub(crate) struct AntiEntropy {
     refilled: Instant,
 }
 
-/// Returns the longest interval between exchanges: `sync_interval`, which grows with log2 of the
-/// cluster's size beyond 32 members.
+/// Returns the longest interval between member table exchanges: `sync_interval`, multiplied by a
+/// factor that grows with log2 of the cluster's size beyond 32 members.
 fn interval_max(cx: &Context<'_>) -> Duration {
     let members = u32::try_from(cx.claims.cluster_size()).unwrap_or(u32::MAX);
     let log2_up = members.next_power_of_two().ilog2();
@@ -88,12 +88,12 @@ impl AntiEntropy {
         Self { interval, retry, allowance, refilled: now, ..Self::default() }
     }
 
-    /// Returns the number of open exchanges that this node began.
+    /// Returns the number of open member table exchanges that this node began.
     pub(crate) fn exchanges_len(&self) -> usize {
         self.exchanges.len()
     }
 
-    /// Returns the number of open exchanges with seeds that have not answered yet.
+    /// Returns the number of open member table requests to seeds that have not answered yet.
     pub(crate) fn seeds_asked(&self) -> usize {
         self.exchanges.iter().filter(|exchange| exchange.to.id.is_none()).count()
     }
@@ -103,18 +103,20 @@ impl AntiEntropy {
         self.transfers.len()
     }
 
-    /// Returns the next time at which an exchange begins or times out.
+    /// Returns the next time at which a member table exchange begins or times out.
     pub(crate) fn due(&self) -> Option<Instant> {
         let failing = self.exchanges.iter().map(|exchange| exchange.ends).min();
         failing.into_iter().chain(self.due).min()
     }
 
-    /// Schedules the next exchange after `interval`, with up to 25 % of jitter either way.
+    /// Schedules the next member table exchange after `interval`, with up to 25 % of jitter either
+    /// way.
     fn schedule(&mut self, cx: &mut Context<'_>, interval: Duration) {
         self.due = Some(cx.now + interval / 4 * 3 + jitter(cx.rng, interval / 2));
     }
 
-    /// Starts the regular exchanges at the shortest interval, unless one is already scheduled.
+    /// Starts the regular member table exchanges at the shortest interval, unless one is already
+    /// scheduled.
     pub(crate) fn start(&mut self, cx: &mut Context<'_>) {
         if self.due.is_none() {
             self.interval = cx.config.sync_interval_min;
@@ -156,8 +158,8 @@ impl AntiEntropy {
         has_seed_failed
     }
 
-    /// Returns whether a short digest is enough: the table is small, and recent exchanges have
-    /// neither failed nor changed it.
+    /// Returns whether a short hash of the member table is enough for the next comparison: the
+    /// table is small, and recent exchanges have neither failed nor changed it.
     fn is_at_rest(&self, cx: &Context<'_>) -> bool {
         self.interval == interval_max(cx)
             && self.retry == cx.config.sync_interval_min
@@ -238,13 +240,13 @@ impl AntiEntropy {
         self.fail(cx, |exchange| exchange.to.is_place_of(&to))
     }
 
-    /// Removes and returns the open exchange `number`, if it was sent to `peer` or to an
-    /// unidentified seed.
+    /// Removes and returns the open table exchange `number`, if it was sent to `peer` or to a seed
+    /// whose id is unknown.
     pub(crate) fn take(&mut self, number: u32, peer: NodeId) -> Option<Exchange> {
         Some(self.exchanges.swap_remove(self.find(number, peer)?))
     }
 
-    /// Cancels all open exchanges, and returns their peers.
+    /// Cancels all member table exchanges that this node began, and returns their peers.
     pub(crate) fn abandon(&mut self) -> impl Iterator<Item = Destination> {
         self.exchanges.drain(..).map(|exchange| exchange.to)
     }
@@ -261,9 +263,9 @@ impl AntiEntropy {
         })
     }
 
-    /// Handles one chunk of the answer to the exchange `ours`, where `parts` are the differing
-    /// parts of the table. Awaits the next chunk, or after the last one queues the local records of
-    /// `parts` in return.
+    /// Handles one chunk of a peer's reply to this node's table exchange `ours`; `parts` are the
+    /// parts in which the tables differ. Awaits the next chunk, or after the last one queues the
+    /// local records of `parts` in return, unless this node is joining.
     pub(crate) fn answered(
         &mut self,
         cx: &mut Context<'_>,
@@ -307,24 +309,26 @@ impl AntiEntropy {
         }
     }
 
-    /// Returns the bucket digests for the next request. Digests cover only live members, so a new
-    /// node inverts them to receive every bucket with its tombstones (§4.7.2). A joiner gets all
-    /// buckets anyway, and every bucket of a large table has live members.
+    /// Returns the hash of each bucket of the member table, for a peer to compare. Hashes cover
+    /// only live members, so a new node inverts them to receive every bucket with its dead and left
+    /// members (§4.7.2). A joiner gets all buckets anyway, and every bucket of a large table has
+    /// live members.
     pub(crate) fn digest(&self, table: &Table, is_joining: bool) -> [u64; BUCKETS] {
         let wants_all = self.completed < WHOLE_EXCHANGES && !is_joining && !is_large(table);
         table.digest().map(|bucket| if wants_all { !bucket } else { bucket })
     }
 
-    /// Returns whether a run that began at `epoch` is old enough that a completed exchange should
-    /// have listed it. If it is unknown, the claim may come from a suspended host long after the
-    /// run's end (§4.9.13).
+    /// Returns whether a member that started at `epoch` is old enough that a completed table
+    /// exchange should have listed it. If it is unknown, the claim may come from a suspended host
+    /// long after that member ended (§4.9.13).
     pub(crate) fn should_know(&self, table: &Table, epoch: Epoch) -> bool {
         let age = table.local().epoch.get().saturating_sub(epoch.get());
         self.completed > 0 && Duration::from_millis(age) > STALE_AFTER
     }
 
-    /// Returns the finer digest to send with the next request. Returns `None` if the table is
-    /// small, or if the last exchange found no differences.
+    /// Returns hashes of parts of the member table that are smaller than buckets, to send with the
+    /// next request so that fewer records come back. Returns `None` if the table is small, or if
+    /// the last exchange found no differences.
     pub(crate) fn finer_digest(&self, config: &Config, table: &Table) -> Option<Vec<u8>> {
         let is_wanted = self.interval == config.sync_interval_min;
         is_wanted.then(|| finer_digest(table)).flatten()
@@ -344,8 +348,8 @@ impl AntiEntropy {
     }
 
     /// Queues the whole table for `asker`, whose claim to its id has been decided, unless
-    /// `TRANSFERS_MAX` is reached. With `is_passed`, the recorded run of that id is sent as dead,
-    /// so that the asker moves to a later epoch (§4.9.2).
+    /// `TRANSFERS_MAX` is reached. With `is_passed`, the record of that id is sent as dead, so that
+    /// the asker takes a later epoch (§4.9.2).
     pub(crate) fn reply_all(&mut self, asker: Asker, is_passed: bool, table: &Table) {
         if self.transfers.len() < TRANSFERS_MAX {
             let transfer = Transfer::reply(asker, Parts::ALL);
@@ -416,12 +420,14 @@ pub(crate) struct Exchange {
     pub(crate) number: u32,
     pub(crate) to: Destination,
     pub(crate) ends: Instant,
-    /// The table version when the exchange began. Records changed since then are not sent back.
+    /// The table version when the exchange began. Records changed since then are not sent back,
+    /// because they mostly came from the peer.
     pub(crate) version: u64,
     /// `Stats::updates_applied` when the exchange began. A rise means that the table has changed.
     pub(crate) applied: u64,
     pub(crate) is_joining: bool,
-    /// Whether the request carried only a short digest, and is still unanswered (§4.7.3).
+    /// Whether the request carried only a short hash of the member table, and is still unanswered
+    /// (§4.7.3). If it times out, it is repeated in full.
     is_short: bool,
 }
 
@@ -455,8 +461,8 @@ pub(crate) struct Transfer {
     pub(crate) is_reply: bool,
     /// Records changed after this table version are left out.
     pub(crate) version_max: u64,
-    /// Whether to send the recorded run of the receiver's id as dead, so that the receiver moves to
-    /// a later epoch (§4.9.2).
+    /// Whether to send the record of the receiver's own id as dead, so that the receiver takes a
+    /// later epoch (start time) (§4.9.2).
     pub(crate) is_passed: bool,
 }
 

@@ -10,16 +10,18 @@ use crate::membership::table::{Table, bucket_of};
 use crate::rng::mix;
 use crate::wire::datagram::{BUCKETS, Digest};
 
-/// The number of live members from which a finer digest is worth its bytes: two per bucket.
+/// The number of live members, two per hash bucket, from which it pays to compare member tables in
+/// parts smaller than buckets.
 const MEMBERS_MIN: usize = 2 * BUCKETS;
-/// The maximum number of finer parts of a table. Their digests then fill half a stream payload.
+/// The maximum number of parts into which a member table is split for comparison. Their hashes then
+/// fill half a stream payload.
 const PARTS_MAX: usize = 4_096;
-/// The length of one finer part's digest, in bytes. A collision hides no difference between tables,
-/// because the bucket has its own digest.
+/// The length in bytes of the hash of one part (a subdivision of a bucket) of the member table. A
+/// collision hides no difference between tables, because the bucket has its own hash.
 const PART_LEN: usize = 4;
 
-/// The digests of a peer's table: of its buckets, and of its finer parts (empty if the peer sent
-/// none).
+/// The hashes of a peer's member table, for comparison: of its buckets, and of their subdivisions
+/// (empty if the peer sent none).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Theirs<'a> {
     pub(crate) digest: Digest<'a>,
@@ -31,7 +33,7 @@ pub(crate) struct Theirs<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct Parts {
     buckets: u64,
-    /// A bit mask of the selected finer parts; `None` selects whole buckets.
+    /// A bit mask of the selected subdivisions of the hash buckets; `None` selects whole buckets.
     finer: Option<Arc<[u8]>>,
 }
 
@@ -39,15 +41,15 @@ impl Parts {
     /// The subset that selects the whole table.
     pub(crate) const ALL: Self = Self { buckets: u64::MAX, finer: None };
 
-    /// Builds the subset from the masks in a received chunk. Ignores a `finer` mask of invalid
-    /// length, such as an empty one.
+    /// Builds a subset of the member table from the bit masks in a received chunk: of hash buckets,
+    /// and of their subdivisions. Ignores a `finer` mask of invalid length, such as an empty one.
     pub(crate) fn named(buckets: u64, finer: &[u8]) -> Self {
         let is_mask = is_count(finer.len() * 8);
         Self { buckets, finer: is_mask.then(|| finer.into()) }
     }
 
-    /// Returns the buckets and finer parts in which `table` differs from the peer's digests,
-    /// `theirs`.
+    /// Returns the hash buckets, and their subdivisions, in which `table` differs from a peer's
+    /// table with the hashes `theirs`.
     pub(crate) fn differing(theirs: Theirs<'_>, table: &Table) -> Self {
         let buckets = theirs.digest.differing(table.digest());
         let (digests, rest) = theirs.finer.as_chunks::<PART_LEN>();
@@ -81,22 +83,24 @@ impl Parts {
         self.buckets >> bucket_of(id) & 1 == 1 && self.finer.as_ref().is_none_or(is_in)
     }
 
-    /// Returns the bit masks of the buckets and of the finer parts. The second is empty if whole
-    /// buckets are selected.
+    /// Returns the bit masks of the selected hash buckets and of their subdivisions. The second is
+    /// empty if whole buckets are selected.
     pub(crate) fn masks(&self) -> (u64, &[u8]) {
         (self.buckets, self.finer.as_deref().unwrap_or_default())
     }
 }
 
-/// Returns the encoded digests of the finer parts of `table`, about one part per live member.
-/// Returns `None` if the table is small enough for buckets alone.
+/// Returns the encoded hashes of small parts of `table`, about one part per live member, so that a
+/// peer can find the differences precisely. Returns `None` if the table is small enough for its
+/// buckets' hashes alone.
 pub(crate) fn finer_digest(table: &Table) -> Option<Vec<u8>> {
     let count = (table.live_count() + 1).next_power_of_two().min(PARTS_MAX);
     let digests = is_large(table).then(|| digests_of(table, count))?;
     Some(digests.into_iter().flat_map(u32::to_le_bytes).collect())
 }
 
-/// Returns whether `table` has enough live members that a finer digest is worth its bytes.
+/// Returns whether `table` has enough live members that it pays to compare it in parts smaller than
+/// its hash buckets.
 pub(crate) fn is_large(table: &Table) -> bool {
     table.live_count() >= MEMBERS_MIN
 }
@@ -110,13 +114,13 @@ fn digests_of(table: &Table, count: usize) -> Vec<u32> {
     digests
 }
 
-/// Returns whether `parts` is a valid number of finer parts: a power of two above `BUCKETS` and up
-/// to `PARTS_MAX`, so that all buckets divide equally.
+/// Returns whether a member table can be split into this many `parts` for comparison: a power of
+/// two above `BUCKETS` and up to `PARTS_MAX`, so that all buckets divide equally.
 const fn is_count(parts: usize) -> bool {
     parts.is_power_of_two() && parts > BUCKETS && parts <= PARTS_MAX
 }
 
-/// Returns the index of the finer part of `id`, among `count` parts. It is the high bits of the
+/// Returns which of the member table's `count` parts holds `id`. The index is the high bits of the
 /// id's hash, so each part lies within one bucket.
 #[expect(clippy::cast_possible_truncation, reason = "it is less than `count`")]
 fn part_of(id: NodeId, count: usize) -> usize {

@@ -53,11 +53,12 @@ pub(crate) struct Record {
     /// The table version at which this record last changed.
     pub(crate) changed: u64,
     pub(crate) incarnation: Incarnation,
-    /// The incarnation in which the member announced its address and metadata.
+    /// The incarnation (the member's own version counter) in which it announced its address and
+    /// metadata.
     pub(crate) details: Incarnation,
     /// The member's IPv4 address; `None` if its address is in [`Table::long_addrs`] instead.
     addr: Option<ShortAddr>,
-    /// The record's index in the ring if the member is live, or in the list of dead members.
+    /// The record's index in the list of live members, or in the list of dead members.
     at: u32,
     /// The index of the member's entry in the rumour queue, or [`NOWHERE`].
     pub(crate) rumor: u32,
@@ -74,8 +75,8 @@ impl Record {
         Rank { epoch: self.epoch, incarnation: self.incarnation, state: self.state }
     }
 
-    /// Returns the record's hash for its bucket's digest, over all that two tables must agree on
-    /// about a live member. Suspicion is left out, because it is brief and spreads by gossip.
+    /// Returns a hash of all that two member tables must agree on about this live member, for
+    /// comparing them. Suspicion is left out, because it is brief and spreads by gossip.
     pub(crate) fn digest(&self) -> u64 {
         let life = mix(self.id.get()) ^ mix(self.epoch.get() << 16);
         let said = u64::from(self.incarnation.get()) << 32 | u64::from(self.details.get());
@@ -112,8 +113,8 @@ pub(crate) struct Table {
     round_trips: RoundTrips,
     digest: [u64; BUCKETS],
     version: u64,
-    /// The latest epoch of any removed tombstone. A claim that an unknown member lives in an epoch
-    /// up to this one may be stale gossip (§4.9).
+    /// The latest epoch (start time) of any dead or left member whose record was removed. A claim
+    /// that an unknown member lives in an epoch up to this one may be stale gossip (§4.9).
     forgotten: Option<Epoch>,
 }
 
@@ -257,8 +258,8 @@ impl Table {
         }
     }
 
-    /// Sets the start and cause of the local node's quarantine, in which its own record is dead.
-    /// `None` clears them (§4.16).
+    /// Sets the start and cause of the local node's quarantine, in which it declares itself dead
+    /// for a bad link. `None` clears them (§4.16).
     pub(crate) fn set_own_death(&mut self, death: Option<(Since, Arc<Death>)>) {
         self.gone.remove(&LOCAL);
         self.gone.extend(death.map(|(since, death)| (LOCAL, (since, Some(death)))));
@@ -382,9 +383,9 @@ impl Table {
         slot
     }
 
-    /// Applies `change` to the record in `slot`, and raises the table version. Updates the digest,
-    /// and moves the member between the live, dead and tombstone lists. Every change of a rank must
-    /// go through this.
+    /// Applies `change` to the record in `slot`, and raises the table version. Updates the table's
+    /// hash, and moves the member between the lists of live and gone members. Every change of an
+    /// epoch, incarnation or state must go through this.
     #[inline]
     pub(crate) fn update(
         &mut self,
@@ -419,8 +420,8 @@ impl Table {
         }
     }
 
-    /// Removes the tombstone in `slot`, frees the slot, and raises `forgotten` to the member's
-    /// epoch.
+    /// Removes the record of the dead or left member in `slot`, and frees the slot. Raises
+    /// `forgotten`, the latest epoch of any removed member.
     pub(crate) fn forget(&mut self, slot: Slot) {
         let Some(record) = self.try_get(slot) else { return };
         let (id, epoch, state) = (record.id, record.epoch, record.state);
@@ -437,8 +438,8 @@ impl Table {
         self.forgotten = self.forgotten.max(Some(epoch));
     }
 
-    /// Adds `slot` to the lists for its current state, and to the digest if it is live. `since`
-    /// dates a tombstone.
+    /// Adds `slot` to the lists for its member's current state, and to the table's hash if it is
+    /// live. `since` is when a dead or left member went.
     fn enlist(&mut self, slot: Slot, since: Since, rng: &mut Rng) {
         let Self { ring, order, records, dead, .. } = self;
         let Some(state) = records[slot].as_ref().map(|record| record.state) else {
@@ -485,8 +486,8 @@ impl Table {
         set_at(&mut self.records, slot, NOWHERE);
     }
 
-    /// XORs the hash of the record in `slot` into the digest, if the member is live. The same call
-    /// adds and removes it.
+    /// XORs the hash of the record in `slot` into the table's hash, which peers compare, if the
+    /// member is live. The same call adds and removes it.
     #[inline]
     fn toggle_digest(&mut self, slot: Slot) {
         let record = self.get(slot);
@@ -512,8 +513,8 @@ fn set_at(records: &mut Records, slot: Slot, at: u32) {
     }
 }
 
-/// Returns the digest bucket of `id`: the high six bits of its hash. The table's index uses the low
-/// bits first.
+/// Returns which of the buckets, in which member tables are compared, holds `id`: the high six bits
+/// of its hash. The table's index uses the low bits first.
 pub(crate) fn bucket_of(id: NodeId) -> usize {
     const _: () = assert!(BUCKETS == 64, "six bits pick a bucket");
     (mix(id.get()) >> 58) as usize

@@ -26,7 +26,7 @@ use crate::membership::table::ring::Slot;
 use crate::rng::mix;
 
 /// 2^64 divided by the golden ratio. Any number of its consecutive multiples, modulo 2^64, are
-/// spread as evenly as possible.
+/// spread evenly, so they pick the member to probe in each interval.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The other live members, sorted by a hash of their ids into the circle that schedules probes.
@@ -40,7 +40,7 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    /// Adds the member in `slot` to the circle. Sorting is deferred to the next `probed`.
+    /// Adds the member in `slot` to the probe order. Sorting is deferred to the next `probed`.
     pub(crate) fn insert(&mut self, slot: Slot) {
         // Grow by an eighth instead of doubling, to save memory.
         if self.slots.len() == self.slots.capacity() {
@@ -49,7 +49,7 @@ impl Order {
         self.slots.push(slot);
     }
 
-    /// Removes the member in `slot` from the circle, if it is there.
+    /// Removes the member in `slot` from the probe order, if it is there.
     pub(crate) fn remove(&mut self, slot: Slot) {
         if let Some(at) = self.slots.iter().position(|&other| other == slot) {
             self.slots.remove(at);
@@ -58,8 +58,8 @@ impl Order {
         }
     }
 
-    /// Returns the member that the node `own` probes in `turn`; `None` if there are no members.
-    /// `id_of` maps a slot to its member's id.
+    /// Returns the member that the node `own` probes in `turn`, the index of a probe interval on
+    /// the wall clock; `None` if there are no members. `id_of` maps a slot to its member's id.
     pub(crate) fn probed(
         &mut self,
         own: NodeId,
@@ -88,7 +88,8 @@ impl Order {
     }
 }
 
-/// Returns the position of `id` on the circle. Positions are unique, because `mix` is a bijection.
+/// Returns the position of `id` in the circular probe order: a hash of the id. Positions are
+/// unique, because `mix` is a bijection.
 fn place(id: NodeId) -> u64 {
     mix(id.get())
 }

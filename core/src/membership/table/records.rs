@@ -32,7 +32,7 @@ impl Records {
         }
     }
 
-    /// Returns the first slot that does not exist.
+    /// Returns the exclusive upper bound of all slots, used or free.
     pub(super) fn end(&self) -> Slot {
         Slot::try_from(1 + self.others.len()).expect("MEMBERS_MAX is far below 2^32")
     }

@@ -6,21 +6,23 @@ use core::time::Duration;
 use crate::membership::table::ring::Slot;
 use crate::time::Instant;
 
-/// The change of a round-trip time, in microseconds, that is ignored as noise on top of a quarter
-/// of its value. A busy host delays its answers by this much.
+/// The margin for noise, in microseconds: a round-trip time counts as changed only if it moves by a
+/// quarter of its value plus this. A busy host delays its acks by this much.
 const NOISE_MICROS: u32 = 500;
 
-/// The minimum time per member between two views published only for new round-trip times. That is
-/// ten seconds for 10,000 members, and almost nothing for three.
+/// The minimum time, multiplied by the number of members, between two member lists published only
+/// for new round-trip times. That is ten seconds for 10,000 members, and almost nothing for three.
 const QUIET_PER_MEMBER: Duration = Duration::from_millis(1);
 
 /// The smoothed round-trip times to all members, indexed by slot, at eight bytes per member.
 #[derive(Debug, Default)]
 pub(crate) struct RoundTrips {
     by_slot: Vec<RoundTrip>,
-    /// Whether a round-trip time has changed noticeably since `observe` last asked for a new view.
+    /// Whether a round-trip time has changed noticeably since the member list was last published
+    /// for such a change.
     has_news: bool,
-    /// The earliest time at which changed round-trip times may cause another view.
+    /// The earliest time at which changed round-trip times may cause the member list to be
+    /// published again.
     quiet_until: Option<Instant>,
 }
 
@@ -28,7 +30,8 @@ pub(crate) struct RoundTrips {
 #[derive(Clone, Copy, Debug, Default)]
 struct RoundTrip {
     smoothed: u32,
-    /// The value of `smoothed` at its last noticeable change.
+    /// The smoothed round-trip time, in microseconds, at its last noticeable change. Later changes
+    /// are measured against it.
     reported: u32,
 }
 
@@ -39,7 +42,7 @@ impl RoundTrips {
         (smoothed > 0).then(|| Duration::from_micros(smoothed.into()))
     }
 
-    /// Records a round-trip `sample` for `slot`. Returns whether to publish a new view: some
+    /// Records a round-trip `sample` for `slot`. Returns whether to publish a new member list: some
     /// member's round-trip time has changed noticeably, and the rate limit allows it. That limit is
     /// stricter with more `members`.
     pub(crate) fn observe(

@@ -248,7 +248,8 @@ pub struct Config {
     pub told_deaths_doubted: bool,
 }
 
-/// The value of `Config::suspicion_mult` that leaves `pause_forgiven` in force.
+/// The default of the deprecated `Config::suspicion_mult`. Any other value overrides
+/// `pause_forgiven`.
 const SUSPICION_MULT_DEFAULT: u32 = 4;
 
 /// The cluster name in the presets: a placeholder for nodes on loopback. A cluster that other hosts

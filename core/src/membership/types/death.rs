@@ -95,8 +95,8 @@ impl Death {
     }
 }
 
-/// Returns whether a death is the member `id`'s own announcement of quarantine: it has a quarantine
-/// cause, and `id` as its only observer (`docs/protocol.md` §4.16).
+/// Returns whether a death is the member `id`'s own announcement that it withdraws for a bad link:
+/// it has such a cause, and `id` as its only reporter in `observers` (`docs/protocol.md` §4.16).
 pub(crate) fn is_own_word(id: NodeId, cause: Option<Cause>, observers: &[NodeId]) -> bool {
     cause.is_some_and(Cause::is_quarantine) && observers == [id]
 }

@@ -97,13 +97,14 @@ pub(crate) struct Rank {
 }
 
 impl Rank {
-    /// Returns the rank that evicts the run with this `epoch`: dead in the last incarnation, which
-    /// no run can reach or refute.
+    /// Returns the rank (sort key of claims) that evicts the process with this `epoch`: dead in the
+    /// highest incarnation, which no process can reach or refute.
     pub(crate) const fn eviction(epoch: Epoch) -> Self {
         Self { epoch, incarnation: Incarnation::MAX, state: State::Dead }
     }
 
-    /// Returns whether this is the rank of an [`eviction`](Self::eviction).
+    /// Returns whether this is the rank of an [`eviction`](Self::eviction): dead in the highest
+    /// incarnation, which cannot be refuted.
     pub(crate) fn is_eviction(self) -> bool {
         self == Self::eviction(self.epoch)
     }

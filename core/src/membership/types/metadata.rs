@@ -147,8 +147,8 @@ impl Metadata {
     }
 }
 
-/// The number of recently decoded maps that are cached: enough for the few data centres or racks of
-/// a large cluster.
+/// The number of recently decoded metadata maps that are cached: enough for the few data centres or
+/// racks of a large cluster.
 const RECENT: usize = 8;
 
 /// A cache of the most recently decoded metadata maps. Members repeat their metadata, and many have

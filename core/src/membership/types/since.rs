@@ -5,18 +5,18 @@ use core::time::Duration;
 use crate::rng::Rng;
 use crate::time::{Instant, nanos};
 
-/// The offset of [`Since`] from [`Instant`], in nanoseconds: 146 years, more than the 136 years of
-/// the longest age on the wire.
+/// The offset added to an [`Instant`] so that a [`Since`] can lie before the clock's origin, in
+/// nanoseconds: 146 years, more than the 136 years of the longest age on the wire.
 const BIAS: u64 = 1 << 62;
 
 /// The time at which a member entered its state. Unlike an [`Instant`], it can lie before the
-/// origin of this node's clock. Otherwise a tombstone's age would restart at every node younger
-/// than the tombstone (§4.1).
+/// origin of this node's clock. Otherwise the age of a death would restart at every node that
+/// started after it (§4.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Since(u64);
 
 impl Since {
-    /// Converts the instant `now`.
+    /// Returns the same point in time as `now`.
     pub(crate) const fn at(now: Instant) -> Self {
         Self(now.as_nanos().saturating_add(BIAS))
     }

@@ -49,12 +49,13 @@ pub(super) struct CrashCheck {
     /// member. A dial that fails without a refusal resets this.
     has_lost: bool,
     is_alone: bool,
-    /// The other observers, each with its vote if it has voted.
+    /// The other nodes that watch the member for a crash, each with its vote if it has voted.
     votes: SmallVec<[(Observer, Option<Vote>); 8]>,
     /// The number of dials to other members, made to test the local network.
     others: u8,
     is_own_network_well: bool,
-    /// The deadline for the other observers' votes; set when the local node accuses the member.
+    /// The deadline for the other watchers' votes; set when this node accuses the member of a
+    /// crash.
     votes_until: Option<Instant>,
 }
 
@@ -117,8 +118,8 @@ impl CrashCheck {
     }
 
     /// Returns whether a payload arriving now proves that the member is alive. After a lost
-    /// connection it may predate the crash, so it counts only after a refused dial or an ack to
-    /// this check.
+    /// connection the payload may predate the crash, so it counts only after a refused dial or an
+    /// ack of this check's ping.
     pub(super) fn is_heard(&self) -> bool {
         !self.has_lost || self.is_refused() || self.has_acked
     }
@@ -128,15 +129,15 @@ impl CrashCheck {
         self.refusals > 0
     }
 
-    /// Sends `vote` to the observers that accuse the member. An `Alive` that withdraws the local
-    /// node's own accusation goes to all observers (§4.15.3).
+    /// Sends `vote` to the other watchers that accuse the member of a crash. An `Alive` that
+    /// withdraws the local node's own accusation goes to all watchers (§4.15.3).
     pub(super) fn answer(&self, vote: Vote, out: &mut Vec<Effect>) {
         let takes_back = vote == Vote::Alive && self.votes_until.is_some();
         self.vote(vote, |said| takes_back || said == Some(Vote::Dead), out);
     }
 
-    /// Sends `vote` to each observer whose own vote (`None` if it has not voted) passes
-    /// `is_wanted`.
+    /// Sends `vote` to each other watcher of the member whose own vote (`None` if it has not voted)
+    /// passes `is_wanted`.
     fn vote(&self, vote: Vote, is_wanted: impl Fn(Option<Vote>) -> bool, out: &mut Vec<Effect>) {
         let wanted = self.votes.iter().filter(|(_, said)| is_wanted(*said));
         out.extend(wanted.map(|(observer, _)| Effect::Vote(observer.id, self.subject, vote)));
@@ -210,10 +211,10 @@ impl CrashCheck {
         true
     }
 
-    /// Returns whether the process may still be ending although a dial was just accepted. False
-    /// after a refused dial. From the second accepted dial on, also false unless the node lost its
-    /// own connection and no other observer accuses the member: an accuser waits for this node's
-    /// veto.
+    /// Returns whether the process may still be ending although a dial was just accepted, so that
+    /// it is worth dialling again. False after a refused dial. From the second accepted dial on,
+    /// also false unless the node lost its own connection and no other watcher accuses the member:
+    /// an accuser waits for this node's vote.
     fn may_be_ending(&self) -> bool {
         !self.is_refused() && (self.accepted_pause.is_none() || self.has_lost && !self.is_accused())
     }
@@ -269,8 +270,9 @@ impl CrashCheck {
         }
     }
 
-    /// Accuses the member once the local evidence is complete, and declares it dead once that is
-    /// confirmed. Returns whether the check is over, by a death or by a veto.
+    /// Accuses the member of a crash once the local evidence is complete, and declares it dead once
+    /// that is confirmed. Returns whether the check is over, by a death or by another node's
+    /// `Alive` vote.
     pub(super) fn judge(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) -> bool {
         if self.stage != Stage::Silent || !self.is_refused() {
             return false;
