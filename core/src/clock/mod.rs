@@ -54,8 +54,9 @@ use crate::time::WallTime;
 /// (1–50 ms), and a wrong clock can push the other clocks ahead by at most half a second.
 pub const DRIFT_MAX_DEFAULT: Duration = Duration::from_millis(500);
 
-/// The minimum distance by which a bound from [`SharedHlc::persist_bound`] is ahead of the clock.
-/// Without it, a tiny `drift_max` would need a disk write more often than every half millisecond.
+/// The minimum lead over the clock of the upper bound that [`SharedHlc::persist_bound`] returns for
+/// writing to disk. Without it, a tiny `drift_max` would need a disk write more often than every
+/// half millisecond.
 const PERSIST_WINDOW_MIN: Duration = Duration::from_millis(1);
 
 /// A peer's stamp was further ahead of the local wall clock than `drift_max`. The clock has not
@@ -69,11 +70,12 @@ pub struct TooFarAhead {
     pub by: Duration,
 }
 
-/// A clock's fixed settings: the drift that it accepts, and the lead of its persisted bounds.
+/// A clock's fixed settings: how far ahead a peer's timestamp may be, and how far ahead of the
+/// clock the upper bound saved for a restart is.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     drift_max_micros: u64,
-    /// The distance by which a persisted bound is ahead of the clock, in raw units of
+    /// How far ahead of the clock the upper bound saved for a restart is, in raw units of
     /// [`Timestamp`].
     persist_window: u64,
 }
@@ -99,8 +101,9 @@ impl Limits {
         Ok(())
     }
 
-    /// Returns the next upper bound of the timestamps to persist, or `None` while `bound` is still
-    /// more than half a `persist_window` ahead (docs/protocol.md §3.9).
+    /// Returns the next upper bound of the timestamps to save for a restart. Returns `None` while
+    /// the saved `bound` is over half a `persist_window` ahead of both `last` and `wall`
+    /// (docs/protocol.md §3.9).
     fn next_bound(&self, wall: WallTime, last: Timestamp, bound: Timestamp) -> Option<Timestamp> {
         let reached = last.max(Timestamp::at(wall));
         let next = reached.saturating_add(self.persist_window);

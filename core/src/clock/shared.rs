@@ -19,12 +19,13 @@ use crate::time::WallTime;
 /// and cost three times as much.
 #[derive(Debug)]
 pub struct SharedHlc {
-    /// The raw value of the greatest timestamp issued or observed. Concurrent additions can push it
-    /// past [`Timestamp::MAX`], so every read caps it.
+    /// The raw value of the greatest timestamp issued, or accepted from a peer. Concurrent
+    /// additions can push it past [`Timestamp::MAX`], so every read caps it.
     last: AtomicU64,
     limits: Limits,
     refused_count: AtomicU64,
-    /// The raw value of the last bound that [`SharedHlc::persist_bound`] returned.
+    /// The raw value of the last upper bound of the timestamps that [`SharedHlc::persist_bound`]
+    /// returned, to be saved for a restart.
     bound: AtomicU64,
 }
 
