@@ -25,7 +25,7 @@ use crate::rng::mix;
 /// selector whose cost grows with the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rendezvous {
-    /// The key's hash, after `mix`.
+    /// The scrambled hash of the key for which nodes are ranked.
     key: u64,
 }
 
@@ -120,7 +120,8 @@ impl Rendezvous {
     }
 }
 
-/// Fails if `on` has fewer than `count` nodes, the local one included.
+/// Fails if `on` has fewer than `count` nodes that can own a key. The local node counts unless the
+/// topology excludes it.
 fn has_owners(on: &Topology, count: usize) -> Result<(), SelectError> {
     let live = on.len() + usize::from(on.has_local());
     if count > live { Err(SelectError::NotEnoughNodes { live, required: count }) } else { Ok(()) }

@@ -84,7 +84,7 @@ fn others_first(on: &Topology, required: usize, out: &mut Picks) {
 }
 
 /// Appends the members for a quorum level or `All` to `out`, in rotation. These levels cannot fail,
-/// because they need only a share of the live members. Appends nothing for other levels.
+/// because they never need more than the live members. Appends nothing for other levels.
 pub(super) fn majority(on: &Topology, level: Consistency, out: &mut Picks) {
     out.reserve(level.required(on));
     let take_quorum = |zone, out: &mut Picks| on.take(zone, on.zone_quorum(zone), out);

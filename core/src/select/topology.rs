@@ -23,14 +23,14 @@ use crate::rng::mix;
 pub struct Topology {
     version: u64,
     local: NodeId,
-    /// Whether the local node counts towards majorities and can own keys.
+    /// Whether the local node counts towards majorities, and can own keys in rendezvous hashing.
     has_local: bool,
     /// The other members, sorted by data centre and then by id.
     members: Box<[Entry]>,
     /// The data centres, sorted by name. The local one is always present, and only it can be empty.
     zones: Box<[Zone]>,
     local_zone: usize,
-    /// The indices in `zones` of the other data centres, nearest first.
+    /// The indices in `zones` of the other data centres, shortest round-trip time first.
     by_distance: Box<[u32]>,
     /// An index of the members: `(id, index into members)`, sorted by id.
     by_id: Box<[(NodeId, usize)]>,
@@ -38,7 +38,8 @@ pub struct Topology {
     /// centres, for `Quorum`.
     turn_others: AtomicU32,
     turn_all: AtomicU32,
-    /// The seed for the start positions of new cursors. With `None` they start at 0.
+    /// The random seed for the start positions of new round-robin cursors. With `None` they start
+    /// at 0.
     seed: Option<u64>,
 }
 
@@ -326,7 +327,7 @@ impl Topology {
         self.zones[zone].range()
     }
 
-    /// Returns the indices of the other data centres, nearest first.
+    /// Returns the indices of the other data centres, shortest round-trip time first.
     pub(super) fn by_distance(&self) -> impl Iterator<Item = usize> {
         self.by_distance.iter().map(|zone| *zone as usize)
     }
@@ -460,14 +461,14 @@ impl Zone {
     }
 }
 
-/// The names that seed the two cursors over data centres. They are invalid UTF-8, so they cannot
-/// equal the name of a data centre.
+/// The names that are hashed into the start positions of the two round-robin cursors over data
+/// centres. They are invalid UTF-8, so they cannot equal the name of a data centre.
 const TURN_OTHERS: &[u8] = b"\xfe";
 const TURN_ALL: &[u8] = b"\xff";
 
-/// Returns the start position of the cursor `name`, or 0 without a seed. Each cursor gets its own
-/// random value, or the choice of a data centre would determine the choice of its member. The
-/// result has 24 bits, so the cursor is far from wrapping.
+/// Returns the start position of the round-robin cursor `name`, or 0 without a seed. Each cursor
+/// gets its own random value, or the choice of a data centre would determine the choice of its
+/// member. The result has 24 bits, so the cursor is far from wrapping.
 fn first_turn(seed: Option<u64>, name: &[u8]) -> u32 {
     let draw = |seed| name.iter().fold(mix(seed), |hash, byte| mix(hash ^ u64::from(*byte)));
     seed.map_or(0, |seed| (draw(seed) >> 40) as u32)
