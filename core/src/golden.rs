@@ -15,10 +15,10 @@ use core::time::Duration;
 
 use crate::time::{Instant, Now, WallTime};
 
-/// The cluster that all recorded nodes are in.
+/// The cluster name in the bytes recorded from earlier releases.
 const CLUSTER: &str = "golden";
 
-/// The time at which all recordings begin.
+/// The clock time at which all byte recordings of earlier releases begin.
 const START: Now =
     Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1_700_000_000_000_000_000) };
 
@@ -28,7 +28,8 @@ fn after(seconds: u64) -> Now {
     Now { mono: START.mono + passed, wall: START.wall + passed }
 }
 
-/// A file of `golden/` whose lines are `name = value`.
+/// A file of expected values recorded from earlier releases, in `golden/`. Its lines are `name =
+/// value`.
 pub(crate) struct Golden {
     file: &'static str,
     text: String,

@@ -47,9 +47,9 @@ pub const CHUNK_MEMBERS_MAX: usize = 64;
 /// which fill at most four chunks.
 pub const GONE_MAX: usize = 256;
 
-/// The flag of the first chunk of a whole view.
+/// The flag of the first chunk of a complete member list sent to a guest (a non-member client).
 const BEGINS: u8 = 1;
-/// The flag of the last chunk of a whole view.
+/// The flag of the last chunk of a complete member list sent to a guest (a non-member client).
 const ENDS: u8 = 2;
 
 /// A member, and optionally the number of seconds since it died or left.
@@ -163,7 +163,8 @@ pub struct View {
     /// The members that died or left, oldest first.
     gone: Vec<GoneMember>,
     source: Option<NodeId>,
-    /// The records of a whole view that is only partly received. The first record is the sender's.
+    /// The records received so far of a complete member list that arrives in chunks. The first
+    /// record is the sender's.
     coming: Vec<Record<Member>>,
 }
 
@@ -214,8 +215,8 @@ impl View {
         Ok(if flags & ENDS == 0 { Vec::new() } else { self.replace(now) })
     }
 
-    /// Replaces the view with the one just received in full, and returns the resulting events.
-    /// Members missing from the new view count as dead (§5.15.5).
+    /// Replaces the member list with the one just received in full, and returns the resulting
+    /// events. Members missing from the new list count as dead (§5.15.5).
     fn replace(&mut self, now: Option<Now>) -> Vec<Event> {
         let received = take(&mut self.coming);
         self.source = received.first().map(|(source, _)| source.id);
@@ -227,8 +228,8 @@ impl View {
         self.fold(now, changed)
     }
 
-    /// Applies the `changed` member records to the view, and returns the resulting events. If `at`
-    /// is given, also remembers the members that died or left.
+    /// Applies the `changed` records to the member list, and returns the resulting events. If the
+    /// current time `at` is given, also remembers the members that died or left.
     fn fold(&mut self, at: Option<Now>, changed: Vec<Record<Member>>) -> Vec<Event> {
         let mut events = Vec::new();
         for (now, age) in changed {

@@ -34,8 +34,8 @@ use crate::rng::mix;
 
 mod builtin;
 
-/// The number of nested pointers that a layout hash follows, which is more than message validation
-/// accepts. Hashes depend on this number, so it must never change.
+/// The number of nested pointers that the hash of a type's layout follows, which is more than
+/// message validation accepts. Hashes depend on this number, so it must never change.
 const DEPTH: u8 = 65;
 
 /// An archived type that describes itself. `#[message]` implements it, and so does

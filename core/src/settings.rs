@@ -91,7 +91,7 @@ impl<'de> Deserialize<'de> for Preset {
     }
 }
 
-/// [`Planes`], deserialised from a name: `both` or `stream_only`.
+/// [`Planes`], the transports in use, deserialised from a name: `both` or `stream_only`.
 #[derive(Clone, Copy, Serialize)]
 #[serde(transparent)]
 struct NamedPlanes(Planes);
