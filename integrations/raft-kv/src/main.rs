@@ -11,9 +11,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chinwag_openraft::{LogFault, RedbLog, Replicated, Settings};
+use chinwag_tokio::error::ConnectError;
 use chinwag_tokio::{Config, Guest, Node};
 use clap::Parser;
 use raft_kv::{Command, Kv};
+use tokio::time::Instant;
 
 use crate::backups::{Backups, BackupsClient};
 
@@ -106,7 +108,7 @@ async fn main() -> Result<()> {
             println!("{}", kv.read(key).await?.ok_or("there is no such key")?);
         }
         Action::Voters { seed, ids } => {
-            let (_guest, kv) = connect([seed]).await?;
+            let (_guest, kv) = connect_when_listening(&seed).await?;
             kv.set_voters(ids).await?;
         }
         Action::Backup { seed, id } => {
@@ -141,6 +143,22 @@ async fn connect(seeds: impl IntoIterator<Item = String>) -> Result<(Guest, Repl
     let guest = Guest::builder(seeds).cluster(CLUSTER).connect().await?;
     let kv = Replicated::guest(&guest, VOTERS).timeout(PATIENCE);
     Ok((guest, kv))
+}
+
+/// Connects to a replica that may have been started a moment ago, as in a recovery.
+async fn connect_when_listening(seed: &str) -> Result<(Guest, Replicated<Kv>)> {
+    let began = Instant::now();
+    loop {
+        match connect([seed.to_owned()]).await {
+            Err(error)
+                if matches!(error.downcast_ref(), Some(ConnectError::Unreachable(_)))
+                    && began.elapsed() < PATIENCE =>
+            {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            connected => return connected,
+        }
+    }
 }
 
 fn put(key: &str, value: &str) -> Command {

@@ -16,7 +16,7 @@ use super::identity::recovery_term;
 use super::machine::StateMachine;
 use super::wire::{Ballot, Ids, LogId, Position};
 use crate::log::{Files, Mark, encode};
-use crate::{LogError, RedbLog};
+use crate::{LogError, LogFault, RedbLog};
 
 /// The end of the history that [`Replicated::recover`] has found in its source.
 ///
@@ -40,7 +40,9 @@ pub struct Recovered {
 #[non_exhaustive]
 pub enum BackupError {
     /// The handle has no running replica: it is a client's, or its replica waits or has ended.
-    #[error("no replica runs behind this handle; take the backup on a voter")]
+    #[error(
+        "this node has no replica that takes part in the group; take the backup on a ready voter"
+    )]
     NoReplica,
     /// The replica or the file holds no history.
     #[error("the source is empty; use a voter that has caught up, or its file")]
@@ -48,6 +50,14 @@ pub enum BackupError {
     /// The file belongs to a state machine with another name.
     #[error("the file belongs to the group {0:?}")]
     OtherName(String),
+    /// The source of a recovery is damaged, or is neither a log nor a backup.
+    #[error("the source {} {why}; keep it, and try another backup or log", path.display())]
+    BadSource {
+        /// The source file.
+        path: PathBuf,
+        /// What is wrong with the file.
+        why: String,
+    },
     /// A file cannot be read or written, is in use, or exists already.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -100,6 +110,8 @@ impl<S: StateMachine> Replicated<S> {
     /// the result to the new file `to`, as the log of a group whose only voter is `node`. Writes
     /// that `from` lacks are lost. The group gets a new id, so it never mixes with the old one.
     ///
+    /// Each call makes another group, so start only one of the results.
+    ///
     /// Stop all replicas first: a leader of the old group that still runs would end the new group's
     /// replicas with [`OtherGroup`](crate::ReplicaError::OtherGroup). Then start `node` on `to`,
     /// start the others on empty logs with [`may_found(false)`](crate::Settings::may_found), and
@@ -145,7 +157,7 @@ async fn recover<S: StateMachine>(
     state: S,
     random: u64,
 ) -> Result<Recovered, BackupError> {
-    let log = files.load(from).await?;
+    let log = files.load(from).await.map_err(source_error)?;
     if let Some((name, _)) = log.mark::<(String, u64)>(Mark::Owner)?.filter(|it| it.0 != S::NAME) {
         return Err(BackupError::OtherName(name));
     }
@@ -171,6 +183,16 @@ async fn recover<S: StateMachine>(
     files.create(to, marks, stored::<S>(&meta, data)?).await?;
     let was_catching_up = floor > Some(last.into());
     Ok(Recovered { term: last.leader_id.term, index: last.index, was_catching_up })
+}
+
+/// Replaces the advice of a [`LogError`] to remove the file: the source may be the last copy.
+fn source_error(error: LogError) -> BackupError {
+    let why = match &error.fault {
+        LogFault::NotALog => "is neither a Raft log nor a backup".to_owned(),
+        LogFault::Damaged(what) => format!("is damaged ({what})"),
+        _ => return error.into(),
+    };
+    BackupError::BadSource { path: error.path, why }
 }
 
 /// Restores the snapshot of `log` into `state`, and applies all later entries.

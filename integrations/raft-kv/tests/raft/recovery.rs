@@ -86,11 +86,15 @@ async fn a_source_or_a_target_that_cannot_be_used_is_refused_by_name() {
     assert_eq!(fault("backup", "log").await.path, path("log"));
     let whole = fs::read(path("log")).expect("read");
     fs::write(path("cut"), &whole[..whole.len() / 2]).expect("written");
-    assert!(matches!(fault("cut", "new").await.fault, LogFault::Damaged(_)));
+    fs::write(path("text"), "no log").expect("written");
+    for (source, why) in [("cut", "is damaged"), ("text", "is neither a Raft log nor a backup")] {
+        let error = recover(source, "new").await.expect_err("a bad source").to_string();
+        assert!(error.contains(why) && error.contains("keep it"), "{error}");
+    }
     let ledger = Once::new(Ledger::<New>::new(0, &Oracle::default()));
     let foreign = Replicated::recover(path("backup"), path("new"), 1, ledger).await;
     assert!(matches!(foreign, Err(BackupError::OtherName(name)) if name == "map"));
-    assert_eq!(folder.path().read_dir().expect("listed").count(), 4, "a failure has left a file");
+    assert_eq!(folder.path().read_dir().expect("listed").count(), 5, "a failure has left a file");
 
     let end = recover("log", "new").await.expect("recovered");
     assert_eq!((end.index, end.was_catching_up), (2, false));
