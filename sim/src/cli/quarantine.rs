@@ -33,8 +33,9 @@ pub(super) struct QuarantineArgs {
     preset: String,
 }
 
-/// Prints one table with a row for each kind of bad link, and one with a row for each trouble that
-/// affects all members. Returns whether no healthy member was declared dead or quarantined.
+/// Runs two quarantine experiments and prints a table for each: some members (1% by default) have
+/// bad links, and, unless `args.runs` is 0, a trouble affects the whole cluster. Returns whether no
+/// healthy member was declared dead in the first, and no member was quarantined in the second.
 pub(super) fn command(args: &QuarantineArgs) -> bool {
     let config = args::preset(&args.preset).expect("the command line takes no other");
     let is_well = bad_links(args, &config);

@@ -47,7 +47,9 @@ pub(super) struct Courier {
 /// The event that the task of an outbox must wait for next.
 #[derive(PartialEq, Eq)]
 enum Want {
-    /// An event on the current connection, such as an acknowledgement, or a new message.
+    /// The outbox (the queue of one-way messages to one peer) needs no new connection. Its task
+    /// waits for an event on the current one, such as an acknowledgement, or for another message to
+    /// send.
     News,
     /// A new connection, because the outbox has work and its current connection cannot do it.
     Link,

@@ -150,9 +150,11 @@ impl Join {
         self.try_seeds(cx, sync);
     }
 
-    /// Begins a round: requests a lookup of the seeds, makes every address eligible for a try
-    /// again, and schedules the next round. Reports isolation if the previous round found no
-    /// member.
+    /// Begins a round of join attempts: requests a lookup of the seeds, makes every address
+    /// eligible again, and schedules the next round. Rounds continue after the node has joined.
+    ///
+    /// If the node has no other live member, backs off, and emits `Isolated` once per isolation,
+    /// unless the user requested this round or the node is its own only seed.
     fn begin_round(&mut self, cx: &mut Context<'_>) {
         let (config, is_early) = (cx.config, core::mem::take(&mut self.is_early));
         let wait = if cx.table.live_count() > 0 {

@@ -124,8 +124,12 @@ impl Ledger {
         }
     }
 
-    /// Checks the open and the lost calls at true time `now`, in nanoseconds, and returns the first
-    /// violation. The checks apply only from `clear_since`, after which no fault disturbs calls.
+    /// Returns the first violation at true time `now`, in nanoseconds: one recorded earlier, an
+    /// open call without progress for `MOVES_WITHIN`, or a call that ended as `ConnectionLost`
+    /// within `DRAIN_TIMEOUT` of the start of its callee's leave.
+    ///
+    /// The last two apply only to callers whose host `is_well`, and only from `clear_since`, after
+    /// which no fault disturbs calls.
     pub(crate) fn watch(
         &self,
         now: u64,

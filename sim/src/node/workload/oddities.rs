@@ -282,8 +282,9 @@ impl User {
     }
 }
 
-/// Returns the plan of a nested call with `len` bytes of padding, no further nested calls and no
-/// deadline.
+/// Returns the base plan for every call, including the first, of a chain in which each handler
+/// calls its caller back: `len` bytes of padding and no deadline. Override `depth`, which is 0
+/// here, with the number of calls still to follow.
 const fn nested(len: usize) -> CallPlan {
     CallPlan { manner: Manner::Nests, len, depth: 0, patience: None, unpolled: None }
 }
