@@ -14,7 +14,7 @@ use futures_lite::future::zip;
 use crate::Host;
 use crate::flows::{Flows, Repeat, Sum};
 use crate::probe::{Hang, PATIENCE, Probe, cluster, echo};
-use crate::tools::Tally;
+use crate::tools::{Tally, eventually};
 
 /// Passes on whatever becomes of a call of its own.
 #[message(name = "pass on")]
@@ -352,7 +352,8 @@ pub async fn headers_pass_up_to_their_limit(host: &dyn Host) {
         }
     }
     assert_eq!(echo(&nodes[0].0, 2).await, Ok((1, 2)));
-    assert_eq!(nodes[0].0.stats().connections, 1);
+    // On a busy host the peer may have dialled too, and one of the two connections still closes.
+    eventually(&*host.runtime(), || nodes[0].0.stats().connections == 1).await;
 }
 
 /// A member is lost while it handles: the call goes to another one if it may run twice, and else
