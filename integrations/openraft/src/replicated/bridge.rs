@@ -63,7 +63,8 @@ pub struct Machine<S: StateMachine> {
     /// The replica that runs this machine, or `None` under [`start`](crate::start).
     replica: Option<Arc<Shared<S>>>,
     /// The copy of the state that the replica's next snapshot will save.
-    due: Option<SnapshotBuilder<S>>,
+    /// It is boxed so that the machine is `Unpin` whatever the type of its snapshots.
+    due: Option<Box<SnapshotBuilder<S>>>,
 }
 
 impl<S: StateMachine> Machine<S> {
@@ -122,7 +123,7 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
                 if replica.snapshots.is_due(entry.log_id.index) {
                     // Free an unused copy first, since it is as large as the state.
                     self.due = None;
-                    self.due = Some(self.copy());
+                    self.due = Some(Box::new(self.copy()));
                     replica.snapshots.copied(entry.log_id.index);
                 }
             }
@@ -134,7 +135,11 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder<S>> {
-        if self.replica.is_some() && !force { self.due.take() } else { Some(self.copy()) }
+        if self.replica.is_some() && !force {
+            self.due.take().map(|due| *due)
+        } else {
+            Some(self.copy())
+        }
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<S> {
