@@ -26,11 +26,14 @@
 //! assert_eq!(view.snapshot().members().len(), 2);
 //! ```
 
+mod leaver;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem::take;
 use core::time::Duration;
 
+pub use self::leaver::LeaverView;
 use crate::id::{Incarnation, NodeId};
 use crate::membership::{
     ACCUSERS_MAX, Cause, Death, Event, GoneMember, MEMBERS_MAX, Member, Metadata, Snapshot, State,
@@ -51,6 +54,8 @@ pub const GONE_MAX: usize = 256;
 const BEGINS: u8 = 1;
 /// The flag of the last chunk of a complete member list sent to a guest (a non-member client).
 const ENDS: u8 = 2;
+/// The chunk's source is joining or cut off.
+const ISOLATED: u8 = 4;
 
 /// A member, and optionally the number of seconds since it died or left.
 type Record<M> = (M, Option<u32>);
@@ -89,6 +94,17 @@ fn chunks<'a>(
 pub fn changes(members: &[Member]) -> Vec<u8> {
     debug_assert!(members.len() <= CHUNK_MEMBERS_MAX, "a chunk is bounded");
     encode(0, members.iter().map(|member| (member, None)))
+}
+
+/// Marks a chunk as one of a source that is joining or cut off, so that its guests look for another
+/// source (§5.15.6).
+pub fn mark_isolated(chunk: &mut [u8]) {
+    chunk.iter_mut().take(1).for_each(|flags| *flags |= ISOLATED);
+}
+
+/// Returns whether [`mark_isolated`] was applied to the chunk.
+pub fn is_isolated(chunk: &[u8]) -> bool {
+    chunk.first().is_some_and(|flags| flags & ISOLATED != 0)
 }
 
 fn encode<'a>(flags: u8, records: impl Iterator<Item = Record<&'a Member>>) -> Vec<u8> {

@@ -55,5 +55,5 @@ pub(crate) async fn start(node: &Node) -> Result<Slots, Box<dyn Error>> {
 
 /// Works on any node, also while the key moves.
 pub(crate) async fn add(slots: &Slots, key: &str) -> Result<u64, Status> {
-    Ok(slots.client::<Counters>(key).call(&Add { key: key.into() }).await?.to_native())
+    Ok(CountersClient(slots.client(key)).add(&Add { key: key.into() }).await?.to_native())
 }

@@ -11,8 +11,8 @@ use chinwag::runtime::{BoxFuture, Listener, Stream, Timer, UdpSocket};
 use chinwag::{Cause, Config, Event, Health, Node, Runtime};
 use chinwag_sim::check::{World, check, millis, secs};
 
+use crate::authority::{Authority, FOR_EVER, reload};
 use crate::encrypted::secret;
-use crate::renewal::{Authority, FOR_EVER, reload};
 
 async fn cluster(world: &World, count: usize) -> Vec<Node> {
     world.cluster(count, |_: &Node| Ok::<_, std::fmt::Error>(())).await

@@ -2,6 +2,7 @@
 //! program, because each program is linked with the whole driver.
 
 mod attacks;
+mod authority;
 mod balanced;
 mod calls;
 mod check;

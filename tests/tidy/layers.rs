@@ -28,6 +28,7 @@ const LINK: &[&str] = &[
     "stream_halves",
     "serve",
     "table",
+    "leaving",
     "task",
 ];
 const RPC: &[&str] = &["types", "wire", "flow", "send", "recv", "stream", "connection", "channel"];

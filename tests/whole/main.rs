@@ -3,6 +3,7 @@
 mod endings;
 mod fleet;
 mod leases;
+mod life;
 #[path = "../promises/log.rs"]
 mod log;
 mod mutants;

@@ -52,6 +52,7 @@
 //! |---|---|
 //! | the start of a node, and its settings | [`Node::builder`], [`Builder`], [`Config`], [`StartError`] |
 //! | who is in the cluster | [`Node::members`], [`Node::watch`], [`Node::wait_for`], [`Event`] |
+//! | readiness, and the leave | [`Node::ready`], [`Node::leave`], [`Node::work_guard`] |
 //! | seeds | [`Builder::seeds`], [`SeedProvider`], [`Node::add_seed`], [`Node::remove_seed`] |
 //! | services | [`Service`], [`Handler`], [`StreamHandler`], [`Message`], [`Context`], [`View`] |
 //! | messages that change, and other formats | [`Layouts`], [`check_layouts`], [`codec`], [the guide][messages] |
@@ -203,7 +204,7 @@ pub mod cluster {
         Cause, Death, GoneMember, Metadata, Planes, Snapshot, State,
     };
 
-    pub use crate::base::leave_hook::{LeaveGuard, Leaving};
+    pub use crate::base::leave_hook::{LeaveGuard, Leaving, WorkGuard};
     pub use crate::base::life::LeaveReport;
     pub use crate::base::node_runtime::NodeRuntime;
     pub use crate::base::runtime::Ambient;
@@ -229,6 +230,7 @@ pub mod client {
     pub use crate::call::client::{Reply, Request};
     pub use crate::call::fan_out::{Answer, Calls, FanOut};
     pub use crate::call::options::CallOptions;
+    pub use crate::call::route::Route;
     pub use crate::call::stream_call::{CallReader, StreamCall};
     #[cfg(feature = "tower")]
     pub use crate::call::tower::TowerClient;
@@ -280,6 +282,8 @@ pub mod security {
 /// Counters, health, metrics and traces.
 pub mod monitoring {
     pub use crate::node::connections::ConnectionStats;
+    pub use crate::node::readiness::Readiness;
+    pub use crate::stats::condition::{Condition, ConditionState, ConditionStatus};
     pub use crate::stats::counters::{MethodStats, Stats};
     pub use crate::stats::extension::{Counter, ExtensionMetric, Gauge};
     pub use crate::stats::health::Health;
@@ -309,6 +313,7 @@ pub mod error {
     pub use crate::message::malformed::Malformed;
     pub use crate::node::follower::ConnectError;
     pub use crate::node::leave::LeaveError;
+    pub use crate::node::readiness::NotReady;
     #[cfg(feature = "secure")]
     pub use crate::node::security::{RemoveKeyError, RequireCertificatesError, RequireError};
     pub use crate::node::start_error::StartError;

@@ -34,6 +34,11 @@ struct SecurityGuide;
 #[doc = include_str!("../../../docs/extensions.md")]
 struct ExtensionsGuide;
 
+/// The program of the guide to running a service, compiled.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/service.md")]
+struct ServiceGuide;
+
 /// The recipes' programs, compiled and run.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/recipes.md")]

@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use chinwag::{CallOptions, Code, Handler, Message, Method, Received, Service, Status};
+use chinwag::{CallOptions, Code, Handler, Message, Method, Received, Route, Service, Status};
 
 use crate::error::NotHolder;
 use crate::slots::Slots;
@@ -12,6 +12,8 @@ use crate::slots::Slots;
 ///
 /// A call is retried at the current holder while the handler returns [`NotHolder`], or the called
 /// node is gone or leaving. A call that may have run is retried only if its method is idempotent.
+///
+/// The client that `#[service]` generates wraps it: `CountersClient(slots.client(key)).add(..)`.
 #[derive(Debug)]
 pub struct SlotClient<S> {
     slots: Slots,
@@ -106,6 +108,15 @@ impl<S: Service> SlotClient<S> {
         };
         runtime.cooperate().await;
         Err(if has_run { failure.having_run() } else { failure })
+    }
+}
+
+impl<S: Service> Route<S> for SlotClient<S> {
+    async fn route<M: Method>(&self, request: &M::Request) -> Result<Received<M::Reply>, Status>
+    where
+        S: Handler<M>,
+    {
+        self.call_method::<M>(request).await
     }
 }
 

@@ -8,12 +8,12 @@ use chinwag::{ClusterExtension, Code, Node, NodeId, Status};
 
 use crate::error::LeasesError;
 use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, TERM_DEFAULT, TERM_RANGE, VOTERS_MAX};
-use crate::machine::{Term, majority};
-use crate::service::{Vote, Voting, vote};
+use crate::machine::Term;
+use crate::service::Voting;
 use crate::set::Set;
 use crate::shared::{Shared, announce, lock};
 use crate::slots::Slots;
-use crate::task;
+use crate::{readiness, task};
 
 /// The settings of leases, for [`Node::add_extension`]. They must be the same on every node.
 ///
@@ -50,6 +50,7 @@ impl ClusterExtension for LeasesExtension {
         }
         let shared = Arc::new(Shared::new(node, self.voters, Term(self.term))?);
         node.add_service(Voting::new(shared.clone()))?;
+        node.spawn(readiness::report(shared.clone(), node.condition("leases"), node.watch()));
         Ok(Leases { shared })
     }
 }
@@ -108,7 +109,7 @@ impl Leases {
         }
         let node = self.shared.node.upgrade().ok_or(LeasesError::Leaving)?;
         let mut sets = lock(&self.shared.sets);
-        let guard = node.leave_guard(format!("leases {name}")).map_err(|_| LeasesError::Leaving)?;
+        let guard = node.work_guard(format!("leases {name}")).map_err(|_| LeasesError::Leaving)?;
         let known = sets.get(name).cloned();
         let set = known.clone().unwrap_or_else(|| Set::new(self.shared.clone(), name, count));
         if set.count != count {
@@ -123,6 +124,7 @@ impl Leases {
         let slots = Slots::new(set.clone());
         sets.insert(name.to_owned(), set.clone());
         drop(sets);
+        self.shared.recheck.notify_one();
         if known.is_none() {
             node.spawn(task::run(&node, set, watch, guard));
         }
@@ -131,49 +133,19 @@ impl Leases {
 
     /// Waits until a majority of the voters is ready to grant new leases. If this node is a voter,
     /// it must be ready too. In a rolling restart, wait for this before you stop the next voter.
+    /// The condition `leases` of [`Node::readiness`] follows the same rule.
     ///
     /// # Errors
     /// `AppError` at once if a voter has other settings, or another count for a name that this node
     /// competes for. `Unavailable` after three terms, with the state of each missing voter.
     pub async fn ready(&self) -> Result<(), Status> {
-        let Shared { runtime, voters, term, settings, .. } = &*self.shared;
+        let Shared { runtime, term, .. } = &*self.shared;
         runtime.cooperate().await;
         let deadline = runtime.now().mono + term.0 * 3;
-        let ended = || Status::never_ran(Code::Unavailable, "the node has ended");
         loop {
-            let sets = lock(&self.shared.sets).clone().into_values();
-            let sets = sets.filter(|set| set.state().is_competing);
-            let mut votes: Vec<_> = sets.map(|set| set.vote(Vec::new())).collect();
-            let last = votes.pop().unwrap_or(Vote { settings: *settings, ..Vote::default() });
-            let ask = |node: Node| {
-                let ask = |&id| {
-                    let (voter, votes, last, term) =
-                        (node.client(id), votes.clone(), last.clone(), *term);
-                    runtime.spawn(async move {
-                        for each in votes {
-                            vote(voter.clone(), term, each).await?;
-                        }
-                        vote(voter, term, last).await
-                    })
-                };
-                voters.iter().map(ask).collect::<Vec<_>>()
-            };
-            let calls = self.shared.node.upgrade().map(ask).ok_or_else(ended)?;
-            let (mut missing, mut is_own_missing) = (Vec::new(), false);
-            for (id, call) in voters.iter().zip(calls) {
-                missing.push(match call.await.map_err(|_| ended())? {
-                    Ok(answer) if answer.is_ready => continue,
-                    Ok(_) => format!("voter {id} has just started"),
-                    Err(status) if status.code == Code::AppError => return Err(status),
-                    Err(status) => format!("voter {id}: {status}"),
-                });
-                is_own_missing |= *id == runtime.id();
-            }
-            if voters.len() - missing.len() >= majority(voters.len()) && !is_own_missing {
-                return Ok(());
-            }
+            let Some(missing) = readiness::ask_voters(&self.shared).await? else { return Ok(()) };
             if runtime.now().mono >= deadline {
-                let message = format!("leases are not ready: {}", missing.join("; "));
+                let message = format!("leases are not ready: {missing}");
                 return Err(Status::never_ran(Code::Unavailable, message));
             }
             runtime.sleep(term.window() / 4).await;

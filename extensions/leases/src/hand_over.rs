@@ -21,6 +21,7 @@ impl Passing {
     pub(crate) fn new(set: Arc<Set>, ticket: Ticket) -> Self {
         let signal = set.update(|state, _| {
             state.holder.pass(ticket);
+            state.seen_ending.remove(&ticket);
             state.signals.remove(&ticket)
         });
         signal.inspect(|signal| signal.raise(None));
@@ -50,10 +51,10 @@ impl Passing {
     ) -> Result<NodeId, HandOverError> {
         let (Self { set, ticket }, shared) = (self, &*self.set.shared);
         let len = if let Cargo::State { bytes, .. } = &cargo { bytes.len() as u64 } else { 0 };
-        // The next holder tries for two windows. Add one second per megabyte of state.
-        let timeout = (shared.term.window() * 4).max(Duration::from_secs(2));
-        let timeout = timeout + Duration::from_micros(len);
-        let deadline = shared.runtime.now().mono + shared.term.ending_max();
+        let has_state = matches!(cargo, Cargo::State { .. });
+        // The next holder tries for two windows.
+        let patience = (shared.term.window() * 4).max(Duration::from_secs(2));
+        let mut deadline = shared.runtime.now().mono + shared.term.ending_max();
         let offer =
             Offer { name: set.name.clone(), mark: set.mark.clone(), ticket: *ticket, cargo };
         // Skip unreachable voters at first: an offer to one would use up the lease's remaining
@@ -62,7 +63,7 @@ impl Passing {
             |state: &State| state.holder.silent_voters().map(|at| shared.voters[at]).collect();
         let (mut declined, mut failed, mut error): (_, Vec<_>, _) =
             (Vec::new(), silent(&set.state()), None);
-        while shared.runtime.now().mono < deadline {
+        while shared.runtime.now().mono < deadline || has_state && shared.is_leaving() {
             let (is_granted, mut owners) = set.read(|state, now| {
                 let mut owners = set.owners(state, ticket.slot, usize::MAX);
                 owners.extend(state.holder.is_stalled().then(|| shared.runtime.id()));
@@ -81,6 +82,18 @@ impl Passing {
                 shared.runtime.sleep(shared.term.window() / 8).await;
                 continue;
             };
+            let queued_at = shared.runtime.now().mono;
+            let place = shared.lanes.enter(heir, len).await;
+            deadline = deadline + shared.runtime.now().mono.since(queued_at);
+            let Some(place) = place else {
+                failed.push(heir);
+                continue;
+            };
+            if !set.read(|state, now| state.holder.is_granted(now, *ticket)) {
+                break;
+            }
+            // The link gets a second for each megabyte.
+            let timeout = patience + Duration::from_micros(place.len_under_way());
             let client = shared.node.upgrade().map(|node| node.client::<Voting>(heir));
             match client.ok_or(HandOverError::Lapsed)?.timeout(timeout).call(&offer).await {
                 Ok(is_taken) if *is_taken => return Ok(heir),
@@ -89,6 +102,9 @@ impl Passing {
                     return Err(HandOverError::Failed(heir, status));
                 }
                 Err(status) => {
+                    if status.code == Code::DeadlineExceeded {
+                        place.note_timeout();
+                    }
                     failed.push(heir);
                     error = Some(HandOverError::Failed(heir, status));
                 }

@@ -55,15 +55,22 @@ impl Lease {
     ///
     /// Returns the next owner, if that is another node. Dropping the lease then offers the slot to
     /// that node first, so you can send it state of any size beforehand. The lease is renewed for
-    /// at most 5 s more, or for 1.25 terms if that is longer.
+    /// at most 5 s more, or for 1.25 terms if that is longer. While the node leaves, a lease for
+    /// which this has returned is renewed until you give it up, within the node's `drain_timeout`.
     pub fn ending(&self) -> impl Future<Output = Option<NodeId>> + Send + use<> {
         let (signal, is_told) = (self.signal.clone(), self.is_told.clone());
+        let (set, ticket) = (self.slots.set().clone(), self.ticket);
         async move {
             let raised = signal.notify.notified();
             if signal.next.get().is_none() {
                 raised.await;
             }
             is_told.store(true, Relaxed);
+            set.read(|state, now| {
+                // This future may outlive its lease.
+                let is_held = state.holder.held(now, ticket.slot) == Some(ticket);
+                state.seen_ending.extend(is_held.then_some(ticket));
+            });
             signal.next.get().copied().flatten()
         }
     }
@@ -86,9 +93,9 @@ impl Lease {
     /// Stops holding the slot, and gives it to the next owner with `state`, which must fit into one
     /// message. Returns the node that then holds it. No other lease comes between the two.
     ///
-    /// If that node fails or is leaving, the following owners are tried, also this node. A leave
-    /// waits for the hand-over. New offers stop after 5 s, or 1.25 terms if that is longer.
-    /// Dropping the future releases the slot, and the state may then not arrive.
+    /// If that node fails or is leaving, the following owners are tried, also this node. New offers
+    /// stop after 5 s, or 1.25 terms if that is longer. A leave waits for the hand-over, and lifts
+    /// that limit. Dropping the future releases the slot, and the state may then not arrive.
     ///
     /// # Errors
     /// See [`HandOverError`]. A failure is also counted, and logged if another node competes.

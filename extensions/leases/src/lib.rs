@@ -16,6 +16,7 @@ mod client;
 mod error;
 mod extension;
 mod hand_over;
+mod lane;
 mod lease;
 pub mod limits;
 #[cfg(feature = "fuzzing")]
@@ -24,6 +25,7 @@ pub mod machine;
 #[cfg(not(feature = "fuzzing"))]
 #[allow(unreachable_pub, reason = "the feature `fuzzing` exports it")]
 mod machine;
+mod readiness;
 mod service;
 mod set;
 mod shared;

@@ -29,3 +29,6 @@ pub const NAMES_MAX: usize = 32;
 /// The maximum number of lease names with unexpired grants at one voter. It bounds the voter's
 /// memory.
 pub const VOTER_NAMES_MAX: usize = 1_024;
+
+/// The most bytes of state that are under way to one heir. A larger state travels alone.
+pub const OFFERS_LEN_MAX: u32 = 4_000_000;

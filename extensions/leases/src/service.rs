@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use chinwag::{Bytes, Client, Code, Context, Status, View, message, service};
+use chinwag::{Bytes, CallOptions, Client, Code, Context, Status, View, message, service};
 
 use crate::machine::{Answer, Ask, Term, Ticket, Voter};
 use crate::shared::{Shared, lock};
@@ -89,7 +89,9 @@ fn refuse_guests(cx: &Context) -> Result<(), Status> {
 /// Sends `vote` to a voter, and returns its answer. The call times out after three windows (3/8 of
 /// the term): with a longer round trip, a lease would be ending anyway.
 pub(crate) async fn vote(voter: Client<Voting>, term: Term, vote: Vote) -> Result<Answer, Status> {
-    let answer = voter.timeout(term.window() * 3).call(&vote).await;
+    // A renewal must not wait behind the program's own calls to the voter.
+    let options = CallOptions::new().timeout(term.window() * 3).urgent();
+    let answer = voter.with_options(options).call(&vote).await;
     let explain = |status: Status| match status.code {
         Code::UnknownService => Status::new(status.code, "it has not added the extension `Leases`"),
         _ => status,

@@ -1,6 +1,6 @@
 //! [`Set`]: the slots of one name on one node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
@@ -46,6 +46,8 @@ pub(crate) struct State {
     /// The end notification of each lease that `Slots::next` has returned and that is not yet
     /// ending.
     pub(crate) signals: BTreeMap<Ticket, Arc<Signal>>,
+    /// Leases whose users have seen them ending, and have not given them up yet.
+    pub(crate) seen_ending: BTreeSet<Ticket>,
     /// Incoming hand-overs in progress, by slot: the transferred state, and a sender that reports
     /// success. The sender is dropped if the takeover fails.
     pub(crate) offers: BTreeMap<u32, (Cargo, oneshot::Sender<()>)>,
@@ -90,6 +92,7 @@ impl Set {
             users: 0,
             untaken: BTreeMap::new(),
             signals: BTreeMap::new(),
+            seen_ending: BTreeSet::new(),
             offers: BTreeMap::new(),
         });
         let (name, mark) = (name.to_owned(), format!("{:08x}", mix(hash) >> 32));

@@ -6,8 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
 use chinwag::protocol::time::nanos;
 use chinwag::{Counter, Gauge, MetricError, Node, NodeId, NodeRuntime, WeakNode};
+use tokio::sync::Notify;
 
 use crate::error::LeasesError;
+use crate::lane::Lanes;
 use crate::limits::NAMES_MAX;
 use crate::machine::Term;
 use crate::set::Set;
@@ -34,6 +36,9 @@ pub(crate) struct Shared {
     /// a node with other settings.
     pub(crate) settings: u64,
     pub(crate) sets: Mutex<Sets>,
+    pub(crate) lanes: Lanes,
+    /// Has the voters asked again for the readiness, after a change that the view does not show.
+    pub(crate) recheck: Notify,
     pub(crate) won: Counter,
     pub(crate) lost: Counter,
     pub(crate) handed_over: Counter,
@@ -51,6 +56,8 @@ impl Shared {
             voters,
             term,
             sets: Mutex::default(),
+            lanes: Lanes::default(),
+            recheck: Notify::new(),
             won: node.counter("chinwag_leases_won_total", "Leases that began on this node.")?,
             lost: node
                 .counter("chinwag_leases_lost_total", "Leases that lapsed or were overdue.")?,
@@ -59,6 +66,11 @@ impl Shared {
                 .counter("chinwag_leases_hand_overs_failed_total", "States not handed over.")?,
             held: node.gauge("chinwag_leases_held", "Leases that this node holds.")?.into(),
         })
+    }
+
+    /// Returns whether the node leaves in good order, and so waits for hand-overs.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.node.upgrade().is_some_and(|node| node.is_leaving() && !node.is_evicted())
     }
 }
 

@@ -5,7 +5,7 @@ use std::mem;
 use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Client, Code, LeaveGuard, Node, NodeId, Status, Watch};
+use chinwag::{Client, Code, Node, NodeId, Status, Watch, WorkGuard};
 use futures_lite::future::or;
 use tracing::warn;
 
@@ -44,7 +44,7 @@ pub(crate) fn run(
     node: &Node,
     set: Arc<Set>,
     mut watch: Watch,
-    guard: LeaveGuard,
+    guard: WorkGuard,
 ) -> impl Future<Output = ()> + use<> {
     let voters: Vec<_> = set.shared.voters.iter().map(|id| node.client(*id)).collect();
     let news = Arc::new(Mutex::new(vec!["has not answered".to_owned(); voters.len()]));
@@ -90,8 +90,14 @@ impl Task {
     /// time at which the next step is due.
     fn step(&mut self) -> Option<Instant> {
         let (set, mut effects) = (self.set.clone(), Effects::default());
+        let is_leaving = set.shared.is_leaving();
         let mut state = set.state();
         let now = set.shared.runtime.now();
+        if is_leaving {
+            // The node's `drain_timeout` bounds the users that prepare a hand-over.
+            let State { holder, seen_ending, .. } = &mut *state;
+            seen_ending.iter().for_each(|ticket| holder.extend(now.mono, *ticket));
+        }
         let was_candidate = state.is_candidate();
         state.holder.handle_timeout(now);
         let is_candidate = state.is_candidate();
@@ -204,6 +210,7 @@ impl Task {
         let Set { shared, name, bell, .. } = &*self.set;
         let Some(node) = shared.node.upgrade() else { return };
         _ = announce(&node, &lock(&shared.sets), None); // cannot overflow: same entry length
+        shared.recheck.notify_one();
         bell.notify_one(); // the slots that this node should request have changed
         if !is_back {
             let (local, why) = (node.id(), self.news());

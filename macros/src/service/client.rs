@@ -16,8 +16,19 @@ pub(super) fn expand(service: &Service) -> TokenStream {
     );
     let (parameters, _, bounds) = generics.split_for_impl();
     let default = generics.params.is_empty().then(|| quote!(= #root::Client<#called>));
-    let direct = calls.iter().map(|call| method(root, call));
-    let balanced = calls.iter().filter(|call| !call.is_one_way).map(|call| method(root, call));
+    let unary = quote!(call_method);
+    let direct = calls.iter().map(|call| method(root, call, &unary));
+    let answered = calls.iter().filter(|call| !call.is_one_way);
+    let balanced = answered.clone().map(|call| method(root, call, &unary));
+    // The parameters of a generic service would not be constrained by the client's type.
+    let routed = generics.params.is_empty().then(|| {
+        let calls = answered.filter(|call| !call.wire.is_streaming());
+        let methods = calls.map(|call| method(root, call, &quote!(route)));
+        quote! {
+            #[allow(dead_code, private_bounds)]
+            impl<__C: #root::Route<#called>> #client<__C> { #(#methods)* }
+        }
+    });
     quote! {
         #[doc = #doc]
         #[derive(Clone, Debug)]
@@ -27,10 +38,12 @@ pub(super) fn expand(service: &Service) -> TokenStream {
         impl #parameters #client<#root::Client<#called>> #bounds { #(#direct)* }
         #[allow(dead_code)]
         impl #parameters #client<#root::Balanced<#called>> #bounds { #(#balanced)* }
+        #routed
     }
 }
 
-fn method(root: &Path, call: &Call) -> TokenStream {
+/// `unary` is the wrapped client's method for a call without streams.
+fn method(root: &Path, call: &Call, unary: &TokenStream) -> TokenStream {
     let Call { ident, vis, docs, conditions, method, .. } = call;
     let (parameter, request) = call.request.of_client(root);
     let (output, body) = if call.is_one_way {
@@ -39,7 +52,7 @@ fn method(root: &Path, call: &Call) -> TokenStream {
         (quote!(#root::StreamCall<#method>), quote!(open_with::<#method>(#request, &[]).await))
     } else {
         let reply = quote!(#root::Received<<#method as #root::Method>::Reply>);
-        (reply, quote!(call_method::<#method>(#request).await))
+        (reply, quote!(#unary::<#method>(#request).await))
     };
     let doc = docs.is_empty().then(|| format!("Calls `{ident}`.")).into_iter();
     quote! {

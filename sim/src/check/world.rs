@@ -165,6 +165,26 @@ impl World {
         E: Display,
         B: Future<Output = Result<T, E>> + Send + 'static,
     {
+        self.cluster_of_with(count, Config::lan(), |builder, _| builder, boot).await
+    }
+
+    /// [`World::cluster_of`] with a configuration, and with a function that changes each node's
+    /// builder, for example to give it a secret. That function also gets the index of the host.
+    ///
+    /// # Panics
+    /// As [`World::cluster_of`].
+    pub async fn cluster_of_with<T, E, B>(
+        &self,
+        count: usize,
+        config: Config,
+        configure: impl Fn(Builder<OnRuntime>, u32) -> Builder<OnRuntime> + Send + Sync + 'static,
+        boot: impl Fn(Node) -> B + Send + Sync + 'static,
+    ) -> (Vec<Node>, Handles<T>)
+    where
+        T: Send + 'static,
+        E: Display,
+        B: Future<Output = Result<T, E>> + Send + 'static,
+    {
         let handles = Handles::new(self.clone());
         self.orders(|orders| orders.on_end = Some(handles.remover()));
         let booted = handles.clone();
@@ -178,12 +198,8 @@ impl World {
             });
             Ok(())
         };
-        let order = ClusterOrder {
-            count,
-            config: Config::lan(),
-            configure: Arc::new(|builder, _| builder),
-            boot: Arc::new(spawn),
-        };
+        let (configure, boot) = (Arc::new(configure), Arc::new(spawn));
+        let order = ClusterOrder { count, config, configure, boot };
         let nodes = self.start_cluster(order).await;
         let until = self.now() + secs(60);
         while let Some(host) = (0..).take(count).find(|&host| !handles.has(host)) {

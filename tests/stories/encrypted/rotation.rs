@@ -8,9 +8,9 @@ use chinwag::{Builder, Config, Event, Guest, Health, KeyId, Node, OnRuntime, Sec
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step, step_back};
 
+use crate::authority::{Authority, reload};
 use crate::echo::{Add, Echo};
 use crate::encrypted::{all_call_all, cluster, secret, total};
-use crate::renewal::{Authority, reload};
 
 const NODES: u32 = 4;
 const OLD: u8 = 0;

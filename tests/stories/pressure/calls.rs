@@ -9,7 +9,7 @@ use futures_util::future::{join, join_all, select};
 use futures_util::{StreamExt, stream};
 
 use super::*;
-use crate::renewal::{Authority, FOR_EVER, reload};
+use crate::authority::{Authority, FOR_EVER, reload};
 
 /// A deadline that is far away.
 const FAR: Duration = secs(600);

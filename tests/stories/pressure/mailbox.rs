@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use futures_util::future::{join, join_all};
 
 use super::*;
-use crate::renewal::{Authority, FOR_EVER, reload};
+use crate::authority::{Authority, FOR_EVER, reload};
 
 fn numbered(number: u64, wait_ms: u64) -> Plan {
     Plan { number, wait_ms, ..Plan::default() }

@@ -1,80 +1,107 @@
-//! [`LeaveHook`]: the first phase of a leave, in which the node still works and waits for the
-//! holders of [`LeaveGuard`]s (`docs/protocol.md` §4.11.5).
+//! [`LeaveHook`]: the stages of a leave that users wait for, and the guards with which they delay
+//! it (`docs/protocol.md` §4.11.5, §5.9.5).
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use crate::base::debug_as_display;
-use crate::base::sync::{Registration, WaitList, lock};
+use crate::base::sync::{WaitList, lock};
 
-/// The first phase of a graceful leave: a signal that the leave has begun, and the guards that
-/// delay its announcement to the cluster.
+/// A point in a leave. The end of the node counts as the last one.
+#[derive(Clone, Copy)]
+pub(crate) enum Stage {
+    /// The leave has begun.
+    Begun = 1,
+    /// The leave is announced, and new calls are refused.
+    Announced,
+    /// The handlers have ended, and so has the work of all guards that do not wait for this stage.
+    HandlersEnded,
+    /// The leave waits for no guard any more.
+    Over,
+}
+
+/// The latest stage of a node's leave, and its guards.
 #[derive(Default)]
 pub(crate) struct LeaveHook {
-    /// Whether a leave has begun or the node has ended. It is set while `guards` is locked.
-    is_signalled: AtomicBool,
+    /// The latest [`Stage`], or 0. It is set while `guards` is locked.
+    stage: AtomicU8,
     guards: Mutex<Guards>,
     /// The wakers of the [`Leaving`] futures, which wait for the leave to begin.
     listeners: WaitList,
-    /// The waker of the task that waits until all guards are dropped.
+    /// The futures that wait for a change of the guards.
     pub(crate) waiters: WaitList,
 }
 
 #[derive(Default)]
 struct Guards {
-    names: BTreeMap<u64, String>,
+    all: BTreeMap<u64, (String, Kind)>,
     next_key: u64,
 }
 
+/// The part of a leave that a guard delays.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// A [`LeaveGuard`] delays the announcement.
+    Plain,
+    /// A [`WorkGuard`] delays the announcement, and then counts like a handler.
+    Working,
+    /// A work guard that has called [`WorkGuard::drained`] delays only the end of the leave.
+    Last,
+}
+
 impl LeaveHook {
-    /// Refuses further guards, and makes every [`Leaving`] future ready.
-    pub(crate) fn signal(&self) {
+    /// Moves on to `stage`, and wakes those who wait for it. Further guards are refused.
+    pub(crate) fn signal(&self, stage: Stage) {
         {
             let _guards = lock(&self.guards);
-            self.is_signalled.store(true, Ordering::SeqCst);
+            self.stage.fetch_max(stage as u8, Ordering::SeqCst);
         }
         self.listeners.wake_all();
+        self.waiters.wake_all();
+    }
+
+    pub(crate) fn has_reached(&self, stage: Stage) -> bool {
+        self.stage.load(Ordering::SeqCst) >= stage as u8
     }
 
     pub(crate) fn guard(self: &Arc<Self>, name: String) -> Result<LeaveGuard, LeaveGuardError> {
+        self.add(name, Kind::Plain)
+    }
+
+    pub(crate) fn work_guard(self: &Arc<Self>, name: String) -> Result<WorkGuard, LeaveGuardError> {
+        self.add(name, Kind::Working).map(WorkGuard)
+    }
+
+    fn add(self: &Arc<Self>, name: String, kind: Kind) -> Result<LeaveGuard, LeaveGuardError> {
         let mut guards = lock(&self.guards);
-        if self.is_signalled.load(Ordering::SeqCst) {
+        if self.has_reached(Stage::Begun) {
             return Err(LeaveGuardError);
         }
         guards.next_key += 1;
         let key = guards.next_key;
-        guards.names.insert(key, name);
+        guards.all.insert(key, (name, kind));
         Ok(LeaveGuard { hook: self.clone(), key })
     }
 
-    pub(crate) fn leaving(self: &Arc<Self>) -> Leaving {
-        Leaving { hook: self.clone(), key: None }
+    /// Returns a future that is ready from `stage` on.
+    pub(crate) fn wait_for(self: &Arc<Self>, stage: Stage) -> Leaving {
+        Leaving { hook: self.clone(), stage, key: None }
     }
 
-    pub(crate) fn is_guarded(&self) -> bool {
-        !lock(&self.guards).names.is_empty()
+    /// Returns whether a guard of one of these kinds is held.
+    pub(crate) fn has_any(&self, kinds: &[Kind]) -> bool {
+        lock(&self.guards).all.values().any(|(_, kind)| kinds.contains(kind))
     }
 
-    /// Returns `Ready` once all leave guards are dropped. `registration` must belong to
-    /// [`Self::waiters`].
-    pub(crate) fn poll_unguarded(
-        &self,
-        cx: &mut Context<'_>,
-        registration: &mut Registration<'_>,
-    ) -> Poll<()> {
-        registration.register(cx.waker());
-        if self.is_guarded() { Poll::Pending } else { Poll::Ready(()) }
-    }
-
-    /// Returns the number of leave guards currently held under each name.
-    pub(crate) fn held(&self) -> BTreeMap<String, usize> {
+    /// Returns the names of the guards of these kinds, each with the number of its guards.
+    pub(crate) fn held(&self, kinds: &[Kind]) -> BTreeMap<String, usize> {
         let mut held = BTreeMap::new();
-        for name in lock(&self.guards).names.values() {
+        for (name, _) in lock(&self.guards).all.values().filter(|(_, kind)| kinds.contains(kind)) {
             *held.entry(name.clone()).or_default() += 1;
         }
         held
@@ -94,27 +121,71 @@ impl LeaveGuard {
     /// Waits until a leave has begun or the node has ended, as
     /// [`Node::leaving`](crate::Node::leaving).
     pub fn leaving(&self) -> Leaving {
-        self.hook.leaving()
+        self.hook.wait_for(Stage::Begun)
+    }
+
+    fn name(&self) -> String {
+        lock(&self.hook.guards).all.get(&self.key).map(|(name, _)| name.clone()).unwrap_or_default()
     }
 }
 
 impl Drop for LeaveGuard {
     fn drop(&mut self) {
-        let was_last = {
-            let mut guards = lock(&self.hook.guards);
-            guards.names.remove(&self.key);
-            guards.names.is_empty()
-        };
-        if was_last {
-            self.hook.waiters.wake_all();
-        }
+        lock(&self.hook.guards).all.remove(&self.key);
+        self.hook.waiters.wake_all();
     }
 }
 
 impl fmt::Debug for LeaveGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = lock(&self.hook.guards).names.get(&self.key).cloned().unwrap_or_default();
-        f.debug_tuple("LeaveGuard").field(&name).finish()
+        f.debug_tuple("LeaveGuard").field(&self.name()).finish()
+    }
+}
+
+/// Delays a leave until it is dropped, for at most `drain_timeout`. It does not keep the node
+/// alive. See [`Node::work_guard`](crate::Node::work_guard).
+#[must_use = "a guard delays a leave only while it is held"]
+pub struct WorkGuard(LeaveGuard);
+
+impl WorkGuard {
+    /// Waits until a leave has begun or the node has ended, as
+    /// [`Node::leaving`](crate::Node::leaving).
+    pub fn leaving(&self) -> Leaving {
+        self.0.leaving()
+    }
+
+    /// Waits until the node's handlers have ended, so that the holder can act after them, for
+    /// example to flush what they have written. It can still use the cluster.
+    ///
+    /// Guards act in reverse order of their creation: this also waits until every later work guard
+    /// is dropped, and every earlier one is dropped or waits here too. So take the guard after
+    /// adding the extensions that its holder uses, and do not await two guards in one task.
+    ///
+    /// From the first poll on, this guard no longer delays the announcement of the leave. The wait
+    /// also ends with `drain_timeout`, with an eviction, and with the node.
+    pub async fn drained(&self) {
+        let LeaveGuard { hook, key } = &self.0;
+        lock(&hook.guards).all.entry(*key).and_modify(|(_, kind)| *kind = Kind::Last);
+        hook.waiters.wake_all();
+        hook.wait_for(Stage::HandlersEnded).await;
+        let mut registration = hook.waiters.registration();
+        poll_fn(|cx| {
+            registration.register(cx.waker());
+            let guards = lock(&hook.guards);
+            let has_later = guards.all.range(key + 1..).any(|(_, (_, kind))| *kind != Kind::Plain);
+            if has_later && !hook.has_reached(Stage::Over) {
+                Poll::Pending
+            } else {
+                Poll::Ready(())
+            }
+        })
+        .await;
+    }
+}
+
+impl fmt::Debug for WorkGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("WorkGuard").field(&self.0.name()).finish()
     }
 }
 
@@ -122,7 +193,8 @@ impl fmt::Debug for LeaveGuard {
 #[must_use = "a future does nothing unless it is awaited"]
 pub struct Leaving {
     hook: Arc<LeaveHook>,
-    /// The key of this future's waker in the hook's `listeners`, or `None` before the first poll.
+    stage: Stage,
+    /// The place among the hook's listeners.
     key: Option<u64>,
 }
 
@@ -132,7 +204,7 @@ impl Future for Leaving {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         // Registered before the flag is read, so that the signal is not missed.
         self.key = Some(self.hook.listeners.insert(self.key, cx.waker()));
-        if self.hook.is_signalled.load(Ordering::SeqCst) { Poll::Ready(()) } else { Poll::Pending }
+        if self.hook.has_reached(self.stage) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
@@ -150,7 +222,7 @@ impl fmt::Debug for Leaving {
     }
 }
 
-/// The error for a [`LeaveGuard`] requested after the node has begun to leave or has ended.
+/// The node gives out no guard, because its leave has begun or it has ended.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[error("it is too late for a leave guard: the node is leaving, or has ended")]
@@ -171,6 +243,6 @@ mod tests {
             let guard = hook.guard("lease".into()).expect("no leave has begun");
             assert!(Pin::new(&mut guard.leaving()).poll(cx).is_pending());
         }
-        assert_eq!((hook.listeners.len(), hook.is_guarded()), (0, false));
+        assert_eq!((hook.listeners.len(), hook.has_any(&[Kind::Plain])), (0, false));
     }
 }

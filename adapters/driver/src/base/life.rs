@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use chinwag_core::time::Instant;
 
-use crate::base::leave_hook::LeaveHook;
+use crate::base::leave_hook::{LeaveHook, Stage};
 use crate::base::streak::Streak;
 use crate::base::sync::{Registration, WaitList, lock};
 
@@ -16,7 +16,13 @@ pub(crate) struct Life {
     /// Whether the node has begun a graceful leave.
     is_leaving: AtomicBool,
     /// Whether the node has announced its leave and takes no new calls.
-    is_draining: AtomicBool,
+    is_announced: AtomicBool,
+    /// The leaving node has no work left, and begins no further calls.
+    is_drained: AtomicBool,
+    /// The drained node has finished its own calls, and closes its connections.
+    is_closing: AtomicBool,
+    /// The leaving node finds no member that keeps its view current.
+    is_view_stale: AtomicBool,
     pub(crate) hook: Arc<LeaveHook>,
     is_closed: AtomicBool,
     /// The reason for an abrupt end, set before `is_closed`. It stays unset if the node is shut
@@ -79,8 +85,37 @@ impl Life {
         self.is_leaving.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn is_draining(&self) -> bool {
-        self.is_draining.load(Ordering::SeqCst)
+    pub(crate) fn is_announced(&self) -> bool {
+        self.is_announced.load(Ordering::SeqCst)
+    }
+
+    #[inline]
+    pub(crate) fn is_drained(&self) -> bool {
+        self.is_drained.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_drained(&self) {
+        self.is_drained.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        self.is_closing.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_closing(&self) {
+        if !self.is_closing.swap(true, Ordering::SeqCst) {
+            self.leavers.wake_all();
+        }
+    }
+
+    /// Whether the node leaves and does not learn which members are gone. Its calls and messages
+    /// then wait for no redial, which would hold the leave (`docs/protocol.md` §5.9.5).
+    pub(crate) fn is_view_stale(&self) -> bool {
+        self.is_view_stale.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_view_stale(&self, is_stale: bool) {
+        self.is_view_stale.store(is_stale, Ordering::SeqCst);
     }
 
     /// Marks the node as ended. Returns `false` if it already was.
@@ -117,7 +152,7 @@ impl Life {
     pub(crate) fn begin_leave(&self, drain_until: Instant) -> (Instant, bool) {
         let until = *lock(&self.leave).drain_until.get_or_insert(drain_until);
         let has_begun = !self.is_closed() && !self.is_leaving.swap(true, Ordering::SeqCst);
-        self.hook.signal();
+        self.hook.signal(Stage::Begun);
         (until, has_begun)
     }
 
@@ -125,17 +160,32 @@ impl Life {
     /// ended.
     #[must_use]
     pub(crate) fn begin_drain(&self) -> bool {
-        !self.is_closed() && !self.is_draining.swap(true, Ordering::SeqCst)
+        !self.is_closed() && !self.is_announced.swap(true, Ordering::SeqCst)
     }
 
-    /// Returns `Ready` once the node has announced its leave, or has ended.
-    pub(crate) fn poll_draining(
+    /// Whether enough members have acknowledged the leave, or their time is over.
+    pub(crate) fn is_acknowledged(&self) -> bool {
+        lock(&self.leave).report.is_some()
+    }
+
+    /// Notes that the handlers and work guards have ended.
+    pub(crate) fn finish_work(&self) {
+        self.hook.signal(Stage::Over);
+        self.leavers.wake_all();
+    }
+
+    /// Ready after [`Life::finish_work`], or once the node has ended.
+    pub(crate) fn poll_work_done(
         &self,
         cx: &mut Context<'_>,
         registration: &mut Registration<'_>,
     ) -> Poll<()> {
         registration.register(cx.waker());
-        if self.is_draining() || self.is_closed() { Poll::Ready(()) } else { Poll::Pending }
+        if self.hook.has_reached(Stage::Over) || self.is_closed() {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
     }
 
     /// Returns whether the graceful leave is complete.
@@ -143,32 +193,24 @@ impl Life {
         lock(&self.leave).is_complete
     }
 
-    /// Wakes the futures that wait for a leave, if the node is draining. Call this when a
-    /// connection or other work that delays the leave has finished.
+    /// Notes that a handler, a call or a connection may have ended. If the node leaves, whoever
+    /// waits for that looks again.
+    #[inline]
     pub(crate) fn notice_drain(&self) {
-        if self.is_draining() {
+        if self.is_announced() {
             self.leavers.wake_all();
         }
     }
 
-    /// Stores the result of the leave's announcement for [`Life::poll_left`], and wakes the futures
-    /// that wait for the leave.
+    /// Keeps the report of the leave for [`Life::complete_if`].
     pub(crate) fn complete_leave(&self, report: LeaveReport) {
         lock(&self.leave).report = Some(report);
         self.leavers.wake_all();
     }
 
-    /// Returns the leave's report once it is stored and `is_quiet` (no work is open) returns
-    /// `true`. Returns `None` if the node ends first. `is_quiet` is called with no lock held.
-    pub(crate) fn poll_left(
-        &self,
-        cx: &mut Context<'_>,
-        registration: &mut Registration<'_>,
-        is_quiet: impl FnOnce() -> bool,
-    ) -> Poll<Option<LeaveReport>> {
-        // Register first, so that a change during `is_quiet` is not missed.
-        registration.register(cx.waker());
-        let is_quiet = is_quiet();
+    /// Completes the leave if its connections are quiet. Ready with the report from then on, or
+    /// with `None` when the node has ended before that.
+    pub(crate) fn complete_if(&self, is_quiet: bool) -> Poll<Option<LeaveReport>> {
         let mut leave = lock(&self.leave);
         // Both must hold at once, because notifying members may open new connections.
         leave.is_complete |= is_quiet && leave.report.is_some() && !self.is_closed();

@@ -49,11 +49,16 @@ pub(crate) struct NodeState {
     pub(crate) budget: Arc<rpc::Budget>,
     /// The number of pending handlers of peers' calls, over all connections.
     handlers: AtomicUsize,
+    /// Those of them that are [background streams](crate::StreamHandler::IS_BACKGROUND).
+    background_handlers: AtomicUsize,
     handlers_max: usize,
     /// A random number sent in every hello. Peers use it to find their record of this node's
     /// one-way messages across connections (docs/protocol.md §5.6.4).
     pub(crate) nonce: u64,
-    pub(crate) one_ways: Arc<Unfinished>,
+    /// The one-way messages that this node has yet to handle.
+    pub(crate) one_ways_in: Arc<Unfinished>,
+    /// The one-way messages that this node has yet to deliver to others.
+    pub(crate) one_ways_out: Arc<Unfinished>,
     pub(crate) losses: Losses,
     /// A count of calls that may have completed without waiting (failed calls, and calls to this
     /// node). It makes a loop of such calls yield now and then.
@@ -124,10 +129,12 @@ impl NodeState {
             rpc,
             budget: rpc::Budget::new(held_max),
             nonce: mix(!seed ^ mix(epoch.get())),
-            one_ways: Unfinished::new(life.clone()),
+            one_ways_in: Unfinished::new(life.clone()),
+            one_ways_out: Unfinished::new(life.clone()),
             losses: Losses::default(),
             quick_calls: Streak::default(),
             handlers: AtomicUsize::new(0),
+            background_handlers: AtomicUsize::new(0),
             handlers_max: (held_max / HANDLER_HELD).max(HANDLERS_MIN),
             clock,
             coarse_wall,
@@ -154,12 +161,28 @@ impl NodeState {
         self.handlers.load(Ordering::SeqCst) >= if depth == 0 { max - max / 4 } else { max }
     }
 
-    pub(crate) fn begin_handler(&self) {
+    #[inline]
+    pub(crate) fn begin_handler(&self, is_background: bool) {
         self.handlers.fetch_add(1, Ordering::SeqCst);
+        if is_background {
+            self.background_handlers.fetch_add(1, Ordering::SeqCst);
+        }
     }
 
-    pub(crate) fn end_handler(&self) {
+    #[inline]
+    pub(crate) fn end_handler(&self, is_background: bool) {
+        if is_background {
+            self.background_handlers.fetch_sub(1, Ordering::SeqCst);
+        }
         self.handlers.fetch_sub(1, Ordering::SeqCst);
+        self.life.notice_drain();
+    }
+
+    /// Whether a peer's call or a one-way message is being handled, other than a background stream.
+    pub(crate) fn is_handling(&self) -> bool {
+        // In this order, a background stream that ends meanwhile hides no other handler.
+        let all = self.handlers.load(Ordering::SeqCst);
+        all > self.background_handlers.load(Ordering::SeqCst) || self.one_ways_in.is_busy()
     }
 
     /// Returns the maximum number of pending handlers of one-way messages. They are counted

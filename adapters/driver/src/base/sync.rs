@@ -2,9 +2,11 @@
 //! of waiting futures.
 
 use std::collections::BTreeMap;
+use std::future::{Future, poll_fn};
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::task::Waker;
+use std::task::{Poll, Waker};
 
 /// Locks `mutex` and ignores poisoning. That is safe because every critical section keeps its data
 /// consistent wherever it can panic.
@@ -151,6 +153,16 @@ impl Drop for Registration<'_> {
             self.list.remove(key);
         }
     }
+}
+
+/// Returns the output of the future that is ready first, and drops the other one.
+pub(crate) async fn first_of<T>(one: impl Future<Output = T>, other: impl Future<Output = T>) -> T {
+    let (mut one, mut other) = (pin!(one), pin!(other));
+    poll_fn(|cx| match one.as_mut().poll(cx) {
+        Poll::Pending => other.as_mut().poll(cx),
+        ready => ready,
+    })
+    .await
 }
 
 #[cfg(test)]

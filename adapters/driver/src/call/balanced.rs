@@ -318,9 +318,6 @@ impl<S: Service> Balanced<S> {
     ) -> NodeId {
         let shared = &self.target.shared;
         let (links, runtime) = (&shared.links, &shared.node.runtime);
-        if shared.node.life.is_draining() {
-            return first;
-        }
         let begun = runtime.now().mono;
         let half = deadline.map_or(Duration::MAX, |deadline| deadline.since(begun) / 2);
         let until = begun + BALANCED_DIAL_WAIT.min(half);

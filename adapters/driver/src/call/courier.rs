@@ -155,10 +155,9 @@ impl Courier {
         is_closed.then_some(now.mono).or(redials.then(|| now.mono + DIAL_PAUSE))
     }
 
-    /// Returns whether this node, which is leaving, should dial the peer again. A leaving node no
-    /// longer learns which members are gone. So it stops only when a dial is refused, when the
-    /// outbox has made no progress for `drain_timeout`, or when it has left (`docs/protocol.md`
-    /// §5.9.5).
+    /// Returns whether a leaving node with a stale view should dial the peer again. It does not
+    /// learn which members are gone. So it stops only when a dial is refused, when the outbox has
+    /// made no progress for `drain_timeout`, or when it has left (`docs/protocol.md` §5.9.5).
     fn may_redial(&self, now: Instant) -> bool {
         let node = &self.target.shared.node;
         let until = self.outbox.read(Channel::moved_at) + node.rpc.drain_timeout;

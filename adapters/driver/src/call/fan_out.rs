@@ -113,7 +113,7 @@ impl<S: Service> FanOut<S> {
         S: Handler<M>,
     {
         let life = &self.target.shared.node.life;
-        if life.is_closed() {
+        if life.is_closed() || life.is_drained() {
             life.quick_results.extend().await;
         }
         let mut error = FanOutError { needed, answered: Vec::new(), failures: Vec::new() };

@@ -10,6 +10,7 @@ pub(crate) mod nested;
 mod one_way;
 pub(crate) mod options;
 mod refusal;
+pub(crate) mod route;
 mod sending;
 mod source;
 pub(crate) mod stream_call;

@@ -176,6 +176,7 @@ impl Target {
             self.check_local(&request)?;
             shaped(self.shared.registry.find(name)?, Shape::UNARY)?;
         }
+        self.admit()?;
         let OutboundRequest { headers, body, attachments, .. } = request;
         let (body, attachments) = (body.into(), attachments.into());
         Ok(Post::new(Message { name, headers, body, attachments, deadline }))

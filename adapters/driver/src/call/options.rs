@@ -29,6 +29,7 @@ pub struct CallOptions {
     pub(crate) headers: Headers,
     /// The parent span of the calls' tracing spans.
     pub(crate) trace: Option<TraceContext>,
+    pub(crate) is_urgent: bool,
 }
 
 /// The time limit of a call, counted from its start.
@@ -82,6 +83,14 @@ impl CallOptions {
     #[must_use]
     pub fn traced(self, parent: TraceContext) -> Self {
         Self { trace: Some(parent), ..self }
+    }
+
+    /// Lets calls pass those that wait for room on their connection, by using the room that is
+    /// reserved for deeply nested calls. Use it only for a small call whose handler calls nobody,
+    /// such as a heartbeat: no room is reserved for calls that are nested in it.
+    #[must_use]
+    pub fn urgent(self) -> Self {
+        Self { is_urgent: true, ..self }
     }
 
     /// Returns `new`, but with the earlier of the two deadlines, and with the parent span of `self`

@@ -334,7 +334,8 @@ fn open_remotely<M: Streaming>(
     request: &OutboundRequest,
     deadline: Option<Instant>,
 ) -> Result<Opened, Status> {
-    let port = Arc::<Port>::default();
+    let is_subscription = M::SHAPE.streams_out && !M::SHAPE.streams_in && deadline.is_none();
+    let port = Arc::new(Port::of_call(is_subscription));
     let outstanding = target.shared.board.outstanding(target.peer);
     let now = target.shared.node.runtime.now();
     let chunk_len_max = M::CHUNK_LEN_MAX;

@@ -38,6 +38,10 @@ use crate::stats::counters::Role;
 use crate::stats::interceptor::{CallInfo, Entered};
 use crate::stats::meter::{Measured, Meter};
 
+/// The depth that urgent calls claim. From it on, a call may use all room of its connection
+/// (`docs/protocol.md` §5.12.2).
+const URGENT_DEPTH: u8 = 7;
+
 /// The untyped part of a client: the peer to call, and the options for its calls.
 pub(crate) struct Target {
     pub(crate) shared: SharedRef,
@@ -276,6 +280,7 @@ impl Target {
         streams: Streams<'_>,
         waker: Option<&Waker>,
     ) -> Result<Call, Status> {
+        self.admit()?;
         for _ in 0..CALL_ATTEMPTS_MAX {
             let link = self.link(now)?;
             let begun = link.begin(
@@ -301,6 +306,16 @@ impl Target {
         Err(self.no_connection())
     }
 
+    /// Fails on a node that is drained, unless a handler calls (docs/protocol.md §5.9.5).
+    #[inline(always)]
+    pub(super) fn admit(&self) -> Result<(), Status> {
+        let life = &self.shared.node.life;
+        if life.is_drained() && self.depth_now() == 0 && !life.is_closed() {
+            return Err(Status::unsent(Code::Unavailable, "this node has left"));
+        }
+        Ok(())
+    }
+
     #[inline(always)]
     fn wire_request<'a>(
         &self,
@@ -319,7 +334,7 @@ impl Target {
             attachments: &request.attachments,
             shape,
             chunk_len_max,
-            depth: self.depth_now(),
+            depth: self.depth_now().max(if self.options.is_urgent { URGENT_DEPTH } else { 0 }),
             caller: self.caller,
         }
     }
@@ -341,12 +356,16 @@ impl Target {
             return Err(Status::unsent(Code::Unavailable, self.shared.node.life.why_closed()));
         }
         let members = self.shared.board.members();
-        let Some(member) = members.get(self.peer) else {
+        let member = members.get(self.peer).map(|it| Destination::new(it.addr, Some(self.peer)));
+        // A handler may call back a peer that has left.
+        let is_gone = || members.gone().iter().any(|gone| gone.member.id == self.peer);
+        let caller =
+            || (self.depth_now() > 0 && is_gone()).then(|| self.shared.links.caller(self.peer))?;
+        let Some(to) = member.or_else(caller) else {
             return Err(self.not_a_member(members.members().len()));
         };
-        let to = Destination::new(member.addr, Some(self.peer));
-        if self.shared.node.life.is_draining() && self.shared.links.is_backing_off(now, to) {
-            // A leaving node no longer learns which members are gone. Successive calls that each
+        if self.shared.node.life.is_view_stale() && self.shared.links.is_backing_off(now, to) {
+            // This leaving node does not learn which members are gone. Successive calls that each
             // wait for the next dial would delay its leave.
             let peer = self.peer;
             let why = format!("node {peer} could not be connected to, and this node is leaving");

@@ -269,12 +269,6 @@ impl Link {
             || (is_open && state.machine.queued_len() > 0)
     }
 
-    /// Returns when bytes last came from the peer, or `None` unless this side awaits its `GoAway`.
-    pub(super) fn awaited_peer_heard_at(&self) -> Option<Instant> {
-        let state = self.state.lock();
-        state.machine.awaits_go_away().then(|| state.machine.last_received())
-    }
-
     /// Queues the answer to the peer's call `id`. It is harmless if the caller has given up.
     /// Afterwards, wake the link's task through `bell`, unless this runs in that task.
     #[inline]

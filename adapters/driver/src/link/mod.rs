@@ -13,6 +13,7 @@
 pub(crate) mod call;
 pub(crate) mod gate;
 pub(crate) mod handle;
+mod leaving;
 pub(crate) mod local;
 pub(crate) mod mail;
 pub(crate) mod outbox;

@@ -146,7 +146,9 @@ impl Outbox {
     fn publish(&self, now: Instant, mut state: MutexGuard<'_, State>) -> bool {
         let State { channel, work, settled, called, .. } = &mut *state;
         if work.is_none() && channel.settled() < channel.end() {
-            *work = Some(self.node.one_ways.begin());
+            let NodeState { one_ways_in, one_ways_out, .. } = &*self.node;
+            let is_local = self.node.is_at(self.address.peer);
+            *work = Some(if is_local { one_ways_in } else { one_ways_out }.begin());
         }
         let has_news =
             (channel.settled(), channel.called()) != (*settled, *called) || channel.has_promoted();

@@ -16,7 +16,6 @@ use super::state::State;
 use super::state::ports::Port;
 use crate::base::pipe::{over, too_large};
 use crate::base::sync::lock;
-use crate::message::answer::Response;
 
 /// This node's end of a streaming call over a connection. `link` and `stream` identify the call
 /// where it was first made, even after it has moved to another link.
@@ -113,15 +112,8 @@ impl RemoteEnd {
     pub(crate) fn cancel(&self) {
         let (now, mut wakers) = (self.link.runtime.now(), Vec::new());
         let ((), link) = self.with_state(|state, stream| {
-            if let StreamRef::Call(call) = stream
-                && state.machine.cancel(now, call)
-            {
-                let status =
-                    Status::new(Code::Cancelled, "the caller's stream was dropped unfinished");
-                state.end_stream(now, stream, Some(&status), &mut wakers);
-                let ended = (now.mono, Response::from(status));
-                wakers.extend(state.calls.end(call, ended, Held::NOTHING).ok().flatten());
-            }
+            let status = Status::new(Code::Cancelled, "the caller's stream was dropped unfinished");
+            state.cancel_stream(now, stream, status, &mut wakers);
         });
         wakers.into_iter().for_each(Waker::wake);
         link.bell.ring();

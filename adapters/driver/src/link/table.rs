@@ -259,15 +259,17 @@ impl Links {
                 table.handle_answered(link.id());
             }
             table.handle_moving(now.mono, link.id());
-            // A leaving node no longer learns which peers are gone, so it does not wait for a
-            // dial's backoff.
-            let is_in_time = |to: &_| !life.is_draining() || !table.is_backing_off(now.mono, *to);
+            // A leaving node with a stale view does not learn which peers are gone, so it does not
+            // wait for a dial's backoff.
+            let is_in_time = |to: &_| !life.is_view_stale() || !table.is_backing_off(now.mono, *to);
             table.destination(peer).filter(is_in_time)
         });
         if life.is_closed() {
             return None;
         }
-        self.find(peer).or_else(|| self.find_or_dial(now, to.filter(|_| may_dial)?).ok())
+        let caller = || self.caller(peer).filter(|to| !self.is_backing_off(now, *to));
+        let dial = || self.find_or_dial(now, to.or_else(caller).filter(|_| may_dial)?).ok();
+        self.find(peer).or_else(dial)
     }
 
     /// Dials `to` unless it has a link or is backing off, as [`Table::dial_if_due`] does. Takes no
@@ -372,22 +374,6 @@ impl Links {
         });
         self.counters.dials_failed.add(u64::from(has_failed));
         self.dials.wake_all();
-    }
-
-    /// Starts a graceful close of every established connection, because the node is leaving.
-    pub(crate) fn drain(&self, now: Now) {
-        self.all().iter().for_each(|link| link.drain(now));
-    }
-
-    /// Returns whether any link has an open call or unwritten output. With `awaits_peers`, a link
-    /// that awaits its peer's hello or `GoAway` counts too, since a call may be on its way here.
-    pub(crate) fn is_busy(&self, awaits_peers: bool) -> bool {
-        self.all().iter().any(|link| link.is_busy(awaits_peers))
-    }
-
-    /// Returns when bytes last came from any peer whose `GoAway` is awaited.
-    pub(crate) fn awaited_peers_heard_at(&self) -> Option<Instant> {
-        self.all().iter().filter_map(|link| link.awaited_peer_heard_at()).max()
     }
 
     /// Refuses further connections, and wakes every link's task so that it sees the node's

@@ -391,19 +391,19 @@ fn a_leave_waits_for_the_hello_and_the_go_away_of_a_peer_that_was_dialled() {
     let links = &pair.sides[0].links;
     let to = Destination::new(addr(2), Some(NodeId::new(2)));
     links.find_or_dial(pair.runtime.now(), to).expect("a link");
-    assert!(!links.is_busy(true), "nobody has heard of it");
+    assert!(!links.holds_leave(true), "nobody has heard of it");
     pair.runtime.run();
     links.drain(pair.runtime.now());
-    assert!(links.is_busy(true), "the stream is open, and the peer may have the hello");
-    assert!(!links.is_busy(false), "a peer is waited for so long only");
+    assert!(links.holds_leave(true), "the stream is open, and the peer may have the hello");
+    assert!(!links.holds_leave(false), "a peer is waited for so long only");
     let stream = lock(&pair.runtime.dialed).pop().expect("it was dialled");
     pair.sides[1].links.accept(pair.runtime.now(), Box::new(stream));
     pair.runtime.run();
-    assert!(!links.is_busy(true), "it is open, and nothing is under way");
+    assert!(!links.holds_leave(true), "it is open, and nothing is under way");
     links.drain(pair.runtime.now());
-    assert!(links.is_busy(true), "until the peer has gone away too");
+    assert!(links.holds_leave(true), "until the peer has gone away too");
     pair.runtime.run();
-    assert!(!links.is_busy(true));
+    assert!(!links.holds_leave(true));
     assert_eq!(links.len(), 0);
 }
 

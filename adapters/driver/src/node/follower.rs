@@ -3,33 +3,25 @@
 //! another source (`docs/protocol.md` §5.15).
 
 use std::future::{Future, poll_fn};
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::task::Poll;
-use std::time::Duration;
 
 use chinwag_core::endpoint::{Reach, Table};
-use chinwag_core::guest::View;
+use chinwag_core::guest::{View, is_isolated};
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rng::Rng;
 
 use crate::base::debug_as_display;
 use crate::base::limits::{
-    BACKOFF_MAX, BACKOFF_MIN, FOLLOW_TIMEOUT, LOOKUP_TIMEOUT, SEED_WARNING_MAX, SEED_WARNING_MIN,
+    BACKOFF_MAX, BACKOFF_MIN, FOLLOW_TIMEOUT, SEED_WARNING_MAX, SEED_WARNING_MIN,
 };
-use crate::base::runtime::{Alarm, Runtime};
-use crate::base::sync::lock;
-use crate::call::client::Client;
+use crate::base::runtime::Alarm;
+use crate::base::sync::first_of;
 use crate::call::stream_call::StreamCall;
-use crate::call::target::Target;
+use crate::node::sources::{self, MEMBERS_TRIED_MAX, within};
 use crate::node::start_error::StartError;
-use crate::serve::guests::{Follow, Guests};
+use crate::serve::guests::Follow;
 use crate::serve::shared::Shared;
-
-/// The maximum number of known members that a guest asks in a row for the member list. Then it
-/// tries its seeds, or gives up the attempt.
-const MEMBERS_TRIED_MAX: usize = 3;
 
 /// The updater of a guest's member list, which a member streams to it. It runs inside `connect`
 /// until the first list arrives, and then as a background task.
@@ -37,13 +29,15 @@ pub(super) struct Follower {
     shared: Arc<Shared>,
     view: View,
     rng: Rng,
+    /// Whether the last chunk said that its source is joining or cut off.
+    is_source_isolated: bool,
 }
 
 impl Follower {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         let view = View::new(shared.board.members().local().clone());
         let rng = Rng::new(shared.node.runtime.seed());
-        Self { shared, view, rng }
+        Self { shared, view, rng, is_source_isolated: false }
     }
 
     /// Applies member list updates from `stream`, and switches to another member whenever a stream
@@ -59,10 +53,39 @@ impl Follower {
         loop {
             // Limit the retry rate, in case members end their streams at once.
             let not_before = runtime.now().mono + BACKOFF_MIN;
-            while self.hear(&mut stream).await.is_ok() {}
+            let fit = self.read(&mut stream).await;
             drop(stream);
             Alarm::new(&*runtime).sleep(not_before).await;
-            stream = self.begin_again().await;
+            if fit.is_some() {
+                self.view.lose_source();
+            }
+            stream = match self.follow_any(fit.as_slice(), &mut Vec::new()).await {
+                Some(stream) => stream,
+                None => self.begin_again().await,
+            };
+        }
+    }
+
+    /// Reads the source's stream to its end. While the source is joining or cut off, it also looks
+    /// for a member that is neither, and returns as soon as it has one (`docs/protocol.md`
+    /// §5.15.6).
+    async fn read(&mut self, stream: &mut StreamCall<Follow>) -> Option<NodeId> {
+        let shared = self.shared.clone();
+        loop {
+            while !self.is_source_isolated {
+                self.hear(stream).await.ok()?;
+            }
+            let (source, rng) = (self.view.source(), Rng::new(self.rng.next_u64()));
+            let search = async { Ok(Some(sources::find_fit(&shared, source, rng).await)) };
+            let listen = async {
+                while self.is_source_isolated {
+                    self.hear(stream).await?;
+                }
+                Ok::<_, String>(None)
+            };
+            if let Some(fit) = first_of(listen, search).await.ok()? {
+                return Some(fit);
+            }
         }
     }
 
@@ -98,7 +121,7 @@ impl Follower {
         self.view.lose_source();
         self.shared.links.table(Table::forget_runs);
         let mut members: Vec<NodeId> = self.shared.board.topology().iter().collect();
-        self.turn(&mut members);
+        sources::rotate(&mut self.rng, &mut members);
         // Try the previous source last: it has just failed, although it may be back.
         members.sort_by_key(|member| Some(*member) == lost);
         // Try the seeds before unreachable members: behind a load balancer, only the seeds work.
@@ -107,23 +130,17 @@ impl Follower {
         if let Some(stream) = self.follow_any(&hopeful, &mut tried).await {
             return Ok(stream);
         }
-        let mut seeds: Vec<_> = lock(&self.shared.node.seeds).iter().cloned().collect();
-        self.turn(&mut seeds);
-        for (seed, source) in seeds {
-            let addrs = async {
-                source.addresses(&*runtime, &seed).await.map_err(|error| error.to_string())
-            };
-            let mut addrs = match within(&*runtime, LOOKUP_TIMEOUT, addrs).await {
+        for (seed, source) in sources::seeds(&self.shared, &mut self.rng) {
+            let addrs = match sources::look_up(&*runtime, (&seed, &source), &mut self.rng).await {
                 Ok(addrs) => addrs,
                 Err(why) => {
                     tried.push((seed, why));
                     continue;
                 }
             };
-            self.turn(&mut addrs);
             for addr in addrs {
                 let follow = async {
-                    let member = self.meet(addr).await?;
+                    let member = sources::meet(&self.shared, addr).await?;
                     self.follow(member).await
                 };
                 match within(&*runtime, FOLLOW_TIMEOUT, follow).await {
@@ -160,40 +177,10 @@ impl Follower {
         None
     }
 
-    /// Rotates `places` by a random offset, so that guests spread over the members and seeds.
-    fn turn<T>(&mut self, places: &mut [T]) {
-        if !places.is_empty() {
-            places.rotate_left(self.rng.index(places.len()));
-        }
-    }
-
-    /// Connects to `addr`, and returns the id of the member there, or the reason why the dial
-    /// failed.
-    async fn meet(&self, addr: SocketAddr) -> Result<NodeId, String> {
-        let Shared { node, links, .. } = &*self.shared;
-        let to = Destination::new(addr, None);
-        let link = links.find_or_dial(node.runtime.now(), to);
-        let link = link.map_err(|error| format!("there is no connection: {error:?}"))?;
-        poll_fn(|cx| {
-            node.inbox.bell.begin(cx.waker());
-            let member = link.peer().map(|peer| peer.id);
-            if let Some(member) = member.filter(|member| links.find(*member).is_some()) {
-                return Poll::Ready(Ok(member));
-            }
-            let mut failures = node.inbox.take().dial_failures.into_iter();
-            let failure = failures.find(|failure| failure.addr == addr);
-            failure.map_or(Poll::Pending, |failure| Poll::Ready(Err(failure.why)))
-        })
-        .await
-    }
-
     /// Opens a stream of the member list from `member`, and returns it once the full list has
     /// arrived.
     async fn follow(&mut self, member: NodeId) -> Result<StreamCall<Follow>, String> {
-        let target = Target::new(self.shared.clone(), member, self.shared.next_caller());
-        let client = Client::<Guests>::new(target).without_timeout();
-        let stream = client.open_with::<Follow>(&Vec::new().into(), &[]).await;
-        let mut stream = stream.map_err(|status| status.to_string())?;
+        let mut stream = sources::open(&self.shared, member).await?;
         while self.view.source().is_none() {
             self.hear(&mut stream).await?;
         }
@@ -204,34 +191,15 @@ impl Follower {
     /// Reads one chunk of member list updates from `stream`, applies it, and publishes the changes.
     /// Fails if the stream has ended or failed, or the chunk is malformed.
     async fn hear(&mut self, stream: &mut StreamCall<Follow>) -> Result<(), String> {
-        let chunk = stream.next().await.ok_or("its stream has ended")?;
-        let chunk = chunk.map_err(|status| status.to_string())?;
+        let chunk = sources::next_chunk(stream).await?;
+        self.is_source_isolated = is_isolated(&chunk);
         let now = self.shared.node.runtime.now();
         let events = self.view.handle_chunk_at(now, &chunk).map_err(|error| error.to_string())?;
-        for event in &events {
-            self.shared
-                .node
-                .security
-                .iter()
-                .for_each(|it| it.with_seal(|it| it.handle_event(event)));
-            self.shared.links.table(|table| table.handle_event(event));
-        }
         if !events.is_empty() {
-            self.shared.publish(Some(self.view.snapshot()), &events);
+            self.shared.publish_followed(self.view.snapshot(), &events);
         }
         Ok(())
     }
-}
-
-/// Returns the result of `future`, or an error text if it takes longer than `time`.
-async fn within<T>(
-    runtime: &dyn Runtime,
-    time: Duration,
-    future: impl Future<Output = Result<T, String>>,
-) -> Result<T, String> {
-    let until = runtime.now().mono + time;
-    let done = Alarm::new(runtime).race(until, future).await;
-    done.unwrap_or_else(|| Err(format!("no answer in {time:?}")))
 }
 
 /// The reason why a guest did not connect. No connection or task of the guest remains.
@@ -260,13 +228,17 @@ fn attempts(tried: &[(String, String)]) -> String {
 #[cfg(test)]
 mod tests {
     use std::io;
+    use std::net::SocketAddr;
     use std::pin::pin;
     use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::time::Duration;
 
     use super::*;
     use crate::base::runtime::fake::FakeRuntime;
     use crate::base::seeds::Source;
+    use crate::base::sync::lock;
     use crate::node::handle::Node;
+    use crate::serve::guests::Guests;
 
     /// Without the pause, the guest would keep a CPU core and its seeds' name server busy.
     #[test]

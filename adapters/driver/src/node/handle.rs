@@ -278,6 +278,7 @@ impl Node {
         Stats {
             view,
             health,
+            conditions: shared.conditions.read(),
             one_ways_lost,
             extensions: shared.extension_metrics.read(),
             ..counters.read(&membership, shared.links.len(), methods, security)

@@ -3,12 +3,12 @@
 use chinwag_core::membership::Snapshot;
 use chinwag_core::rpc::Distrust;
 
-use crate::base::sync::lock;
 use crate::node::handle::Node;
 use crate::stats::health::Health;
 
 impl Node {
     /// Returns whether the node is live and ready, and if not, why. It is cheap, and sends nothing.
+    /// [`Node::readiness`] also says whether the extensions can serve.
     ///
     /// ```
     /// # fn example(node: chinwag::Node) -> (u16, String) {
@@ -33,11 +33,13 @@ impl Node {
             Health::CertificateRevoked
         } else if distrust == Some(Distrust::Expired) {
             Health::CertificateExpired
+        } else if self.shared().conditions.has_failed() {
+            Health::Failed
         } else if is_cut_off {
             Health::CutOff
         } else if !view.local().state.is_live() {
             Health::Quarantined
-        } else if view.members().is_empty() && self.awaits_seeds() {
+        } else if self.shared().is_joining() {
             Health::Joining
         } else {
             Health::Ready
@@ -57,18 +59,5 @@ impl Node {
         let shared = self.shared();
         shared.node.security.as_ref().is_some_and(|security| security.is_refused_as_revoked())
             && !view.members().iter().any(|member| shared.links.is_connected(member.id))
-    }
-
-    /// Returns whether the node has not joined yet, and has a seed that may be another node: one
-    /// that is unresolved, or has an address other than this node's. The member file (saved
-    /// addresses of earlier members) does not count as a seed here.
-    fn awaits_seeds(&self) -> bool {
-        let own = [self.advertised_addr(), self.local_addr()];
-        let seeds = lock(&self.shared().node.seeds);
-        let names = seeds.iter().map(|(name, _)| name);
-        let given = names.filter(|&name| Some(name) != seeds.member_file.as_ref());
-        let mut addrs = given.map(|name| seeds.addrs(name));
-        !seeds.has_joined
-            && addrs.any(|addrs| addrs.is_empty() || addrs.iter().any(|addr| !own.contains(addr)))
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod builder;
 pub(crate) mod clock;
 pub(crate) mod connections;
 mod dial;
+mod drain;
 pub(crate) mod extension;
 mod failure;
 mod find;
@@ -13,16 +14,19 @@ pub(crate) mod handle;
 mod health;
 pub(crate) mod identity;
 pub(crate) mod leave;
+mod leaver_view;
 mod member_file;
 pub(crate) mod membership;
 pub mod on;
 mod own_address;
+pub(crate) mod readiness;
 #[cfg(feature = "metrics")]
 mod record;
 mod report;
 #[cfg(feature = "secure")]
 pub(crate) mod security;
 mod seeds;
+mod sources;
 mod stall;
 mod start;
 pub(crate) mod start_error;

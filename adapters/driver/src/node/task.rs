@@ -29,7 +29,7 @@ use crate::base::warned::Warned;
 use crate::node::report::report;
 use crate::node::seeds::{self, Seeds};
 use crate::node::stall::{CatchUp, Stall};
-use crate::node::{dial, leave};
+use crate::node::{dial, drain};
 use crate::serve::shared::{Endpoint, EndsWithRuntime, Shared};
 
 /// A node's TCP listener and UDP socket, and the address that both are bound to.
@@ -99,6 +99,8 @@ impl NodeTask {
         for _ in 0..ACCEPTS_PER_TURN_MAX {
             match self.sockets.listener.poll_accept(cx) {
                 Poll::Pending => return false,
+                // Dropping the stream closes it, before this node's hello invites any call.
+                Poll::Ready(Ok(_)) if self.shared.node.life.is_closing() => {}
                 Poll::Ready(Ok(stream)) => self.shared.links.accept(now, stream),
                 Poll::Ready(Err(error)) => {
                     if let Some(repeats) = self.warned.admit(now.mono, &error.to_string()) {
@@ -300,7 +302,10 @@ impl NodeTask {
             let mut endpoint = endpoint(&self.shared);
             self.events.extend(std::iter::from_fn(|| endpoint.poll_event()));
             let membership = endpoint.membership();
-            (membership.version() != self.published).then(|| membership.snapshot())
+            // Once the leave is acknowledged, the view comes from another member.
+            let is_new =
+                membership.version() != self.published && !self.shared.node.life.is_acknowledged();
+            is_new.then(|| membership.snapshot())
         };
         if self.events.is_empty() && snapshot.is_none() {
             return false;
@@ -328,7 +333,7 @@ impl NodeTask {
             report(self.shared.node.id, &self.shared.node.cluster, event);
         }
         match event {
-            Event::Evicted => leave::begin_evicted(&self.shared),
+            Event::Evicted => drain::begin_evicted(&self.shared),
             Event::LeaveCompleted { acked, needed } => {
                 self.shared.node.life.complete_leave(LeaveReport::new(*acked, *needed));
             }

@@ -5,15 +5,16 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use bytes::Bytes;
-use chinwag_core::guest::{CHUNK_MEMBERS_MAX, changes, whole_at};
+use chinwag_core::guest::{CHUNK_MEMBERS_MAX, changes, mark_isolated, whole_at};
 use chinwag_core::membership::{Event, Member, State};
 use chinwag_core::rpc::Status;
 
-use crate::base::watch::{Board, Watch};
+use crate::base::watch::Watch;
 use crate::link::stream_halves::{Incoming, Outgoing};
 use crate::message::method::{Method, Never, Raw, Streaming};
 use crate::serve::context::Context;
 use crate::serve::service::{Methods, Service, StreamHandler};
+use crate::serve::shared::Shared;
 
 /// The built-in service that sends the member list and its changes to guests (non-member clients).
 pub(crate) struct Guests;
@@ -42,6 +43,8 @@ impl Service for Guests {
 }
 
 impl StreamHandler<Follow> for Guests {
+    const IS_BACKGROUND: bool = true;
+
     /// Streams the member list and its changes until the guest cancels or this node has left.
     async fn handle(
         &self,
@@ -50,19 +53,18 @@ impl StreamHandler<Follow> for Guests {
         _: Incoming<Never>,
         mut outgoing: Outgoing<Raw>,
     ) -> Result<Raw, Status> {
-        let board = &cx.shared().board;
         loop {
-            let mut feed = GuestFeed::new(board);
+            let mut feed = GuestFeed::new(cx.shared());
             for chunk in whole_at(feed.watch.members(), cx.shared().node.runtime.now()) {
-                outgoing.send(&chunk.into()).await?;
+                outgoing.send(&feed.marked(chunk)).await?;
             }
             if feed.local.state == State::Left {
                 // The `LeaveCompleted` event may be among the lost events, so do not wait for it.
                 return Ok(Vec::new().into());
             }
             while let Some(changed) = feed.next().await {
-                if !changed.is_empty() {
-                    outgoing.send(&changes(&changed).into()).await?;
+                if !changed.is_empty() || !feed.has_left {
+                    outgoing.send(&feed.marked(changes(&changed))).await?;
                 }
                 if feed.has_left {
                     return Ok(Vec::new().into());
@@ -75,23 +77,33 @@ impl StreamHandler<Follow> for Guests {
 
 /// The source of the membership changes to send to one guest (non-member client).
 struct GuestFeed<'a> {
-    board: &'a Board,
+    shared: &'a Shared,
     watch: Watch,
     local: Member,
+    /// Whether this node is joining or cut off.
+    is_isolated: bool,
     /// Whether this node's leave is complete. The other members then know of it, so the next member
     /// that the guest follows does not list this node as alive.
     has_left: bool,
 }
 
 impl<'a> GuestFeed<'a> {
-    fn new(board: &'a Board) -> Self {
-        let watch = board.watch();
+    fn new(shared: &'a Shared) -> Self {
+        let watch = shared.board.watch();
         let local = watch.members().local().clone();
-        Self { board, watch, local, has_left: false }
+        Self { shared, watch, local, is_isolated: is_isolated(shared), has_left: false }
+    }
+
+    fn marked(&self, mut chunk: Vec<u8>) -> Raw {
+        if self.is_isolated {
+            mark_isolated(&mut chunk);
+        }
+        chunk.into()
     }
 
     /// Waits for changes, and returns the current records of the changed members. Returns `None` if
-    /// events were lost. The list is empty only if this node has left.
+    /// events were lost. The list is empty only if this node has left, or if its isolation has
+    /// begun or ended.
     async fn next(&mut self) -> Option<Vec<Member>> {
         let mut changed = Vec::new();
         poll_fn(|cx| {
@@ -106,14 +118,20 @@ impl<'a> GuestFeed<'a> {
             }
             // No event reports a change of this node itself, so compare its record. The watch wakes
             // this task for every new view.
-            let members = self.board.members();
+            let members = self.shared.board.members();
             if *members.local() != self.local {
                 self.local = members.local().clone();
                 changed.push(self.local.clone());
             }
-            if changed.is_empty() && !self.has_left { Poll::Pending } else { Poll::Ready(Some(())) }
+            let was_isolated = std::mem::replace(&mut self.is_isolated, is_isolated(self.shared));
+            let has_news = !changed.is_empty() || self.has_left || was_isolated != self.is_isolated;
+            if has_news { Poll::Ready(Some(())) } else { Poll::Pending }
         })
         .await
         .map(|()| changed)
     }
+}
+
+fn is_isolated(shared: &Shared) -> bool {
+    shared.is_joining() || shared.is_cut_off()
 }

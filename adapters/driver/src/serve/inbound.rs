@@ -185,7 +185,7 @@ impl InboundCalls {
     /// node is leaving, or runs too many handlers for the nesting `depth`. `None` admits the call.
     #[inline]
     fn refusal(&self, depth: u8) -> Option<(Code, &'static str)> {
-        if self.shared.node.life.is_draining() {
+        if self.shared.node.life.is_announced() && !self.is_call_back(depth) {
             Some((Code::Unavailable, LEAVING))
         } else if self.shared.node.are_handlers_full(depth) {
             let why = "the called node handles as many calls at once as it may (`held_max`)";
@@ -193,6 +193,14 @@ impl InboundCalls {
         } else {
             None
         }
+    }
+
+    /// Whether a call may come from a handler that serves this node (docs/protocol.md §5.9.5).
+    #[cold]
+    fn is_call_back(&self, depth: u8) -> bool {
+        let is_served =
+            |caller: Caller| !caller.is_guest && self.shared.links.is_calling(caller.id);
+        depth > 0 && self.caller.is_some_and(is_served)
     }
 
     #[cold]

@@ -47,7 +47,7 @@ impl MailboxTask {
             counts: Counts::default(),
             report_at: Instant::ZERO,
             has_emptied: false,
-            _work: shared.node.one_ways.begin(),
+            _work: shared.node.one_ways_in.begin(),
         };
         OwnedTask::spawn(&shared.node, Box::pin(task.run()));
     }

@@ -269,7 +269,7 @@ pub(super) fn start(
         return ended(&about.meter, &response.result);
     }
     shared.links.counters.handlers_spawned.add(1);
-    let work = shared.node.one_ways.begin();
+    let work = shared.node.one_ways_in.begin();
     let running = handlers.add((about.service, about.method), len, permit, work);
     let meter = about.meter.clone();
     let handled = async move {

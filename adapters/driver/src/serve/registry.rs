@@ -64,6 +64,8 @@ pub(crate) struct About {
     pub(crate) pace: Pace,
     /// Whether one-way messages are handled one at a time ([`Handler::IS_SERIAL`]).
     pub(crate) is_serial: bool,
+    /// As [`StreamHandler::IS_BACKGROUND`].
+    pub(crate) is_background: bool,
     /// Whether the request's bytes are validated before the handler runs. The time for that grows
     /// with their length.
     pub(crate) is_validated: bool,
@@ -114,6 +116,7 @@ impl<S: Service> Enrolment<S> {
                     meter,
                     pace: Pace::new(<S as Handler<M>>::IS_LONG),
                     is_serial: <S as Handler<M>>::IS_SERIAL,
+                    is_background: false,
                     is_validated: M::Request::IS_VALIDATED,
                 };
                 Arc::new(Offered::<S, M> { service, about, method: PhantomData })
@@ -139,6 +142,7 @@ impl<S: Service> Enrolment<S> {
                     meter,
                     pace: Pace::new(<S as StreamHandler<M>>::IS_LONG),
                     is_serial: false,
+                    is_background: <S as StreamHandler<M>>::IS_BACKGROUND,
                     is_validated: M::Request::IS_VALIDATED,
                 };
                 Arc::new(Streamed::<S, M> { service, about, method: PhantomData })

@@ -137,6 +137,11 @@ pub trait StreamHandler<M: Streaming>: Service {
     /// Whether the handler may compute for long before it first awaits. See [`Handler::IS_LONG`].
     const IS_LONG: bool = false;
 
+    /// Whether the stream carries what other handlers produce, and so must outlast them in a leave.
+    /// [`WorkGuard::drained`](crate::WorkGuard::drained) does not wait for it. The leave itself
+    /// does, so end the stream once `drained` has returned.
+    const IS_BACKGROUND: bool = false;
+
     /// Answers `request`.
     fn handle(
         &self,

@@ -3,7 +3,6 @@
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -12,18 +11,20 @@ use chinwag_core::membership::{Certified, Event, Membership, Snapshot};
 use chinwag_core::seal::Seal;
 use chinwag_core::select::NodeSelector;
 
-use crate::base::life::{Ending, LeaveReport};
+use crate::base::leave_hook::Stage;
+use crate::base::life::Ending;
 use crate::base::retries::RetryBudget;
 use crate::base::secure::{Cipher, Security};
 use crate::base::sharded::{Apart, Numbers, Sharded};
 use crate::base::state::{NodeParts, NodeState};
-use crate::base::sync::{Registration, lock};
+use crate::base::sync::lock;
 use crate::base::watch::Board;
 use crate::link::table::{Links, SharedTable};
 use crate::link::task::LinkTask;
 use crate::serve::guests::Guests;
 use crate::serve::mailbox::Mailboxes;
 use crate::serve::registry::Registry;
+use crate::stats::condition::Conditions;
 use crate::stats::counters::Role;
 use crate::stats::extension::ExtensionMetrics;
 use crate::stats::interceptor::{Chain, Interceptor};
@@ -64,6 +65,7 @@ pub(crate) struct Shared {
     /// The per-method counters of the calls that this node makes.
     pub(crate) meters: Meters,
     pub(crate) extension_metrics: ExtensionMetrics,
+    pub(crate) conditions: Arc<Conditions>,
     /// Interceptors and spans of the calls made here.
     pub(crate) outbound: Chain,
     /// Interceptors and spans of the calls handled here.
@@ -164,6 +166,7 @@ impl Shared {
                 mailboxes: Mailboxes::new(&node, node.nonce),
                 meters: Meters::default(),
                 extension_metrics: ExtensionMetrics::default(),
+                conditions: Arc::default(),
                 outbound,
                 inbound,
                 call_timeout,
@@ -248,7 +251,7 @@ impl Shared {
         self.board.close();
         self.node.life.leavers.wake_all();
         self.node.life.owned.wake_all();
-        self.node.life.hook.signal();
+        self.node.life.hook.signal(Stage::Over);
         // The next two steps run user code, which may panic, so they come after all wake-ups.
         self.registry.close();
         if !std::thread::panicking() {
@@ -274,35 +277,43 @@ impl Shared {
 
     /// Starts leaving the cluster: announces the leave to the members, and starts a graceful close
     /// of every connection. Later calls do nothing.
-    pub(crate) fn drain(&self) {
+    pub(crate) fn announce_leave(&self) {
         if self.node.life.begin_drain() {
             let now = self.node.runtime.now();
             self.membership(|membership| membership.leave(now));
             self.node.inbox.bell.ring();
             self.links.drain(now);
+            self.node.life.hook.signal(Stage::Announced);
             self.node.life.leavers.wake_all();
         }
     }
 
-    /// Polls for the end of a leave. Returns its report once no call or one-way message is in
-    /// flight, or `is_time_up`. Returns `None` if the node has shut down first. With
-    /// `awaits_peers`, it also waits for the peers' hellos and `GoAway` frames.
-    pub(crate) fn poll_left(
-        &self,
-        cx: &mut Context<'_>,
-        registration: &mut Registration<'_>,
-        is_time_up: bool,
-        awaits_peers: bool,
-    ) -> Poll<Option<LeaveReport>> {
-        // Connections opened since the leave began are still open, for gossip and the calls of this
-        // node's handlers. Drain them too once no work is left.
-        let has_drained = || {
-            let is_quiet = !self.links.is_busy(awaits_peers) && !self.node.one_ways.is_busy();
-            if is_quiet {
-                self.links.drain(self.node.runtime.now());
-            }
-            is_quiet && !self.links.is_busy(awaits_peers) && !self.node.one_ways.is_busy()
-        };
-        self.node.life.poll_left(cx, registration, || is_time_up || has_drained())
+    /// Publishes a view that comes from another member, with the events that led to it.
+    pub(crate) fn publish_followed(&self, snapshot: Snapshot, events: &[Event]) {
+        for event in events {
+            self.node.security.iter().for_each(|it| it.with_seal(|it| it.handle_event(event)));
+            self.links.table(|table| table.handle_event(event));
+        }
+        self.publish(Some(snapshot), events);
+    }
+
+    /// Whether no member answers this node.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.membership(|it| it.is_cut_off()) == Some(true)
+    }
+
+    /// Whether the node has yet to find anybody through a seed that may be another node. One that
+    /// has no address yet may be.
+    pub(crate) fn is_joining(&self) -> bool {
+        if !self.board.members().members().is_empty() {
+            return false;
+        }
+        let own = [self.node.addr(), self.node.bound];
+        let seeds = lock(&self.node.seeds);
+        let names = seeds.iter().map(|(name, _)| name);
+        let given = names.filter(|&name| Some(name) != seeds.member_file.as_ref());
+        let mut addrs = given.map(|name| seeds.addrs(name));
+        !seeds.has_joined
+            && addrs.any(|addrs| addrs.is_empty() || addrs.iter().any(|addr| !own.contains(addr)))
     }
 }

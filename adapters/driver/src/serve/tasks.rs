@@ -116,7 +116,7 @@ impl Tasks {
         if !begun.is_polled {
             self.waker();
         }
-        self.home.shared.node.begin_handler();
+        self.home.shared.node.begin_handler(begun.endpoint.about().is_background);
         let seat = match self.spares.pop() {
             Some(idle) => idle.give(begun).unwrap_or_else(|begun| self.spawn(begun)),
             None => self.spawn(begun),
@@ -256,7 +256,7 @@ impl Home {
     /// queue of handlers that wait to start.
     #[inline]
     fn release(&self, begun: &Begun) {
-        self.shared.node.end_handler();
+        self.shared.node.end_handler(begun.endpoint.about().is_background);
         self.link.gate.leave(&begun.entrant);
     }
 }

@@ -7,6 +7,7 @@ use chinwag_core::rpc::Code;
 use chinwag_core::seal;
 
 use crate::base::secure::Security;
+use crate::stats::condition::ConditionStatus;
 use crate::stats::extension::ExtensionMetric;
 use crate::stats::health::Health;
 use crate::stats::latency::Latency;
@@ -21,6 +22,8 @@ pub struct Stats {
     pub view: ViewStats,
     /// Whether the node is live and ready.
     pub health: Health,
+    /// The conditions of the node's readiness, in the order of their names.
+    pub conditions: Vec<ConditionStatus>,
     /// The counters of the membership state machine.
     pub membership: membership::Stats,
     /// The current inbound and outbound connections, including those still being set up.
@@ -190,6 +193,7 @@ impl Counters {
         Stats {
             view: ViewStats::default(),
             health: Health::default(),
+            conditions: Vec::new(),
             membership: *membership,
             connections,
             dialed: self.dialed.get(),

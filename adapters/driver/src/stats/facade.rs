@@ -62,6 +62,12 @@ impl Facade {
                         }
                     }
                 }
+                Source::Conditions => {
+                    for condition in &stats.conditions {
+                        let name = Label::new("condition", condition.name.clone());
+                        self.set(named, condition.is_ready().into(), vec![self.node.clone(), name]);
+                    }
+                }
                 Source::Durations => {
                     stats.methods.iter().for_each(|of| self.record_durations(metric, of));
                 }

@@ -31,6 +31,9 @@ pub enum Health {
     Evicted,
     /// The node has shut down, or its task has panicked.
     Ended,
+    /// A [condition](crate::Node::condition) has failed, as when a replica's storage is broken.
+    /// [`Node::readiness`](crate::Node::readiness) names it.
+    Failed,
 }
 
 impl Health {
@@ -56,6 +59,7 @@ impl fmt::Display for Health {
             Self::CertificateRevoked => "certificate revoked: replace it, and reload the files",
             Self::Leaving => "leaving: this node takes no new calls",
             Self::Evicted => "evicted: restart the process to join again",
+            Self::Failed => "failed: a part of this node does not work; its readiness names it",
             Self::Ended => "ended: this node has shut down",
         })
     }

@@ -66,6 +66,8 @@ pub(crate) enum Source {
     /// One count of failed calls for each method, role and error code.
     Errors,
     Durations,
+    /// One value for each condition of the readiness.
+    Conditions,
 }
 
 macro_rules! metrics {
@@ -109,6 +111,8 @@ metrics! {
     CUT_OFF: Gauge "chinwag_cut_off" Count = Node(|s| (s.health == Health::CutOff).into());
     /// 1 if this node was put out of the cluster, else 0.
     EVICTED: Gauge "chinwag_evicted" Count = Node(|s| (s.health == Health::Evicted).into());
+    /// 1 if this condition of the node's readiness is met, else 0.
+    CONDITION_READY: Gauge "chinwag_condition_ready" Count = Conditions;
     // Membership.
     /// Datagrams sent.
     DATAGRAMS_OUT: Counter "chinwag_datagrams_out_total" Count

@@ -1,5 +1,6 @@
 //! A node's observability: counters, meters, latencies, traces and interceptors.
 
+pub(crate) mod condition;
 pub(crate) mod counters;
 pub(crate) mod extension;
 #[cfg(feature = "metrics")]

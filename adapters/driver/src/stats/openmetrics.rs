@@ -92,6 +92,12 @@ impl Metric {
                     }
                 }
             }
+            Source::Conditions => {
+                for condition in &stats.conditions {
+                    let (label, value) = (Escaped(&condition.name), u8::from(condition.is_ready()));
+                    writeln!(out, "{name}{{condition=\"{label}\"}} {value}")?;
+                }
+            }
             Source::Durations => {
                 for method in &stats.methods {
                     write_buckets(name, method, out)?;

@@ -72,6 +72,16 @@ impl Holder {
         leases.filter(|it| it.ticket == ticket).for_each(|it| it.phase = Phase::Passing);
     }
 
+    /// Gives an ending lease [`Term::ending_max`] from now, unless it has lapsed.
+    pub fn extend(&mut self, now: Instant, ticket: Ticket) {
+        let leases = self.slots[ticket.slot as usize].leases.iter_mut();
+        for lease in leases.filter(|it| it.ticket == ticket && now < it.until) {
+            if let Phase::Ending(at) = &mut lease.phase {
+                *at = now + self.common.term.ending_max();
+            }
+        }
+    }
+
     /// Removes a lease, and queues its release for all voters. Does nothing if it is already
     /// removed.
     pub fn release(&mut self, now: Instant, ticket: Ticket) {

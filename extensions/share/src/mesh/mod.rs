@@ -50,8 +50,12 @@ pub(crate) struct Mesh<P: Protocol> {
 pub(crate) struct State<P: Protocol> {
     pub(crate) sessions: Sessions<P>,
     pub(crate) feeds: Feeds<P>,
-    /// Whether the node has left or ended.
+    /// Whether a leave has begun, so that no stream moves to another connection any more.
+    is_leaving: bool,
+    /// Whether the node has left or ended. It reads no streams then.
     pub(crate) is_closed: bool,
+    /// Whether the source takes nothing more, and ends its streams after their last chunks.
+    pub(crate) is_finished: bool,
 }
 
 impl<P: Protocol> Mesh<P> {
@@ -64,11 +68,12 @@ impl<P: Protocol> Mesh<P> {
         broken: Counter,
     ) -> Result<Arc<Self>, InitError> {
         let (sessions, feeds) = (Sessions::new(source), Feeds::new(sink, broken));
+        let (is_leaving, is_closed, is_finished) = Default::default();
         let mesh = Arc::new(Self {
             node: node.downgrade(),
             runtime: node.runtime(),
             started_at: node.now().mono,
-            state: Mutex::new(State { sessions, feeds, is_closed: false }),
+            state: Mutex::new(State { sessions, feeds, is_leaving, is_closed, is_finished }),
             progress: Notify::new(),
         });
         // Watch before announcing: if the announcement succeeds, the node has not left yet, so the
@@ -82,7 +87,9 @@ impl<P: Protocol> Mesh<P> {
             node.remove_service::<Server<P>>();
             return Err(error.into());
         }
-        node.spawn(roster::follow_view(mesh.clone(), watch));
+        // A leave that has begun gives out no guard. The source then ends with the readers.
+        let guard = P::READS_LEAVERS.then(|| node.work_guard(P::NAME).ok()).flatten();
+        node.spawn(roster::follow_view(mesh.clone(), watch, guard));
         Ok(mesh)
     }
 

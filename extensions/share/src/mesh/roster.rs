@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::cluster::State;
-use chinwag::{Event, Member, Watch};
+use chinwag::{Event, Member, Watch, WorkGuard};
+use futures_lite::future::zip;
 
 use super::protocol::Protocol;
 use super::{Mesh, reader};
@@ -14,16 +15,31 @@ use super::{Mesh, reader};
 /// read the last chunks.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The time for which a leave waits for readers that move their streams to another connection.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Returns the task that starts and stops stream readers as members come and go. Dropping the task,
 /// even if it was never polled, ends all of the extension's streams.
+/// With a `guard`, the source works until the node's handlers have ended.
 pub(super) fn follow_view<P: Protocol>(
     mesh: Arc<Mesh<P>>,
     watch: Watch,
+    guard: Option<WorkGuard>,
 ) -> impl Future<Output = ()> {
     let roster = Roster(mesh);
     async move {
-        roster.follow(watch).await;
-        roster.close();
+        let read = async {
+            roster.follow(watch).await;
+            roster.close();
+        };
+        let serve = async {
+            let Some(guard) = guard else { return };
+            guard.leaving().await;
+            _ = roster.0.runtime.timeout(MOVE_TIMEOUT, roster.settle_streams()).await;
+            guard.drained().await;
+        };
+        zip(read, serve).await;
+        roster.finish();
         roster.0.runtime.sleep(DRAIN_TIMEOUT).await;
     }
 }
@@ -61,14 +77,33 @@ impl<P: Protocol> Roster<P> {
         }
     }
 
-    /// Marks the extension as closed, and cancels all incoming streams. Each outgoing stream sends
-    /// its queued data, and then ends with `Ending::Finished`.
+    /// Waits until no stream is between two connections. After the announcement of the leave, its
+    /// reader could not open the next one.
+    async fn settle_streams(&self) {
+        self.0.with(|state, _| state.is_leaving = true);
+        loop {
+            let progress = self.0.progress.notified();
+            if !self.0.with(|state, _| state.sessions.has_parked()) {
+                return;
+            }
+            progress.await;
+        }
+    }
+
+    /// Stops reading, which ends the subscriptions and watches of this node.
     fn close(&self) {
         self.0.with(|state, effects| {
             state.is_closed = true;
             state.feeds.close(effects);
-            state.sessions.wake_all(effects);
             effects.note_progress();
+        });
+    }
+
+    /// Has each session send what it has queued, and then its mark.
+    fn finish(&self) {
+        self.0.with(|state, effects| {
+            state.is_finished = true;
+            state.sessions.wake_all(effects);
         });
     }
 }
@@ -76,6 +111,7 @@ impl<P: Protocol> Roster<P> {
 impl<P: Protocol> Drop for Roster<P> {
     fn drop(&mut self) {
         self.close();
+        self.finish();
         self.0.with(|state, effects| state.sessions.end_all(effects));
     }
 }

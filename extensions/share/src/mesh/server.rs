@@ -36,6 +36,7 @@ impl<P: Protocol> Handler<Probe> for Server<P> {
 
 impl<P: Protocol> StreamHandler<Attach<P>> for Server<P> {
     const IS_LONG: bool = true;
+    const IS_BACKGROUND: bool = true;
 
     async fn handle(
         &self,
@@ -69,8 +70,8 @@ impl<P: Protocol> Server<P> {
         }
         let reader = Run { id: cx.caller().id, epoch: open.reader };
         let ticket = self.0.with(|state, effects| match open.resumes {
-            _ if state.is_closed => Err(unavailable("the member has left")),
-            Some(number) => state.sessions.resume(reader, number).ok_or_else(dropped),
+            _ if state.is_finished => Err(unavailable("the member has left")),
+            Some(number) => state.sessions.resume(reader, number, effects).ok_or_else(dropped),
             None => Ok(state.sessions.begin(reader, effects)),
         })?;
         Ok(Stream { mesh: self.0.clone(), ticket, is_moving: AtomicBool::new(false) })
@@ -132,12 +133,12 @@ impl<P: Protocol> Stream<P> {
         if !sessions.has(&self.ticket) {
             return None;
         }
-        if self.is_moving.load(Ordering::Relaxed) && !state.is_closed {
+        if self.is_moving.load(Ordering::Relaxed) && !state.is_leaving && !state.is_finished {
             sessions.park(self.ticket.run);
             return Some(Step::End(Ending::Moved(self.ticket.number)));
         }
         let update = sessions.source.poll_update(self.ticket.run, effects);
-        update.map(Step::Send).or(state.is_closed.then_some(Step::End(Ending::Finished)))
+        update.map(Step::Send).or(state.is_finished.then_some(Step::End(Ending::Finished)))
     }
 
     /// Waits until the session has ended, and returns an error. This aborts the stream even while

@@ -37,18 +37,28 @@ impl<P: Protocol> Sessions<P> {
 
     /// Resumes the session of `reader` on a new stream, and returns that stream's ticket. Returns
     /// `None` unless the session is parked (waiting for a new stream) under `number`.
-    pub(super) fn resume(&mut self, reader: Run, number: u64) -> Option<Ticket> {
+    pub(super) fn resume(
+        &mut self,
+        reader: Run,
+        number: u64,
+        effects: &mut Effects,
+    ) -> Option<Ticket> {
         let session = self.all.get_mut(&reader)?;
         if !session.is_parked || session.ticket.number != number {
             return None;
         }
         let ticket = self.tickets.issue(reader, session.ticket.bell.clone());
         *session = Session { ticket: ticket.clone(), is_parked: false };
+        effects.note_progress();
         Some(ticket)
     }
 
     pub(super) fn park(&mut self, reader: Run) {
         self.all.entry(reader).and_modify(|session| session.is_parked = true);
+    }
+
+    pub(super) fn has_parked(&self) -> bool {
+        self.all.values().any(|session| session.is_parked)
     }
 
     pub(super) fn has(&self, ticket: &Ticket) -> bool {
@@ -61,6 +71,7 @@ impl<P: Protocol> Sessions<P> {
         if let Some(session) = self.all.remove(&reader) {
             self.source.detach(reader, effects);
             effects.ring(&session.ticket.bell);
+            effects.note_progress();
         }
     }
 

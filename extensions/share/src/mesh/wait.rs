@@ -1,7 +1,9 @@
 //! Waiting until a condition holds for every member that runs the extension.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::{Condition, Health};
 use futures_util::future::join_all;
 
 use super::feeds::announces;
@@ -10,11 +12,14 @@ use super::server::Server;
 use super::wire::Probe;
 use super::{Mesh, State};
 use crate::error::SyncError;
-use crate::limits::MEMBER_WAIT_MAX;
+use crate::limits::{MEMBER_WAIT_MAX, TIMEOUT_DEFAULT};
 
 /// The time after this node adds an extension during which other members are likely to be adding it
 /// too. During this time, every wait asks members directly if they have not announced it.
 const STARTING_TIME: Duration = Duration::from_secs(5);
+
+/// The time between two looks at whether the node has joined.
+const JOINING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The policy for when a wait asks members directly whether they run the extension, if their
 /// metadata does not announce it. Metadata travels by gossip, so without asking, a wait would miss
@@ -35,6 +40,25 @@ pub(crate) enum Unmet {
 }
 
 impl<P: Protocol> Mesh<P> {
+    /// Meets `condition`, for good, once the node has joined and `is_done` holds for each member.
+    pub(crate) async fn report_first_sync(
+        self: Arc<Self>,
+        condition: Condition,
+        is_done: fn(&State<P>, Run) -> bool,
+    ) {
+        condition.set_waiting("it has not heard from every member yet");
+        while self.node.upgrade().is_some_and(|node| node.health() == Health::Joining) {
+            self.runtime.sleep(JOINING_INTERVAL).await;
+        }
+        loop {
+            match self.sync(Probing::Always, TIMEOUT_DEFAULT, is_done).await {
+                Ok(()) => return condition.set_ready(),
+                Err(SyncError::Closed) => return,
+                Err(error) => condition.set_waiting(error.to_string()),
+            }
+        }
+    }
+
     /// Waits like [`Mesh::wait`], and converts a failure into the public `SyncError`.
     pub(crate) async fn sync(
         &self,

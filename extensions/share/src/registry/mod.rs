@@ -70,6 +70,7 @@ impl ClusterExtension for RegistryExtension {
             node.counter("chinwag_registry_broken_streams_total", "Streams that have broken.")?;
         let sink = Mirrors::new(Table::new(gauges), self.member_len_max);
         let mesh = Mesh::start(node, Journal::new(self.member_len_max), sink, broken)?;
+        node.spawn(mesh.clone().report_first_sync(node.condition("registry"), is_ready));
         Ok(Registry { mesh, timeout: self.timeout })
     }
 }
@@ -140,8 +141,7 @@ impl Registry {
     /// # Errors
     /// See [`SyncError`].
     pub async fn ready(&self) -> Result<(), SyncError> {
-        let is_done = |state: &State<Entries>, run| state.feeds.sink.is_current(run);
-        self.mesh.sync(Probing::Always, self.timeout, is_done).await
+        self.mesh.sync(Probing::Always, self.timeout, is_ready).await
     }
 
     /// Waits until every known member that announces the registry has applied this node's changes
@@ -172,6 +172,11 @@ impl Registry {
             entries
         })
     }
+}
+
+/// Returns whether this node has the entries of `run`.
+fn is_ready(state: &State<Entries>, run: Run) -> bool {
+    state.feeds.sink.is_current(run)
 }
 
 impl fmt::Debug for Registry {

@@ -26,7 +26,7 @@ use crate::error::{InitError, PublishError, SubscribeError, SyncError};
 use crate::limits::{
     MEMBER_WAIT_MAX, MESSAGE_LEN_MAX, QUEUE_LEN_DEFAULT, TIMEOUT_DEFAULT, TOPIC_LEN_MAX,
 };
-use crate::mesh::protocol::{Bell, Protocol};
+use crate::mesh::protocol::{Bell, Protocol, Run};
 use crate::mesh::{Mesh, Probing, State, Unmet};
 
 /// The settings of [`Topics`], for [`Node::add_extension`].
@@ -86,6 +86,7 @@ impl ClusterExtension for TopicsExtension {
         let sink = Subscribers::new(Terms { len_max: self.queue_len_max, gaps }, count);
         let mesh = Mesh::start(node, Publisher::default(), sink, broken)?;
         let outlet = Arc::new(Outlet::new(mesh.clone(), published, self.stall_timeout));
+        node.spawn(mesh.clone().report_first_sync(node.condition("topics"), is_ready));
         Ok(Topics { mesh, outlet, timeout: self.timeout })
     }
 }
@@ -146,8 +147,8 @@ impl Topics {
     /// The first call made while there are other members waits up to [`MEMBER_WAIT_MAX`] to learn
     /// their subscriptions. Later calls wait while a subscribed member's send queue is full; see
     /// [`TopicsExtension::stall_timeout`]. No call waits for a subscription to be read. If the call
-    /// fails or is dropped, no subscriber gets the message. [`Node::leave`] still sends the queued
-    /// messages.
+    /// fails or is dropped, no subscriber gets the message. During [`Node::leave`] it works until
+    /// the node's handlers and work guards have ended, and the leave still sends queued messages.
     ///
     /// # Errors
     /// See [`PublishError`].
@@ -176,11 +177,13 @@ impl Topics {
     /// # Errors
     /// See [`SyncError`].
     pub async fn ready(&self) -> Result<(), SyncError> {
-        let is_done = |state: &State<Messages>, run| {
-            state.sessions.source.knows(run) && state.feeds.sink.is_current(run)
-        };
-        self.mesh.sync(Probing::Always, self.timeout, is_done).await
+        self.mesh.sync(Probing::Always, self.timeout, is_ready).await
     }
+}
+
+/// Returns whether this node and `run` know each other's subscriptions.
+fn is_ready(state: &State<Messages>, run: Run) -> bool {
+    state.sessions.source.knows(run) && state.feeds.sink.is_current(run)
 }
 
 impl fmt::Debug for Topics {

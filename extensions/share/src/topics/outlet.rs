@@ -87,11 +87,13 @@ impl Outlet {
         message: Message<'_>,
         effects: &mut Effects,
     ) -> Option<Result<(), PublishError>> {
-        if state.is_closed {
+        if state.is_finished {
             return Some(Err(PublishError::Closed));
         }
         state.sessions.source.push(message, effects).then(|| {
-            state.feeds.sink.deliver_own(self.mesh.runtime.id(), message, effects);
+            if !state.is_closed {
+                state.feeds.sink.deliver_own(self.mesh.runtime.id(), message, effects);
+            }
             self.published.add(1);
             Ok(())
         })

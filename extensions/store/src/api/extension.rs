@@ -17,7 +17,7 @@ use crate::sync::proposer::Proposer;
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 use crate::sync::spread::Spread;
-use crate::sync::{departure, upkeep};
+use crate::sync::{departure, metrics, upkeep};
 
 /// The builder of a replica. `node.add_extension(StoreExtension::new(storage)).await?` starts the
 /// replica and returns its [`Store`].
@@ -120,13 +120,15 @@ impl ClusterExtension for StoreExtension {
             Store::remove_services(node);
             return Err(OpenError::Metadata(error));
         }
+        replica.report_to(node);
+        node.spawn(metrics::export(replica.clone(), node));
         let runtime = node.runtime();
         let proposer = Proposer::new(shared.clone(), runtime.rng());
         node.spawn(async move { _ = Janitor::new(replica).run().await });
         node.spawn(Exchanger::new(shared.clone(), runtime.rng(), watch, bell).run());
         node.spawn(async move { _ = proposer.run().await });
-        // `leave_guard` fails only if the node is already leaving.
-        if let Ok(guard) = node.leave_guard("chinwag-store") {
+        // `work_guard` fails only if the node is already leaving.
+        if let Ok(guard) = node.work_guard("chinwag-store") {
             let shared = shared.clone();
             node.spawn(async move { _ = departure::on_leave(&shared, guard).await });
         }

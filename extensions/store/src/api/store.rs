@@ -10,6 +10,7 @@ use super::keyspace::Keyspace;
 use super::operator::Operator;
 use crate::model::limits::KEYSPACE_LEN_MAX;
 use crate::model::stats::Stats;
+use crate::replica::condition::End;
 use crate::replica::error::{ForgetError, LimitError, ReadError, RetireError};
 use crate::roster::census::ReplicaState;
 use crate::sync::departure;
@@ -88,7 +89,8 @@ impl Store {
     /// Removes this replica for good, and [closes](Self::close) the store. It first sends its
     /// documents to a voter (a replica that counts for quorums). Any number of replicas may retire
     /// at once, and no `Quorum` write is lost. The storage may be deleted afterwards; a store that
-    /// is opened on it joins again.
+    /// is opened on it joins again. Until then the node is not [ready](Node::health), unless you
+    /// call `node.condition("store").remove()`.
     ///
     /// It has no deadline, and waits while no majority of the other voters is live. If the future
     /// is dropped, the replica stays.
@@ -101,7 +103,7 @@ impl Store {
         let store = self.clone();
         let retired = self.shared.replica.while_wanted(async move {
             let _retiring = departure::retire(&store.shared).await?;
-            store.clone().close().await;
+            store.end(End::Retired).await;
             Ok(())
         });
         retired.await?
@@ -155,8 +157,13 @@ impl Store {
     /// free and `add_extension` may add a store again. Other handles of this store return
     /// [`ReadError::Closed`] and [`WriteError::Closed`](crate::WriteError::Closed).
     pub async fn close(self) {
+        self.end(End::Closed).await;
+    }
+
+    async fn end(&self, how: End) {
         let Shared { replica, spread, .. } = &*self.shared;
         if let Ok(node) = replica.node() {
+            how.report_to(&node);
             Self::remove_services(&node);
             replica.withdraw(&node);
         }

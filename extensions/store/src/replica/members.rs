@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chinwag::{Member, Node, NodeId, State};
+use chinwag::{Caller, Member, Node, NodeId, Snapshot, State};
 
 use crate::roster::census::{Heard, Peer};
 
@@ -34,6 +34,19 @@ pub(crate) fn peer<'a>(member: &'a Member, heard: &'a BTreeMap<NodeId, Heard>) -
 
 pub(crate) fn is_replica(member: &Member) -> bool {
     member.metadata.get(KEY).is_some()
+}
+
+/// Returns whether `caller` is a live replica.
+pub(crate) fn is_live(view: &Snapshot, caller: &Caller) -> bool {
+    view.get(caller.id).is_some_and(is_replica)
+}
+
+/// Returns whether `caller` is a live replica, or the run of a replica that has left.
+pub(crate) fn is_live_or_leaving(view: &Snapshot, caller: &Caller) -> bool {
+    let is_leaver = |it: &Member| {
+        (it.id, it.epoch, it.state) == (caller.id, caller.epoch, State::Left) && is_replica(it)
+    };
+    is_live(view, caller) || view.gone().iter().any(|gone| is_leaver(&gone.member))
 }
 
 /// Returns whether the node sees another live member, or has no seeds through which to find one.

@@ -1,6 +1,7 @@
 //! [`Replica`]: one node's copy of the store, with the rules for storing, serving and purging
 //! documents.
 
+pub(crate) mod condition;
 pub(crate) mod error;
 mod gate;
 mod hearing;
@@ -16,10 +17,10 @@ pub(crate) mod wire;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use async_channel::Receiver;
-use chinwag::{Bytes, Clock, Code, Node, NodeId, Status, WeakNode};
+use chinwag::{Bytes, Clock, Code, Condition, Node, NodeId, NodeRuntime, Status, WeakNode};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -59,6 +60,10 @@ pub(crate) struct Replica {
     is_dropped: Receiver<()>,
     /// Whether the latest storage call failed. Only the first failure in a row is logged.
     has_failed: AtomicBool,
+    /// The latest failure of the storage, until a probe has found that it works again.
+    failure: Mutex<Option<StorageError>>,
+    /// The condition in the node's readiness, once the store is added.
+    condition: OnceLock<Condition>,
     /// Set once the wrong wall clock has been logged, so that the warning is not repeated.
     is_clock_reported: Logged,
     /// Set once the log has warned that the entry `store` does not fit into the node's metadata.
@@ -142,6 +147,8 @@ impl Replica {
             has_read_waited: AtomicBool::new(false),
             is_dropped,
             has_failed: AtomicBool::new(false),
+            failure: Mutex::default(),
+            condition: OnceLock::new(),
             is_clock_reported: Logged::default(),
             is_entry_reported: Logged::default(),
             shelves: Mutex::default(),
@@ -180,8 +187,12 @@ impl Replica {
     /// Returns [`Replica::node`] at the start of a user's operation, and sometimes yields first.
     /// The operation may finish without waiting, so a loop of operations would starve other tasks.
     pub(crate) async fn node_for_user(&self) -> Result<Node, Failure> {
-        self.node.runtime().cooperate().await;
+        self.runtime().cooperate().await;
         self.node()
+    }
+
+    pub(crate) fn runtime(&self) -> NodeRuntime {
+        self.node.runtime()
     }
 
     fn storage(&self) -> Result<Arc<Opened>, StorageError> {
@@ -424,6 +435,7 @@ impl Replica {
         let local = self.me;
         if let Err(error) = &result {
             self.counters().storage_errors += 1;
+            self.report_failure(error);
             if !self.has_failed.swap(true, Ordering::Relaxed) {
                 tracing::warn!(target: "chinwag::store", %local, "{error}");
             }

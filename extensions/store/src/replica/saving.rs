@@ -71,6 +71,7 @@ impl Replica {
 
     pub(crate) fn set_ready(&self) {
         self.is_ready.store(true, Ordering::Release);
+        self.report();
         self.stir();
     }
 

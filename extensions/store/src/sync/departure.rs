@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
 use chinwag::protocol::time::Instant;
-use chinwag::{LeaveGuard, NodeId};
-use futures_lite::future::or;
+use chinwag::{NodeId, WorkGuard};
+use futures_lite::future::{or, zip};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
@@ -18,20 +18,52 @@ use crate::replica::error::{ForgetError, RetireError};
 use crate::roster::census::{Census, Peer};
 use crate::roster::changes::Intent;
 
-/// The time limit for each of the two steps of a leave: sending the documents, and leaving the
-/// roster. Both steps end before the node stops waiting for its leave guards.
+/// The longest time for each of the two steps that need this node to be a member. Together they end
+/// before the node announces its leave.
 const STEP_MAX: Duration = Duration::from_millis(2_200);
 const _: () = assert!(2 * STEP_MAX.as_millis() < LEAVE_GUARD_WAIT_MAX.as_millis());
 
-/// Waits until the node begins to leave. Then sends the local documents to a voter and tries to
-/// remove this replica from the roster, within twice `STEP_MAX`.
-pub(crate) async fn on_leave(shared: &Shared, guard: LeaveGuard) -> Result<(), Failure> {
+/// The time in which a leaver begins further hand-overs after one has failed.
+const RETRY_TIME: Duration = Duration::from_millis(400);
+
+/// Waits until the node leaves. It then hands over, gives up its seat as far as time allows, and
+/// hands over once more when the node's handlers have ended.
+pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Failure> {
     let replica = &shared.replica;
     or(guard.leaving(), replica.closed()).await;
-    let begun = replica.node()?.now().mono;
+    let (begun, mut roots) = (replica.node()?.now().mono, replica.roots());
     shared.set_intent(Intent::HandOver);
-    let time_up = replica.node()?.sleep(STEP_MAX);
-    or(async { _ = hand_over(shared).await }, time_up).await;
+    let first = replica.runtime().timeout(STEP_MAX, hand_over(shared)).await;
+    give_up_seat(shared, begun).await?;
+    let rest = async {
+        if !matches!(first, Ok(Ok(true))) {
+            roots = replica.roots();
+            _ = hand_over_with_retries(shared).await;
+        }
+    };
+    zip(rest, or(guard.drained(), replica.closed())).await;
+    if replica.roots() != roots {
+        hand_over_with_retries(shared).await?;
+    }
+    Ok(())
+}
+
+/// Repeats a hand-over that fails at once, as one can while the roster changes. Voters that are
+/// silent are not waited for again.
+async fn hand_over_with_retries(shared: &Shared) -> Result<(), Failure> {
+    let runtime = shared.replica.runtime();
+    let until = runtime.now().mono + RETRY_TIME;
+    while !hand_over(shared).await?
+        && runtime.now().mono < until
+        && shared.replica.census(|census| census.voting_peers().next().is_some())?
+    {
+        runtime.sleep(RETRY_TIME / 4).await;
+    }
+    Ok(())
+}
+
+/// Has this replica removed from the roster, if that is possible in the two steps from `begun`.
+async fn give_up_seat(shared: &Shared, begun: Instant) -> Result<(), Failure> {
     // A joining replica may still need this voter's documents and its vote.
     let is_unneeded = |census: &Census<'_>| {
         let has_joiner = census.peers.iter().any(Peer::is_joining);

@@ -7,6 +7,7 @@ pub(crate) mod exchange;
 pub(crate) mod exchanger;
 pub(crate) mod gather;
 pub(crate) mod janitor;
+pub(crate) mod metrics;
 pub(crate) mod peers;
 pub(crate) mod proposer;
 mod readiness;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::protocol::time::{Instant, WallTime};
-use chinwag::{Client, Code, Handler, HeadersError, Message, NodeId, Reply, Status};
+use chinwag::{Client, Code, Handler, HeadersError, Message, NodeId, Reply, State, Status};
 
 use super::service::StoreService;
 use crate::model::limits::ROSTER_MAX;
@@ -51,9 +51,13 @@ where
     F: Future<Output = Result<T, Status>>,
 {
     loop {
-        match ask().await {
-            Err(status) if status.code == Code::AppError && status.message == NOT_A_REPLICA => {}
-            result => return result,
+        let result = ask().await;
+        let is_refused = |it: &Status| it.code == Code::AppError && it.message == NOT_A_REPLICA;
+        // A peer that refuses a run which has left will not admit it later.
+        if !result.as_ref().is_err_and(is_refused)
+            || replica.node()?.members().local().state == State::Left
+        {
+            return result;
         }
         replica.keep_advertised();
         let sleep = replica.node()?.sleep(AGAIN_AFTER);

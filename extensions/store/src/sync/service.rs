@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use chinwag::{Code, Context, Handler, Methods, Service, Status, Timestamp, View};
+use chinwag::{
+    Caller, Code, Context, Handler, Methods, Service, Snapshot, Status, Timestamp, View,
+};
 
 use crate::model::document::Document;
 use crate::model::key::Key;
@@ -14,8 +16,8 @@ use crate::replica::members;
 use crate::replica::taking::Sender;
 use crate::replica::wire::{
     self, Agree, Agreed, ArchivedOriginClaim, Compare, Compared, Confirm, Confirmed, Doc, Fetch,
-    Fetched, Invalid, OriginClaim, Purge, Read, ReadReply, Replicate, ReplicateReply, Roots,
-    RootsReply, Scan, Scanned,
+    Fetched, Invalid, Motion, OriginClaim, Purge, Read, ReadReply, Replicate, ReplicateReply,
+    Roots, RootsReply, Scan, Scanned,
 };
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::{self, Badge};
@@ -48,13 +50,25 @@ impl StoreService {
     }
 
     /// Refuses a caller that the local member table does not list as a replica (docs/protocol.md
-    /// §6.6.1). Otherwise returns the timestamp bounds for validating the request.
+    /// §6.6.1). Otherwise returns the timestamp bounds for validating the request. A replica that
+    /// has left still reads, writes and hands over until its process ends.
     fn admit(&self, cx: &Context) -> Result<Bounds, Status> {
-        let node = self.replica.node()?;
-        let caller = cx.caller();
+        self.admit_if(cx, members::is_live_or_leaving)
+    }
+
+    /// Admits a caller that wants to purge or to change the roster, which a leaver may not.
+    fn admit_live(&self, cx: &Context) -> Result<Bounds, Status> {
+        self.admit_if(cx, members::is_live)
+    }
+
+    fn admit_if(
+        &self,
+        cx: &Context,
+        is_replica: fn(&Snapshot, &Caller) -> bool,
+    ) -> Result<Bounds, Status> {
+        let (node, caller) = (self.replica.node()?, cx.caller());
         // A guest (a caller that is not a member) can claim a member's id.
-        let is_replica = node.members().get(caller.id).is_some_and(members::is_replica);
-        if caller.is_guest || !is_replica {
+        if caller.is_guest || !is_replica(&node.members(), &caller) {
             self.replica.counters().strangers += 1;
             return Err(Status::new(Code::AppError, NOT_A_REPLICA));
         }
@@ -250,7 +264,7 @@ impl StoreService {
 
 impl Handler<Confirm> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Confirm>) -> Result<Confirmed, Status> {
-        let bounds = self.admit(cx)?;
+        let bounds = self.admit_live(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
         let sender = self.sender(cx, &asked.origin)?;
@@ -289,6 +303,9 @@ impl Handler<Agree> for StoreService {
         let (replica, caller) = (&self.replica, cx.caller().id);
         let roster = replica.checked(asked.roster.check())?;
         let motion = replica.checked(asked.motion.check())?;
+        if !matches!(motion, Motion::Greet) {
+            self.admit_live(cx)?;
+        }
         let badge = replica.checked(Badge::of(cx.headers()))?;
         replica.adopt(&roster).await?;
         replica.hear(caller, badge, None)?;
@@ -308,7 +325,7 @@ impl Handler<Agree> for StoreService {
 
 impl Handler<Purge> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Purge>) -> Result<(), Status> {
-        let bounds = self.admit(cx)?;
+        let bounds = self.admit_live(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
         let turns = self.replica.checked(wire::turns(&asked.turns))?;

@@ -64,6 +64,8 @@ pub(super) struct State {
     /// Whether the link carries only gossip, because the peer is a different run (process lifetime)
     /// of the node than the one dialled.
     pub(super) refuses_calls: bool,
+    /// The node leaves, and the task has taken events whose handlers it has yet to begin.
+    pub(super) is_dispatching: bool,
 }
 
 impl State {
@@ -84,6 +86,7 @@ impl State {
             is_gossip_unflushed: false,
             mail: None,
             refuses_calls: false,
+            is_dispatching: false,
         }
     }
 
@@ -218,6 +221,23 @@ impl State {
         let Response { headers, attachments, result } = answered;
         let result = result.as_ref().map(Packed::to_body).map_err(Status::clone);
         self.machine.respond_with(now, id, headers, attachments, result).err()
+    }
+
+    /// Ends a stream of this node with `status`, if it is open, and tells the peer.
+    pub(super) fn cancel_stream(
+        &mut self,
+        now: Now,
+        stream: StreamRef,
+        status: Status,
+        wakers: &mut Vec<Waker>,
+    ) {
+        if let StreamRef::Call(call) = stream
+            && self.machine.cancel(now, call)
+        {
+            self.end_stream(now, stream, Some(&status), wakers);
+            let ended = (now.mono, Response::from(status));
+            wakers.extend(self.calls.end(call, ended, Held::NOTHING).ok().flatten());
+        }
     }
 
     /// Handles the peer's hello: clears the last dial error, and sends a `GoAway` that was

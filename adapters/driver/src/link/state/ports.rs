@@ -17,6 +17,9 @@ use crate::base::sync::lock;
 pub(crate) struct Port {
     /// The chunks received from the peer and not yet read.
     pub(crate) incoming: Pipe,
+    /// Whether it is a call of this node that only reads chunks and has no deadline. Such a call
+    /// may never end, so a leave cancels it.
+    is_subscription: bool,
     /// The waker of the task that waits for capacity to send a chunk.
     pub(in crate::link) writer: Mutex<Option<Waker>>,
     /// The status with which the call has failed. Later sends return it.
@@ -28,6 +31,11 @@ pub(crate) struct Port {
 }
 
 impl Port {
+    /// Returns the port for a call of this node.
+    pub(crate) fn of_call(is_subscription: bool) -> Self {
+        Self { is_subscription, ..Self::default() }
+    }
+
     /// Records that the call has moved to another link, and adds a blocked sender's waker to
     /// `wakers`, so that it retries there.
     pub(super) fn moved(&self, forward: Forward, wakers: &mut Vec<Waker>) {
@@ -82,6 +90,11 @@ impl Ports {
             Some(Some((known, port))) if *known == of => Some(port),
             _ => displaced.get(&of),
         }
+    }
+
+    /// Returns the open calls of this node that are subscriptions.
+    pub(in crate::link) fn subscriptions(&self) -> impl Iterator<Item = StreamRef> {
+        self.ours.iter().flatten().filter(|(_, port)| port.is_subscription).map(|(of, _)| *of)
     }
 
     pub(super) fn is_empty(&self) -> bool {

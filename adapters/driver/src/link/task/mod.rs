@@ -235,13 +235,15 @@ impl LinkTask {
         if !take(&mut self.is_due) && received == 0 {
             return false;
         }
-        let is_moving;
+        let (is_moving, is_dispatching);
         let (has_mail, has_any) = {
             let mut state = self.link.state.lock();
             if received > 0 {
                 state.machine.handle_received(now, &mut self.receiver, received);
             }
             let has_events = state.take_events(now, &mut self.events, &mut self.wakers);
+            is_dispatching = has_events && self.node.life.is_announced();
+            state.is_dispatching = is_dispatching;
             let is_used = has_events || !self.wakers.is_empty();
             if is_used {
                 state.used_at = now.mono;
@@ -269,6 +271,10 @@ impl LinkTask {
             self.link.listeners.wake_all();
         }
         self.inbound.handle(now, &mut events);
+        if is_dispatching {
+            self.link.state.lock().is_dispatching = false;
+            self.node.life.notice_drain();
+        }
         events.clear();
         events.shrink_to(BATCH_KEPT_MAX);
         self.wakers.shrink_to(BATCH_KEPT_MAX);
@@ -517,9 +523,7 @@ impl Future for LinkTask {
             let is_over = !has_progressed || !this.wakers.is_empty();
             if is_over && !this.tick(cx, now) {
                 this.come_round(cx);
-                if this.node.life.is_draining() && !this.link.is_busy(false) {
-                    this.node.life.notice_drain();
-                }
+                this.node.life.notice_drain();
                 return Poll::Pending;
             }
             // Read the clock again only after handlers, which can be slow. A write is fast.

@@ -1,6 +1,7 @@
 use chinwag_core::rpc::Code;
 
 use super::*;
+use crate::stats::condition::{ConditionState, ConditionStatus};
 use crate::stats::latency::Histogram;
 
 fn stats() -> Stats {
@@ -20,7 +21,9 @@ fn stats() -> Stats {
         bytes_out: 20,
         latency: histogram.read(),
     };
-    Stats { connections: 5, methods: vec![method], ..Stats::default() }
+    let (name, state, reason) = ("store".into(), ConditionState::Ready, String::new());
+    let conditions = vec![ConditionStatus { name, state, reason }];
+    Stats { connections: 5, conditions, methods: vec![method], ..Stats::default() }
 }
 
 #[test]

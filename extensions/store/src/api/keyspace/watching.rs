@@ -1,9 +1,14 @@
 //! Watches the local replica for changes (docs/protocol.md §6.3.11).
 
 use std::fmt;
-use std::sync::Arc;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
 
 use chinwag::Bytes;
+use chinwag::runtime::BoxFuture;
+use futures_lite::Stream;
 
 use super::Keyspace;
 use crate::model::key::Key;
@@ -22,13 +27,20 @@ pub struct Update {
 
 /// A subscription that yields the current documents under a key prefix, and then their changes. See
 /// [`Keyspace::watch`].
+///
+/// It is a [`Stream`] too, which ends where [`Watcher::next`] returns [`ReadError::Closed`].
 pub struct Watcher {
     keyspace: Keyspace,
     interest: Arc<Interest>,
     /// The key whose value `next` is reading. It stays set if that read fails or is cancelled, so
     /// that the next call retries the key.
     turn: Option<Turn>,
+    /// The step that is under way. The mutex is never locked, and makes the watcher `Sync`.
+    step: Mutex<Option<Step>>,
 }
+
+/// The read of a key, or a wait for a change, which gives `None`.
+type Step = BoxFuture<Option<Result<Update, ReadError>>>;
 
 impl Keyspace {
     /// Watches the keys that begin with `prefix`, which may be empty.
@@ -58,7 +70,7 @@ impl Keyspace {
     /// ```
     pub fn watch(&self, prefix: impl AsRef<[u8]>) -> Watcher {
         let interest = self.shared.replica.watch(self.name.clone(), prefix.as_ref());
-        Watcher { keyspace: self.clone(), interest, turn: None }
+        Watcher { keyspace: self.clone(), interest, turn: None, step: Mutex::default() }
     }
 }
 
@@ -70,21 +82,29 @@ impl Watcher {
     /// [`ReadError::Closed`] once the store is closed or its node has ended.
     /// [`ReadError::Storage`] if the storage failed; the next call tries the same key again.
     pub async fn next(&mut self) -> Result<Update, ReadError> {
-        let Keyspace { shared, name } = &self.keyspace;
+        poll_fn(|cx| self.poll_update(cx)).await
+    }
+
+    fn poll_update(&mut self, cx: &mut Context<'_>) -> Poll<Result<Update, ReadError>> {
+        let Self { keyspace, interest, turn, step } = self;
+        let (replica, step) =
+            (&keyspace.shared.replica, step.get_mut().unwrap_or_else(PoisonError::into_inner));
         loop {
-            drop(shared.replica.node_for_user().await?);
-            self.turn = self.turn.take().or_else(|| shared.replica.next_turn(&self.interest));
-            let Some(Turn { key, .. }) = self.turn.clone() else {
-                self.interest.bell.notified().await;
-                continue;
-            };
-            let found = shared.replica.get(name, vec![key.clone()]).await?;
-            let value = found.into_iter().flatten().find_map(|document| document.value);
-            if value.is_none() {
-                self.interest.note_absent(&key);
+            if replica.node().is_err() {
+                *step = None;
+                return replica.runtime().poll_cooperate(cx).map(|()| Err(ReadError::Closed));
             }
-            self.turn = None;
-            return Ok(Update { key, value });
+            let running = step.get_or_insert_with(|| {
+                *turn = turn.take().or_else(|| replica.next_turn(interest));
+                let key = turn.as_ref().map(|turn| turn.key.clone());
+                Box::pin(take_step(keyspace.clone(), interest.clone(), key))
+            });
+            let read = ready!(running.as_mut().poll(cx));
+            *step = None;
+            if let Some(read) = read {
+                turn.take_if(|_| read.is_ok());
+                return Poll::Ready(read);
+            }
         }
     }
 
@@ -92,6 +112,34 @@ impl Watcher {
     /// began. Until then, `next` does not wait for changes.
     pub fn is_loaded(&self) -> bool {
         self.interest.has_passed_initial() && self.turn.as_ref().is_none_or(|turn| !turn.is_initial)
+    }
+}
+
+/// Reads the value of `key`. Without a key it waits until there may be one.
+async fn take_step(
+    Keyspace { shared, name }: Keyspace,
+    interest: Arc<Interest>,
+    key: Option<Key>,
+) -> Option<Result<Update, ReadError>> {
+    let Some(key) = key else {
+        interest.bell.notified().await;
+        return None;
+    };
+    let found = shared.replica.get(&name, vec![key.clone()]).await.map_err(ReadError::from);
+    Some(found.map(|found| {
+        let value = found.into_iter().flatten().find_map(|document| document.value);
+        if value.is_none() {
+            interest.note_absent(&key);
+        }
+        Update { key, value }
+    }))
+}
+
+impl Stream for Watcher {
+    type Item = Result<Update, ReadError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.poll_update(cx).map(|next| (!matches!(next, Err(ReadError::Closed))).then_some(next))
     }
 }
 

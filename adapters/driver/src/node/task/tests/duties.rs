@@ -54,7 +54,7 @@ fn s4_11_a_leave_does_not_wait_for_a_member_whose_host_refuses() {
     for is_refused in [true, false] {
         let pair = Pair::new();
         let shared = pair.node.shared();
-        shared.drain();
+        shared.announce_leave();
         // The member does not answer datagrams, so it is dialled.
         for _ in 0..2 {
             pair.runtime.advance(Config::lan().gossip_interval);
@@ -75,15 +75,14 @@ fn s5_9_5_a_connection_that_opens_during_a_leave_goes_away_too() {
     let to = Destination::new(nodes[1].local_addr(), None);
     let link = near.links.find_or_dial(runtime.now(), to).expect("a link");
     runtime.run();
-    near.drain();
+    let (cx, mut leave) = (&mut Context::from_waker(Waker::noop()), pin!(nodes[0].leave()));
+    assert!(leave.as_mut().poll(cx).is_pending());
     let stream = lock(&runtime.dialed).pop().expect("it was dialled");
     far.links.accept(runtime.now(), Box::new(stream));
     runtime.run();
-    let (cx, registration) =
-        (&mut Context::from_waker(Waker::noop()), &mut near.node.life.leavers.registration());
-    assert!(near.poll_left(cx, registration, false, true).is_pending() && link.is_leaving());
+    assert!(leave.as_mut().poll(cx).is_pending() && link.is_leaving());
     runtime.run();
-    assert!(near.poll_left(cx, registration, false, true).is_ready());
+    assert!(leave.as_mut().poll(cx).is_ready());
 }
 
 /// The node task wakes whoever waits for a leave. A waker is user code, as a log's subscriber is.

@@ -1,0 +1,197 @@
+//! The steps of a leave (`docs/protocol.md` §4.11.5, §5.9.5).
+//!
+//! ```text
+//!   begun --guards--> announced --handlers, work guards--> drained --own calls--> closing --> left
+//!   \______________________ a task of the node ______________/ \______ `Node::leave` ______/
+//! ```
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use chinwag_core::time::Instant;
+
+use crate::base::leave_hook::{Kind, Stage};
+use crate::base::life::LeaveReport;
+use crate::base::limits::LEAVE_GUARD_WAIT_MAX;
+use crate::base::owned_task::OwnedTask;
+use crate::base::runtime::Alarm;
+use crate::base::sync::first_of;
+use crate::node::leaver_view;
+use crate::serve::shared::Shared;
+
+/// The most names of guards in one line of the log.
+const LOGGED_NAMES_MAX: usize = 16;
+
+/// The least time for which a leave waits for the hello of an accepted connection. A peer sends
+/// its hello at once and may have sent calls after it, while a port scanner sends none.
+const HELLO_WAIT_MIN: Duration = Duration::from_millis(500);
+/// The round trips that are added to [`HELLO_WAIT_MIN`]. They cover a TLS handshake.
+const HELLO_ROUND_TRIPS: u32 = 4;
+
+/// The guards that delay the announcement.
+const DELAYING: &[Kind] = &[Kind::Plain, Kind::Working];
+/// The guards that delay the drain.
+const WORKING: &[Kind] = &[Kind::Working, Kind::Last];
+
+/// Begins a leave, unless one has begun. Returns when its `drain_timeout` ends.
+pub(super) fn begin(shared: &Arc<Shared>) -> Instant {
+    let (life, now) = (&shared.node.life, shared.node.runtime.now().mono);
+    let (until, has_begun) = life.begin_leave(now + shared.node.rpc.drain_timeout);
+    if !life.hook.has_any(DELAYING) {
+        shared.announce_leave();
+    }
+    if has_begun {
+        // In a task, because the leave goes on when its future is dropped.
+        let guards_until = until.min(now + LEAVE_GUARD_WAIT_MAX);
+        OwnedTask::spawn(&shared.node, Box::pin(run(shared.clone(), guards_until, until)));
+    }
+    until
+}
+
+/// Begins the leave of an evicted node, which waits for no guard and follows no member.
+pub(super) fn begin_evicted(shared: &Shared) {
+    let life = &shared.node.life;
+    _ = life.begin_leave(shared.node.runtime.now().mono + shared.node.rpc.drain_timeout);
+    life.set_view_stale(true);
+    shared.announce_leave();
+    life.finish_work();
+}
+
+async fn run(shared: Arc<Shared>, guards_until: Instant, until: Instant) {
+    let (shared, life) = (&shared, &shared.node.life);
+    wait(shared, guards_until, |_| life.is_announced() || !life.hook.has_any(DELAYING)).await;
+    let is_overdue = !life.is_announced();
+    shared.announce_leave();
+    if is_overdue {
+        warn_of_guards(shared, &[Kind::Plain], "the leave goes on although guards are still held");
+    }
+    let follow = async {
+        wait(shared, until, |_| life.is_acknowledged()).await;
+        leaver_view::keep_current(shared).await;
+    };
+    let drain = async {
+        await_work(shared, until).await;
+        wait(shared, until, |_| life.is_closing()).await;
+    };
+    first_of(drain, follow).await;
+    life.set_view_stale(true);
+}
+
+/// Waits for the handlers, and then for the work guards that act after them.
+async fn await_work(shared: &Shared, until: Instant) {
+    let life = &shared.node.life;
+    let mut peers = Peers::new(shared, until);
+    let is_idle = || {
+        !shared.node.is_handling() && !life.hook.has_any(&[Kind::Working]) && life.is_acknowledged()
+    };
+    // The first look spares a scan of all connections. The second sees the requests that have
+    // become handlers during the scan.
+    wait(shared, until, |cx| {
+        is_idle() && !(peers.are_awaited(cx) && shared.links.may_bring_requests()) && is_idle()
+    })
+    .await;
+    life.hook.signal(Stage::HandlersEnded);
+    wait(shared, until, |_| !life.hook.has_any(WORKING)).await;
+    warn_of_guards(shared, WORKING, "`drain_timeout` has passed, and work guards are still held");
+    life.finish_work();
+}
+
+/// Waits until `is_done`, which is asked whenever a guard, handler or connection has changed.
+async fn wait(shared: &Shared, until: Instant, mut is_done: impl FnMut(&mut Context<'_>) -> bool) {
+    let (life, mut alarm) = (&shared.node.life, Alarm::new(&*shared.node.runtime));
+    let mut registrations = [life.hook.waiters.registration(), life.leavers.registration()];
+    poll_fn(|cx| {
+        registrations.iter_mut().for_each(|registration| registration.register(cx.waker()));
+        if is_done(cx) { Poll::Ready(()) } else { alarm.poll(cx, Some(until)) }
+    })
+    .await;
+}
+
+/// Waits for the work, finishes the node's own calls, and closes its connections. Returns `None` if
+/// the node ends first.
+pub(super) async fn finish(shared: &Shared, until: Instant) -> Option<LeaveReport> {
+    let (life, runtime) = (&shared.node.life, &*shared.node.runtime);
+    life.hook.wait_for(Stage::Announced).await;
+    let mut peers = Peers::new(shared, until);
+    let mut registration = life.leavers.registration();
+    poll_fn(|cx| life.poll_work_done(cx, &mut registration)).await;
+    life.set_drained();
+    let (mut alarm, mut hello_alarm) = (Alarm::new(runtime), Alarm::new(runtime));
+    let round_trips = shared.board.members().members().iter().filter_map(|it| it.rtt).max();
+    let hello_wait = HELLO_WAIT_MIN + round_trips.unwrap_or_default() * HELLO_ROUND_TRIPS;
+    poll_fn(|cx| {
+        registration.register(cx.waker());
+        // A closed node polls no timer: its runtime may have ended.
+        let is_over = life.is_closed() || alarm.poll(cx, Some(until)).is_ready();
+        let is_quiet = is_over || {
+            let awaits_peers = peers.are_awaited(cx);
+            let stranger_at = shared.links.last_stranger_at().filter(|_| !shared.is_cut_off());
+            close_connections(shared, awaits_peers)
+                && stranger_at
+                    .is_none_or(|at| hello_alarm.poll(cx, Some(at + hello_wait)).is_ready())
+        };
+        life.complete_if(is_quiet)
+    })
+    .await
+}
+
+/// Has every connection go away once no call is open. Returns whether all have ended.
+fn close_connections(shared: &Shared, awaits_peers: bool) -> bool {
+    let Shared { node, links, .. } = shared;
+    let has_messages = || node.one_ways_in.is_busy() || node.one_ways_out.is_busy();
+    if links.has_calls() || has_messages() {
+        return false;
+    }
+    node.life.set_closing();
+    let now = node.runtime.now();
+    links.cancel_subscriptions(now);
+    links.drain(now);
+    !links.holds_leave(awaits_peers) && !has_messages()
+}
+
+/// The wait for the go-aways of peers, which ends when they have been silent for too long.
+struct Peers<'a> {
+    shared: &'a Shared,
+    /// When the leave was announced.
+    since: Instant,
+    /// The end of the wait at the latest.
+    until: Instant,
+    alarm: Alarm,
+}
+
+impl<'a> Peers<'a> {
+    fn new(shared: &'a Shared, until: Instant) -> Self {
+        let since = shared.node.runtime.now().mono;
+        // No peer's go-away reaches a node that is cut off (docs/protocol.md §4.11.7).
+        let until = if shared.is_cut_off() { since } else { until };
+        Self { shared, since, until, alarm: Alarm::new(&*shared.node.runtime) }
+    }
+
+    /// Returns whether the wait goes on, and has the task woken at its end.
+    fn are_awaited(&mut self, cx: &mut Context<'_>) -> bool {
+        let Shared { node, links, .. } = self.shared;
+        let heard_at = links.awaited_peers_heard_at().map_or(self.since, |at| at.max(self.since));
+        let until = (heard_at + node.rpc.keepalive_calls).min(self.until);
+        until > node.runtime.now().mono && self.alarm.poll(cx, Some(until)).is_pending()
+    }
+}
+
+/// Logs `what` with the names of the guards of these kinds, if any is held.
+fn warn_of_guards(shared: &Shared, kinds: &[Kind], what: &str) {
+    let held = shared.node.life.hook.held(kinds);
+    if held.is_empty() {
+        return;
+    }
+    let named = |(name, &count): (&String, &usize)| match count {
+        1 => format!("{name:?}"),
+        _ => format!("{name:?} ({count} times)"),
+    };
+    let mut names: Vec<_> = held.iter().take(LOGGED_NAMES_MAX).map(named).collect();
+    if held.len() > LOGGED_NAMES_MAX {
+        names.push(format!("and {} more", held.len() - LOGGED_NAMES_MAX));
+    }
+    let (local, names) = (shared.node.id, names.join(", "));
+    tracing::warn!(target: "chinwag::node", %local, "{what}: {names}");
+}

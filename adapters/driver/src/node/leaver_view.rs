@@ -1,0 +1,69 @@
+//! Keeps the view of a leaving node current, by following a member as a guest does
+//! (`docs/protocol.md` §5.9.5).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag_core::guest::{LeaverView, is_isolated};
+use chinwag_core::id::NodeId;
+use chinwag_core::membership::Destination;
+use chinwag_core::rng::Rng;
+
+use crate::base::limits::{BACKOFF_MAX, BACKOFF_MIN};
+use crate::base::runtime::Alarm;
+use crate::node::sources::{self, MEMBERS_TRIED_MAX};
+use crate::serve::shared::Shared;
+
+/// The wait before the first member is asked. A leave with nothing to finish is over by then.
+const FOLLOW_AFTER: Duration = Duration::from_millis(100);
+
+/// Follows one member after another. It never returns.
+pub(super) async fn keep_current(shared: &Arc<Shared>) {
+    let (life, runtime) = (&shared.node.life, &*shared.node.runtime);
+    if shared.membership(|it| it.is_evicted() || it.is_cut_off()) == Some(true) {
+        life.set_view_stale(true);
+        return std::future::pending().await;
+    }
+    let (mut alarm, mut pause) = (Alarm::new(runtime), FOLLOW_AFTER);
+    alarm.sleep(runtime.now().mono + pause).await;
+    let (mut view, mut rng) = (LeaverView::new(&shared.board.members()), Rng::new(runtime.seed()));
+    loop {
+        let mut has_followed = false;
+        for member in candidates(shared, &mut rng) {
+            has_followed = follow(shared, &mut view, member).await;
+            if has_followed {
+                break;
+            }
+        }
+        life.set_view_stale(!has_followed);
+        pause = if has_followed { BACKOFF_MIN } else { BACKOFF_MAX.min(2 * pause) };
+        alarm.sleep(runtime.now().mono + pause).await;
+    }
+}
+
+/// Returns a few members in random order, without those whose dials have just failed.
+fn candidates(shared: &Shared, rng: &mut Rng) -> Vec<NodeId> {
+    let (view, now) = (shared.board.members(), shared.node.runtime.now());
+    let all = view.members().iter().map(|it| (it.id, Destination::new(it.addr, Some(it.id))));
+    let mut members: Vec<_> =
+        all.filter(|(_, to)| !shared.links.is_backing_off(now, *to)).map(|(id, _)| id).collect();
+    sources::rotate(rng, &mut members);
+    members.truncate(MEMBERS_TRIED_MAX);
+    members
+}
+
+/// Applies the chunks of `member` while it is fit to be a source. Returns whether it was.
+async fn follow(shared: &Arc<Shared>, view: &mut LeaverView, member: NodeId) -> bool {
+    let Ok((mut stream, mut chunk)) = sources::open_fit(shared, member).await else { return false };
+    shared.node.life.set_view_stale(false);
+    while !is_isolated(&chunk)
+        && let Ok(events) = view.handle_chunk(shared.node.runtime.now(), &chunk)
+    {
+        if !events.is_empty() {
+            shared.publish_followed(view.snapshot(), &events);
+        }
+        let Ok(next) = sources::next_chunk(&mut stream).await else { break };
+        chunk = next;
+    }
+    true
+}

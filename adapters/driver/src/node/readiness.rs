@@ -1,0 +1,118 @@
+//! [`Readiness`]: whether a node and all its extensions can serve, and why not.
+
+use std::fmt;
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+
+use crate::base::debug_as_display;
+use crate::base::runtime::Alarm;
+use crate::node::handle::Node;
+use crate::stats::condition::{Condition, ConditionStatus};
+use crate::stats::health::Health;
+
+/// The time between two looks at the health, whose certificate states change without an event.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The health of a node and its unmet conditions, from [`Node::readiness`]. Its `Display` is
+/// `ready`, or gives every reason in one line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct Readiness {
+    /// The result of [`Node::health`].
+    pub health: Health,
+    /// The conditions that wait or have failed, in the order of their names.
+    pub unmet: Vec<ConditionStatus>,
+}
+
+impl Readiness {
+    /// Returns whether the node is healthy and every condition is met.
+    pub fn is_ready(&self) -> bool {
+        self.health.is_ready() && self.unmet.is_empty()
+    }
+}
+
+impl fmt::Display for Readiness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_explained = matches!(self.health, Health::Ready | Health::Failed);
+        let health = (!is_explained || self.unmet.is_empty()).then(|| self.health.to_string());
+        let reasons = health.into_iter().chain(self.unmet.iter().map(ToString::to_string));
+        f.write_str(&Vec::from_iter(reasons).join("; "))
+    }
+}
+
+/// The error of [`Node::ready`].
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[error("the node is not ready: {readiness}")]
+pub struct NotReady {
+    /// The readiness when the wait ended.
+    pub readiness: Readiness,
+}
+
+debug_as_display!(NotReady);
+
+impl Node {
+    /// Returns whether the node and all its extensions can serve, and if not, why. It is cheap, and
+    /// sends nothing.
+    ///
+    /// A condition may wait for other nodes. So a probe that decides whether the next node is
+    /// started must ask [`Node::health`], or the first node of a cluster would wait for ever.
+    pub fn readiness(&self) -> Readiness {
+        let mut unmet = self.shared().conditions.read();
+        unmet.retain(|condition| !condition.is_ready());
+        Readiness { health: self.health(), unmet }
+    }
+
+    /// Waits until [`Node::readiness`] is met. Call it after adding the extensions.
+    ///
+    /// ```
+    /// # async fn example(node: chinwag::Node) -> Result<(), chinwag::NotReady> {
+    /// node.ready(std::time::Duration::from_secs(60)).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`NotReady`] with every reason: after `timeout`, or as soon as the node leaves or has ended.
+    pub async fn ready(&self, timeout: Duration) -> Result<(), NotReady> {
+        let shared = self.shared();
+        shared.node.life.quick_results.extend().await;
+        let deadline = self.now().mono + timeout;
+        let (mut alarm, mut watch) = (Alarm::new(&*shared.node.runtime), shared.board.watch());
+        let mut registration = shared.conditions.waiters.registration();
+        poll_fn(|cx| {
+            loop {
+                registration.register(cx.waker());
+                while watch.poll_published(cx) == Poll::Ready(true) {}
+                let (readiness, now) = (self.readiness(), self.now().mono);
+                if readiness.is_ready() {
+                    return Poll::Ready(Ok(()));
+                }
+                if now >= deadline || self.is_leaving() || !readiness.health.is_live() {
+                    return Poll::Ready(Err(NotReady { readiness }));
+                }
+                std::task::ready!(alarm.poll(cx, Some(deadline.min(now + RECHECK_INTERVAL))));
+            }
+        })
+        .await
+    }
+
+    /// Adds a condition to [`Node::readiness`], and returns the handle that sets its state. It
+    /// begins as waiting, and replaces an earlier condition of the same name. The gauge
+    /// `chinwag_condition_ready` shows it.
+    ///
+    /// ```
+    /// # async fn fill_cache() {}
+    /// # async fn example(node: chinwag::Node) {
+    /// let cache = node.condition("cache");
+    /// cache.set_waiting("it is being filled");
+    /// fill_cache().await;
+    /// cache.set_ready();
+    /// # }
+    /// ```
+    pub fn condition(&self, name: impl Into<String>) -> Condition {
+        self.shared().conditions.add(name.into())
+    }
+}

@@ -1,0 +1,151 @@
+//! The ways to reach a *source*: a member that sends its view to a guest or to a leaving node
+//! (`docs/protocol.md` §5.15).
+
+use std::future::{Future, poll_fn};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chinwag_core::endpoint::Table;
+use chinwag_core::guest::is_isolated;
+use chinwag_core::id::NodeId;
+use chinwag_core::membership::{Destination, State};
+use chinwag_core::rng::Rng;
+
+use crate::base::limits::{BACKOFF_MAX, BACKOFF_MIN, FOLLOW_TIMEOUT, LOOKUP_TIMEOUT};
+use crate::base::runtime::{Alarm, Runtime};
+use crate::base::seeds::Source;
+use crate::base::sync::lock;
+use crate::call::client::Client;
+use crate::call::stream_call::StreamCall;
+use crate::call::target::Target;
+use crate::serve::guests::{Follow, Guests};
+use crate::serve::shared::Shared;
+
+/// The known members that are tried in one round.
+pub(super) const MEMBERS_TRIED_MAX: usize = 3;
+
+/// Asks `member` for its view.
+pub(super) async fn open(
+    shared: &Arc<Shared>,
+    member: NodeId,
+) -> Result<StreamCall<Follow>, String> {
+    let mut target = Target::new(shared.clone(), member, shared.next_caller());
+    // A drained node still needs its view, and makes only nested calls.
+    target.depth = shared.node.life.is_drained().into();
+    let client = Client::<Guests>::new(target).without_timeout();
+    client.open_with::<Follow>(&Vec::new().into(), &[]).await.map_err(|status| status.to_string())
+}
+
+pub(super) async fn next_chunk(stream: &mut StreamCall<Follow>) -> Result<Bytes, String> {
+    stream.next().await.ok_or("its stream has ended")?.map_err(|status| status.to_string())
+}
+
+/// Returns the stream of `member` with its first chunk, unless the member is joining or cut off.
+pub(super) async fn open_fit(
+    shared: &Arc<Shared>,
+    member: NodeId,
+) -> Result<(StreamCall<Follow>, Bytes), String> {
+    let opened = async {
+        let mut stream = open(shared, member).await?;
+        let chunk = next_chunk(&mut stream).await?;
+        if is_isolated(&chunk) {
+            Err("it is joining or cut off".into())
+        } else {
+            Ok((stream, chunk))
+        }
+    };
+    within(&*shared.node.runtime, FOLLOW_TIMEOUT, opened).await
+}
+
+/// Searches until it finds another member than `source` that is neither joining nor cut off.
+pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut rng: Rng) -> NodeId {
+    let (runtime, mut pause) = (&*shared.node.runtime, BACKOFF_MIN);
+    let is_fit = async |member| Some(member) != source && open_fit(shared, member).await.is_ok();
+    let fit_at = async |addr| {
+        let member = within(runtime, FOLLOW_TIMEOUT, meet(shared, addr)).await.ok()?;
+        is_fit(member).await.then_some(member)
+    };
+    loop {
+        // The runs that the source names may have been replaced.
+        shared.links.table(Table::forget_runs);
+        // A source that is cut off takes the others for dead, sooner or later.
+        let view = shared.board.members();
+        let dead = view.gone().iter().map(|it| &it.member).filter(|it| it.state == State::Dead);
+        let others = view.members().iter().chain(dead).filter(|it| Some(it.id) != source);
+        let mut addrs = Vec::from_iter(others.map(|member| member.addr));
+        rotate(&mut rng, &mut addrs);
+        for addr in addrs.into_iter().take(MEMBERS_TRIED_MAX) {
+            if let Some(member) = fit_at(addr).await {
+                return member;
+            }
+        }
+        for (seed, of) in seeds(shared, &mut rng) {
+            for addr in look_up(runtime, (&seed, &of), &mut rng).await.unwrap_or_default() {
+                if let Some(member) = fit_at(addr).await {
+                    return member;
+                }
+            }
+        }
+        Alarm::new(runtime).sleep(runtime.now().mono + pause).await;
+        pause = BACKOFF_MAX.min(2 * pause);
+    }
+}
+
+/// Returns the seeds of a guest, beginning at a random one.
+pub(super) fn seeds(shared: &Shared, rng: &mut Rng) -> Vec<(String, Source)> {
+    let mut seeds: Vec<_> = lock(&shared.node.seeds).iter().cloned().collect();
+    rotate(rng, &mut seeds);
+    seeds
+}
+
+/// Returns the addresses of a seed, beginning at a random one.
+pub(super) async fn look_up(
+    runtime: &dyn Runtime,
+    (seed, source): (&str, &Source),
+    rng: &mut Rng,
+) -> Result<Vec<SocketAddr>, String> {
+    let addrs = async { source.addresses(runtime, seed).await.map_err(|error| error.to_string()) };
+    let mut addrs = within(runtime, LOOKUP_TIMEOUT, addrs).await?;
+    rotate(rng, &mut addrs);
+    Ok(addrs)
+}
+
+/// Connects a guest to whichever member is at `addr`.
+pub(super) async fn meet(shared: &Shared, addr: SocketAddr) -> Result<NodeId, String> {
+    let Shared { node, links, .. } = shared;
+    let to = Destination::new(addr, None);
+    let link = links.find_or_dial(node.runtime.now(), to);
+    let link = link.map_err(|error| format!("there is no connection: {error:?}"))?;
+    poll_fn(|cx| {
+        node.inbox.bell.begin(cx.waker());
+        let member = link.peer().map(|peer| peer.id);
+        if let Some(member) = member.filter(|member| links.find(*member).is_some()) {
+            return Poll::Ready(Ok(member));
+        }
+        let mut failures = node.inbox.take().dial_failures.into_iter();
+        let failure = failures.find(|failure| failure.addr == addr);
+        failure.map_or(Poll::Pending, |failure| Poll::Ready(Err(failure.why)))
+    })
+    .await
+}
+
+/// Makes a random element the first, so that followers spread over the members.
+pub(super) fn rotate<T>(rng: &mut Rng, places: &mut [T]) {
+    if !places.is_empty() {
+        places.rotate_left(rng.index(places.len()));
+    }
+}
+
+/// Returns the result of `future`, or an error if that takes longer than `time`.
+pub(super) async fn within<T>(
+    runtime: &dyn Runtime,
+    time: Duration,
+    future: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
+    let until = runtime.now().mono + time;
+    let done = Alarm::new(runtime).race(until, future).await;
+    done.unwrap_or_else(|| Err(format!("no answer in {time:?}")))
+}

@@ -1,0 +1,150 @@
+//! [`Condition`]: a part of a node's readiness that an extension or the program reports.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+use crate::base::sync::{WaitList, lock};
+
+/// The state of a [`Condition`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum ConditionState {
+    /// The part works.
+    Ready,
+    /// The part waits, usually for other nodes. This does not change the node's
+    /// [health](crate::Node::health).
+    Waiting,
+    /// The part is broken on this node, so the node's health is
+    /// [`Failed`](crate::Health::Failed).
+    Failed,
+}
+
+/// One [`Condition`] at the moment when it was read. Its `Display` is one line for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct ConditionStatus {
+    /// The name that [`Node::condition`](crate::Node::condition) was given.
+    pub name: String,
+    /// Whether the condition is met.
+    pub state: ConditionState,
+    /// The reason why the condition is not met. It is empty if the condition is ready.
+    pub reason: String,
+}
+
+impl ConditionStatus {
+    /// Returns whether the condition is met.
+    pub fn is_ready(&self) -> bool {
+        self.state == ConditionState::Ready
+    }
+}
+
+impl fmt::Display for ConditionStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, state, reason } = self;
+        match state {
+            ConditionState::Ready => write!(f, "{name} is ready"),
+            ConditionState::Waiting => write!(f, "{name} is waiting: {reason}"),
+            ConditionState::Failed => write!(f, "{name} has failed: {reason}"),
+        }
+    }
+}
+
+/// The handle through which one part of a node reports whether it works; see
+/// [`Node::condition`](crate::Node::condition).
+///
+/// It is cheap to clone, and does not keep the node alive. The condition keeps its last state when
+/// the handle is dropped. A handle does nothing once its condition was removed or replaced.
+#[derive(Clone)]
+pub struct Condition {
+    all: Arc<Conditions>,
+    name: Arc<str>,
+    /// Tells this condition from earlier and later ones of the same name.
+    number: u64,
+}
+
+impl Condition {
+    /// Reports that the part works.
+    pub fn set_ready(&self) {
+        self.set(ConditionState::Ready, String::new());
+    }
+
+    /// Reports that the part waits. Use this whenever the cause may be on another node.
+    pub fn set_waiting(&self, reason: impl Into<String>) {
+        self.set(ConditionState::Waiting, reason.into());
+    }
+
+    /// Reports that the part is broken on this node, as after a failure of its disk.
+    pub fn set_failed(&self, reason: impl Into<String>) {
+        self.set(ConditionState::Failed, reason.into());
+    }
+
+    /// Removes the condition, because the node no longer has the part.
+    pub fn remove(&self) {
+        let is_own = |entry: &Entry| entry.number == self.number;
+        lock(&self.all.table).entries.retain(|_, entry| !is_own(entry));
+        self.all.waiters.wake_all();
+    }
+
+    fn set(&self, state: ConditionState, reason: String) {
+        let has_changed = {
+            let mut table = lock(&self.all.table);
+            let own = table.entries.get_mut(&self.name).filter(|it| it.number == self.number);
+            let Some(Entry { status, .. }) = own else { return };
+            status.reason = reason;
+            std::mem::replace(&mut status.state, state) != state
+        };
+        if has_changed {
+            self.all.waiters.wake_all();
+        }
+    }
+}
+
+impl fmt::Debug for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Condition").field(&self.name).finish()
+    }
+}
+
+/// The conditions of one node.
+#[derive(Default)]
+pub(crate) struct Conditions {
+    table: Mutex<Table>,
+    /// The futures that wait for a change of any state.
+    pub(crate) waiters: WaitList,
+}
+
+#[derive(Default)]
+struct Table {
+    entries: BTreeMap<Arc<str>, Entry>,
+    added: u64,
+}
+
+struct Entry {
+    number: u64,
+    status: ConditionStatus,
+}
+
+impl Conditions {
+    /// Adds a condition that waits, in place of an earlier one of this name.
+    pub(crate) fn add(self: &Arc<Self>, name: String) -> Condition {
+        let key = Arc::<str>::from(&*name);
+        let (state, reason) = (ConditionState::Waiting, "it is starting".to_owned());
+        let mut table = lock(&self.table);
+        table.added += 1;
+        let (number, status) = (table.added, ConditionStatus { name, state, reason });
+        table.entries.insert(key.clone(), Entry { number, status });
+        Condition { all: self.clone(), name: key, number }
+    }
+
+    /// Returns all conditions, in the order of their names.
+    pub(crate) fn read(&self) -> Vec<ConditionStatus> {
+        lock(&self.table).entries.values().map(|entry| entry.status.clone()).collect()
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        lock(&self.table).entries.values().any(|it| it.status.state == ConditionState::Failed)
+    }
+}

@@ -1,0 +1,144 @@
+//! A job queue (`docs/service.md`): jobs in Raft, slots of jobs on leases, workers in the registry,
+//! limits in the store, and a topic that clears the caches of those limits.
+#![forbid(unsafe_code)]
+
+mod jobs;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::{Code, Consistency, Node, NodeRuntime, Status, service};
+use chinwag_leases::{Lease, Leases, Slots};
+use chinwag_openraft::{RedbLog, Replicated};
+use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
+use chinwag_store::{Keyspace, Storage, Store, StoreExtension};
+use futures_lite::future::or;
+use tokio::sync::Mutex;
+
+use crate::jobs::{Command, Jobs};
+
+/// Any error of the start.
+pub type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// The nodes that vote for Raft and for leases. Further nodes only work.
+const VOTERS: [u64; 3] = [1, 2, 3];
+/// The open jobs of a tenant that has no limit of its own.
+const LIMIT_DEFAULT: u64 = 1_000;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// One node's part of the queue.
+#[expect(missing_docs, reason = "the public fields are the handles of extensions")]
+pub struct Queue {
+    pub store: Store,
+    pub leases: Leases,
+    pub topics: Topics,
+    jobs: Replicated<Jobs>,
+    slots: Slots,
+    registry: Registry,
+    limits: Keyspace,
+    cached_limits: Mutex<BTreeMap<String, u64>>,
+}
+
+#[service(name = "queue")]
+impl Queue {
+    /// Adds a job. It runs at least once after this has returned.
+    #[method(name = "submit", idempotent)]
+    pub async fn submit(&self, id: u64, tenant: String) -> Result<(), Status> {
+        let add = Command::Add(id, tenant.clone(), self.limit(tenant).await?);
+        let is_added = match self.jobs.write(add.clone()).await {
+            // A write that was under way at a change of the leader has an unknown result.
+            Err(status) if status.may_have_run() => self.jobs.write(add).await?,
+            result => result?,
+        };
+        is_added.then_some(()).ok_or(Status::new(Code::AppError, "too many jobs are open"))
+    }
+
+    /// Sets how many open jobs a tenant may have.
+    #[method(name = "set limit", idempotent)]
+    pub async fn set_limit(&self, tenant: String, limit: u64) -> Result<(), Status> {
+        let written = self.limits.put(&*tenant, limit.to_string(), Consistency::Quorum).await;
+        written.map_err(Status::from_error)?;
+        Ok(self.topics.publish("limits", &()).await?)
+    }
+
+    /// Returns the ids of the jobs that are done.
+    #[method(name = "done", idempotent)]
+    pub async fn done(&self) -> Result<Vec<u64>, Status> {
+        self.jobs.read(true).await
+    }
+
+    /// Returns the node that works on each slot that has a worker.
+    #[method(name = "workers", idempotent)]
+    pub async fn workers(&self) -> Vec<u64> {
+        self.registry.list("worker/").iter().map(|entry| entry.member.get()).collect()
+    }
+}
+
+impl Queue {
+    /// Adds the extensions, waits until all are ready, and then offers the service.
+    ///
+    /// # Errors
+    /// An extension does not start, or the node leaves before it is ready.
+    pub async fn start(node: &Node, log: RedbLog, disk: impl Storage) -> Result<Arc<Self>, Error> {
+        let store = node.add_extension(StoreExtension::new(disk).replicas_at_least(3)).await?;
+        let leases = node.add_extension(Leases::voters(VOTERS)).await?;
+        let queue = Arc::new(Self {
+            jobs: Replicated::start(node, VOTERS, log, Jobs::default()).await?,
+            slots: leases.spread("jobs", 8)?,
+            registry: node.add_extension(RegistryExtension::new()).await?,
+            topics: node.add_extension(TopicsExtension::new()).await?,
+            limits: store.keyspace("limits")?,
+            cached_limits: Mutex::default(),
+            store,
+            leases,
+        });
+        let (mut changes, own) = (queue.topics.subscribe::<()>("limits").await?, queue.clone());
+        node.spawn(async move {
+            // A gap may hide a change, so it clears the cache too.
+            while changes.next().await.is_some() {
+                own.cached_limits.lock().await.clear();
+            }
+        });
+        let own = queue.clone();
+        node.spawn(async move {
+            while let Some(lease) = own.slots.next().await {
+                NodeRuntime::current().spawn(own.clone().work(lease));
+            }
+        });
+        node.condition("queue").set_ready();
+        node.ready(Duration::from_secs(3_600)).await?;
+        node.add_service(queue.clone())?;
+        Ok(queue)
+    }
+
+    async fn limit(&self, tenant: String) -> Result<u64, Status> {
+        // The lock is held during the read, so that a later clearing removes its result.
+        let mut cached = self.cached_limits.lock().await;
+        if let Some(limit) = cached.get(&tenant) {
+            return Ok(*limit);
+        }
+        let stored = self.limits.get(&*tenant, Consistency::Quorum).await;
+        let stored = stored.map_err(Status::from_error)?;
+        let limit = stored.and_then(|it| str::from_utf8(&it).ok()?.parse().ok());
+        Ok(*cached.entry(tenant).or_insert(limit.unwrap_or(LIMIT_DEFAULT)))
+    }
+
+    /// Runs the jobs of one slot until its lease is ending. The next holder repeats an open job.
+    async fn work(self: Arc<Self>, lease: Lease) {
+        let key = format!("worker/{}/{}", lease.slot(), lease.token());
+        _ = self.registry.set(&key, "");
+        let run_jobs = async {
+            loop {
+                let open = self.jobs.read(false).await.unwrap_or_default().into_iter();
+                for id in open.filter(|id| self.slots.slot_of(id.to_le_bytes()) == lease.slot()) {
+                    tracing::debug!(id, "this is where the job runs");
+                    _ = self.jobs.write(Command::Finish(id)).await;
+                }
+                NodeRuntime::current().sleep(POLL_INTERVAL).await;
+            }
+        };
+        or(lease.ending(), run_jobs).await;
+        self.registry.remove(key);
+    }
+}

@@ -1,0 +1,91 @@
+//! The process of the job queue (`docs/service.md`).
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use chinwag_openraft::RedbLog;
+use chinwag_store::RedbStorage;
+use chinwag_tokio::{Node, OPENMETRICS_END, OPENMETRICS_TYPE, Secret};
+use clap::Parser;
+use queue::{Error, Queue};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::signal::unix::{SignalKind, signal};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
+
+/// One node of a job queue. The nodes 1, 2 and 3 vote.
+#[derive(Parser)]
+struct Settings {
+    #[arg(long, env = "QUEUE_ID")]
+    id: u64,
+    #[arg(long, env = "QUEUE_LISTEN")]
+    listen: SocketAddr,
+    #[arg(long, env = "QUEUE_SEEDS")]
+    seeds: String,
+    #[arg(long, env = "QUEUE_SECRET_FILE")]
+    secret_file: PathBuf,
+    #[arg(long, env = "QUEUE_DATA")]
+    data: PathBuf,
+    #[arg(long, env = "QUEUE_HTTP")]
+    http: SocketAddr,
+    #[arg(long, env = "QUEUE_LOG", default_value = "info,openraft=error")]
+    log: Targets,
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Error> {
+    let Settings { id, listen, seeds, secret_file, data, http, log } = Settings::parse();
+    tracing_subscriber::registry().with(tracing_subscriber::fmt::layer()).with(log).init();
+    let mut terminate = signal(SignalKind::terminate())?;
+    std::fs::create_dir_all(&data)?;
+    let log = RedbLog::open(data.join("jobs")).await?;
+    let disk = RedbStorage::open(data.join("limits")).await?;
+    let listener = TcpListener::bind(http).await?;
+    let builder = Node::builder(id, listen).cluster("queue").seeds([seeds]);
+    let node = builder.secret(Secret::from_file(secret_file)?).start().await?;
+    node.condition("queue"); // it waits until the extensions have added their own conditions
+    let serve = async {
+        Queue::start(&node, log, disk).await?;
+        std::future::pending().await
+    };
+    tokio::spawn(serve_http(listener, node.clone()));
+    let result = tokio::select! {
+        failed = serve => failed,
+        _ = terminate.recv() => Ok(()),
+    };
+    node.leave().await?;
+    node.shutdown().await;
+    result
+}
+
+async fn serve_http(listener: TcpListener, node: Node) {
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            node.sleep(Duration::from_millis(100)).await;
+            continue;
+        };
+        tokio::spawn(tokio::time::timeout(Duration::from_secs(5), answer(stream, node.clone())));
+    }
+}
+
+/// Answers one request. A real program adds these routes to the HTTP server that it has.
+async fn answer(mut stream: TcpStream, node: Node) -> std::io::Result<()> {
+    let (mut request, mut page) = ([0; 4096], String::new());
+    let len = stream.read(&mut request).await?;
+    let (health, readiness) = (node.health(), node.readiness());
+    let status = |is_ok| if is_ok { "200 OK" } else { "503 Service Unavailable" };
+    let (status, kind, body) = match request[..len].split(|byte| *byte == b' ').nth(1) {
+        Some(b"/live") => (status(health.is_live()), "text/plain", format!("{health}\n")),
+        Some(b"/health") => (status(health.is_ready()), "text/plain", format!("{health}\n")),
+        Some(b"/ready") => (status(readiness.is_ready()), "text/plain", format!("{readiness}\n")),
+        Some(b"/metrics") => {
+            node.stats().to_openmetrics(&mut page);
+            (status(true), OPENMETRICS_TYPE, page + OPENMETRICS_END)
+        }
+        _ => ("404 Not Found", "text/plain", page),
+    };
+    let head = format!("HTTP/1.0 {status}\r\nContent-Type: {kind}\r\n\r\n");
+    stream.write_all((head + &body).as_bytes()).await
+}

@@ -1,0 +1,64 @@
+//! The queue in the simulator, under the oracle of the life cycle.
+
+use std::sync::Arc;
+
+use chinwag::{Code, Config, Node, NodeRuntime, Status};
+use chinwag_openraft::RedbLog;
+use chinwag_sim::{check, secs};
+use chinwag_store::MemoryStorage;
+use queue::{Error, Queue, QueueClient};
+
+use crate::program::parts::Parts;
+use crate::program::{self, App};
+
+async fn start(node: Node) -> Result<Arc<Queue>, Error> {
+    Queue::start(&node, RedbLog::in_memory(), MemoryStorage::new()).await
+}
+
+/// The program's handlers run the queue's own handlers.
+struct Hosted(Arc<Queue>, NodeRuntime);
+
+impl App for Hosted {
+    async fn start(node: &Node) -> Result<(Self, Parts), Error> {
+        let queue = start(node.clone()).await?;
+        let parts = Parts::on(node, &queue.store, &queue.leases, queue.topics.clone())?;
+        Ok((Self(queue, node.runtime()), parts))
+    }
+
+    async fn work(&self, number: u64) -> Result<(), Status> {
+        let tenant = format!("tenant {}", number % 3);
+        self.0.set_limit(tenant.clone(), 100 + number).await?;
+        self.0.submit(number, tenant).await
+    }
+
+    async fn verify(&self, numbers: &[u64]) {
+        for _ in 0..20 {
+            if self.0.done().await.expect("a leader answers") == numbers {
+                return;
+            }
+            self.1.sleep(secs(1)).await;
+        }
+        panic!("of {numbers:?}, only {:?} are done", self.0.done().await);
+    }
+}
+
+#[test]
+fn overlapping_leaves_fail_no_handler_and_lose_no_job() {
+    check(0..1, program::run::<Hosted>);
+}
+
+#[test]
+fn a_new_limit_reaches_the_cache_of_another_node() {
+    check(0..1, |world| async move {
+        let (nodes, _) = world.cluster_of_with(3, Config::lan(), program::encrypt, start).await;
+        let [one, two] = [1, 2].map(|id| QueueClient(nodes[2].client(id)));
+        one.submit(1, "acme".into()).await.expect("the default limit has room");
+        two.set_limit("acme".into(), 0).await.expect("it is set");
+        world.run_for(secs(3)).await;
+        let refused = one.submit(2, "acme".into()).await.expect_err("the limit is 0");
+        assert_eq!(refused.code, Code::AppError);
+        one.submit(1, "acme".into()).await.expect("a repeated job is no new one");
+        assert_eq!(one.done().await.expect("answered").into_owned(), Ok(vec![1]));
+        assert_eq!(one.workers().await.expect("answered").len(), 8);
+    });
+}

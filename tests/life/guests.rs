@@ -1,0 +1,42 @@
+//! A guest leaves a source that is joining or cut off (`docs/protocol.md` §5.15.6).
+
+use chinwag::{Config, Guest, Health, Node};
+use chinwag_sim::{World, check, secs};
+
+use crate::cluster::bare;
+use crate::program::desk::PeerClient;
+use crate::program::secret;
+
+async fn guest(world: &World, host: u32, seeds: Vec<String>) -> Guest {
+    let builder = Guest::builder(seeds).cluster(Config::lan().cluster).secret(secret(0));
+    builder.connect_on(world.runtime(host)).await.expect("it connects")
+}
+
+#[test]
+fn a_guest_leaves_a_source_that_is_cut_off() {
+    check(0..2, |world| async move {
+        world.spare_hosts(1);
+        let nodes = bare(&world, 5).await;
+        let guest = guest(&world, 5, vec![nodes[0].advertised_addr().to_string()]).await;
+        world.now_goes_wrong().partition([0], [1, 2, 3, 4]);
+        world.run_for(secs(25)).await;
+        assert_eq!(nodes[0].health(), Health::CutOff);
+        let ids = Vec::from_iter(guest.members().members().iter().map(|member| member.id.get()));
+        assert_eq!(ids, [2, 3, 4, 5]);
+        PeerClient(guest.balanced()).ping().await.expect("a healthy member answers");
+    });
+}
+
+#[test]
+fn a_guest_leaves_a_source_that_is_joining() {
+    check(0..4, |world| async move {
+        let nodes = bare(&world, 3).await;
+        let listen = (nodes[0].local_addr().ip(), 8_000).into();
+        let lost = Node::builder(9, listen).cluster(Config::lan().cluster).secret(secret(0));
+        let lost = lost.seeds(["nowhere:1"]).start_on(world.runtime(0)).await.expect("it starts");
+        let seeds = [&lost, &nodes[1]].map(|node| node.advertised_addr().to_string());
+        let guest = guest(&world, 0, seeds.to_vec()).await;
+        guest.wait_for(|view| view.live() == 3, secs(2)).await.expect("it finds the cluster");
+        assert_eq!(lost.health(), Health::Joining);
+    });
+}

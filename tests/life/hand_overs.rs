@@ -1,0 +1,105 @@
+//! Leases during a leave and under load.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+use chinwag::protocol::rpc;
+use chinwag::{Config, Node, NodeRuntime, Raw, service};
+use chinwag_leases::Leases;
+use chinwag_sim::fault::Quality;
+use chinwag_sim::{check, secs};
+
+use crate::cluster::{time_of_leave, with_extensions};
+use crate::program::Error;
+
+#[test]
+#[ignore = "slow"]
+fn a_hand_over_gets_the_eight_seconds_that_it_needs() {
+    check(0..1, |world| async move {
+        let (nodes, parts) = with_extensions(&world, 3, secs(8)).await;
+        let stayer = parts.get(0).expect("it runs");
+        for key in 0..24 {
+            assert_eq!(stayer.add(key, 7).await, Ok(7));
+        }
+        assert_eq!(time_of_leave(&world, &nodes[2]).await.as_secs(), 8);
+        world.shut_down(2).await;
+        for key in 0..24 {
+            assert_eq!(stayer.add(key, 0).await, Ok(7), "the state of key {key}");
+        }
+    });
+}
+
+/// A released program may hold its lease in `main` while it leaves.
+#[test]
+fn a_lease_whose_user_ignores_its_end_holds_a_leave_for_five_seconds() {
+    check(0..1, |world| async move {
+        let boot = |node: Node| async move { node.add_extension(Leases::voters([1])).await };
+        let (nodes, leases) = world.cluster_of(2, boot).await;
+        let slots = leases.get(1).expect("it runs").leader("boss").expect("a good name");
+        let _lease = slots.next().await.expect("it is won");
+        assert_eq!(time_of_leave(&world, &nodes[1]).await.as_secs(), 5);
+    });
+}
+
+struct Sink;
+
+#[service(name = "sink")]
+impl Sink {
+    #[method(name = "hang")]
+    async fn hang(&self) {
+        std::future::pending::<()>().await;
+    }
+}
+
+#[test]
+fn renewals_pass_the_calls_that_wait_for_the_voter() {
+    check(0..1, |world| async move {
+        let rpc = rpc::Config { in_flight_max: 64, ..rpc::Config::default() };
+        let configure = move |builder: chinwag::Builder<_>, _| builder.rpc(rpc.clone());
+        let boot = |node: Node| async move {
+            node.add_service(Sink)?;
+            Ok::<_, Error>(node.add_extension(Leases::voters([1])).await?)
+        };
+        let (nodes, leases) = world.cluster_of_with(2, Config::lan(), configure, boot).await;
+        let slots = leases.get(1).expect("it runs").leader("boss").expect("a good name");
+        let lease = slots.next().await.expect("it is won");
+        for _ in 0..100 {
+            let sink = SinkClient(nodes[1].client(1).timeout(secs(9)));
+            nodes[1].spawn(async move { _ = sink.hang().await });
+        }
+        world.run_for(secs(8)).await;
+        assert!(lease.is_held());
+    });
+}
+
+/// Together the states need 12 s on the link. Each alone would get 3 s.
+#[test]
+#[ignore = "slow"]
+fn many_large_states_take_turns_on_a_slow_link() {
+    const SLOTS: u32 = 24;
+    check(0..1, |world| async move {
+        let boot = |node: Node| async move { node.add_extension(Leases::voters([1])).await };
+        let (nodes, leases) = world.cluster_of(2, boot).await;
+        let spread = |host| leases.get(host).expect("it runs").spread("big", SLOTS).expect("good");
+        let (leaver, inherited) = (spread(1), Arc::<AtomicUsize>::default());
+        for _ in 0..SLOTS {
+            let (lease, node) = (leaver.next().await.expect("it is won"), nodes[1].clone());
+            nodes[1].spawn(async move {
+                lease.ending().await;
+                node.leaving().await;
+                lease.hand_over(&Raw::from(vec![7; 1_000_000])).await.expect("it is handed over");
+            });
+        }
+        let (heir, count) = (spread(0), inherited.clone());
+        nodes[0].spawn(async move {
+            while let Some(mut lease) = heir.next().await {
+                count.fetch_add(lease.inherit::<Raw>().expect("bytes").is_some().into(), SeqCst);
+                NodeRuntime::current().spawn(async move { lease.ending().await.map(|_| lease) });
+            }
+        });
+        world.run_for(secs(1)).await;
+        world.now_goes_wrong().links(Quality { bandwidth: Some(2_000_000), ..Quality::default() });
+        time_of_leave(&world, &nodes[1]).await;
+        assert_eq!(inherited.load(SeqCst), SLOTS as usize);
+    });
+}
