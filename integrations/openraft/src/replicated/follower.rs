@@ -39,6 +39,7 @@ impl<S: StateMachine> Replica<S> {
         let (raft, runtime, vote) = (&member.raft, member.node.runtime(), request.vote);
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|it| it.log_id));
         let ids: Vec<LogId> = ids.collect();
+        let committed = request.leader_commit;
         let append = async {
             if originals.is_empty() {
                 return raft.append_entries(request).await.map_err(failed);
@@ -55,6 +56,7 @@ impl<S: StateMachine> Replica<S> {
         };
         let reply = self.follow(cx, vote, &ids, append, AppendEntriesResponse::is_success).await?;
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+            self.shared.first_commit.get_or_init(|| committed);
             self.shared.set_leader_heard(runtime.now().mono);
             self.shared.snapshots.compare(cx, S::NAME);
         }

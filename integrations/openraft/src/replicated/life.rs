@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Code, WeakNode};
+use chinwag::{Code, Condition, WeakNode};
 use futures_lite::future::or;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
@@ -80,6 +80,8 @@ pub(super) struct Life<S: StateMachine> {
     pub(super) may_found: bool,
     pub(super) log: RedbLog,
     pub(super) signals: Arc<Signals>,
+    /// The replica's part in the readiness of its node.
+    pub(super) condition: Condition,
 }
 
 /// Reports `Stopped` to the handles when the node ends and drops this task.
@@ -103,6 +105,13 @@ impl<S: StateMachine> Life<S> {
             tracing::error!(target: TARGET, group = S::NAME, "{end}");
             self.replica.shared.metrics.failures.add(1);
         }
+        match end {
+            ReplicaError::Failed(_) | ReplicaError::OtherGroup { .. } => {
+                self.condition.set_failed(end.to_string());
+            }
+            // The replica was stopped, or the call that should start it was refused.
+            _ => self.condition.remove(),
+        }
         if let Some(node) = self.node.upgrade() {
             node.remove_service::<Replica<S>>();
         }
@@ -118,7 +127,8 @@ impl<S: StateMachine> Life<S> {
 
     async fn serve(&self, state: S, config: Config) -> Result<Infallible, ReplicaError> {
         let (shared, id) = (&self.replica.shared, self.node.runtime().id().get());
-        let mut monitor = Monitor::new(shared.clone(), self.voters.contains(&id));
+        let mut monitor =
+            Monitor::new(shared.clone(), self.condition.clone(), self.voters.contains(&id));
         self.claim_log().await?;
         let mut log = self.log.clone();
         let last = RaftLogStorage::<Types<S>>::get_log_state(&mut log).await?.last_log_id;
@@ -248,6 +258,7 @@ impl<S: StateMachine> Life<S> {
                 warn_after += WARN_EVERY;
                 tracing::warn!(target: TARGET, group = S::NAME, "the replica waits for {missing}");
             }
+            self.condition.set_waiting(format!("the replica waits for {missing}"));
             self.replica.standing(|it| it.waits_for = missing);
             known.extend(answers.into_values().flat_map(|it| it.voters).flatten());
             runtime.sleep((waited / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;

@@ -114,6 +114,8 @@ impl<S: StateMachine> Replicated<S> {
         let shared = Shared::new(log.clone(), settings.snapshot_every, metrics);
         let replica = Arc::new(Replica::<S>::new(run, voters.clone(), shared));
         node.add_service(replica.clone()).map_err(ReplicaError::Service)?;
+        let condition = node.condition(format!("raft {}", S::NAME));
+        condition.set_waiting("the replica reads its log");
         let signals = Arc::<Signals>::default();
         let handle =
             Self::new(Origin::Node(node.downgrade()), voters.clone(), Arc::downgrade(&replica));
@@ -124,6 +126,7 @@ impl<S: StateMachine> Replicated<S> {
             may_found,
             log,
             signals: signals.clone(),
+            condition,
         };
         node.spawn(life.run(state, config));
         signals.until_started().await?;

@@ -1,9 +1,10 @@
-//! [`Monitor`]: publishes the state of a replica as metrics and log lines.
+//! [`Monitor`]: publishes the state of a replica as metrics, log lines and a condition of its node.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::Condition;
 use chinwag::protocol::time::Instant;
 use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
@@ -28,6 +29,7 @@ pub(super) struct Monitor<S> {
     /// Whether the program has named this node as a voter. It counts until the log names voters.
     is_named_voter: bool,
     published: Sample,
+    condition: Condition,
     /// The latest known leader, and the time at which this replica learned of it.
     leader: Option<(Ballot, Instant)>,
     /// The voters that this replica has logged as lost since it became the leader.
@@ -36,10 +38,10 @@ pub(super) struct Monitor<S> {
 
 impl<S: StateMachine> Monitor<S> {
     /// Counts a replica that has just started, and so knows no leader.
-    pub(super) fn new(shared: Arc<Shared<S>>, is_named_voter: bool) -> Self {
+    pub(super) fn new(shared: Arc<Shared<S>>, condition: Condition, is_named_voter: bool) -> Self {
         let published = Sample { runs: true, lacks_leader: is_named_voter, ..Sample::default() };
         shared.metrics.replace(Sample::default(), published);
-        Self { shared, is_named_voter, published, leader: None, lost: Ids::new() }
+        Self { shared, is_named_voter, published, condition, leader: None, lost: Ids::new() }
     }
 
     /// Samples the running replica again and again.
@@ -75,6 +77,15 @@ impl<S: StateMachine> Monitor<S> {
             entries_behind: behind(&metrics).into_values().max().unwrap_or(0),
         };
         self.shared.metrics.replace(std::mem::replace(&mut self.published, sample), sample);
+
+        let has_applied = self.shared.first_commit.get() <= Some(&metrics.last_applied);
+        if sample.lacks_leader {
+            self.condition.set_waiting("the replica hears no leader");
+        } else if follows && !leads && !has_applied {
+            self.condition.set_waiting("the replica is copying the leader's log");
+        } else {
+            self.condition.set_ready();
+        }
     }
 
     /// Counts and logs a change of the leader.

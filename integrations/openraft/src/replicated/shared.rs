@@ -3,7 +3,7 @@
 use std::io;
 use std::marker::PhantomData;
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use chinwag::Bytes;
 use chinwag::protocol::time::Instant;
@@ -12,6 +12,7 @@ use super::identity::{Claim, Identity};
 use super::machine::StateMachine;
 use super::metrics::Metrics;
 use super::snapshots::Snapshots;
+use super::wire::LogId;
 use crate::RedbLog;
 use crate::network::{BoxFuture, Header, Sender};
 
@@ -21,6 +22,9 @@ pub(super) struct Shared<S> {
     pub(super) identity: Identity,
     pub(super) snapshots: Snapshots,
     pub(super) metrics: Metrics,
+    /// The last committed entry that the first leader to call this run has named. A follower has
+    /// caught up when it has applied that entry.
+    pub(super) first_commit: OnceLock<Option<LogId>>,
     leader_heard: Mutex<Option<Instant>>,
     machine: PhantomData<fn(S)>,
 }
@@ -32,6 +36,7 @@ impl<S> Shared<S> {
             log,
             snapshots: Snapshots::new(snapshot_every),
             metrics,
+            first_commit: OnceLock::new(),
             leader_heard: Mutex::default(),
             machine: PhantomData,
         }

@@ -1,10 +1,11 @@
 //! An operator's view of a group: its report, its metrics and its log.
 
+use chinwag::{CallInfo, Health, Role};
 use chinwag_openraft::Settings;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
 
-use crate::group::{Group, VOTERS, drop_entries};
+use crate::group::{Group, Refuse, VOTERS, drop_entries};
 use crate::lines::Lines;
 use crate::machine::{Command, put};
 
@@ -130,5 +131,33 @@ fn a_lost_voter_is_logged_once_and_a_rollout_logs_no_error() {
                 assert_eq!(lines.take("ERROR"), [""; 0]);
             }
         });
+    });
+}
+
+#[test]
+fn a_node_is_ready_when_its_replica_has_a_leader_and_the_log() {
+    check(0..1, |world| async move {
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        let readiness = |host| world.node(host).expect("it runs").readiness();
+        let reasons = |host| Vec::from_iter(readiness(host).unmet.into_iter().map(|it| it.reason));
+        assert!([leader, one, other].map(readiness).iter().all(|it| it.is_ready()));
+
+        world.now_goes_wrong().kill(one);
+        world.run_for(millis(1)).await;
+        group.on(leader).write(put("a", "1")).await.expect("two of three");
+        let only_heartbeats = Refuse(|call: &CallInfo| call.method() == "append verbatim");
+        world.start(one).await.add_interceptor(Role::Inbound, only_heartbeats);
+        world.run_for(secs(1)).await;
+        assert_eq!(reasons(one), ["the replica is copying the leader's log"]);
+
+        world.now_goes_wrong().disk(other, DiskFault::Failing);
+        world.run_for(millis(1)).await;
+        group.on(leader).timeout(secs(4)).write(put("a", "2")).await.expect_err("one of three");
+        assert_eq!(readiness(other).health, Health::Failed);
+        group.on(one).stop().await;
+        assert!(readiness(one).is_ready(), "a stopped replica has no condition");
+        world.run_for(secs(3)).await;
+        assert_eq!(reasons(leader), ["the replica hears no leader"]);
+        assert_eq!(readiness(leader).health, readiness(one).health);
     });
 }
