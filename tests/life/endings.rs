@@ -1,9 +1,12 @@
-//! A program ends when its `main` returns, also while its tasks repeat operations of extensions.
+//! A program ends when its `main` returns, also while its tasks repeat operations that are ready
+//! at once.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
-use chinwag::{Consistency, Node};
+use chinwag::{Consistency, Guest, Incoming, Node, Outgoing, service};
 use chinwag_conformance::Watchdog;
 use chinwag_conformance::probe::{Hang, PATIENCE, Probe};
 use chinwag_conformance::tools::poll_and_drop;
@@ -85,6 +88,70 @@ fn every_operation_of_an_extension_yields_after_its_node_has_ended() {
             }
         };
         assert!(poll_and_drop(read).is_pending(), "a subscription never yields");
+    });
+}
+
+/// Ends each stream at once.
+struct Brief;
+
+#[service(name = "brief")]
+impl Brief {
+    #[method(name = "upload")]
+    async fn upload(&self, _chunks: Incoming<u8>) {}
+
+    #[method(name = "download")]
+    async fn download(&self, _chunks: Outgoing<u8>) {}
+}
+
+/// Checks that a loop of `operation` yields again and again.
+#[track_caller]
+fn assert_yields(mut operation: impl AsyncFnMut()) {
+    let mut looping = pin!(async {
+        for _ in 0..2_000 {
+            operation().await;
+        }
+    });
+    for _ in 0..10 {
+        assert!(poll_and_drop(looping.as_mut()).is_pending(), "the loop does not yield");
+    }
+}
+
+#[test]
+fn every_operation_of_a_node_that_is_ready_at_once_yields() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(2, |node: &Node| node.add_service(Brief)).await;
+        let (node, runtime) = (&nodes[0], nodes[0].runtime());
+        assert_yields(async || _ = node.wait_for(|_| true, PATIENCE).await);
+        assert_yields(async || _ = node.wait_for(|_| false, Duration::ZERO).await);
+        assert_yields(async || node.sleep(Duration::ZERO).await);
+        let mut expired = runtime.sleep(Duration::ZERO);
+        assert_yields(async || (&mut expired).await);
+        let strangers = node.fan_out::<Probe>([8, 9]);
+        assert_yields(async || _ = strangers.first(0, &Hang).await);
+        assert_yields(async || _ = strangers.begin(&Hang).expect("encoded").next().await);
+        assert_yields(async || {
+            let taken = Node::builder(7, node.local_addr()).start_on(world.runtime(0)).await;
+            taken.expect_err("the port is in use");
+        });
+        assert_yields(async || {
+            let guest = Guest::builder(["no address"]).connect_on(world.runtime(0)).await;
+            guest.expect_err("the seed is malformed");
+        });
+
+        let brief = BriefClient(node.client(2));
+        let mut upload = brief.upload().await.expect("it opens");
+        let mut download = brief.download().await.expect("it opens");
+        assert!(download.next().await.is_none());
+        world.shut_down(0).await;
+        assert_yields(async || _ = upload.send(&7).await);
+        assert_yields(async || _ = upload.next().await);
+        assert_yields(async || _ = download.next().await);
+        assert_yields(async || download.replaced().await);
+        assert_yields(async || node.leaving().await);
+        assert_yields(async || _ = node.leave().await);
+        assert_yields(async || node.shutdown().await);
+        assert_yields(async || _ = runtime.spawn(async {}).await);
+        assert_yields(async || _ = node.add_extension(TopicsExtension::new()).await);
     });
 }
 

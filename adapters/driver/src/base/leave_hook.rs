@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use crate::base::debug_as_display;
+use crate::base::streak::Streak;
 use crate::base::sync::{Registration, WaitList, lock};
 
 /// The first phase of a graceful leave: a signal that the leave has begun, and the guards that
@@ -21,6 +22,8 @@ pub(crate) struct LeaveHook {
     guards: Mutex<Guards>,
     /// The wakers of the [`Leaving`] futures, which wait for the leave to begin.
     listeners: WaitList,
+    /// The polls of [`Leaving`] futures that were ready.
+    ready_polls: Streak,
     /// The waker of the task that waits until all guards are dropped.
     pub(crate) waiters: WaitList,
 }
@@ -118,7 +121,8 @@ impl fmt::Debug for LeaveGuard {
     }
 }
 
-/// The future of [`Node::leaving`](crate::Node::leaving). Once it is ready, it stays ready.
+/// The future of [`Node::leaving`](crate::Node::leaving). Once it is ready, it stays ready, but
+/// [yields](crate::NodeRuntime::cooperate) now and then.
 #[must_use = "a future does nothing unless it is awaited"]
 pub struct Leaving {
     hook: Arc<LeaveHook>,
@@ -132,7 +136,8 @@ impl Future for Leaving {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         // Registered before the flag is read, so that the signal is not missed.
         self.key = Some(self.hook.listeners.insert(self.key, cx.waker()));
-        if self.hook.is_signalled.load(Ordering::SeqCst) { Poll::Ready(()) } else { Poll::Pending }
+        let is_ready = self.hook.is_signalled.load(Ordering::SeqCst);
+        if is_ready { self.hook.ready_polls.poll_extend(cx) } else { Poll::Pending }
     }
 }
 

@@ -108,7 +108,7 @@ impl NodeRuntime {
 
     /// Waits as [`NodeRuntime::sleep`] does, until `deadline` on the monotonic clock.
     pub fn sleep_until(&self, deadline: Instant) -> Sleep {
-        Sleep::new(&*self.scope.runtime, deadline)
+        Sleep::new(&self.scope, deadline)
     }
 
     /// Waits for `future`, or fails with [`Elapsed`] after `time`.
@@ -144,7 +144,7 @@ impl NodeRuntime {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let (task, handle) = join::joinable(task);
+        let (task, handle) = join::joinable(task, self.scope.life.clone());
         OwnedTask::spawn_on(&self.scope, Box::pin(task));
         handle
     }

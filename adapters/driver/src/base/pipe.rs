@@ -140,6 +140,12 @@ impl Pipe {
         Poll::Ready(Some(Ok(arrival)))
     }
 
+    /// Counts an operation of the reading side that ends without a wait and takes no chunk, and
+    /// yields now and then.
+    pub(crate) fn poll_cooperate(&self, cx: &Context<'_>) -> Poll<()> {
+        self.takes.poll_extend(cx)
+    }
+
     /// Records that the writer has sent its last chunk, and adds the reader's waker to `wakers`.
     pub(crate) fn finish(&self, wakers: &mut Vec<Waker>) {
         let mut state = lock(&self.state);

@@ -49,6 +49,18 @@ impl Streak {
     }
 }
 
+/// Awaits `attempt`, and yields once if it fails. It is for the start of a node, which has no
+/// [`Streak`] yet.
+pub(crate) async fn yield_on_error<T, E>(
+    attempt: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let result = attempt.await;
+    if result.is_err() {
+        yield_now().await;
+    }
+    result
+}
+
 /// Lets the runtime poll other tasks once.
 pub(crate) async fn yield_now() {
     let mut has_yielded = false;

@@ -112,10 +112,8 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
-        let life = &self.target.shared.node.life;
-        if life.is_closed() {
-            life.quick_results.extend().await;
-        }
+        // The result can be known without any answer, as when no reply is needed.
+        self.target.shared.node.life.quick_results.extend().await;
         let mut error = FanOutError { needed, answered: Vec::new(), failures: Vec::new() };
         let mut calls = match self.begin_method::<M>(request) {
             Ok(calls) => calls,
@@ -134,16 +132,8 @@ impl<S: Service> FanOut<S> {
         }
         if self.keeps_rest {
             calls.detach();
-        } else {
-            drop(calls);
         }
-        if error.answered.len() >= needed {
-            return Ok(error.answered);
-        }
-        // Calls can fail without waiting on a running node too, for example calls to non-members.
-        // Yield now and then, so that a loop of them does not block the thread.
-        life.quick_results.extend().await;
-        Err(error)
+        if error.answered.len() >= needed { Ok(error.answered) } else { Err(error) }
     }
 
     /// Creates a call to every member and returns the set of calls. The caller then reads the
@@ -223,13 +213,10 @@ impl<M: Method> Calls<M> {
     /// Waits for the next call to end, and returns its member and result. Returns `None` if no call
     /// is open. Dropping the future loses no result.
     pub async fn next(&mut self) -> Option<Answer<M>> {
-        // On a closed node all calls fail at once, so yield now and then. This uses a separate
-        // counter from the calls' own, because one call's yield has no effect if the next call ends
-        // in the same poll.
-        let life = &self.target.shared.node.life;
-        if life.is_closed() {
-            life.quick_results.extend().await;
-        }
+        // All calls can end at once, as those to non-members do, so yield now and then. This uses a
+        // separate counter from the calls' own, because one call's yield has no effect if the next
+        // call ends in the same poll.
+        self.target.shared.node.life.quick_results.extend().await;
         poll_fn(|cx| self.poll_next(cx)).await
     }
 

@@ -24,6 +24,7 @@ use super::state::ports::Port;
 use crate::base::limits::{IDLE_MAX, IDLE_RETIRED_MAX};
 use crate::base::runtime::Runtime;
 use crate::base::state::NodeState;
+use crate::base::streak::Streak;
 use crate::base::sync::{Bell, WaitList, lock};
 use crate::message::answer::Answer;
 
@@ -53,6 +54,8 @@ pub(crate) struct Link {
     /// The wakers of futures that wait until the link takes no new calls. The link's task wakes
     /// them.
     pub(super) listeners: WaitList,
+    /// The polls of those futures that were ready.
+    pub(super) replaced_polls: Streak,
 }
 
 impl Link {
@@ -83,6 +86,7 @@ impl Link {
             gate: Gate::default(),
             outboxes: WaitList::default(),
             listeners: WaitList::default(),
+            replaced_polls: Streak::default(),
         });
         (link, receiver)
     }

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use super::handle::Link;
 
 /// The future of [`StreamCall::replaced`](crate::StreamCall::replaced). Once it is ready, it stays
-/// ready.
+/// ready, but [yields](crate::NodeRuntime::cooperate) now and then.
 #[must_use = "a future does nothing unless it is awaited"]
 pub struct Replaced {
     /// The watched link; `None` for a node's call to itself, where the future is never ready.
@@ -31,7 +31,7 @@ impl Future for Replaced {
         let Self { link: Some(link), key } = &mut *self else { return Poll::Pending };
         // Register before reading the flag, so that no change is missed.
         *key = Some(link.listeners.insert(*key, cx.waker()));
-        if link.is_usable() { Poll::Pending } else { Poll::Ready(()) }
+        if link.is_usable() { Poll::Pending } else { link.replaced_polls.poll_extend(cx) }
     }
 }
 

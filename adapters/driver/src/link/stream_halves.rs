@@ -47,9 +47,14 @@ impl End {
         body: &Bytes,
         attachments: &[Bytes],
     ) -> Poll<Result<(), Status>> {
-        match self {
+        let sent = match self {
             Self::Remote(end) => end.poll_send(cx, body, attachments),
             Self::Local(end) => end.poll_send(cx, body, attachments),
+        };
+        match sent {
+            // Nothing was sent, so the poll after a yield fails in the same way.
+            Poll::Ready(Err(status)) => self.incoming().poll_cooperate(cx).map(|()| Err(status)),
+            sent => sent,
         }
     }
 
@@ -141,7 +146,7 @@ impl<B: Body> Incoming<B> {
         // No sender finishes a direction that has no chunks. Reading it to its end would wait for
         // the call to end, while the call waits for the reader.
         if !B::IS_CHUNK {
-            return Poll::Ready(None);
+            return self.end.incoming().poll_cooperate(cx).map(|()| None);
         }
         let arrival = match self.end.incoming().poll_take(cx) {
             Poll::Ready(Some(Ok(arrival))) => arrival,

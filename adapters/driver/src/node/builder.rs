@@ -24,6 +24,7 @@ use crate::base::secure;
 #[cfg(feature = "secure")]
 use crate::base::secure::{Certificates, Secret};
 use crate::base::seeds::{SeedProvider, Source};
+use crate::base::streak::yield_on_error;
 use crate::base::watch::Watch;
 use crate::node::handle::Node;
 use crate::node::identity::Identity;
@@ -306,9 +307,13 @@ impl<R> Builder<R> {
     /// # Errors
     /// See [`StartError`].
     pub async fn start_watched_on(
-        mut self,
+        self,
         runtime: Arc<dyn Runtime>,
     ) -> Result<(Node, Watch), StartError> {
+        yield_on_error(self.try_start(runtime)).await
+    }
+
+    async fn try_start(mut self, runtime: Arc<dyn Runtime>) -> Result<(Node, Watch), StartError> {
         self.check()?;
         if self.must_find_address() {
             let seeds = self.seed_list()?;

@@ -20,6 +20,7 @@ use crate::base::runtime::{Ambient, Runtime};
 #[cfg(feature = "secure")]
 use crate::base::secure::{Certificates, Secret};
 use crate::base::seeds::SeedProvider;
+use crate::base::streak::yield_on_error;
 use crate::base::watch::{Members, WaitError, Watch};
 use crate::call::balanced::Balanced;
 use crate::call::client::Client;
@@ -388,7 +389,11 @@ impl<R> GuestBuilder<R> {
     ///
     /// # Errors
     /// See [`ConnectError`].
-    pub async fn connect_on(mut self, runtime: Arc<dyn Runtime>) -> Result<Guest, ConnectError> {
+    pub async fn connect_on(self, runtime: Arc<dyn Runtime>) -> Result<Guest, ConnectError> {
+        yield_on_error(self.try_connect(runtime)).await
+    }
+
+    async fn try_connect(mut self, runtime: Arc<dyn Runtime>) -> Result<Guest, ConnectError> {
         let cluster = self.node.cluster.as_ref().unwrap_or(&self.node.config.cluster);
         let id = self.id.or_else(|| self.node.encryption.certified_id(cluster));
         self.node.id = id.unwrap_or_else(|| NodeId::new(runtime.seed()));

@@ -242,6 +242,8 @@ impl Node {
         &self,
         extension: E,
     ) -> Result<E::Output, E::Error> {
+        // `init` may fail at once, as it does after the node has ended.
+        self.shared().node.life.quick_results.extend().await;
         self.runtime().scope(async move { extension.init(self).await }).await
     }
 
@@ -296,6 +298,7 @@ impl Node {
     pub async fn shutdown(&self) {
         let shared = self.shared();
         shared.close();
+        shared.node.life.quick_results.extend().await;
         let mut registration = shared.node.life.enders.registration();
         poll_fn(|cx| shared.node.life.poll_ended(cx, &mut registration)).await;
     }

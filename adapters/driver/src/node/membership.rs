@@ -53,6 +53,7 @@ impl Node {
     ) -> Result<Members, WaitError> {
         let shared = self.shared();
         let deadline = shared.node.runtime.now().mono + timeout;
+        shared.node.life.quick_results.extend().await;
         let mut alarm = Alarm::new(&*shared.node.runtime);
         let mut watch = shared.board.watch();
         loop {

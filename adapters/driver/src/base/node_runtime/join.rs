@@ -6,15 +6,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use crate::base::debug_as_display;
+use crate::base::life::Life;
 use crate::base::sync::{Bell, lock};
 
 /// A future for the result of a task from [`NodeRuntime::spawn`](super::NodeRuntime::spawn). It is
 /// ready once the task has ended and has been dropped. Dropping the handle leaves the task running.
 pub struct JoinHandle<T> {
     joined: Arc<Joined<T>>,
+    life: Arc<Life>,
 }
 
 struct Joined<T> {
@@ -46,6 +48,10 @@ impl<T> Future for JoinHandle<T> {
         if !self.is_finished() {
             return Poll::Pending;
         }
+        if self.life.is_closed() {
+            // Every new task ends at once now, and a loop of them must yield.
+            ready!(self.life.quick_results.poll_extend(cx));
+        }
         let result = lock(&self.joined.result).take();
         Poll::Ready(result.expect("a `JoinHandle` is not polled after it was ready"))
     }
@@ -75,7 +81,7 @@ pub enum JoinError {
 debug_as_display!(JoinError);
 
 /// Returns the task that runs `future`, and the handle for its result.
-pub(super) fn joinable<F: Future>(future: F) -> (Task<F>, JoinHandle<F::Output>) {
+pub(super) fn joinable<F: Future>(future: F, life: Arc<Life>) -> (Task<F>, JoinHandle<F::Output>) {
     let joined = Arc::new(Joined {
         result: Mutex::new(None),
         is_finished: AtomicBool::new(false),
@@ -83,7 +89,7 @@ pub(super) fn joinable<F: Future>(future: F) -> (Task<F>, JoinHandle<F::Output>)
         task: Bell::default(),
         waiter: Bell::default(),
     });
-    (Task { future: Box::pin(future), finish: Finish(joined.clone()) }, JoinHandle { joined })
+    (Task { future: Box::pin(future), finish: Finish(joined.clone()) }, JoinHandle { joined, life })
 }
 
 /// A spawned future that passes its result to a `JoinHandle`. `future` is dropped before `finish`,
@@ -103,7 +109,7 @@ impl<F: Future> Future for Task<F> {
             Err(JoinError::Aborted)
         } else {
             match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))) {
-                Ok(output) => Ok(std::task::ready!(output)),
+                Ok(output) => Ok(ready!(output)),
                 Err(panic) => {
                     *lock(&joined.result) = Some(Err(JoinError::Panicked));
                     // Pass the panic on to the runtime, so that a simulation fails.

@@ -3,13 +3,15 @@
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use chinwag_core::time::Instant;
 
 use crate::base::debug_as_display;
-use crate::base::runtime::{Alarm, Runtime};
+use crate::base::life::Life;
+use crate::base::runtime::Alarm;
+use crate::base::scope::Scope;
 
 /// The future of [`NodeRuntime::sleep`](super::NodeRuntime::sleep).
 #[must_use = "a future does nothing unless it is awaited"]
@@ -18,11 +20,15 @@ pub struct Sleep {
     /// require.
     alarm: Mutex<Alarm>,
     deadline: Instant,
+    /// Whether the last poll was pending.
+    has_waited: bool,
+    life: Arc<Life>,
 }
 
 impl Sleep {
-    pub(super) fn new(runtime: &dyn Runtime, deadline: Instant) -> Self {
-        Self { alarm: Mutex::new(Alarm::new(runtime)), deadline }
+    pub(super) fn new(scope: &Scope, deadline: Instant) -> Self {
+        let alarm = Mutex::new(Alarm::new(&*scope.runtime));
+        Self { alarm, deadline, has_waited: false, life: scope.life.clone() }
     }
 
     /// Returns the point on the monotonic clock at which the wait ends.
@@ -40,8 +46,15 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let deadline = self.deadline;
-        self.alarm.get_mut().unwrap_or_else(PoisonError::into_inner).poll(cx, Some(deadline))
+        let Self { alarm, deadline, has_waited, life } = &mut *self;
+        let alarm = alarm.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let polled = match alarm.poll(cx, Some(*deadline)) {
+            // A loop of sleeps whose deadlines have passed must yield too.
+            Poll::Ready(()) if !*has_waited => life.quick_results.poll_extend(cx),
+            polled => polled,
+        };
+        *has_waited = polled.is_pending();
+        polled
     }
 }
 
