@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use crate::base::debug_as_display;
+use crate::base::streak::Streak;
 use crate::base::sync::{WaitList, lock};
 
 /// A point in a leave. The end of the node counts as the last one.
@@ -33,6 +34,8 @@ pub(crate) struct LeaveHook {
     guards: Mutex<Guards>,
     /// The wakers of the [`Leaving`] futures, which wait for the leave to begin.
     listeners: WaitList,
+    /// The polls of [`Leaving`] futures that were ready.
+    ready_polls: Streak,
     /// The futures that wait for a change of the guards.
     pub(crate) waiters: WaitList,
 }
@@ -189,7 +192,8 @@ impl fmt::Debug for WorkGuard {
     }
 }
 
-/// The future of [`Node::leaving`](crate::Node::leaving). Once it is ready, it stays ready.
+/// The future of [`Node::leaving`](crate::Node::leaving). Once it is ready, it stays ready, but
+/// [yields](crate::NodeRuntime::cooperate) now and then.
 #[must_use = "a future does nothing unless it is awaited"]
 pub struct Leaving {
     hook: Arc<LeaveHook>,
@@ -204,7 +208,8 @@ impl Future for Leaving {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         // Registered before the flag is read, so that the signal is not missed.
         self.key = Some(self.hook.listeners.insert(self.key, cx.waker()));
-        if self.hook.has_reached(self.stage) { Poll::Ready(()) } else { Poll::Pending }
+        let is_ready = self.hook.has_reached(self.stage);
+        if is_ready { self.hook.ready_polls.poll_extend(cx) } else { Poll::Pending }
     }
 }
 
