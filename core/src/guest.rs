@@ -54,7 +54,7 @@ pub const GONE_MAX: usize = 256;
 const BEGINS: u8 = 1;
 /// The flag of the last chunk of a complete member list sent to a guest (a non-member client).
 const ENDS: u8 = 2;
-/// The chunk's source is joining or cut off.
+/// The flag of a chunk whose source is joining or cut off.
 const ISOLATED: u8 = 4;
 
 /// A member, and optionally the number of seconds since it died or left.

@@ -1,19 +1,17 @@
 //! A node that leaves stays a working client until it is drained (`docs/protocol.md` §5.9.5).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::protocol::guest::{LeaverView, changes};
-use chinwag::{Code, Consistency, Context, Epoch, Event, Member, Node, State, Status, service};
+use chinwag::{Consistency, Context, Event, Node, Status, service};
 use chinwag_share::Item;
 use chinwag_sim::{check, millis, secs};
 use futures_util::future::join;
 
 use crate::cluster::{bare, in_last_handler, time_of_leave, with_extensions};
-use crate::log::{self, Warnings};
 use crate::program::desk::{Peer, PeerClient};
-use crate::program::{change_key, lock, scan_port};
+use crate::program::{change_key, scan_port};
 
 /// Among three the leaver stays a voter, and among four it has given up its vote.
 #[test]
@@ -51,54 +49,6 @@ fn an_open_handler_publishes() {
         assert!(matches!(evictions.try_next(), Some(Item::Message { body, .. }) if *body == 7));
         assert!(evictions.try_next().is_none(), "there is no gap");
         assert!(leaver.publish("evict", &8_u64).await.is_err(), "the node has left");
-    });
-}
-
-#[test]
-fn a_flush_after_the_drain_still_publishes_and_is_handed_over() {
-    check(0..1, |world| async move {
-        let (nodes, parts) = with_extensions(&world, 3, Duration::ZERO).await;
-        let [stayer, leaver] = [0, 2].map(|host| parts.get(host).expect("it runs"));
-        let mut flushes = stayer.topics.subscribe::<u64>("flush").await.expect("subscribed");
-        let (guard, runtime) = (nodes[2].work_guard("flush").expect("in time"), nodes[2].runtime());
-        nodes[2].spawn(async move {
-            guard.drained().await;
-            runtime.sleep(secs(1)).await;
-            leaver.topics.publish("flush", &7_u64).await.expect("the topics still work");
-            leaver.documents.put("last", "1", Consistency::None).await.expect("kept");
-        });
-        assert_eq!(time_of_leave(&world, &nodes[2]).await.as_secs(), 1);
-        world.shut_down(2).await;
-        assert!(matches!(flushes.try_next(), Some(Item::Message { body, .. }) if *body == 7));
-        let read = stayer.documents.get("last", Consistency::Quorum).await.expect("read");
-        assert_eq!(read, Some("1".into()));
-    });
-}
-
-#[test]
-fn the_view_of_a_leaver_takes_only_newer_records() {
-    check(0..1, |world| async move {
-        let node = bare(&world, 3).await.remove(0);
-        let (last, now) = (node.members(), node.now());
-        let (mut view, [two, three]) =
-            (LeaverView::new(&last), [0, 1].map(|at| &last.members()[at]));
-        let left = |member: &Member| {
-            let mut member = member.clone();
-            member.state = State::Left;
-            member
-        };
-        let mut later_run = left(three);
-        later_run.epoch = Epoch::new(three.epoch.get() + 1);
-        let mut hear = |member: &Member| {
-            let events = view.handle_chunk(now, &changes(std::slice::from_ref(member)));
-            Vec::from_iter(events.expect("it is whole").iter().map(Event::name))
-        };
-        assert_eq!(hear(&left(two)), ["left"]);
-        assert!(hear(two).is_empty(), "a source that is behind brings nobody back");
-        assert!(hear(last.local()).is_empty(), "the leaver is no member of its own view");
-        assert_eq!(hear(&later_run), ["died"]);
-        assert!(view.handle_chunk(now, &[0, 1, 9]).is_err());
-        assert!(view.snapshot().members().is_empty() && view.snapshot().version() > last.version());
     });
 }
 
@@ -250,72 +200,11 @@ fn a_port_scanner_does_not_hold_a_leave() {
 }
 
 #[test]
-fn the_subscriptions_and_loops_of_a_node_do_not_hold_its_leave() {
-    check(0..2, |world| async move {
-        let nodes = bare(&world, 2).await;
-        let peer = PeerClient(nodes[1].client(1).without_timeout());
-        let mut news = peer.subscribe().await.expect("it opens");
-        for _ in 0..5 {
-            let peer = PeerClient(nodes[1].client(1));
-            nodes[1].spawn(async move { while peer.call_back(30).await.is_ok() {} });
-            world.run_for(millis(7)).await;
-        }
-        let took = time_of_leave(&world, &nodes[1]).await;
-        assert!(took < millis(200), "{took:?}");
-        let end = news.next().await.expect("it says why it ends").map(drop);
-        assert_eq!(end.map_err(|status| status.code), Err(Code::Cancelled));
-        assert!(!peer.ping().await.expect_err("it has left").may_have_run());
-    });
-}
-
-#[test]
 fn a_leave_with_nothing_to_finish_takes_a_few_round_trips() {
     check(0..1, |world| async move {
         let (nodes, _parts) = with_extensions(&world, 4, Duration::ZERO).await;
         world.run_for(secs(1)).await;
         let took = time_of_leave(&world, &nodes[3]).await;
         assert!(took < millis(500), "{took:?}");
-    });
-}
-
-#[test]
-fn a_work_guard_holds_the_leave_and_one_that_awaits_the_drain_acts_last() {
-    check(0..1, |world| async move {
-        let (nodes, order) = (bare(&world, 2).await, Arc::new(Mutex::new(Vec::new())));
-        for (name, is_last) in [("last", true), ("slow", false)] {
-            let guard = nodes[1].work_guard(name).expect("in time");
-            let (node, order) = (nodes[1].clone(), order.clone());
-            nodes[1].spawn(async move {
-                guard.leaving().await;
-                if is_last {
-                    guard.drained().await
-                } else {
-                    node.sleep(secs(8)).await
-                }
-                PeerClient(node.client(1)).ping().await.expect("the node still calls");
-                lock(&order).push(name);
-            });
-        }
-        let announced = async {
-            let start = world.now();
-            nodes[0].wait_for(|view| view.live() == 1, secs(10)).await.expect("it has left");
-            world.now() - start
-        };
-        let (took, announced) = join(time_of_leave(&world, &nodes[1]), announced).await;
-        assert_eq!((announced.as_secs(), took.as_secs()), (5, 8));
-        assert_eq!(*lock(&order), ["slow", "last"]);
-        assert!(nodes[1].work_guard("late").is_err());
-    });
-}
-
-#[test]
-fn a_work_guard_that_is_never_dropped_is_named_after_the_drain_timeout() {
-    log::install();
-    check(0..1, |world| async move {
-        let (warnings, nodes) = (Warnings::of_this_thread(), bare(&world, 2).await);
-        let _stuck = nodes[1].work_guard("stuck");
-        assert_eq!(time_of_leave(&world, &nodes[1]).await.as_secs(), 30);
-        let lines = warnings.of(2, "guards");
-        assert!(matches!(&lines[..], [it] if it.contains(r#"held: "stuck""#)), "{lines:?}");
     });
 }

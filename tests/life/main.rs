@@ -5,11 +5,13 @@ mod authority;
 mod cluster;
 mod endings;
 mod filling;
+mod guards;
 mod guests;
 mod hand_overs;
 mod leave;
 #[path = "../promises/log.rs"]
 mod log;
+mod own_work;
 mod program;
 mod readiness;
 mod revocation;

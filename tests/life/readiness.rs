@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use chinwag::{ConditionState, Consistency, Health, Node};
+use chinwag_leases::Leases;
 use chinwag_sim::{check, secs};
 use chinwag_store::{MemoryStorage, StoreExtension};
 use futures_util::StreamExt as _;
@@ -92,6 +93,21 @@ fn leases_wait_again_while_their_majority_is_away() {
         assert_eq!(unmet(&nodes[0]), [("leases".to_owned(), ConditionState::Waiting)]);
         world.start(1).await;
         nodes[0].ready(secs(20)).await.expect("a majority is back");
+    });
+}
+
+#[test]
+fn leases_wait_again_after_a_later_name_with_another_count() {
+    check(0..1, |world| async move {
+        let boot = |node: Node| async move { node.add_extension(Leases::voters([1])).await };
+        let (nodes, leases) = world.cluster_of(2, boot).await;
+        let spread = |host, count| leases.get(host).expect("it runs").spread("jobs", count);
+        let first = spread(0, 4).expect("a good name");
+        let _lease = first.next().await.expect("it is won");
+        nodes[1].ready(secs(10)).await.expect("the voter is ready");
+        let _second = spread(1, 5).expect("a good name");
+        world.run_for(secs(1)).await;
+        assert_eq!(unmet(&nodes[1]), [("leases".to_owned(), ConditionState::Waiting)]);
     });
 }
 

@@ -64,3 +64,6 @@ impl LeaverView {
         self.0.snapshot()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -32,10 +32,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Queue {
     pub store: Store,
     pub leases: Leases,
+    pub registry: Registry,
     pub topics: Topics,
     jobs: Replicated<Jobs>,
     slots: Slots,
-    registry: Registry,
     limits: Keyspace,
     cached_limits: Mutex<BTreeMap<String, u64>>,
 }

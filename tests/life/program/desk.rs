@@ -6,7 +6,7 @@ use chinwag::{Code, Consistency, Context, Event, Node, Outgoing, Status, service
 use chinwag_sim::{millis, secs};
 
 use super::parts::{Parts, TOPIC};
-use super::{App, Error, Ledger};
+use super::{App, Error, Ledger, NODES};
 
 /// The number of counters.
 pub(super) const KEYS: u64 = 8;
@@ -62,7 +62,12 @@ impl<A: App> Desk<A> {
         let (app, parts) = A::start(&node).await?;
         let slowness = [0, 0, 2, 8][ledger.world.choose(4) as usize];
         parts.serve_slots(&node, ledger.clone(), secs(slowness));
+        parts.registry.set(format!("node/{}", node.id()), "")?;
         node.ready(secs(50)).await?;
+        // The node that joins does so while others leave, so its readiness need not last.
+        if node.id().get() <= NODES.into() {
+            parts.verify_ready(&node.runtime()).await?;
+        }
         let desk = Arc::new(Self { app, parts, ledger });
         node.add_service(desk.clone())?;
         Ok(desk)

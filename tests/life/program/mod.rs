@@ -6,7 +6,8 @@
 //! - no accepted handler fails, and no state, document or publication is lost;
 //! - a leave returns within a second of its last work, and before a kill after 30 s;
 //! - each node that stays sees exactly one `Left` for each leaver, and no death;
-//! - all nodes that stay are ready in the end.
+//! - a node is not ready before all its extensions work, and those that stay are ready in the end;
+//! - the registry then has the entries of exactly those nodes.
 //!
 //! `integrations/queue` runs it with its own code as the [`App`].
 
@@ -118,6 +119,9 @@ pub(crate) async fn run<A: App>(world: World) {
         }
     }
 
+    // A leave waits for a subscription until it is idle.
+    world.run_for(secs(2)).await;
+
     let any_time = || world.run_for(millis(world.choose(3_000).into()));
     let leaves = leavers.iter().map(async |&host| {
         any_time().await;
@@ -146,14 +150,19 @@ pub(crate) async fn run<A: App>(world: World) {
 
     let numbers = [by_member, by_guest].concat();
     assert_eq!(ledger.failures(), Vec::<String>::new());
-    for host in stayers.into_iter().chain(joins.then_some(NODES)) {
+    let running = Vec::from_iter(stayers.into_iter().chain(joins.then_some(NODES)));
+    for &host in &running {
         world.node(host).expect("it runs").ready(secs(20)).await.expect("the cluster is calm");
     }
     // The last publications of the nodes that stay are still under way.
     world.run_for(millis(500)).await;
     let left = Vec::from_iter(leavers.iter().map(|&host| nodes[host as usize].id()));
     observers.into_iter().for_each(|observer| observer.verify(&left, &numbers));
-    verify_state(&desks.get(0).expect("it runs"), &numbers).await;
+    let desk = desks.get(0).expect("it runs");
+    let registered = desk.parts.registry.list("node/");
+    let registered = Vec::from_iter(registered.iter().map(|entry| entry.member.get()));
+    assert_eq!(registered, Vec::from_iter(running.iter().map(|&host| u64::from(host) + 1)));
+    verify_state(&desk, &numbers).await;
     guest.shutdown().await;
 }
 

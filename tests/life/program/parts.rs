@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use chinwag::{Node, NodeRuntime, Status, service};
 use chinwag_leases::{Lease, Leases, NotHolder, Slots};
-use chinwag_share::{RegistryExtension, Topics, TopicsExtension};
-use chinwag_sim::secs;
+use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
+use chinwag_sim::{millis, secs};
 use chinwag_store::{Keyspace, MemoryStorage, Store, StoreExtension};
 
 use super::{Error, Ledger, lock};
@@ -19,7 +19,10 @@ type Shard = BTreeMap<u64, u64>;
 
 #[derive(Clone)]
 pub(crate) struct Parts {
+    store: Store,
+    leases: Leases,
     pub(crate) documents: Keyspace,
+    pub(crate) registry: Registry,
     pub(crate) topics: Topics,
     pub(crate) counters: Arc<Counters>,
 }
@@ -47,21 +50,35 @@ impl Parts {
         let store = StoreExtension::new(MemoryStorage::new()).replicas_at_least(3);
         let store = node.add_extension(store).await?;
         let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
-        node.add_extension(RegistryExtension::new()).await?;
-        Self::on(node, &store, &leases, node.add_extension(TopicsExtension::new()).await?)
+        let registry = node.add_extension(RegistryExtension::new()).await?;
+        Self::on(node, store, leases, registry, node.add_extension(TopicsExtension::new()).await?)
     }
 
     /// Uses extensions that the node has already.
     pub(crate) fn on(
         node: &Node,
-        store: &Store,
-        leases: &Leases,
+        store: Store,
+        leases: Leases,
+        registry: Registry,
         topics: Topics,
     ) -> Result<Self, Error> {
         let slots = leases.spread("counters", 12)?;
         let counters = Arc::new(Counters { slots, shards: Mutex::default() });
         node.add_service(counters.clone())?;
-        Ok(Self { documents: store.keyspace("documents")?, topics, counters })
+        let documents = store.keyspace("documents")?;
+        Ok(Self { store, leases, documents, registry, topics, counters })
+    }
+
+    /// Fails unless each extension says within a few round trips that it works.
+    pub(crate) async fn verify_ready(&self, runtime: &NodeRuntime) -> Result<(), Error> {
+        let all = async {
+            self.store.ready().await?;
+            self.leases.ready().await?;
+            self.registry.ready().await?;
+            Ok(self.topics.ready().await?)
+        };
+        let late = |_| "the node is ready, and one of its extensions is not";
+        runtime.timeout(millis(500), all).await.map_err(late)?
     }
 
     /// Serves the slots that the node gets. During a leave, each hand-over first takes `slowness`.

@@ -21,6 +21,7 @@ pub(crate) enum Stage {
     /// The leave is announced, and new calls are refused.
     Announced,
     /// The handlers have ended, and so has the work of all guards that do not wait for this stage.
+    /// The stage also begins when they have used up their part of `drain_timeout`.
     HandlersEnded,
     /// The leave waits for no guard any more.
     Over,
@@ -32,33 +33,33 @@ pub(crate) struct LeaveHook {
     /// The latest [`Stage`], or 0. It is set while `guards` is locked.
     stage: AtomicU8,
     guards: Mutex<Guards>,
-    /// The wakers of the [`Leaving`] futures, which wait for the leave to begin.
+    /// The wakers of the [`Leaving`] futures, which wait for a stage.
     listeners: WaitList,
     /// The polls of [`Leaving`] futures that were ready.
     ready_polls: Streak,
-    /// The futures that wait for a change of the guards.
+    /// The wakers of futures that wait for a change of the guards or of the stage.
     pub(crate) waiters: WaitList,
 }
 
 #[derive(Default)]
 struct Guards {
-    all: BTreeMap<u64, (String, Kind)>,
+    all: BTreeMap<u64, (String, GuardKind)>,
     next_key: u64,
 }
 
 /// The part of a leave that a guard delays.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum GuardKind {
     /// A [`LeaveGuard`] delays the announcement.
-    Plain,
+    Leave,
     /// A [`WorkGuard`] delays the announcement, and then counts like a handler.
-    Working,
+    Work,
     /// A work guard that has called [`WorkGuard::drained`] delays only the end of the leave.
-    Last,
+    AfterHandlers,
 }
 
 impl LeaveHook {
-    /// Moves on to `stage`, and wakes those who wait for it. Further guards are refused.
+    /// Advances to `stage`, and wakes the futures that wait for it. Further guards are refused.
     pub(crate) fn signal(&self, stage: Stage) {
         {
             let _guards = lock(&self.guards);
@@ -73,14 +74,14 @@ impl LeaveHook {
     }
 
     pub(crate) fn guard(self: &Arc<Self>, name: String) -> Result<LeaveGuard, LeaveGuardError> {
-        self.add(name, Kind::Plain)
+        self.add(name, GuardKind::Leave)
     }
 
     pub(crate) fn work_guard(self: &Arc<Self>, name: String) -> Result<WorkGuard, LeaveGuardError> {
-        self.add(name, Kind::Working).map(WorkGuard)
+        self.add(name, GuardKind::Work).map(WorkGuard)
     }
 
-    fn add(self: &Arc<Self>, name: String, kind: Kind) -> Result<LeaveGuard, LeaveGuardError> {
+    fn add(self: &Arc<Self>, name: String, kind: GuardKind) -> Result<LeaveGuard, LeaveGuardError> {
         let mut guards = lock(&self.guards);
         if self.has_reached(Stage::Begun) {
             return Err(LeaveGuardError);
@@ -97,12 +98,12 @@ impl LeaveHook {
     }
 
     /// Returns whether a guard of one of these kinds is held.
-    pub(crate) fn has_any(&self, kinds: &[Kind]) -> bool {
+    pub(crate) fn has_any(&self, kinds: &[GuardKind]) -> bool {
         lock(&self.guards).all.values().any(|(_, kind)| kinds.contains(kind))
     }
 
     /// Returns the names of the guards of these kinds, each with the number of its guards.
-    pub(crate) fn held(&self, kinds: &[Kind]) -> BTreeMap<String, usize> {
+    pub(crate) fn held(&self, kinds: &[GuardKind]) -> BTreeMap<String, usize> {
         let mut held = BTreeMap::new();
         for (name, _) in lock(&self.guards).all.values().filter(|(_, kind)| kinds.contains(kind)) {
             *held.entry(name.clone()).or_default() += 1;
@@ -160,22 +161,24 @@ impl WorkGuard {
     /// Waits until the node's handlers have ended, so that the holder can act after them, for
     /// example to flush what they have written. It can still use the cluster.
     ///
-    /// Guards act in reverse order of their creation: this also waits until every later work guard
-    /// is dropped, and every earlier one is dropped or waits here too. So take the guard after
-    /// adding the extensions that its holder uses, and do not await two guards in one task.
+    /// It also waits for the work guards that do not wait here. The guards that do wait here act in
+    /// reverse order of their creation, each after the later ones are dropped. So take the guard
+    /// after adding the extensions that its holder uses, and do not await two guards in one task.
     ///
-    /// From the first poll on, this guard no longer delays the announcement of the leave. The wait
-    /// also ends with `drain_timeout`, with an eviction, and with the node.
+    /// From the first poll on, this guard no longer delays the announcement of the leave. Work that
+    /// is stuck is not waited for in the last 2 s of `drain_timeout`, or in its last quarter if
+    /// that is shorter. The wait also ends with an eviction, and with the node.
     pub async fn drained(&self) {
         let LeaveGuard { hook, key } = &self.0;
-        lock(&hook.guards).all.entry(*key).and_modify(|(_, kind)| *kind = Kind::Last);
+        lock(&hook.guards).all.entry(*key).and_modify(|(_, kind)| *kind = GuardKind::AfterHandlers);
         hook.waiters.wake_all();
         hook.wait_for(Stage::HandlersEnded).await;
         let mut registration = hook.waiters.registration();
         poll_fn(|cx| {
             registration.register(cx.waker());
             let guards = lock(&hook.guards);
-            let has_later = guards.all.range(key + 1..).any(|(_, (_, kind))| *kind != Kind::Plain);
+            let mut later = guards.all.range(key + 1..);
+            let has_later = later.any(|(_, (_, kind))| *kind == GuardKind::AfterHandlers);
             if has_later && !hook.has_reached(Stage::Over) {
                 Poll::Pending
             } else {
@@ -198,7 +201,7 @@ impl fmt::Debug for WorkGuard {
 pub struct Leaving {
     hook: Arc<LeaveHook>,
     stage: Stage,
-    /// The place among the hook's listeners.
+    /// The key of this future's waker in the hook's `listeners`, or `None` before the first poll.
     key: Option<u64>,
 }
 
@@ -248,6 +251,6 @@ mod tests {
             let guard = hook.guard("lease".into()).expect("no leave has begun");
             assert!(Pin::new(&mut guard.leaving()).poll(cx).is_pending());
         }
-        assert_eq!((hook.listeners.len(), hook.has_any(&[Kind::Plain])), (0, false));
+        assert_eq!((hook.listeners.len(), hook.has_any(&[GuardKind::Leave])), (0, false));
     }
 }

@@ -1,5 +1,6 @@
 //! [`Life`]: a node's lifecycle state, and the futures that wait for it to change.
 
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
@@ -7,6 +8,7 @@ use std::task::{Context, Poll};
 use chinwag_core::time::Instant;
 
 use crate::base::leave_hook::{LeaveHook, Stage};
+use crate::base::runtime::{Alarm, Runtime};
 use crate::base::streak::Streak;
 use crate::base::sync::{Registration, WaitList, lock};
 
@@ -17,11 +19,11 @@ pub(crate) struct Life {
     is_leaving: AtomicBool,
     /// Whether the node has announced its leave and takes no new calls.
     is_announced: AtomicBool,
-    /// The leaving node has no work left, and begins no further calls.
+    /// Whether the leaving node has no work left, and begins no further calls.
     is_drained: AtomicBool,
-    /// The drained node has finished its own calls, and closes its connections.
+    /// Whether the drained node has finished its own calls, and closes its connections.
     is_closing: AtomicBool,
-    /// The leaving node finds no member that keeps its view current.
+    /// Whether the leaving node has no member that keeps its view current.
     is_view_stale: AtomicBool,
     pub(crate) hook: Arc<LeaveHook>,
     is_closed: AtomicBool,
@@ -31,7 +33,7 @@ pub(crate) struct Life {
     leave: Mutex<Leave>,
     /// The number of the node's tasks that are still running.
     tasks: AtomicUsize,
-    /// The wakers of futures that wait for a leave to be announced or completed.
+    /// The wakers of futures that wait for the progress of a leave.
     pub(crate) leavers: WaitList,
     /// The wakers of futures that wait until all the node's tasks have ended.
     pub(crate) enders: WaitList,
@@ -108,8 +110,8 @@ impl Life {
         }
     }
 
-    /// Whether the node leaves and does not learn which members are gone. Its calls and messages
-    /// then wait for no redial, which would hold the leave (`docs/protocol.md` §5.9.5).
+    /// Returns whether the node leaves and does not learn which members are gone. Its calls then
+    /// wait for no redial, which would delay the leave (`docs/protocol.md` §5.9.5).
     pub(crate) fn is_view_stale(&self) -> bool {
         self.is_view_stale.load(Ordering::SeqCst)
     }
@@ -156,36 +158,38 @@ impl Life {
         (until, has_begun)
     }
 
-    /// Marks the node as taking no new calls. Returns `false` if it was already draining or has
-    /// ended.
+    /// Returns the end of the leave's `drain_timeout`, or `None` if no leave has begun.
+    pub(crate) fn drain_until(&self) -> Option<Instant> {
+        lock(&self.leave).drain_until
+    }
+
+    /// Marks the leave as announced, so that the node takes no new calls. Returns `false` if it
+    /// already was, or if the node has ended.
     #[must_use]
-    pub(crate) fn begin_drain(&self) -> bool {
+    pub(crate) fn set_announced(&self) -> bool {
         !self.is_closed() && !self.is_announced.swap(true, Ordering::SeqCst)
     }
 
-    /// Whether enough members have acknowledged the leave, or their time is over.
+    /// Returns whether enough members have acknowledged the leave, or the wait has timed out.
     pub(crate) fn is_acknowledged(&self) -> bool {
         lock(&self.leave).report.is_some()
     }
 
-    /// Notes that the handlers and work guards have ended.
-    pub(crate) fn finish_work(&self) {
-        self.hook.signal(Stage::Over);
-        self.leavers.wake_all();
-    }
-
-    /// Ready after [`Life::finish_work`], or once the node has ended.
-    pub(crate) fn poll_work_done(
+    /// Waits until `is_done` returns `true`, or `until` has passed. It is asked again whenever the
+    /// leave advances, or one of its guards, handlers or connections changes.
+    pub(crate) async fn wait(
         &self,
-        cx: &mut Context<'_>,
-        registration: &mut Registration<'_>,
-    ) -> Poll<()> {
-        registration.register(cx.waker());
-        if self.hook.has_reached(Stage::Over) || self.is_closed() {
-            Poll::Ready(())
-        } else {
-            Poll::Pending
-        }
+        runtime: &dyn Runtime,
+        until: Instant,
+        mut is_done: impl FnMut(&mut Context<'_>) -> bool,
+    ) {
+        let mut alarm = Alarm::new(runtime);
+        let mut registrations = [self.hook.waiters.registration(), self.leavers.registration()];
+        poll_fn(|cx| {
+            registrations.iter_mut().for_each(|registration| registration.register(cx.waker()));
+            if is_done(cx) { Poll::Ready(()) } else { alarm.poll(cx, Some(until)) }
+        })
+        .await;
     }
 
     /// Returns whether the graceful leave is complete.
@@ -193,8 +197,8 @@ impl Life {
         lock(&self.leave).is_complete
     }
 
-    /// Notes that a handler, a call or a connection may have ended. If the node leaves, whoever
-    /// waits for that looks again.
+    /// Wakes the futures that wait for a leave, if one is announced, because a handler, a call or a
+    /// connection may have ended.
     #[inline]
     pub(crate) fn notice_drain(&self) {
         if self.is_announced() {
@@ -208,14 +212,17 @@ impl Life {
         self.leavers.wake_all();
     }
 
-    /// Completes the leave if its connections are quiet. Ready with the report from then on, or
-    /// with `None` when the node has ended before that.
+    /// Completes the leave if its connections are quiet. Returns the report from then on, or `None`
+    /// if the node has ended before that.
     pub(crate) fn complete_if(&self, is_quiet: bool) -> Poll<Option<LeaveReport>> {
         let mut leave = lock(&self.leave);
         // Both must hold at once, because notifying members may open new connections.
         leave.is_complete |= is_quiet && leave.report.is_some() && !self.is_closed();
         if leave.is_complete {
-            return Poll::Ready(leave.report);
+            let report = leave.report;
+            drop(leave);
+            self.leavers.wake_all();
+            return Poll::Ready(report);
         }
         if self.is_closed() { Poll::Ready(None) } else { Poll::Pending }
     }
@@ -267,7 +274,7 @@ mod tests {
         registration.register(Waker::noop());
         life.notice_drain();
         assert_eq!(life.leavers.len(), 1, "the node does not leave");
-        assert!(life.begin_drain());
+        assert!(life.set_announced());
         life.notice_drain();
         assert_eq!(life.leavers.len(), 0);
     }

@@ -140,6 +140,11 @@ impl Pipe {
         Poll::Ready(Some(Ok(arrival)))
     }
 
+    /// Returns the bytes of the unread chunks, plus `CHUNK_OVERHEAD` for each.
+    pub(crate) fn unread_len(&self) -> usize {
+        lock(&self.state).cost
+    }
+
     /// Counts an operation of the reading side that ends without a wait and takes no chunk, and
     /// yields now and then.
     pub(crate) fn poll_cooperate(&self, cx: &Context<'_>) -> Poll<()> {

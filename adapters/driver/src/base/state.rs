@@ -49,7 +49,7 @@ pub(crate) struct NodeState {
     pub(crate) budget: Arc<rpc::Budget>,
     /// The number of pending handlers of peers' calls, over all connections.
     handlers: AtomicUsize,
-    /// Those of them that are [background streams](crate::StreamHandler::IS_BACKGROUND).
+    /// How many of them are [background streams](crate::StreamHandler::IS_BACKGROUND).
     background_handlers: AtomicUsize,
     handlers_max: usize,
     /// A random number sent in every hello. Peers use it to find their record of this node's
@@ -178,11 +178,11 @@ impl NodeState {
         self.life.notice_drain();
     }
 
-    /// Whether a peer's call or a one-way message is being handled, other than a background stream.
-    pub(crate) fn is_handling(&self) -> bool {
+    /// Returns whether a peer's call is being handled, other than a background stream.
+    pub(crate) fn is_handling_calls(&self) -> bool {
         // In this order, a background stream that ends meanwhile hides no other handler.
         let all = self.handlers.load(Ordering::SeqCst);
-        all > self.background_handlers.load(Ordering::SeqCst) || self.one_ways_in.is_busy()
+        all > self.background_handlers.load(Ordering::SeqCst)
     }
 
     /// Returns the maximum number of pending handlers of one-way messages. They are counted

@@ -210,7 +210,8 @@ impl<S: Service> Balanced<S> {
                 attempts.tried.push(member);
                 let mut target = self.target.at(member);
                 target.end_all_at(attempts.deadline);
-                match stream_call::open::<M>(&target, request.clone()) {
+                let admitted = target.admit_stream().await;
+                match admitted.and_then(|()| stream_call::open::<M>(&target, request.clone())) {
                     Ok(call) if M::SHAPE.streams_in => return Ok(call),
                     Ok(call) => {
                         return Ok(call.when_refused(move |status| {

@@ -262,6 +262,7 @@ impl<S: Service> Client<S> {
     where
         S: StreamHandler<M>,
     {
+        self.target.admit_stream().await?;
         let outbound = self.outbound::<M>(request)?;
         let (fingerprint, attachments) = (stream_fingerprint::<M>(), attachments.to_vec().into());
         let opened = stream_call::open(

@@ -1,5 +1,6 @@
 //! Calls: clients, balanced clients, fan-outs and streaming calls.
 
+mod admission;
 pub(crate) mod balanced;
 pub(crate) mod client;
 mod courier;

@@ -8,6 +8,7 @@ use chinwag_core::rpc::channel::{MailboxId, Message};
 use chinwag_core::rpc::{Code, MethodName, RequestError, Shape, Status};
 use chinwag_core::time::{Instant, Now};
 
+use super::admission::not_admitted;
 use super::courier::Courier;
 use super::line::{Offer, Post};
 use super::sending::RemoteCall;
@@ -25,6 +26,9 @@ impl Target {
         mailbox: MailboxId,
         mut request: OutboundRequest,
     ) -> Result<(), Status> {
+        if self.holds_back_messages() {
+            return Err(not_admitted());
+        }
         let now = self.shared.node.runtime.now();
         let deadline = self.patience(now.mono).deadline;
         let (entered, deadline) = self.enter(now.mono, &mut request, deadline, true)?;
@@ -43,6 +47,10 @@ impl Target {
         mailbox: MailboxId,
         mut request: OutboundRequest,
     ) -> Result<(), Status> {
+        if self.holds_back_messages() {
+            // Boxed, so that this rare path does not enlarge the future of every send.
+            Box::pin(self.await_admission(Self::holds_back_messages)).await?;
+        }
         let now = self.shared.node.runtime.now();
         let result = match self.enter(now.mono, &mut request, None, true) {
             Ok((entered, deadline)) => {
@@ -176,7 +184,6 @@ impl Target {
             self.check_local(&request)?;
             shaped(self.shared.registry.find(name)?, Shape::UNARY)?;
         }
-        self.admit()?;
         let OutboundRequest { headers, body, attachments, .. } = request;
         let (body, attachments) = (body.into(), attachments.into());
         Ok(Post::new(Message { name, headers, body, attachments, deadline }))

@@ -54,6 +54,9 @@ impl<'a> Sending<'a> {
         source: Source<'a>,
         waiting: WhileWaiting<'a>,
     ) -> Poll<Outcome> {
+        if self.target.holds_back_calls() {
+            return self.go_on_when_admitted(cx, source, waiting);
+        }
         let (target, request, node) = (self.target, source.request(), &*self.target.shared.node);
         let now = node.runtime.now();
         let deadline = target.deadline(now.mono);
@@ -76,6 +79,20 @@ impl<'a> Sending<'a> {
         let Err(status) = remote.place(cx) else { return Poll::Pending };
         measured.end(Some(status.code), node.runtime.now().mono);
         self.end_soon(cx, Err(status))
+    }
+
+    #[cold]
+    fn go_on_when_admitted(
+        &mut self,
+        cx: &mut Context<'_>,
+        source: Source<'a>,
+        waiting: WhileWaiting<'a>,
+    ) -> Poll<Outcome> {
+        let target = self.target;
+        self.go_on(cx, async move {
+            target.await_admission(Target::holds_back_calls).await?;
+            Sending::new(target, source, waiting).await
+        })
     }
 
     #[inline(never)]

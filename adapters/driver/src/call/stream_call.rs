@@ -335,9 +335,10 @@ fn open_remotely<M: Streaming>(
     deadline: Option<Instant>,
 ) -> Result<Opened, Status> {
     let is_subscription = M::SHAPE.streams_out && !M::SHAPE.streams_in && deadline.is_none();
-    let port = Arc::new(Port::of_call(is_subscription));
-    let outstanding = target.shared.board.outstanding(target.peer);
     let now = target.shared.node.runtime.now();
+    let port =
+        Arc::new(if is_subscription { Port::of_subscription(now.mono) } else { Port::default() });
+    let outstanding = target.shared.board.outstanding(target.peer);
     let chunk_len_max = M::CHUNK_LEN_MAX;
     let streams = Streams { shape: M::SHAPE, chunk_len_max, port: Some(&port) };
     let call = target.place(now, request, deadline, streams, None)?;

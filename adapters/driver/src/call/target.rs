@@ -280,7 +280,6 @@ impl Target {
         streams: Streams<'_>,
         waker: Option<&Waker>,
     ) -> Result<Call, Status> {
-        self.admit()?;
         for _ in 0..CALL_ATTEMPTS_MAX {
             let link = self.link(now)?;
             let begun = link.begin(
@@ -304,16 +303,6 @@ impl Target {
             now = self.shared.node.runtime.now();
         }
         Err(self.no_connection())
-    }
-
-    /// Fails on a node that is drained, unless a handler calls (docs/protocol.md §5.9.5).
-    #[inline(always)]
-    pub(super) fn admit(&self) -> Result<(), Status> {
-        let life = &self.shared.node.life;
-        if life.is_drained() && self.depth_now() == 0 && !life.is_closed() {
-            return Err(Status::unsent(Code::Unavailable, "this node has left"));
-        }
-        Ok(())
     }
 
     #[inline(always)]

@@ -1,7 +1,11 @@
-//! The questions that a leave asks of a node's connections, at the leaver and at its peers
+//! The state of a node's connections that matters in a leave, at the leaver and at its peers
 //! (`docs/protocol.md` §5.9.5).
+//!
+//! A *subscription* here is an outbound call without a deadline that only reads chunks. It may
+//! never end, but it may also be a download. So a leave waits for it only until it is idle.
 
 use std::task::Waker;
+use std::time::Duration;
 
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
@@ -9,69 +13,63 @@ use chinwag_core::rpc::{Code, Status};
 use chinwag_core::time::{Instant, Now};
 
 use super::handle::Link;
+use super::state::State;
 use super::table::Links;
 
+/// The time without progress after which a subscription is idle.
+const IDLE_AFTER: Duration = Duration::from_secs(2);
+/// The unread bytes from which a subscription is not idle, because its sender may be waiting for a
+/// slow reader.
+const BACKLOG_LEN_MIN: usize = 32 * 1024;
+
 impl Links {
-    /// Has every established connection go away. Each closes once its calls have ended.
+    /// Starts a graceful close of every established connection.
     pub(crate) fn drain(&self, now: Now) {
         self.all().iter().for_each(|link| link.drain(now));
     }
 
-    /// Whether some peer's `GoAway` has not come, or requests before it have no handlers yet.
-    pub(crate) fn may_bring_requests(&self) -> bool {
-        self.all().iter().any(|link| {
-            let state = link.state.lock();
-            state.is_dispatching || state.machine.peer().is_some() && state.machine.awaits_go_away()
-        })
+    /// Returns whether a received request has no handler yet. With `awaits_peers`, a peer whose
+    /// `GoAway` has not arrived counts too.
+    pub(crate) fn may_bring_requests(&self, awaits_peers: bool) -> bool {
+        self.all().iter().any(|link| link.may_bring_requests(awaits_peers))
     }
 
     /// Returns when bytes last came from any peer whose `GoAway` is awaited.
     pub(crate) fn awaited_peers_heard_at(&self) -> Option<Instant> {
         let heard_at = |link: &Link| {
-            let machine = &link.state.lock().machine;
-            (machine.peer().is_some() && machine.awaits_go_away()).then(|| machine.last_received())
+            let state = link.state.lock();
+            awaits_go_away(&state).then(|| state.machine.last_received())
         };
         self.all().iter().filter_map(|link| heard_at(link)).max()
     }
 
-    /// Whether a call is open in either direction, other than a subscription of this node.
+    /// Returns whether a call is open in either direction, other than a subscription of this node.
     pub(crate) fn has_calls(&self) -> bool {
         let has_inbound = |link: &Link| link.state.lock().machine.inbound_open() > 0;
         self.all().iter().any(|link| link.has_own_calls() || has_inbound(link))
     }
 
-    /// Whether this node waits for an answer of `peer`, whose handler may call back.
+    /// Returns whether this node waits for an answer of `peer`, whose handler may call back.
     pub(crate) fn is_calling(&self, peer: NodeId) -> bool {
         self.all().iter().any(|link| link.leads_to(peer) && link.has_own_calls())
     }
 
-    /// Returns where to dial `peer` while this node handles a call of it. It may have left the
-    /// view.
+    /// Returns the address of `peer` if this node handles a call of it. The peer need not be a
+    /// member any more.
     pub(crate) fn caller(&self, peer: NodeId) -> Option<Destination> {
         let is_calling = |link: &Link| link.state.lock().machine.inbound_open() > 0;
         let link = self.all().into_iter().find(|link| link.leads_to(peer) && is_calling(link))?;
         Some(Destination::new(link.peer()?.addr, Some(peer)))
     }
 
-    /// Ends the streams of this node that have no deadline.
-    pub(crate) fn cancel_subscriptions(&self, now: Now) {
-        for link in self.all() {
-            let mut wakers = Vec::new();
-            let mut state = link.state.lock();
-            let subscriptions = Vec::from_iter(state.ports.subscriptions());
-            for &stream in &subscriptions {
-                let status = Status::new(Code::Cancelled, "this node has left");
-                state.cancel_stream(now, stream, status, &mut wakers);
-            }
-            drop(state);
-            wakers.into_iter().for_each(Waker::wake);
-            if !subscriptions.is_empty() {
-                link.bell.ring();
-            }
-        }
+    /// Cancels the subscriptions of this node that are idle. Returns the earliest time at which
+    /// another one can become idle.
+    pub(crate) fn cancel_idle_subscriptions(&self, now: Now) -> Option<Instant> {
+        self.all().iter().filter_map(|link| link.cancel_idle_subscriptions(now)).min()
     }
 
-    /// Whether a connection has yet to drain and close. Strangers do not count.
+    /// Returns whether a connection has yet to drain and close. An accepted connection without a
+    /// hello does not count.
     pub(crate) fn holds_leave(&self, awaits_peers: bool) -> bool {
         self.all().iter().any(|link| link.stranger_since().is_none() && link.is_busy(awaits_peers))
     }
@@ -83,6 +81,33 @@ impl Links {
 }
 
 impl Link {
+    pub(super) fn may_bring_requests(&self, awaits_peer: bool) -> bool {
+        let state = self.state.lock();
+        state.is_dispatching || awaits_peer && awaits_go_away(&state)
+    }
+
+    fn cancel_idle_subscriptions(&self, now: Now) -> Option<Instant> {
+        let (mut state, mut wakers) = (self.state.lock(), Vec::new());
+        // A chunk may be on its way over a slow or stalled connection.
+        if state.has_partial_message || awaits_go_away(&state) {
+            return None;
+        }
+        let (idle, active): (Vec<_>, Vec<_>) = (state.ports.subscriptions())
+            .filter(|(_, port)| port.incoming.unread_len() < BACKLOG_LEN_MIN)
+            .filter_map(|(stream, port)| Some((*stream, port.read_at()? + IDLE_AFTER)))
+            .partition(|(_, idle_at)| *idle_at <= now.mono);
+        for &(stream, _) in &idle {
+            let why = "this node is leaving, and the stream has no deadline and is idle";
+            state.cancel_stream(now, stream, Status::new(Code::Cancelled, why), &mut wakers);
+        }
+        drop(state);
+        wakers.into_iter().for_each(Waker::wake);
+        if !idle.is_empty() {
+            self.bell.ring();
+        }
+        active.into_iter().map(|(_, idle_at)| idle_at).min()
+    }
+
     fn leads_to(&self, member: NodeId) -> bool {
         self.peer().is_some_and(|peer| peer.id == member && !peer.is_guest)
     }
@@ -98,4 +123,9 @@ impl Link {
         let state = self.state.lock();
         (self.target.is_none() && !state.machine.was_established()).then_some(state.used_at)
     }
+}
+
+/// Returns whether the peer has sent its hello, and its `GoAway` is awaited.
+fn awaits_go_away(state: &State) -> bool {
+    state.machine.peer().is_some() && state.machine.awaits_go_away()
 }

@@ -104,6 +104,7 @@ impl RemoteEnd {
     pub(crate) fn release(&self, held: Held) {
         if !held.is_nothing() {
             let now = self.link.runtime.now();
+            self.port.note_read(now.mono);
             self.with_state(|state, _| state.machine.release(now, held)).1.bell.ring();
         }
     }

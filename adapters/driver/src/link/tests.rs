@@ -45,6 +45,8 @@ struct Answerer {
     runtime: Arc<FakeRuntime>,
     seen: Seen,
     ends: Arc<Mutex<Vec<RemoteEnd>>>,
+    /// For each one-way message, whether a leave would have waited at the moment of its delivery.
+    were_awaited: Mutex<Vec<bool>>,
 }
 
 impl Serve for Answerer {
@@ -89,6 +91,7 @@ impl Inbound for Answers {
                 Event::OneWay { body, .. } => {
                     let text = String::from_utf8_lossy(body);
                     lock(&self.answerer.seen).push(format!("one-way message {text}"));
+                    lock(&self.answerer.were_awaited).push(self.link.may_bring_requests(false));
                 }
                 Event::Cancelled(_) => lock(&self.answerer.seen).push("cancelled".into()),
                 _ => {}
@@ -385,6 +388,20 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
 
 /// A node that leaves waits for whoever has its hello, also if it dialled: what that peer sends
 /// before it hears of the leave is answered (docs/protocol.md §5.9.5).
+/// The leave can look from another thread, after the link's task has parsed both frames.
+#[test]
+fn a_leave_waits_for_a_message_that_arrives_together_with_the_go_away() {
+    let pair = Pair::default();
+    let (link, leaver, now) = (pair.connect(), &pair.sides[1], pair.runtime.now());
+    assert!(leaver.links.node.life.set_announced());
+    leaver.links.drain(now);
+    one_way(&link, now);
+    link.drain(now);
+    pair.runtime.run();
+    assert_eq!(*lock(&leaver.answerer.were_awaited), [true]);
+    assert!(!leaver.links.may_bring_requests(true));
+}
+
 #[test]
 fn a_leave_waits_for_the_hello_and_the_go_away_of_a_peer_that_was_dialled() {
     let pair = Pair::default();

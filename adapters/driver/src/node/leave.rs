@@ -73,23 +73,25 @@ impl Node {
         self.shared().node.life.hook.work_guard(name.into())
     }
 
-    /// Leaves the cluster in good order, in three steps:
+    /// Leaves the cluster gracefully, in three steps:
     ///
     /// 1. It waits up to 5 s for [guards](Node::leave_guard), while everything works as before.
     /// 2. It announces the leave, so the others report the node as left. New calls are refused as
     ///    [`Unavailable`](crate::Code::Unavailable), never run. Open handlers, accepted one-way
     ///    messages and [work guards](Node::work_guard) go on, and can use the cluster.
-    /// 3. When they have ended, the node is *drained*. It finishes its own calls and messages,
-    ///    begins no more, and cancels its subscriptions that have no deadline.
+    /// 3. When they have ended, the node is *drained*, and finishes its own calls and messages. New
+    ///    ones wait for the end of the leave, and then fail as `Unavailable`. A stream without a
+    ///    deadline that the node only reads is cancelled once it has been idle for 2 s.
     ///
     /// All steps share [`drain_timeout`](chinwag_core::rpc::Config::drain_timeout), which is 30 s
     /// by default. Calls that are still open then end as
-    /// [`ConnectionLost`](crate::Code::ConnectionLost). A peer that says no goodbye is given up
-    /// after 5 s of silence (`keepalive_calls`). Calls of the node to itself are not waited for.
+    /// [`ConnectionLost`](crate::Code::ConnectionLost). A peer that does not confirm that it
+    /// makes no more calls, for example a dead one, is given up after 5 s of silence
+    /// (`keepalive_calls`). The leave does not wait for the node's calls to itself.
     ///
-    /// A second call is the same leave. To stop waiting, drop the future or call
-    /// [`Node::shutdown`]. The leave also waits for a handler that awaits it, so
-    /// [spawn](Node::spawn) it there.
+    /// A second call waits for the same leave. To stop waiting, drop the future or call
+    /// [`Node::shutdown`]. A handler that awaits the leave blocks it, so [spawn](Node::spawn) the
+    /// leave there.
     ///
     /// # Errors
     /// [`LeaveError`] when the node ends first.

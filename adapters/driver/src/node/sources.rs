@@ -24,7 +24,7 @@ use crate::call::target::Target;
 use crate::serve::guests::{Follow, Guests};
 use crate::serve::shared::Shared;
 
-/// The known members that are tried in one round.
+/// The maximum number of known members that are asked in a row for the member list.
 pub(super) const MEMBERS_TRIED_MAX: usize = 3;
 
 /// Asks `member` for its view.
@@ -33,7 +33,7 @@ pub(super) async fn open(
     member: NodeId,
 ) -> Result<StreamCall<Follow>, String> {
     let mut target = Target::new(shared.clone(), member, shared.next_caller());
-    // A drained node still needs its view, and makes only nested calls.
+    // A drained node still needs its view, and holds back all calls that are not nested.
     target.depth = shared.node.life.is_drained().into();
     let client = Client::<Guests>::new(target).without_timeout();
     client.open_with::<Follow>(&Vec::new().into(), &[]).await.map_err(|status| status.to_string())

@@ -195,7 +195,8 @@ impl InboundCalls {
         }
     }
 
-    /// Whether a call may come from a handler that serves this node (docs/protocol.md §5.9.5).
+    /// Returns whether a call may come from a handler that serves a call of this node
+    /// (docs/protocol.md §5.9.5).
     #[cold]
     fn is_call_back(&self, depth: u8) -> bool {
         let is_served =

@@ -278,7 +278,7 @@ impl Shared {
     /// Starts leaving the cluster: announces the leave to the members, and starts a graceful close
     /// of every connection. Later calls do nothing.
     pub(crate) fn announce_leave(&self) {
-        if self.node.life.begin_drain() {
+        if self.node.life.set_announced() {
             let now = self.node.runtime.now();
             self.membership(|membership| membership.leave(now));
             self.node.inbox.bell.ring();
@@ -297,13 +297,14 @@ impl Shared {
         self.publish(Some(snapshot), events);
     }
 
-    /// Whether no member answers this node.
+    /// Returns whether no member answers this node.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.membership(|it| it.is_cut_off()) == Some(true)
     }
 
-    /// Whether the node has yet to find anybody through a seed that may be another node. One that
-    /// has no address yet may be.
+    /// Returns whether the node has not joined yet, and has a seed that may be another node: one
+    /// that is unresolved, or has an address other than this node's. The member file (saved
+    /// addresses of earlier members) does not count as a seed here.
     pub(crate) fn is_joining(&self) -> bool {
         if !self.board.members().members().is_empty() {
             return false;

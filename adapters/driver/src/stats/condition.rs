@@ -61,7 +61,7 @@ impl fmt::Display for ConditionStatus {
 pub struct Condition {
     all: Arc<Conditions>,
     name: Arc<str>,
-    /// Tells this condition from earlier and later ones of the same name.
+    /// The number that distinguishes this condition from others that had or get the same name.
     number: u64,
 }
 

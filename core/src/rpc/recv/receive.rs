@@ -159,6 +159,11 @@ impl Receiver {
             + self.lanes.held_len()
     }
 
+    /// Returns whether a message has begun to arrive, and is not complete yet.
+    pub fn has_partial_message(&self) -> bool {
+        self.start < self.end || self.large.is_some() || self.lanes.held_len() > 0
+    }
+
     /// Lets the read buffer grow. Called once the peer's hello is accepted.
     pub(crate) fn open(&mut self) {
         self.has_greeted = true;

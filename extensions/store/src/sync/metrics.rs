@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chinwag::Node;
+use futures_lite::future::or;
 
 use super::shared::UPKEEP_EVERY;
 use crate::model::stats::Stats;
@@ -37,18 +38,19 @@ pub(crate) fn export(replica: Arc<Replica>, node: &Node) -> impl Future<Output =
     let runtime = node.runtime();
     async move {
         let mut before = Stats::default();
-        while let Ok((voters, missing)) =
-            replica.census(|census| (census.roster().voters().len(), census.missing().len()))
-        {
-            let ((documents, tombstones), now) = (replica.held(), *replica.counters());
-            for (gauge, value) in gauges.iter().zip([documents, tombstones, voters, missing]) {
-                gauge.set(value as u64);
-            }
+        loop {
+            let now = *replica.counters();
             for (counter, (_, _, read)) in counters.iter().zip(COUNTERS) {
                 counter.add(read(&now) - read(&before));
             }
             before = now;
-            runtime.sleep(UPKEEP_EVERY).await;
+            let seats = replica.census(|it| (it.roster().voters().len(), it.missing().len()));
+            let Ok((voters, missing)) = seats else { break };
+            let (documents, tombstones) = replica.held();
+            for (gauge, value) in gauges.iter().zip([documents, tombstones, voters, missing]) {
+                gauge.set(value as u64);
+            }
+            or(runtime.sleep(UPKEEP_EVERY), replica.closed()).await;
         }
         gauges.iter().for_each(|gauge| gauge.set(0));
     }

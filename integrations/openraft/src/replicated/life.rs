@@ -109,7 +109,10 @@ impl<S: StateMachine> Life<S> {
             ReplicaError::Failed(_) | ReplicaError::OtherGroup { .. } => {
                 self.condition.set_failed(end.to_string());
             }
-            // The replica was stopped, or the call that should start it was refused.
+            ReplicaError::Stopped if self.signals.started.initialized() => {
+                self.condition.set_waiting("the replica was stopped, and not started again");
+            }
+            // The call that should start the replica has failed, or was dropped.
             _ => self.condition.remove(),
         }
         if let Some(node) = self.node.upgrade() {

@@ -1,11 +1,12 @@
 //! [`Monitor`]: publishes the state of a replica as metrics, log lines and a condition of its node.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::Condition;
 use chinwag::protocol::time::Instant;
+use chinwag::{Condition, Epoch, Snapshot, State};
 use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
@@ -34,6 +35,8 @@ pub(super) struct Monitor<S> {
     leader: Option<(Ballot, Instant)>,
     /// The voters that this replica has logged as lost since it became the leader.
     lost: Ids,
+    /// The last known epoch of each voter, and the time at which it replaced an earlier one.
+    runs: BTreeMap<u64, (Epoch, Option<Instant>)>,
 }
 
 impl<S: StateMachine> Monitor<S> {
@@ -41,7 +44,8 @@ impl<S: StateMachine> Monitor<S> {
     pub(super) fn new(shared: Arc<Shared<S>>, condition: Condition, is_named_voter: bool) -> Self {
         let published = Sample { runs: true, lacks_leader: is_named_voter, ..Sample::default() };
         shared.metrics.replace(Sample::default(), published);
-        Self { shared, is_named_voter, published, condition, leader: None, lost: Ids::new() }
+        let (leader, lost, runs) = Default::default();
+        Self { shared, is_named_voter, published, condition, leader, lost, runs }
     }
 
     /// Samples the running replica again and again.
@@ -63,7 +67,10 @@ impl<S: StateMachine> Monitor<S> {
         let metrics = member.raft.metrics().borrow_watched().clone();
         let silence_max = Duration::from_millis(member.raft.config().election_timeout_max);
         self.note_leader(&metrics, now);
-        self.log_lost_voters(&metrics, now, silence_max);
+        if let Some(view) = member.node.upgrade().map(|node| node.members()) {
+            self.note_restarts(&metrics, &view, now);
+            self.log_lost_voters(&metrics, &view, now, silence_max);
+        }
 
         let voters: Ids = metrics.membership_config.voter_ids().collect();
         let is_voter = voters.contains(&metrics.id) || (voters.is_empty() && self.is_named_voter);
@@ -104,11 +111,29 @@ impl<S: StateMachine> Monitor<S> {
         tracing::info!(target: TARGET, group = S::NAME, leader, term, "the group has a leader");
     }
 
+    fn note_restarts(&mut self, metrics: &RaftMetrics<Types<S>>, view: &Snapshot, now: Instant) {
+        for voter in metrics.membership_config.voter_ids().filter_map(|id| view.get(id.into())) {
+            let run = self.runs.entry(voter.id.get()).or_insert((voter.epoch, None));
+            if run.0 != voter.epoch {
+                *run = (voter.epoch, Some(now));
+            }
+        }
+    }
+
+    /// Returns whether a voter that has been silent for `silence` has left or restarted meanwhile.
+    fn is_restarting(&self, voter: u64, view: &Snapshot, now: Instant, silence: Duration) -> bool {
+        let mut gone = view.gone().iter().map(|gone| &gone.member);
+        let restarted_at = self.runs.get(&voter).and_then(|(_, at)| *at);
+        gone.any(|member| member.id.get() == voter && member.state == State::Left)
+            || restarted_at.is_some_and(|at| now.since(at) <= silence)
+    }
+
     /// On the leader, logs each voter once when it has been silent for `silence_max`, and once when
-    /// it answers again.
+    /// it answers again. A rollout causes such silences, and they are no warnings then.
     fn log_lost_voters(
         &mut self,
         metrics: &RaftMetrics<Types<S>>,
+        view: &Snapshot,
         now: Instant,
         silence_max: Duration,
     ) {
@@ -117,9 +142,15 @@ impl<S: StateMachine> Monitor<S> {
         };
         for voter in metrics.membership_config.voter_ids().filter(|&id| id != metrics.id) {
             let last = answered.get(&voter).and_then(Option::as_ref);
-            let is_lost = last.map_or(now.since(elected), |at| at.elapsed()) >= silence_max;
+            let silence = last.map_or(now.since(elected), |at| at.elapsed());
+            let is_lost = silence >= silence_max;
             if is_lost && self.lost.insert(voter) {
-                tracing::warn!(target: TARGET, group = S::NAME, voter, "a voter does not answer");
+                let group = S::NAME;
+                if self.is_restarting(voter, view, now, silence) {
+                    tracing::info!(target: TARGET, group, voter, "a voter has left or restarts");
+                } else {
+                    tracing::warn!(target: TARGET, group, voter, "a voter does not answer");
+                }
             } else if !is_lost && self.lost.remove(&voter) {
                 tracing::info!(target: TARGET, group = S::NAME, voter, "a voter answers again");
             }

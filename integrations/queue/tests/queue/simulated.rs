@@ -21,7 +21,9 @@ struct Hosted(Arc<Queue>, NodeRuntime);
 impl App for Hosted {
     async fn start(node: &Node) -> Result<(Self, Parts), Error> {
         let queue = start(node.clone()).await?;
-        let parts = Parts::on(node, &queue.store, &queue.leases, queue.topics.clone())?;
+        let Queue { store, leases, registry, topics, .. } = &*queue;
+        let parts =
+            Parts::on(node, store.clone(), leases.clone(), registry.clone(), topics.clone())?;
         Ok((Self(queue, node.runtime()), parts))
     }
 

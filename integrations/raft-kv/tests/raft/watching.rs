@@ -155,7 +155,7 @@ fn a_node_is_ready_when_its_replica_has_a_leader_and_the_log() {
         group.on(leader).timeout(secs(4)).write(put("a", "2")).await.expect_err("one of three");
         assert_eq!(readiness(other).health, Health::Failed);
         group.on(one).stop().await;
-        assert!(readiness(one).is_ready(), "a stopped replica has no condition");
+        assert_eq!(reasons(one), ["the replica was stopped, and not started again"]);
         world.run_for(secs(3)).await;
         assert_eq!(reasons(leader), ["the replica hears no leader"]);
         assert_eq!(readiness(leader).health, readiness(one).health);

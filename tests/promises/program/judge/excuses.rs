@@ -105,7 +105,6 @@ impl Court<'_> {
         let was_gone = self.was_gone(op, life);
         let has_chunks = op.order.kind == Kind::Upload && op.order.chunks > 0;
         match status.code {
-            _ if self.is_ended_by_own_drain(op, status) => true,
             Code::UnknownService | Code::AppError => never_ran && self.may_be_refused(op, life),
             Code::DeadlineExceeded => is_impatient && self.has_timed_out(op),
             Code::Overloaded => {
@@ -126,20 +125,6 @@ impl Court<'_> {
             Code::Cancelled => self.has_own_node_left(op),
             _ => false,
         }
-    }
-
-    /// Whether the operation's own node was drained. Such a node begins nothing outside of
-    /// handlers, and cancels the streams that it reads without a deadline (§5.9.5).
-    fn is_ended_by_own_drain(&self, op: &Op, status: &Status) -> bool {
-        let is_leaving = self.history.runs[op.via.run].leaving.is_some_and(|at| at < op.ended());
-        let is_endless = matches!(op.order.kind, Kind::Download | Kind::Subscription)
-            && op.via.timeout == Timeout::Never;
-        let is_expected = match status.code {
-            Code::Unavailable => status.never_sent() && op.via.parent.is_none(),
-            Code::Cancelled => is_endless,
-            _ => false,
-        };
-        is_leaving && is_expected && status.message == "this node has left"
     }
 
     /// Whether a call has failed with the dial that it waited for, on a broken link. Only calls

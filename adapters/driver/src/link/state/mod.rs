@@ -64,8 +64,11 @@ pub(super) struct State {
     /// Whether the link carries only gossip, because the peer is a different run (process lifetime)
     /// of the node than the one dialled.
     pub(super) refuses_calls: bool,
-    /// The node leaves, and the task has taken events whose handlers it has yet to begin.
+    /// Whether the node leaves, and the link's task has taken events whose handlers it has not
+    /// started yet.
     pub(super) is_dispatching: bool,
+    /// Whether the last read from the socket ended inside a message.
+    pub(super) has_partial_message: bool,
 }
 
 impl State {
@@ -87,6 +90,7 @@ impl State {
             mail: None,
             refuses_calls: false,
             is_dispatching: false,
+            has_partial_message: false,
         }
     }
 
@@ -131,7 +135,7 @@ impl State {
                 Event::Chunk { stream, body, attachments, held } => {
                     let (body, attachments) = (take(body), take(attachments));
                     let arrival = Arrival { body, attachments, held: replace(held, Held::NOTHING) };
-                    if let Err(held) = self.ports.push(*stream, arrival, wakers) {
+                    if let Err(held) = self.ports.push(now.mono, *stream, arrival, wakers) {
                         self.machine.release(now, held);
                     }
                 }
@@ -223,7 +227,7 @@ impl State {
         self.machine.respond_with(now, id, headers, attachments, result).err()
     }
 
-    /// Ends a stream of this node with `status`, if it is open, and tells the peer.
+    /// Cancels an outbound stream with `status`, if it is still open.
     pub(super) fn cancel_stream(
         &mut self,
         now: Now,

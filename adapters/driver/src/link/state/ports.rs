@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Waker;
 
 use chinwag_core::rpc::{Code, Held, Status, StreamRef};
+use chinwag_core::time::Instant;
 
 use super::forward::Forward;
 use crate::base::pipe::{Arrival, Pipe};
@@ -17,9 +18,9 @@ use crate::base::sync::lock;
 pub(crate) struct Port {
     /// The chunks received from the peer and not yet read.
     pub(crate) incoming: Pipe,
-    /// Whether it is a call of this node that only reads chunks and has no deadline. Such a call
-    /// may never end, so a leave cancels it.
-    is_subscription: bool,
+    /// The time at which the call was opened, or its reader last took a chunk. Only a
+    /// *subscription* has it: an outbound call without a deadline that only reads chunks.
+    read_at: Option<Mutex<Instant>>,
     /// The waker of the task that waits for capacity to send a chunk.
     pub(in crate::link) writer: Mutex<Option<Waker>>,
     /// The status with which the call has failed. Later sends return it.
@@ -31,9 +32,22 @@ pub(crate) struct Port {
 }
 
 impl Port {
-    /// Returns the port for a call of this node.
-    pub(crate) fn of_call(is_subscription: bool) -> Self {
-        Self { is_subscription, ..Self::default() }
+    /// Returns the port for a subscription that is opened `now`.
+    pub(crate) fn of_subscription(now: Instant) -> Self {
+        Self { read_at: Some(Mutex::new(now)), ..Self::default() }
+    }
+
+    /// Records that the reader has taken a chunk.
+    pub(in crate::link) fn note_read(&self, now: Instant) {
+        if let Some(read_at) = &self.read_at {
+            *lock(read_at) = now;
+        }
+    }
+
+    /// Returns the time at which a subscription was opened or last read. Returns `None` for other
+    /// calls.
+    pub(in crate::link) fn read_at(&self) -> Option<Instant> {
+        self.read_at.as_ref().map(|read_at| *lock(read_at))
     }
 
     /// Records that the call has moved to another link, and adds a blocked sender's waker to
@@ -92,9 +106,9 @@ impl Ports {
         }
     }
 
-    /// Returns the open calls of this node that are subscriptions.
-    pub(in crate::link) fn subscriptions(&self) -> impl Iterator<Item = StreamRef> {
-        self.ours.iter().flatten().filter(|(_, port)| port.is_subscription).map(|(of, _)| *of)
+    /// Returns the open subscriptions of this node.
+    pub(in crate::link) fn subscriptions(&self) -> impl Iterator<Item = &(StreamRef, Arc<Port>)> {
+        self.ours.iter().flatten().filter(|(_, port)| port.read_at.is_some())
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -144,14 +158,18 @@ impl Ports {
     /// buffer, so dropping it under the lock is safe.
     pub(in crate::link) fn push(
         &mut self,
+        now: Instant,
         of: StreamRef,
         arrival: Arrival,
         wakers: &mut Vec<Waker>,
     ) -> Result<(), Held> {
-        match self.get(of) {
-            Some(port) => port.incoming.push(arrival, wakers).map_err(|arrival| arrival.held),
-            None => Err(arrival.held),
+        let (Some(port), woken) = (self.get(of), wakers.len()) else { return Err(arrival.held) };
+        port.incoming.push(arrival, wakers).map_err(|arrival| arrival.held)?;
+        // A leave may look at the port before the woken reader runs.
+        if wakers.len() > woken {
+            port.note_read(now);
         }
+        Ok(())
     }
 
     pub(in crate::link) fn finished(&mut self, of: StreamRef, wakers: &mut Vec<Waker>) {

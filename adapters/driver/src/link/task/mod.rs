@@ -240,6 +240,7 @@ impl LinkTask {
             let mut state = self.link.state.lock();
             if received > 0 {
                 state.machine.handle_received(now, &mut self.receiver, received);
+                state.has_partial_message = self.receiver.has_partial_message();
             }
             let has_events = state.take_events(now, &mut self.events, &mut self.wakers);
             is_dispatching = has_events && self.node.life.is_announced();

@@ -1,0 +1,67 @@
+//! Holds back the new calls and messages that would keep a leave from ending (`docs/protocol.md`
+//! §5.9.5).
+//!
+//! They wait for the end of the leave, and fail then. If they failed at once, a task that retries
+//! them would keep a core busy.
+
+use chinwag_core::rpc::{Code, Status};
+
+use super::target::Target;
+use crate::base::leave_hook::{GuardKind, Stage};
+
+impl Target {
+    /// Returns whether a new call must wait: the node is drained, and no handler makes the call.
+    #[inline(always)]
+    pub(super) fn holds_back_calls(&self) -> bool {
+        self.shared.node.life.is_drained() && self.may_be_held_back()
+    }
+
+    /// Returns whether a new one-way message must wait. A message to this node is work, so it is
+    /// held back earlier than a call: while the leave has no other work that could need it.
+    #[inline(always)]
+    pub(super) fn holds_back_messages(&self) -> bool {
+        let node = &self.shared.node;
+        let prolongs_the_drain = || {
+            node.is_at(self.peer)
+                && !node.life.hook.has_reached(Stage::HandlersEnded)
+                && !node.is_handling_calls()
+                && !node.life.hook.has_any(&[GuardKind::Work])
+        };
+        node.life.is_announced()
+            && (node.life.is_drained() || prolongs_the_drain())
+            && self.may_be_held_back()
+    }
+
+    #[cold]
+    fn may_be_held_back(&self) -> bool {
+        let life = &self.shared.node.life;
+        self.depth_now() == 0 && !life.is_closed() && !life.has_left()
+    }
+
+    /// Waits while `is_held_back`. Fails if the leave, the node or the call's time ends first.
+    #[cold]
+    pub(super) async fn await_admission(
+        &self,
+        is_held_back: fn(&Self) -> bool,
+    ) -> Result<(), Status> {
+        let (life, runtime) = (&self.shared.node.life, &*self.shared.node.runtime);
+        let now = runtime.now().mono;
+        let until = self.deadline(now).into_iter().chain(life.drain_until()).min().unwrap_or(now);
+        life.quick_results.extend().await;
+        life.wait(runtime, until, |_| !is_held_back(self)).await;
+        if is_held_back(self) || life.has_left() { Err(not_admitted()) } else { Ok(()) }
+    }
+
+    /// Waits until a streaming call may be opened.
+    pub(super) async fn admit_stream(&self) -> Result<(), Status> {
+        if self.holds_back_calls() {
+            Box::pin(self.await_admission(Self::holds_back_calls)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the error of a call or message that was held back.
+pub(super) fn not_admitted() -> Status {
+    Status::unsent(Code::Unavailable, "this node is leaving, and begins no more calls")
+}

@@ -1,0 +1,178 @@
+//! A leave finishes the node's own transfers, and does not wait for its loops and subscriptions.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use chinwag::{Code, Context, Incoming, Node, Outgoing, Raw, Status, message, service};
+use chinwag_sim::fault::Quality;
+use chinwag_sim::{World, check, millis, secs};
+use futures_util::future::join;
+
+use crate::cluster::{bare, time_of_leave};
+use crate::program::desk::PeerClient;
+
+struct Source;
+
+#[message(name = "chore")]
+struct Chore;
+
+#[service(name = "source")]
+impl Source {
+    #[method(name = "download")]
+    async fn download(
+        &self,
+        cx: &Context,
+        count: u64,
+        len: u32,
+        pause_ms: u64,
+        mut chunks: Outgoing<Raw>,
+    ) -> Result<(), Status> {
+        for _ in 0..count {
+            chunks.send(&vec![7; len as usize].into()).await?;
+            cx.runtime().sleep(millis(pause_ms)).await;
+        }
+        Ok(())
+    }
+
+    #[method(name = "echo")]
+    async fn echo(
+        &self,
+        mut asked: Incoming<Raw>,
+        mut echoed: Outgoing<Raw>,
+    ) -> Result<(), Status> {
+        while let Some(chunk) = asked.next().await {
+            echoed.send(&chunk?.into()).await?;
+        }
+        Ok(())
+    }
+
+    #[method(name = "wait")]
+    async fn wait(&self, cx: &Context, ms: u64) {
+        cx.runtime().sleep(millis(ms)).await;
+    }
+
+    async fn chore(&self, cx: &Context, _: chinwag::View<Chore>) {
+        cx.runtime().sleep(millis(10)).await;
+    }
+}
+
+/// Returns a node that is going to leave, and its client for the source on the other node.
+async fn leaver(world: &World) -> (Node, SourceClient) {
+    let mut nodes = bare(world, 2).await;
+    nodes.iter().for_each(|node| node.add_service(Source).expect("added"));
+    let source = SourceClient(nodes[1].client(1).without_timeout());
+    (nodes.remove(1), source)
+}
+
+#[test]
+fn the_subscriptions_and_loops_of_a_node_do_not_hold_its_leave() {
+    check(0..2, |world| async move {
+        let nodes = bare(&world, 2).await;
+        let peer = PeerClient(nodes[1].client(1).without_timeout());
+        let mut news = peer.subscribe().await.expect("it opens");
+        world.run_for(secs(2)).await;
+        for _ in 0..5 {
+            let peer = PeerClient(nodes[1].client(1));
+            nodes[1].spawn(async move { while peer.call_back(30).await.is_ok() {} });
+            world.run_for(millis(7)).await;
+        }
+        let took = time_of_leave(&world, &nodes[1]).await;
+        assert!(took < millis(200), "{took:?}");
+        let end = news.next().await.expect("it says why it ends").map(drop);
+        assert_eq!(end.map_err(|status| status.code), Err(Code::Cancelled));
+        assert!(!peer.ping().await.expect_err("it has left").may_have_run());
+    });
+}
+
+#[test]
+fn a_subscription_that_nobody_reads_is_cancelled_although_chunks_arrive() {
+    check(0..1, |world| async move {
+        let (node, source) = leaver(&world).await;
+        let _ticks = source.download(1_000, 8, 100).await.expect("it opens");
+        assert_eq!(time_of_leave(&world, &node).await.as_secs(), 2);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_download_without_a_deadline_arrives_whole() {
+    let slow_source = (8, 1_500, Duration::ZERO, None);
+    let slow_reader = (60_000, 0, secs(3), None);
+    let slow_link = (60_000, 0, Duration::ZERO, Some(20_000));
+    for (len, pause_ms, reader_pause, bandwidth) in [slow_source, slow_reader, slow_link] {
+        check(0..2, |world| async move {
+            let (node, source) = leaver(&world).await;
+            world.now_goes_wrong().links(Quality { bandwidth, ..Quality::default() });
+            let mut chunks = source.download(8, len, pause_ms).await.expect("it opens");
+            let read = async {
+                for _ in 0..8 {
+                    chunks.next().await.expect("there are more").expect("it is not cancelled");
+                    world.run_for(reader_pause).await;
+                }
+            };
+            let leave = async {
+                assert!(time_of_leave(&world, &node).await < secs(29));
+                world.shut_down(1).await;
+            };
+            join(read, leave).await;
+        });
+    }
+}
+
+#[test]
+fn a_silent_stream_in_both_directions_is_waited_for() {
+    check(0..1, |world| async move {
+        let (node, source) = leaver(&world).await;
+        let mut echo = source.echo().await.expect("it opens");
+        let talk = async {
+            world.run_for(secs(4)).await;
+            echo.send(&vec![7].into()).await.expect("it is still open");
+            echo.next().await.expect("there is an echo").expect("it is whole");
+            echo.reply().await.expect("it ends well");
+        };
+        assert_eq!(join(time_of_leave(&world, &node), talk).await.0.as_secs(), 4);
+    });
+}
+
+#[test]
+fn a_task_that_retries_its_calls_waits_for_the_end_of_the_leave() {
+    check(0..1, |world| async move {
+        let ((node, source), failures) = (leaver(&world).await, Arc::<AtomicUsize>::default());
+        let (looping, count) = (source.clone(), failures.clone());
+        node.spawn(async move {
+            loop {
+                if let Err(status) = looping.wait(1).await {
+                    assert!(status.never_sent(), "{status}");
+                    count.fetch_add(1, SeqCst);
+                }
+            }
+        });
+        let leave = async {
+            world.run_for(millis(10)).await;
+            assert!(time_of_leave(&world, &node).await < millis(3_100));
+            world.shut_down(1).await;
+        };
+        let last_call = async {
+            source.wait(3_000).await.expect("an open call is finished");
+            assert_eq!(failures.load(SeqCst), 0);
+        };
+        join(last_call, leave).await;
+    });
+}
+
+#[test]
+fn an_endless_series_of_messages_to_the_node_itself_does_not_hold_its_leave() {
+    check(0..1, |world| async move {
+        let (node, _) = leaver(&world).await;
+        let (own, runtime) = (node.client::<Source>(2), node.runtime());
+        node.spawn(async move {
+            while own.send(&Chore).await.is_ok() {
+                runtime.sleep(millis(4)).await;
+            }
+        });
+        world.run_for(millis(100)).await;
+        let took = time_of_leave(&world, &node).await;
+        assert!(took < millis(500), "{took:?}");
+    });
+}
