@@ -87,6 +87,9 @@ pub struct SegmentFate {
 struct Trouble {
     /// The time until which the link is busy with earlier payloads.
     busy_until: u64,
+    /// The time at which the link has carried all stream data so far, including the data that did
+    /// not fit into its queue and waits at the sender.
+    streams_carried_at: u64,
     /// The time until which the stream is half-open, and loses all data.
     void_until: u64,
     /// The time of the stream's last reset, or 0. Data sent until then is lost.
@@ -379,7 +382,7 @@ impl Network {
                 self.troubles.entry(way).or_default().reset_at = now;
             }
         }
-        let waits = self.waits(now, (from, to), len, quality.bandwidth).unwrap_or(nanos(QUEUE_MAX));
+        let waits = self.stream_waits(now, (from, to), len, quality.bandwidth);
         let link = self.link(from, to);
         let at = (now + waits + takes).max(self.links.stream_at[link] + 1);
         self.links.stream_at[link] = at;
@@ -408,7 +411,7 @@ impl Network {
         let (fate, quality) = self.draw(from, to, 1, |key, odds| choices.choose(key, odds));
         self.applied.half_open += u64::from(fate.falls_silent);
         self.applied.reset += u64::from(fate.is_reset);
-        let waits = self.waits(now, (from, to), len, quality.bandwidth).unwrap_or(nanos(QUEUE_MAX));
+        let waits = self.stream_waits(now, (from, to), len, quality.bandwidth);
         SegmentFate { takes: waits + fate.takes, ..fate }
     }
 
@@ -441,6 +444,22 @@ impl Network {
         self.links.stream_at[link] = 0;
     }
 
+    /// Returns the nanoseconds until `len` bytes of a stream are transmitted. If the link's queue
+    /// is full, they wait at the sender, so that streams never exceed the `bandwidth`.
+    fn stream_waits(
+        &mut self,
+        now: u64,
+        way: (u32, u32),
+        len: usize,
+        bandwidth: Option<u32>,
+    ) -> u64 {
+        let queued = self.waits(now, way, len, bandwidth).unwrap_or(nanos(QUEUE_MAX));
+        let Some(bandwidth) = bandwidth.filter(|_| len > 0) else { return queued };
+        let carried_at = &mut self.troubles.entry(way).or_default().streams_carried_at;
+        *carried_at = now.max(*carried_at) + transmission_time(len, bandwidth);
+        queued.max(*carried_at - now)
+    }
+
     /// Queues `len` bytes on a link of limited `bandwidth`, and returns the nanoseconds until they
     /// are transmitted (0 without a limit). Returns `None` if the queue is full.
     fn waits(
@@ -457,7 +476,7 @@ impl Network {
         if before > nanos(QUEUE_MAX) {
             return None;
         }
-        let carries = len as u64 * 1_000_000_000 / u64::from(bandwidth.max(1));
+        let carries = transmission_time(len, bandwidth);
         trouble.busy_until = now + before + carries;
         Some(before + carries)
     }
@@ -520,6 +539,11 @@ fn ask(choices: &mut dyn Choices, key: Key, odds: Odds) -> u32 {
 
 fn latency(quality: &Quality, jitter: u32) -> u64 {
     nanos(quality.delay) + nanos(quality.jitter) * u64::from(jitter) / 256
+}
+
+/// Returns the nanoseconds that `len` bytes take at `bandwidth` bytes per second.
+fn transmission_time(len: usize, bandwidth: u32) -> u64 {
+    len as u64 * 1_000_000_000 / u64::from(bandwidth.max(1))
 }
 
 #[cfg(test)]

@@ -125,6 +125,15 @@ fn a_narrow_link_queues_and_then_drops() {
 }
 
 #[test]
+fn a_narrow_link_carries_no_more_stream_data_than_its_bandwidth() {
+    let mut network = with(Quality { bandwidth: Some(20_000), ..Quality::default() });
+    let mut takes = |len| network.segment(&mut Tape::default(), 0, (0, 1), len).takes;
+    let second = 1_000_000_000;
+    assert_eq!([20_000; 4].map(&mut takes), [1, 2, 3, 4].map(|it| it * second + CALM));
+    assert_eq!(takes(0), nanos(QUEUE_MAX) + CALM, "a dial waits only for the link's queue");
+}
+
+#[test]
 fn a_half_open_stream_swallows_and_a_reset_one_loses_both_ways() {
     let quality = Quality { half_open: 1_000_000, ..Quality::default() };
     let mut network = with(quality);
