@@ -224,7 +224,21 @@ impl<B: Body> Outgoing<B> {
         let not_encoded =
             |error| Status::new(Code::Internal, format!("chunk not encoded: {error}"));
         let body = Bytes::from(encode_checked(self.check, chunk).map_err(not_encoded)?);
-        let sent = poll_fn(|cx| self.end.poll_send(cx, &body, attachments)).await;
+        self.send_bytes(&body, attachments).await
+    }
+
+    /// Sends a chunk like [`Outgoing::send`], from the bytes that
+    /// [`body::encode`](crate::body::encode) has made of a `B`. Many streams can share these bytes.
+    /// The receiver refuses bytes that are not a valid `B`.
+    ///
+    /// # Errors
+    /// As [`Outgoing::send`].
+    pub async fn send_encoded(&mut self, chunk: &Bytes) -> Result<(), Status> {
+        self.send_bytes(chunk, &[]).await
+    }
+
+    async fn send_bytes(&mut self, body: &Bytes, attachments: &[Bytes]) -> Result<(), Status> {
+        let sent = poll_fn(|cx| self.end.poll_send(cx, body, attachments)).await;
         sent.map_err(|status| self.deadline.explain(status))?;
         self.meter.sent(body.len() + attachments.iter().map(Bytes::len).sum::<usize>());
         Ok(())
