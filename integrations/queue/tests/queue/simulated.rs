@@ -1,13 +1,16 @@
 //! The queue in the simulator, under the oracle of the life cycle.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use chinwag::{Code, Config, Node, NodeRuntime, Status};
 use chinwag_openraft::RedbLog;
-use chinwag_sim::{check, secs};
+use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::MemoryStorage;
+use futures_util::future::join;
 use queue::{Error, Queue, QueueClient};
 
+use crate::lines::Lines;
 use crate::program::parts::Parts;
 use crate::program::{self, App};
 
@@ -63,4 +66,38 @@ fn a_new_limit_reaches_the_cache_of_another_node() {
         assert_eq!(one.done().await.expect("answered").into_owned(), Ok(vec![1]));
         assert_eq!(one.workers().await.expect("answered").len(), 8);
     });
+}
+
+#[test]
+fn a_rollout_logs_no_warning_or_error() {
+    Lines::capture(|lines| check(0..1, move |world| roll_out(world, lines.clone())));
+}
+
+/// Restarts each voter while a fourth node submits jobs. The second one stays away for longer than
+/// an election timeout.
+async fn roll_out(world: World, lines: Lines) {
+    let (nodes, _) = world.cluster_of_with(4, Config::lan(), program::encrypt, start).await;
+    lines.take("");
+    let is_over = Cell::new(false);
+    let restarts = async {
+        for (host, pause) in [(0, 0), (1, 3), (2, 0)] {
+            nodes[host as usize].leave().await.expect("it leaves");
+            world.shut_down(host).await;
+            world.run_for(secs(pause)).await;
+            let node = world.start(host).await;
+            world.run_for(millis(100)).await;
+            node.ready(secs(30)).await.expect("it is back");
+        }
+        is_over.set(true);
+    };
+    let load = async {
+        let queue = QueueClient(nodes[3].balanced());
+        for id in (0..).take_while(|_| !is_over.get()) {
+            queue.submit(id, "acme".into()).await.expect("no call fails");
+            world.run_for(millis(300)).await;
+        }
+    };
+    join(restarts, load).await;
+    let loud = lines.take("").into_iter().filter(|line| !line.starts_with("INFO"));
+    assert_eq!(Vec::from_iter(loud), [""; 0]);
 }
