@@ -310,7 +310,7 @@ impl Story {
         let Some(target) = self.pinged(&ping) else { return };
         // §4.9.1: this ack would make a held run's address count as refusing, at a time that
         // depends on round trips. The model does not track those.
-        if self.checks.shows_occupant(ping.seq, target, ping.to) {
+        if self.checks.shows_occupant(target, ping.to) {
             return;
         }
         log(|| format!("{} {target:?} answers {ping:?}", self.mono.as_nanos()));

@@ -77,11 +77,11 @@ impl Checks {
         sides.find(|side| side.seq == seq).map(|side| side.run)
     }
 
-    /// Returns whether an ack of ping `seq` would show `run` at `addr`, where a check expects a
-    /// held run with another id.
-    pub(super) fn shows_occupant(&self, seq: u32, run: Run, addr: SocketAddr) -> bool {
+    /// Returns whether an ack would show `run` at `addr`, where a check expects a held run with
+    /// another id. The ack may be for the check of a joiner's address, which is not tracked here.
+    pub(super) fn shows_occupant(&self, run: Run, addr: SocketAddr) -> bool {
         let mut held = self.0.iter().filter_map(|check| check.held);
-        self.asked(seq).is_some() && held.any(|held| held.addr == addr && held.run.id != run.id)
+        held.any(|held| held.addr == addr && held.run.id != run.id)
     }
 
     /// Records that `subject` has answered ping `seq`, and returns the index of its check.
