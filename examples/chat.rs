@@ -8,6 +8,7 @@
 //! Type a line to say it, `/who`, or `/join ROOM`. Ctrl-D leaves.
 
 use std::error::Error;
+use std::time::Duration;
 
 use chinwag_share::{Change, Item, RegistryExtension, TopicsExtension};
 use chinwag_tokio::{Node, message};
@@ -28,6 +29,10 @@ pub(crate) async fn chat(
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let registry = node.add_extension(RegistryExtension::new()).await?;
     let topics = node.add_extension(TopicsExtension::new()).await?;
+    // Before it has joined, a subscriber would be warned of the lines that it has missed.
+    if let Err(error) = node.ready(Duration::from_secs(10)).await {
+        show(format!("* {error}"));
+    }
     let mut room = "lobby".to_owned();
     loop {
         // Subscribed first, so that whoever sees this person in the room is heard.
@@ -57,7 +62,7 @@ pub(crate) async fn chat(
                         }),
                         _ => {
                             let said = Said { name: name.into(), text };
-                            if let Err(error) = topics.publish(&room, &said).await {
+                            if let Err(error) = topics.publish_now(&room, &said) {
                                 show(format!("* {error}"));
                             }
                         }

@@ -13,6 +13,7 @@ use tokio::sync::mpsc::{Sender, channel};
 use crate::cluster::lock;
 
 /// One person's keyboard and screen.
+#[derive(Clone)]
 struct Terminal {
     keys: Sender<String>,
     screen: Arc<Mutex<Vec<String>>>,
@@ -68,5 +69,21 @@ fn people_hear_their_room_and_see_who_comes_and_goes() {
         assert_eq!(lines, ["* bob left", "* some lines may be missing"]);
         enter(&ada, "/who").await;
         assert_eq!(ada.new_lines(), ["* attic has cy", "* lobby has ada"]);
+    });
+}
+
+#[test]
+fn a_newcomer_is_not_warned_of_the_lines_before_it_came() {
+    check(0..3, |world| async move {
+        let open = |node: Node| async move { Ok::<_, String>(Terminal::open(&node, "someone")) };
+        let (_, terminals) = world.cluster_of(3, open).await;
+        let terminal = |host| terminals.get(host).expect("it runs");
+        world.run_for(secs(2)).await;
+        world.now_goes_wrong().lasting(secs(5)).kill(2);
+        for host in 0..2 {
+            terminal(host).keys.send("hello".into()).await.expect("the chat reads");
+        }
+        world.run_for(secs(15)).await;
+        assert_eq!(terminal(2).new_lines(), ["* someone is here"; 3]);
     });
 }

@@ -37,13 +37,14 @@ fn secret(number: u8) -> Secret {
 impl Cluster {
     /// Starts the nodes, and waits until their streams are open.
     pub(crate) async fn start(world: &World, hosts: u32) -> Self {
-        Self::running(world, hosts, |_| {}).await
+        Self::running(world, hosts, TopicsExtension::new(), |_| {}).await
     }
 
-    /// The same, with a `program` that each process begins.
+    /// The same, with these `settings` and a `program` that each process begins.
     pub(crate) async fn running(
         world: &World,
         hosts: u32,
+        settings: TopicsExtension,
         program: impl Fn(&Process) + Send + Sync + 'static,
     ) -> Self {
         let (processes, secrets) = Default::default();
@@ -61,7 +62,7 @@ impl Cluster {
             let (own, processes, program) = (node.clone(), processes.clone(), program.clone());
             node.spawn(async move {
                 let registry = own.add_extension(RegistryExtension::new()).await;
-                let topics = own.add_extension(TopicsExtension::new().queue_len_max(256 << 10));
+                let topics = own.add_extension(settings.queue_len_max(256 << 10));
                 let (Ok(registry), Ok(topics)) = (registry, topics.await) else {
                     return assert!(own.is_leaving(), "the extensions start");
                 };

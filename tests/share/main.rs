@@ -4,7 +4,9 @@ mod chat;
 mod cluster;
 #[path = "../promises/log.rs"]
 mod log;
+mod outages;
 mod registry;
 mod runtimes;
+mod slow_members;
 mod swarms;
 mod topics;

@@ -56,6 +56,34 @@ fn a_watch_gets_the_present_entries_and_then_the_newest_of_each() {
 }
 
 #[test]
+fn the_entries_of_one_member_are_listed_with_its_epoch() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::start(&world, 2).await;
+        let reader = cluster.at(0).registry;
+        reader.set("b", "x").expect("it fits");
+        let listed = |host| {
+            let node = cluster.node(host);
+            let entries = reader.list_member(node.id());
+            assert!(entries.iter().all(|it| (it.member, it.epoch) == (node.id(), node.epoch())));
+            assert!(entries.iter().all(|it| reader.get(&it.key).contains(it)));
+            entries.iter().map(|entry| entry.key.to_string()).collect::<Vec<_>>()
+        };
+        let mut changes = reader.watch("a");
+        for keys in [["a", "b"], ["a", "c"]] {
+            let writer = cluster.at(1).registry;
+            keys.iter().rev().for_each(|key| writer.set(key, "x").expect("it fits"));
+            writer.flush().await.expect("all answer");
+            assert_eq!((listed(0), listed(1)), (vec!["b".into()], keys.map(String::from).into()));
+            let epoch = cluster.node(1).epoch();
+            assert!(matches!(changes.try_next(), Some(Change::Set(it)) if it.epoch == epoch));
+            world.now_goes_wrong().lasting(secs(1)).kill(1);
+            world.run_for(secs(5)).await;
+        }
+        assert_eq!((reader.list_member(2), reader.list_member(9)), (vec![], vec![]));
+    });
+}
+
+#[test]
 #[ignore = "slow"]
 fn entries_go_with_their_run_and_return_with_it() {
     check(0..2, |world| async move {

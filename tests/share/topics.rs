@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, lock};
 use crate::log::{self, Warnings};
 
 /// Returns the numbers and gaps that are due.
-fn due(numbers: &mut Subscription<u64>) -> Vec<Result<u64, GapReason>> {
+pub(crate) fn due(numbers: &mut Subscription<u64>) -> Vec<Result<u64, GapReason>> {
     let plain = |item| match item {
         Item::<u64>::Message { body, .. } => Ok(body.to_native()),
         Item::Gap { reason, .. } => Err(reason),
@@ -22,7 +22,7 @@ fn due(numbers: &mut Subscription<u64>) -> Vec<Result<u64, GapReason>> {
     from_fn(|| numbers.try_next()).map(plain).collect()
 }
 
-fn large() -> Raw {
+pub(crate) fn large() -> Raw {
     vec![7; MESSAGE_LEN_MAX].into()
 }
 

@@ -28,6 +28,10 @@ pub const QUEUE_LEN_DEFAULT: usize = 8 * 1024 * 1024;
 /// The size of one member's queue of unsent messages, in bytes, at which `publish` begins to wait.
 pub const BACKLOG_LEN_MAX: usize = 1024 * 1024;
 
+/// The default number of bytes by which a member may fall behind `publish_now` without a gap; see
+/// [`lag_len_max`](crate::TopicsExtension::lag_len_max).
+pub const LAG_LEN_DEFAULT: usize = 8 * 1024 * 1024;
+
 /// The longest time for which `subscribe` and the first `publish` wait for other members. It is
 /// also the default of [`stall_timeout`](crate::TopicsExtension::stall_timeout).
 pub const MEMBER_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@
 mod registry;
 mod topics;
 
-use chinwag_sim::fault::Quality;
+use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{millis, secs};
 use futures_lite::future::zip;
 
@@ -26,12 +26,19 @@ enum Trouble {
     Swarm,
     /// A swarm of rare faults.
     Odd,
+    /// Partitions, inside which processes are killed or leave, and start again.
+    Splits,
+    /// Pauses that are longer than the default `stall_timeout`.
+    Pauses,
+    /// Links to one node that carry less than is published.
+    ThinLinks,
 }
 
 impl Trouble {
     fn of_seed(seed: u64) -> Self {
-        let all = [Self::Keys, Self::Restarts, Self::Resets, Self::Swarm, Self::Swarm, Self::Odd];
-        all[usize::try_from(seed % 6).expect("it is small")]
+        use Trouble::*;
+        let all = [Keys, Restarts, Resets, Splits, Swarm, Odd, Pauses, ThinLinks, Swarm];
+        all[usize::try_from(seed % 9).expect("it is small")]
     }
 
     /// Returns when the trouble is over, and the cluster has had time to settle.
@@ -59,6 +66,31 @@ impl Trouble {
             Self::Odd => {
                 world.odd_swarm(secs(25));
                 world.run_for(secs(25)).await;
+            }
+            Self::Splits => {
+                let side = 1 + world.choose(HOSTS - 1);
+                world.now_goes_wrong().lasting(secs(40)).partition(0..side, side..HOSTS);
+                for _ in 0..3 {
+                    world.run_for(millis(u64::from(3_000 + world.choose(10_000)))).await;
+                    let (host, away) = (world.choose(HOSTS), secs(1 + u64::from(world.choose(2))));
+                    let at = world.now_goes_wrong().lasting(away);
+                    if world.choose(2) == 0 { at.kill(host) } else { at.leave(host) }
+                }
+                world.run_for(secs(5)).await;
+            }
+            Self::Pauses => {
+                for _ in 0..5 {
+                    let time = millis(u64::from(1_100 + world.choose(2_000)));
+                    world.now_goes_wrong().lasting(time).pause(world.choose(HOSTS));
+                    world.run_for(secs(4)).await;
+                }
+            }
+            Self::ThinLinks => {
+                let quality =
+                    Quality { bandwidth: Some(5_000 << world.choose(3)), ..Quality::default() };
+                let (from, to) = ((0..HOSTS).collect(), vec![world.choose(HOSTS)]);
+                world.now_goes_wrong().fault(Fault::Link { from, to, quality });
+                world.run_for(secs(30)).await;
             }
         }
         world.calm().converges_within(secs(300)).await;

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use chinwag::NodeId;
 use chinwag::cluster::{Epoch, NodeRuntime};
+use chinwag_share::TopicsExtension;
 use chinwag_share::{Change, Entry, SetError};
 use chinwag_sim::{check, millis, secs};
 use chinwag_tests::seeds;
@@ -206,8 +207,10 @@ fn the_registry_keeps_its_promises() {
     check(seeds!(quick: 4, whole: 42), |world| async move {
         let (oracle, trouble) = (Shared::default(), Trouble::of_seed(world.seed()));
         let shared = oracle.clone();
-        let cluster =
-            Cluster::running(&world, HOSTS, move |it| program(&shared, it, trouble)).await;
+        let cluster = Cluster::running(&world, HOSTS, TopicsExtension::new(), move |it| {
+            program(&shared, it, trouble)
+        })
+        .await;
         trouble.strike(&cluster).await;
         lock(&oracle).is_over = true;
         world.run_for(secs(SETTLES_WITHIN)).await;

@@ -2,15 +2,17 @@
 //!
 //! - A subscription gets each publisher's messages in order, and none twice.
 //! - Where messages are missing, a gap is read after they were published and before the next one.
-//! - A missing tail is followed by a gap, if the subscriber's view has had the publisher.
+//! - Once the faults have ended, no cache holds an evicted value: a gap is read after the last lost
+//!   message of each process. Excused is only a process that has come and gone unseen, unless the
+//!   subscriber had lost an earlier one of its id.
 //! - While only keys change, a prompt subscriber gets no gap.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use chinwag::cluster::Epoch;
+use chinwag::cluster::{Epoch, State};
 use chinwag::{Member, NodeId, Watch, message};
-use chinwag_share::Item;
+use chinwag_share::{Item, TopicsExtension};
 use chinwag_sim::{check, millis, secs};
 use chinwag_tests::seeds;
 
@@ -30,10 +32,11 @@ struct Note {
 /// A moment in the order of all events.
 type Tick = u64;
 
+type Run = (NodeId, Epoch);
+
 struct Publisher {
     process: Process,
-    run: (NodeId, Epoch),
-    started_at: Tick,
+    run: Run,
     /// When each message of each topic was published.
     published: [Vec<Tick>; 2],
 }
@@ -105,24 +108,32 @@ impl Oracle {
         reader.last.insert(of, (number, now));
     }
 
-    fn assert_tails_are_reported(&mut self) {
+    /// Takes every message for the eviction of a value that each subscriber has cached, and every
+    /// gap for the clearing of that cache. Checks that no evicted value is left.
+    fn assert_no_cache_is_stale(&mut self) {
         for ((me, _), reader) in &mut self.readers {
             if self.publishers[*me].process.node.upgrade().is_none() {
                 continue;
             }
-            let runs = reader.runs_in_view();
+            let (seen, died) = reader.runs_in_view();
             for (of, publisher) in self.publishers.iter().enumerate() {
                 let (published, (had, since)) =
                     (&publisher.published[reader.topic], reader.position(of));
-                let due = match published.last().filter(|_| published.len() > had) {
-                    Some(last) if publisher.process.node.upgrade().is_some() => *last,
-                    Some(_) if runs.contains(&publisher.run) => publisher.started_at,
-                    _ => continue,
+                let Some(&last) = published.last().filter(|_| published.len() > had) else {
+                    continue;
                 };
                 let (from, count) = (publisher.run.0, published.len());
-                let is_reported = reader.last_gaps.get(&from) > Some(&due.max(since));
-                assert!(is_reported, "{had} of the {count} of {from} have come, and no gap");
+                let is_known = publisher.process.node.upgrade().is_some()
+                    || seen.contains(&publisher.run)
+                    || died.iter().any(|run| run.0 == from && *run < publisher.run);
+                let is_cleared = reader.last_gaps.get(&from) > Some(&last.max(since));
+                assert!(
+                    is_cleared || !is_known,
+                    "{had} of the {count} of {from} have come, and no gap"
+                );
             }
+            let missing = self.publishers[*me].process.topics.missing_publishers();
+            assert_eq!(missing, [], "after the faults, every publisher is back");
         }
     }
 }
@@ -135,26 +146,35 @@ impl Reader {
         self.last.get(&publisher).copied().unwrap_or((before, 0))
     }
 
-    fn runs_in_view(&mut self) -> BTreeSet<(NodeId, Epoch)> {
+    /// Returns the publishers that have been live in the view, and those that were declared dead.
+    fn runs_in_view(&mut self) -> (BTreeSet<Run>, BTreeSet<Run>) {
         let mut members = self.watch.members().members().to_vec();
         let events = std::iter::from_fn(|| self.watch.try_next());
         members.extend(events.filter_map(|event| event.member().cloned()));
-        let publishes = |it: &&Member| it.state.is_live() && it.has("chinwag.topics", "1");
-        members.iter().filter(publishes).map(|member| (member.id, member.epoch)).collect()
+        members.retain(|member| member.has("chinwag.topics", "1") && member.state != State::Left);
+        let (live, dead): (Vec<_>, Vec<_>) = members.iter().partition(|it| it.state.is_live());
+        let runs = |all: Vec<&Member>| all.iter().map(|it| (it.id, it.epoch)).collect();
+        (runs(live), runs(dead))
     }
 }
 
 async fn publish(oracle: Shared, process: Process, me: usize) {
     let runtime = process.node.runtime();
     let mut rng = runtime.rng();
-    while !lock(&oracle).is_over {
+    // A later message would reveal the loss of an earlier one, so some processes publish nothing.
+    let is_quiet = lock(&oracle).has_begun && rng.below(2) == 0;
+    while !is_quiet && !lock(&oracle).is_over {
         let topic = rng.index(TOPICS.len());
         for _ in 0..=rng.below(3) {
             let number = lock(&oracle).publishers[me].published[topic].len() + 1;
             let [publisher, number] = [me, number].map(|it| u32::try_from(it).expect("few"));
             let padding = " ".repeat(if rng.below(60) == 0 { 50_000 } else { 0 });
             let note = Note { publisher, number, padding };
-            if process.topics.publish(TOPICS[topic], &note).await.is_err() {
+            let result = match rng.below(2) {
+                0 => process.topics.publish(TOPICS[topic], &note).await,
+                _ => process.topics.publish_now(TOPICS[topic], &note),
+            };
+            if result.is_err() {
                 return;
             }
             let oracle = &mut *lock(&oracle);
@@ -189,13 +209,8 @@ async fn read(oracle: Shared, process: Process, me: usize, topic: usize, is_prom
 fn program(oracle: &Shared, process: &Process, trouble: Trouble) {
     let node = process.node.upgrade().expect("it runs");
     let (me, run) = (lock(oracle).publishers.len(), (node.id(), node.epoch()));
-    let (started_at, published) = (lock(oracle).tick(), Default::default());
-    lock(oracle).publishers.push(Publisher {
-        process: process.clone(),
-        run,
-        started_at,
-        published,
-    });
+    let published = Default::default();
+    lock(oracle).publishers.push(Publisher { process: process.clone(), run, published });
     node.spawn(publish(oracle.clone(), process.clone(), me));
     for topic in 0..TOPICS.len() {
         node.spawn(read(oracle.clone(), process.clone(), me, topic, trouble == Trouble::Keys));
@@ -208,14 +223,16 @@ fn the_topics_keep_their_promises() {
     check(seeds!(quick: 4, whole: 42), |world| async move {
         let (oracle, trouble) = (Shared::default(), Trouble::of_seed(world.seed()));
         let shared = oracle.clone();
+        let settings = TopicsExtension::new().lag_len_max(256 << 10);
         let cluster =
-            Cluster::running(&world, HOSTS, move |it| program(&shared, it, trouble)).await;
+            Cluster::running(&world, HOSTS, settings, move |it| program(&shared, it, trouble))
+                .await;
         lock(&oracle).has_begun = true;
         trouble.strike(&cluster).await;
         lock(&oracle).is_over = true;
         world.run_for(secs(SETTLES_WITHIN)).await;
         let oracle = &mut *lock(&oracle);
-        oracle.assert_tails_are_reported();
+        oracle.assert_no_cache_is_stale();
         assert!(oracle.messages > 100, "the run is no empty one");
         assert!(trouble != Trouble::Keys || oracle.gaps == 0, "new keys have caused a gap");
     });

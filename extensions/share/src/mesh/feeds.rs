@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use chinwag::cluster::{Snapshot, State};
 use chinwag::monitoring::Counter;
+use chinwag::protocol::time::{Instant, Now};
 use chinwag::{Member, NodeId};
 
+use super::departures::Departures;
 use super::protocol::{Bell, Detached, Effects, Protocol, Run, Sink};
 use super::ticket::{Ticket, Tickets};
 
@@ -14,7 +16,7 @@ use super::ticket::{Ticket, Tickets};
 pub(super) const VERSION: &str = "1";
 
 /// Returns whether the metadata of `member` announces this version of the extension `P`.
-pub(super) fn announces<P: Protocol>(member: &Member) -> bool {
+pub(crate) fn announces<P: Protocol>(member: &Member) -> bool {
     member.has(P::NAME, VERSION)
 }
 
@@ -24,6 +26,7 @@ pub(crate) struct Feeds<P: Protocol> {
     pub(crate) sink: P::Sink,
     all: BTreeMap<NodeId, Feed>,
     tickets: Tickets,
+    departures: Departures,
     broken: Counter,
 }
 
@@ -45,7 +48,8 @@ enum Phase {
 
 impl<P: Protocol> Feeds<P> {
     pub(super) fn new(sink: P::Sink, broken: Counter) -> Self {
-        Self { sink, all: BTreeMap::new(), tickets: Tickets::default(), broken }
+        let (all, tickets, departures) = Default::default();
+        Self { sink, all, tickets, departures, broken }
     }
 
     /// Starts or cancels the stream from `member` after a membership change. With `READS_LEAVERS`,
@@ -59,6 +63,9 @@ impl<P: Protocol> Feeds<P> {
         let (run, is_live) = (Run::of(member), member.state.is_live());
         let is_wanted = is_live && announces::<P>(member);
         effects.note_progress();
+        if !is_live && P::READS_LEAVERS && self.phase(run).is_some() {
+            self.departures.insert(member);
+        }
         if let Some(feed) = self.all.get_mut(&run.id) {
             let is_same = feed.ticket.run == run;
             match feed.phase {
@@ -68,7 +75,8 @@ impl<P: Protocol> Feeds<P> {
                     return None;
                 }
                 phase if is_same && is_wanted && phase != Phase::Draining => return None,
-                _ => self.remove(run.id, effects),
+                Phase::Draining => self.remove(run.id, Detached::Left, effects),
+                _ => self.remove(run.id, Detached::of(member), effects),
             }
         }
         let ticket = is_wanted.then(|| self.tickets.issue(run, Bell::default()))?;
@@ -77,18 +85,36 @@ impl<P: Protocol> Feeds<P> {
     }
 
     /// Cancels the streams of members that are missing from `view` or have restarted, after
-    /// membership events were lost. Also reports departed members to the sink (the state machine
-    /// that applies updates), including members that joined and left meanwhile.
+    /// membership events were lost.
     pub(super) fn handle_lost_events(&mut self, view: &Snapshot, effects: &mut Effects) {
         let is_gone =
             |feed: &Feed| view.get(feed.ticket.run.id).map(Run::of) != Some(feed.ticket.run);
         let gone = self.all.iter().filter(|(_, feed)| is_gone(feed)).map(|(id, _)| *id);
         for id in gone.collect::<Vec<_>>() {
-            self.remove(id, effects);
+            self.remove(id, Detached::Dead, effects);
         }
-        for gone in view.gone().iter().filter(|gone| announces::<P>(&gone.member)) {
-            self.sink.detach(Run::of(&gone.member), Detached::Gone, effects);
+    }
+
+    /// Tells the sink (the state machine that applies updates) of the members in `view` that have
+    /// run and ended after `since`, although no event has said so.
+    pub(super) fn handle_departures(
+        &mut self,
+        view: &Snapshot,
+        since: Instant,
+        now: Now,
+        effects: &mut Effects,
+    ) {
+        for member in self.departures.news(view, since, now) {
+            // If there is still a stream, its event is on the way.
+            if announces::<P>(member) && self.phase(Run::of(member)).is_none() {
+                self.sink.detach(Run::of(member), Detached::of(member), effects);
+            }
         }
+    }
+
+    /// Returns the members that have left the cluster, and whose streams are still read.
+    pub(crate) fn leavers(&self) -> impl Iterator<Item = Run> {
+        self.all.values().filter(|feed| feed.phase == Phase::Draining).map(|feed| feed.ticket.run)
     }
 
     pub(super) fn has(&self, ticket: &Ticket) -> bool {
@@ -101,7 +127,7 @@ impl<P: Protocol> Feeds<P> {
         self.phase(run).is_some_and(|phase| phase != Phase::Finished)
     }
 
-    pub(super) fn has_finished(&self, run: Run) -> bool {
+    pub(crate) fn has_finished(&self, run: Run) -> bool {
         self.phase(run) == Some(Phase::Finished)
     }
 
@@ -125,7 +151,7 @@ impl<P: Protocol> Feeds<P> {
         self.broken.add(matches!(before, Phase::Attached | Phase::Draining).into());
         match before {
             Phase::Broken => {}
-            Phase::Draining => self.remove(ticket.run.id, effects),
+            Phase::Draining => self.remove(ticket.run.id, Detached::Left, effects),
             _ => self.sink.detach(ticket.run, Detached::Broken, effects),
         }
         effects.note_progress();
@@ -142,11 +168,11 @@ impl<P: Protocol> Feeds<P> {
         effects.note_progress();
     }
 
-    fn remove(&mut self, id: NodeId, effects: &mut Effects) {
+    fn remove(&mut self, id: NodeId, how: Detached, effects: &mut Effects) {
         let Some(feed) = self.all.remove(&id) else { return };
         effects.ring(&feed.ticket.bell);
         if feed.phase != Phase::Finished {
-            self.sink.detach(feed.ticket.run, Detached::Gone, effects);
+            self.sink.detach(feed.ticket.run, how, effects);
         }
     }
 

@@ -6,6 +6,7 @@
 //! So a key rotation or a simultaneous dial loses no data. After a failure, the reader pauses and
 //! begins a new session.
 
+mod departures;
 mod feeds;
 pub(crate) mod protocol;
 mod reader;
@@ -16,6 +17,7 @@ mod ticket;
 mod wait;
 mod wire;
 
+use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
@@ -27,8 +29,9 @@ use chinwag::monitoring::Counter;
 use chinwag::protocol::time::Instant;
 use tokio::sync::Notify;
 
+pub(crate) use self::feeds::announces;
 use self::feeds::{Feeds, VERSION};
-use self::protocol::{Bell, Effects, Protocol};
+use self::protocol::{Bell, Effects, Protocol, Run};
 use self::server::Server;
 use self::sessions::Sessions;
 pub(crate) use self::wait::{Probing, Unmet};
@@ -50,6 +53,9 @@ pub(crate) struct Mesh<P: Protocol> {
 pub(crate) struct State<P: Protocol> {
     pub(crate) sessions: Sessions<P>,
     pub(crate) feeds: Feeds<P>,
+    /// The members that have not answered whether they run the extension, while this node was
+    /// starting it. Frequent waits do not ask them again.
+    silent: BTreeSet<Run>,
     /// Whether a leave has begun, so that no stream moves to another connection any more.
     is_leaving: bool,
     /// Whether the node has left or ended. It reads no streams then.
@@ -68,12 +74,13 @@ impl<P: Protocol> Mesh<P> {
         broken: Counter,
     ) -> Result<Arc<Self>, InitError> {
         let (sessions, feeds) = (Sessions::new(source), Feeds::new(sink, broken));
-        let (is_leaving, is_closed, is_finished) = Default::default();
+        let (silent, is_leaving, is_closed, is_finished) = Default::default();
+        let state = State { sessions, feeds, silent, is_leaving, is_closed, is_finished };
         let mesh = Arc::new(Self {
             node: node.downgrade(),
             runtime: node.runtime(),
             started_at: node.now().mono,
-            state: Mutex::new(State { sessions, feeds, is_leaving, is_closed, is_finished }),
+            state: Mutex::new(state),
             progress: Notify::new(),
         });
         // Watch before announcing: if the announcement succeeds, the node has not left yet, so the
@@ -123,6 +130,18 @@ impl<P: Protocol> Mesh<P> {
             self.with(&mut work).map_or(Poll::Pending, Poll::Ready)
         })
         .await
+    }
+
+    /// Tells the sink (the state machine that applies updates) of the members that have run and
+    /// ended without an event.
+    pub(crate) fn check_departures(&self) {
+        let Some(node) = self.node.upgrade() else { return };
+        // The view is read under the lock, so that it is no older than the last handled event.
+        self.with(|state, effects| {
+            if !state.is_closed {
+                state.feeds.handle_departures(&node.view(), self.started_at, node.now(), effects);
+            }
+        });
     }
 
     fn warn(&self, warning: &str) {

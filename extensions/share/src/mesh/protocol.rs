@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::task::Waker;
 
-use chinwag::cluster::Epoch;
+use chinwag::cluster::{Epoch, State};
 use chinwag::messages::{Described, Received};
-use chinwag::{Code, Member, NodeId, Status};
+use chinwag::protocol::time::Instant;
+use chinwag::{Bytes, Code, Member, NodeId, Status, body};
 use futures_util::task::AtomicWaker;
 
 /// One lifetime of a member, from its start to its end: the node id and the start time.
@@ -27,7 +28,8 @@ impl Run {
 pub(crate) trait Protocol: Sized + Send + Sync + 'static {
     /// The name of the service, and the key of the announcement in the metadata.
     const NAME: &'static str;
-    /// Whether a member's stream is still read to its end after that member has left gracefully.
+    /// Whether a member's last updates matter. If so, a leaving member finishes its streams, they
+    /// are read to their end, and the sink learns of every member that has ended otherwise.
     const READS_LEAVERS: bool;
     /// A chunk from the reader.
     type Request: Described;
@@ -48,6 +50,9 @@ pub(crate) trait Source<P: Protocol>: Send {
     /// [`Source::poll_update`].
     fn attach(&mut self, reader: Run, bell: Bell);
 
+    /// Returns whether `reader` has an open stream, and has made the requests that begin it.
+    fn has_begun(&self, reader: Run) -> bool;
+
     fn handle_request(
         &mut self,
         reader: Run,
@@ -55,7 +60,8 @@ pub(crate) trait Source<P: Protocol>: Send {
         effects: &mut Effects,
     ) -> Result<(), Refusal>;
 
-    fn poll_update(&mut self, reader: Run, effects: &mut Effects) -> Option<P::Update>;
+    /// Returns the next `P::Update` for `reader`, made by [`encode`].
+    fn poll_update(&mut self, reader: Run, effects: &mut Effects) -> Option<Bytes>;
 
     fn detach(&mut self, reader: Run, effects: &mut Effects);
 }
@@ -79,6 +85,12 @@ pub(crate) trait Sink<P: Protocol>: Send {
     /// Handles the end of the stream from `source`. It can be called without an earlier `attach`.
     fn detach(&mut self, source: Run, how: Detached, effects: &mut Effects);
 
+    /// Handles that the view no longer remembers the dead or left member `id`.
+    fn handle_forgotten(&mut self, _id: NodeId, _: &mut Effects) {}
+
+    /// Acts on the passing of time. With `READS_LEAVERS`, it is called every few seconds.
+    fn handle_tick(&mut self, _now: Instant, _: &mut Effects) {}
+
     /// Wakes the application's pending futures, because this node has left or ended.
     fn close(&mut self, effects: &mut Effects);
 }
@@ -90,8 +102,22 @@ pub(crate) enum Detached {
     Broken,
     /// The member has sent all its data, and is leaving the cluster.
     Finished,
-    /// The member has died, left or restarted without finishing its stream.
-    Gone,
+    /// The member has left the cluster without finishing its stream.
+    Left,
+    /// The member has restarted or was declared dead. It may still run behind a partition.
+    Dead,
+}
+
+impl Detached {
+    /// Returns the reason for `member`, whose stream is unfinished and will not be opened again.
+    pub(super) fn of(member: &Member) -> Self {
+        if member.state == State::Left { Self::Left } else { Self::Dead }
+    }
+}
+
+/// Returns the bytes of a source's update.
+pub(crate) fn encode(update: &impl Described) -> Bytes {
+    body::encode(update).expect("an update is small, and has only integers, strings and lists")
 }
 
 /// The reason why a chunk is refused, which ends its stream.

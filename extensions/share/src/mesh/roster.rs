@@ -1,26 +1,30 @@
 //! The task that watches membership changes, starts a reader task for each member, and closes the
 //! mesh when this node leaves.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::cluster::State;
 use chinwag::{Event, Member, Watch, WorkGuard};
-use futures_lite::future::zip;
+use futures_lite::future::{or, zip};
 
-use super::protocol::Protocol;
-use super::{Mesh, reader};
+use super::protocol::{Protocol, Run, Sink, Source};
+use super::{Mesh, Probing, reader};
 
 /// The time for which a node that has left keeps serving its streams, so that other members can
 /// read the last chunks.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time for which a leave waits for readers that move their streams to another connection.
-const MOVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for which a leave waits for members that are opening or moving their streams.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The time between two checks for members that have run and ended without an event.
+const DEPARTURES_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the task that starts and stops stream readers as members come and go. Dropping the task,
-/// even if it was never polled, ends all of the extension's streams.
-/// With a `guard`, the source works until the node's handlers have ended.
+/// even if it was never polled, ends all of the extension's streams. With a `guard`, the source
+/// works until the node's handlers have ended.
 pub(super) fn follow_view<P: Protocol>(
     mesh: Arc<Mesh<P>>,
     watch: Watch,
@@ -29,13 +33,13 @@ pub(super) fn follow_view<P: Protocol>(
     let roster = Roster(mesh);
     async move {
         let read = async {
-            roster.follow(watch).await;
+            or(roster.follow(watch), roster.watch_departures()).await;
             roster.close();
         };
         let serve = async {
             let Some(guard) = guard else { return };
             guard.leaving().await;
-            _ = roster.0.runtime.timeout(MOVE_TIMEOUT, roster.settle_streams()).await;
+            roster.settle_streams().await;
             guard.drained().await;
         };
         zip(read, serve).await;
@@ -54,6 +58,9 @@ impl<P: Protocol> Roster<P> {
         while let Some(event) = watch.next().await {
             match event {
                 Event::LeaveCompleted { .. } | Event::Evicted => return,
+                Event::Forgotten(id) => {
+                    self.0.with(|state, effects| state.feeds.sink.handle_forgotten(id, effects));
+                }
                 Event::Lost(_) => {
                     let Some(node) = self.0.node.upgrade() else { return };
                     watch = node.watch();
@@ -71,23 +78,38 @@ impl<P: Protocol> Roster<P> {
 
     fn see(&self, member: &Member) {
         let mesh = &self.0;
-        if let Some(ticket) = mesh.with(|state, effects| state.feeds.handle_member(member, effects))
-        {
+        let ticket = mesh.with(|state, effects| {
+            // A member that is gone will not resume its stream, and must not hold up publishers.
+            if !member.state.is_live() && state.sessions.is_parked(Run::of(member)) {
+                state.sessions.end(Run::of(member), effects);
+            }
+            state.feeds.handle_member(member, effects)
+        });
+        if let Some(ticket) = ticket {
             drop(mesh.runtime.spawn(reader::read(mesh.clone(), ticket)));
         }
     }
 
-    /// Waits until no stream is between two connections. After the announcement of the leave, its
-    /// reader could not open the next one.
+    /// Checks at intervals for members that have run and ended without an event. Never returns.
+    async fn watch_departures(&self) {
+        while P::READS_LEAVERS {
+            self.0.runtime.sleep(DEPARTURES_INTERVAL).await;
+            self.0.check_departures();
+            let now = self.0.runtime.now().mono;
+            self.0.with(|state, effects| state.feeds.sink.handle_tick(now, effects));
+        }
+        pending().await
+    }
+
+    /// Waits up to [`SETTLE_TIMEOUT`] until every member has a stream from this node, and none is
+    /// between two connections. After the announcement of the leave no stream can be opened, so a
+    /// member without one would have to assume that it has missed something.
     async fn settle_streams(&self) {
         self.0.with(|state, _| state.is_leaving = true);
-        loop {
-            let progress = self.0.progress.notified();
-            if !self.0.with(|state, _| state.sessions.has_parked()) {
-                return;
-            }
-            progress.await;
-        }
+        let is_settled = |state: &super::State<P>, run| {
+            state.sessions.source.has_begun(run) && !state.sessions.is_parked(run)
+        };
+        _ = self.0.wait(Probing::Never, SETTLE_TIMEOUT, is_settled).await;
     }
 
     /// Stops reading, which ends the subscriptions and watches of this node.
@@ -99,7 +121,7 @@ impl<P: Protocol> Roster<P> {
         });
     }
 
-    /// Has each session send what it has queued, and then its mark.
+    /// Has each session send what it has queued, and then end with `Ending::Finished`.
     fn finish(&self) {
         self.0.with(|state, effects| {
             state.is_finished = true;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chinwag::server::{Handler, Methods, Service, StreamHandler};
-use chinwag::{Code, Context, Incoming, Outgoing, Status, View};
+use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Status, View};
 use futures_lite::future::{or, yield_now};
 
 use super::protocol::{Effects, Protocol, Run, Source};
@@ -92,8 +92,8 @@ struct Stream<P: Protocol> {
     is_moving: AtomicBool,
 }
 
-enum Step<U> {
-    Send(U),
+enum Step {
+    Send(Bytes),
     End(Ending),
 }
 
@@ -121,14 +121,14 @@ impl<P: Protocol> Stream<P> {
         loop {
             let next = |state: &mut _, effects: &mut _| self.poll_step(state, effects);
             match self.mesh.until(&self.ticket.bell, next).await {
-                Step::Send(update) => updates.send(&update).await?,
+                Step::Send(update) => updates.send_encoded(&update).await?,
                 Step::End(ending) => return Ok(ending),
             }
             yield_now().await;
         }
     }
 
-    fn poll_step(&self, state: &mut State<P>, effects: &mut Effects) -> Option<Step<P::Update>> {
+    fn poll_step(&self, state: &mut State<P>, effects: &mut Effects) -> Option<Step> {
         let sessions = &mut state.sessions;
         if !sessions.has(&self.ticket) {
             return None;

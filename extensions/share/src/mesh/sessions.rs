@@ -57,8 +57,9 @@ impl<P: Protocol> Sessions<P> {
         self.all.entry(reader).and_modify(|session| session.is_parked = true);
     }
 
-    pub(super) fn has_parked(&self) -> bool {
-        self.all.values().any(|session| session.is_parked)
+    /// Returns whether the stream to `reader` is between two connections.
+    pub(crate) fn is_parked(&self, reader: Run) -> bool {
+        self.all.get(&reader).is_some_and(|session| session.is_parked)
     }
 
     pub(super) fn has(&self, ticket: &Ticket) -> bool {

@@ -1,9 +1,12 @@
 //! Waiting until a condition holds for every member that runs the extension.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Condition, Health};
+use chinwag::cluster::Snapshot;
+use chinwag::protocol::time::Instant;
+use chinwag::{Code, Condition, Health, Member};
 use futures_util::future::join_all;
 
 use super::feeds::announces;
@@ -15,10 +18,10 @@ use crate::error::SyncError;
 use crate::limits::{MEMBER_WAIT_MAX, TIMEOUT_DEFAULT};
 
 /// The time after this node adds an extension during which other members are likely to be adding it
-/// too. During this time, every wait asks members directly if they have not announced it.
+/// too. During this time, frequent waits too ask members directly if they have not announced it.
 const STARTING_TIME: Duration = Duration::from_secs(5);
 
-/// The time between two looks at whether the node has joined.
+/// The time between two checks whether the node has joined.
 const JOINING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The policy for when a wait asks members directly whether they run the extension, if their
@@ -27,9 +30,11 @@ const JOINING_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Probing {
     Always,
-    /// Ask only during `STARTING_TIME`. This is for frequent waits, which must not call every
-    /// member without the extension each time.
+    /// Ask only during `STARTING_TIME`, and not the members that were silent before. This is for
+    /// frequent waits, which must not call every member without the extension each time.
     WhileStarting,
+    /// Do not ask, and so open no connection to a member without the extension.
+    Never,
 }
 
 /// The reason why `Mesh::wait` has failed: it timed out on some members, or this node has left or
@@ -44,6 +49,7 @@ impl<P: Protocol> Mesh<P> {
     pub(crate) async fn report_first_sync(
         self: Arc<Self>,
         condition: Condition,
+        probing: Probing,
         is_done: fn(&State<P>, Run) -> bool,
     ) {
         condition.set_waiting("it has not heard from every member yet");
@@ -51,7 +57,7 @@ impl<P: Protocol> Mesh<P> {
             self.runtime.sleep(JOINING_INTERVAL).await;
         }
         loop {
-            match self.sync(Probing::Always, TIMEOUT_DEFAULT, is_done).await {
+            match self.sync(probing, TIMEOUT_DEFAULT, is_done).await {
                 Ok(()) => return condition.set_ready(),
                 Err(SyncError::Closed) => return,
                 Err(error) => condition.set_waiting(error.to_string()),
@@ -83,47 +89,74 @@ impl<P: Protocol> Mesh<P> {
         timeout: Duration,
         is_done: impl Fn(&State<P>, Run) -> bool,
     ) -> Result<(), Unmet> {
-        self.runtime.cooperate().await;
-        let now = self.runtime.now().mono;
-        let unannounced = match probing {
-            Probing::WhileStarting if now.since(self.started_at) > STARTING_TIME => Vec::new(),
-            _ => self.probe(timeout.min(MEMBER_WAIT_MAX)).await,
+        let deadline = self.runtime.now().mono + timeout;
+        let unannounced = self.probe(probing, timeout.min(MEMBER_WAIT_MAX)).await;
+        let missing = |state: &State<P>, view: &Snapshot| {
+            state.members(view, &unannounced).filter(|run| !is_done(state, *run)).collect()
         };
+        self.wait_for_none(deadline, missing).await
+    }
+
+    /// Waits until `missing` returns no member, or until `deadline`.
+    pub(crate) async fn wait_for_none(
+        &self,
+        deadline: Instant,
+        missing: impl Fn(&State<P>, &Snapshot) -> Vec<Run>,
+    ) -> Result<(), Unmet> {
+        self.runtime.cooperate().await;
         let mut is_over = false;
         loop {
             // Created before the state is read, so that no notification is missed.
             let progress = self.progress.notified();
             let view = self.node.upgrade().ok_or(Unmet::Closed)?.view();
-            let missing = self.with(|state, _| {
-                let waiting = view.members().iter().filter(|member| {
-                    let run = Run::of(member);
-                    !is_done(state, run)
-                        && !state.feeds.has_finished(run)
-                        && (announces::<P>(member) || unannounced.contains(&run))
-                });
-                (!state.is_closed).then(|| waiting.map(Run::of).collect::<Vec<_>>())
-            });
+            let missing = self.with(|state, _| (!state.is_closed).then(|| missing(state, &view)));
             match missing.ok_or(Unmet::Closed)? {
                 missing if missing.is_empty() => return Ok(()),
                 missing if is_over => return Err(Unmet::Missing(missing)),
-                _ => _ = self.runtime.timeout_at(now + timeout, progress).await,
+                _ => _ = self.runtime.timeout_at(deadline, progress).await,
             }
-            is_over = self.runtime.now().mono >= now + timeout;
+            is_over = self.runtime.now().mono >= deadline;
         }
     }
 
-    /// Calls each member whose metadata does not announce the extension. Returns the members that
-    /// reply within `timeout`, which shows that they run it.
-    async fn probe(&self, timeout: Duration) -> Vec<Run> {
+    /// Calls the members whose metadata does not announce the extension, if `probing` says so.
+    /// Returns those that reply within `timeout`, which shows that they run it.
+    pub(crate) async fn probe(&self, probing: Probing, timeout: Duration) -> Vec<Run> {
+        let is_starting = || self.runtime.now().mono.since(self.started_at) <= STARTING_TIME;
+        let skipped = match probing {
+            Probing::Always => BTreeSet::new(),
+            Probing::WhileStarting if is_starting() => self.with(|state, _| state.silent.clone()),
+            Probing::WhileStarting | Probing::Never => return Vec::new(),
+        };
         let clients: Vec<_> = {
             let Some(node) = self.node.upgrade() else { return Vec::new() };
             let view = node.view();
-            let silent = view.members().iter().filter(|it| it.metadata.get(P::NAME).is_none());
-            silent.map(|it| (Run::of(it), node.client::<Server<P>>(it.id))).collect()
+            let unknown = view.members().iter().filter(|it| it.metadata.get(P::NAME).is_none());
+            let asked = unknown.map(Run::of).filter(|run| !skipped.contains(run));
+            asked.map(|run| (run, node.client::<Server<P>>(run.id))).collect()
         };
         let answers = clients.into_iter().map(|(run, client)| async move {
-            client.timeout(timeout).call(&Probe).await.ok().map(|_| run)
+            let answer = client.timeout(timeout).call(&Probe).await;
+            let is_silent = answer.as_ref().is_err_and(|it| it.code == Code::DeadlineExceeded);
+            if is_silent && timeout == MEMBER_WAIT_MAX && probing == Probing::WhileStarting {
+                self.with(|state, _| state.silent.insert(run));
+            }
+            answer.ok().map(|_| run)
         });
         join_all(answers).await.into_iter().flatten().collect()
+    }
+}
+
+impl<P: Protocol> State<P> {
+    /// Returns the members of `view` that announce the extension or are among `unannounced`, except
+    /// those that have finished their stream because they are leaving.
+    pub(crate) fn members(
+        &self,
+        view: &Snapshot,
+        unannounced: &[Run],
+    ) -> impl Iterator<Item = Run> {
+        let runs_it = |it: &&Member| announces::<P>(it) || unannounced.contains(&Run::of(it));
+        let runs = view.members().iter().filter(runs_it).map(Run::of);
+        runs.filter(|run| !self.feeds.has_finished(*run))
     }
 }

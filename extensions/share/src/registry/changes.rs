@@ -40,7 +40,19 @@ impl Changes {
 
     /// Returns the next change, if there is one now.
     pub fn try_next(&mut self) -> Option<Change> {
-        self.mesh.with(|state, _| state.feeds.sink.table.poll_change(&self.id))
+        let change = self.mesh.with(|state, _| state.feeds.sink.table.poll_change(&self.id));
+        change.map(|change| self.with_own_epoch(change))
+    }
+
+    /// Updates the epoch in an entry of this node, which can have changed since the entry was set.
+    fn with_own_epoch(&self, mut change: Change) -> Change {
+        if let Change::Set(entry) = &mut change
+            && entry.member == self.mesh.runtime.id()
+            && let Some(node) = self.mesh.node.upgrade()
+        {
+            entry.epoch = node.epoch();
+        }
+        change
     }
 }
 
@@ -55,7 +67,7 @@ impl Stream for Changes {
         match change {
             None if is_closed => self.mesh.runtime.poll_cooperate(cx).map(|()| None),
             None => Poll::Pending,
-            change => Poll::Ready(change),
+            Some(change) => Poll::Ready(Some(self.with_own_epoch(change))),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chinwag::cluster::Epoch;
 use chinwag::{Bytes, NodeId};
 
 /// One member's value of a key.
@@ -12,6 +13,8 @@ pub struct Entry {
     pub key: Arc<str>,
     /// The member that has set the entry.
     pub member: NodeId,
+    /// The epoch of that member, which changes when it restarts.
+    pub epoch: Epoch,
     /// The value.
     pub value: Bytes,
     /// Whether the stream from the member is known to be broken, so that the value may be outdated.

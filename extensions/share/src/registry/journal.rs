@@ -9,7 +9,7 @@ use super::Entries;
 use super::wire::{Ack, Item, Update};
 use crate::error::SetError;
 use crate::limits::ENTRY_LEN_MAX;
-use crate::mesh::protocol::{Bell, Effects, Refusal, Run, Source};
+use crate::mesh::protocol::{Bell, Effects, Refusal, Run, Source, encode};
 
 /// The size in bytes at which a stream chunk is full. Even if its last item has the maximum size,
 /// the chunk stays below 64 KiB.
@@ -64,6 +64,11 @@ impl Journal {
 
     pub(super) fn version(&self) -> u64 {
         self.version
+    }
+
+    /// Returns the keys of this node's entries, in order.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.by_key.keys()
     }
 
     /// Returns whether `reader` has applied all changes up to `version`.
@@ -130,6 +135,10 @@ impl Source<Entries> for Journal {
         self.readers.insert(reader, Reader { bell, ..Reader::default() });
     }
 
+    fn has_begun(&self, reader: Run) -> bool {
+        self.readers.contains_key(&reader)
+    }
+
     fn handle_request(
         &mut self,
         reader: Run,
@@ -141,7 +150,7 @@ impl Source<Entries> for Journal {
         Ok(())
     }
 
-    fn poll_update(&mut self, reader: Run, _: &mut Effects) -> Option<Update> {
+    fn poll_update(&mut self, reader: Run, _: &mut Effects) -> Option<Bytes> {
         let reader = self.readers.get_mut(&reader)?;
         if reader.unsent.is_empty() {
             let before = reader.cut_at.replace(self.version);
@@ -164,10 +173,10 @@ impl Source<Entries> for Journal {
             items.push(item);
         }
         if !reader.unsent.is_empty() {
-            return Some(Update { items, completes: None });
+            return Some(encode(&Update { items, completes: None }));
         }
         reader.unsent.shrink_to_fit();
-        Some(Update { items, completes: reader.cut_at })
+        Some(encode(&Update { items, completes: reader.cut_at }))
     }
 
     fn detach(&mut self, reader: Run, _: &mut Effects) {

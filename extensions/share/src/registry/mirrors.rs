@@ -51,6 +51,11 @@ impl Mirrors {
         self.all.contains_key(&run)
     }
 
+    /// Returns the keys of the entries of `run`, in order.
+    pub(super) fn keys(&self, run: Run) -> impl Iterator<Item = &Arc<str>> {
+        self.all.get(&run).into_iter().flat_map(|mirror| mirror.lens.keys())
+    }
+
     /// Returns whether the stream from `run` is open, and has delivered its initial copy of all
     /// entries.
     pub(super) fn is_current(&self, run: Run) -> bool {
@@ -89,7 +94,7 @@ impl Sink<Entries> for Mirrors {
                 Some(len) => lens.insert(key.clone(), len),
                 None => lens.remove(&key),
             };
-            self.table.put(key, source.id, value, effects);
+            self.table.put(key, source, value, effects);
         }
         self.table.set_stale(source.id, false, effects);
         stream.staged_len = 0;
@@ -109,7 +114,7 @@ impl Sink<Entries> for Mirrors {
             self.all.entry(source).or_default().stream = None;
             self.table.set_stale(source.id, true, effects);
         } else if let Some(mirror) = self.all.remove(&source) {
-            mirror.lens.into_keys().for_each(|key| self.table.put(key, source.id, None, effects));
+            mirror.lens.into_keys().for_each(|key| self.table.put(key, source, None, effects));
             self.table.set_stale(source.id, false, effects);
         }
     }

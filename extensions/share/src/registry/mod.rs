@@ -12,7 +12,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Bytes, ClusterExtension, Node};
+use chinwag::{Bytes, ClusterExtension, Node, NodeId};
 
 use self::changes::Changes;
 use self::entry::Entry;
@@ -70,8 +70,13 @@ impl ClusterExtension for RegistryExtension {
             node.counter("chinwag_registry_broken_streams_total", "Streams that have broken.")?;
         let sink = Mirrors::new(Table::new(gauges), self.member_len_max);
         let mesh = Mesh::start(node, Journal::new(self.member_len_max), sink, broken)?;
-        node.spawn(mesh.clone().report_first_sync(node.condition("registry"), is_ready));
-        Ok(Registry { mesh, timeout: self.timeout })
+        let condition = node.condition("registry");
+        node.spawn(mesh.clone().report_first_sync(condition, Probing::Never, is_ready));
+        Ok(Registry {
+            mesh,
+            own: Run { id: node.id(), epoch: node.epoch() },
+            timeout: self.timeout,
+        })
     }
 }
 
@@ -83,6 +88,8 @@ impl ClusterExtension for RegistryExtension {
 #[derive(Clone)]
 pub struct Registry {
     mesh: Arc<Mesh<Entries>>,
+    /// This node, with the epoch that it had when it added the extension.
+    own: Run,
     timeout: Duration,
 }
 
@@ -98,7 +105,7 @@ impl Registry {
                 return Err(SetError::Closed);
             }
             if state.sessions.source.set(&key, &value, effects)? {
-                state.feeds.sink.table.put(key, self.mesh.runtime.id(), Some(value), effects);
+                state.feeds.sink.table.put(key, self.own, Some(value), effects);
             }
             Ok(())
         })
@@ -111,7 +118,7 @@ impl Registry {
         self.mesh.with(|state, effects| {
             let removed = (!state.is_closed).then(|| state.sessions.source.remove(key, effects));
             let Some(key) = removed.flatten() else { return false };
-            state.feeds.sink.table.put(key, self.mesh.runtime.id(), None, effects);
+            state.feeds.sink.table.put(key, self.own, None, effects);
             true
         })
     }
@@ -127,6 +134,26 @@ impl Registry {
     pub fn list(&self, prefix: impl AsRef<str>) -> Vec<Entry> {
         let prefix = prefix.as_ref();
         self.read(|table| table.list(prefix).collect())
+    }
+
+    /// Returns the entries of one member, which may be this node, in the order of their keys. Its
+    /// cost does not depend on the other members' entries.
+    pub fn list_member(&self, member: impl Into<NodeId>) -> Vec<Entry> {
+        let view = self.mesh.node.upgrade().map(|node| node.view());
+        let Some(run) = view.and_then(|view| view.get(member.into()).map(Run::of)) else {
+            return Vec::new();
+        };
+        self.mesh.with(|state, _| {
+            let mirrors = &state.feeds.sink;
+            let entry = |key| Some(Entry { epoch: run.epoch, ..mirrors.table.entry(key, run.id)? });
+            if state.is_closed {
+                Vec::new()
+            } else if run.id == self.own.id {
+                state.sessions.source.keys().filter_map(entry).collect()
+            } else {
+                mirrors.keys(run).filter_map(entry).collect()
+            }
+        })
     }
 
     /// Returns a stream of the current entries whose keys begin with `prefix`, followed by the
@@ -165,9 +192,11 @@ impl Registry {
         self.mesh.with(|state, _| {
             let mirrors = &state.feeds.sink;
             let mut entries = if state.is_closed { Vec::new() } else { select(&mirrors.table) };
-            entries.retain(|entry| {
-                entry.member == view.local().id
-                    || view.get(entry.member).is_some_and(|member| mirrors.has(Run::of(member)))
+            entries.retain_mut(|entry| {
+                let Some(run) = view.get(entry.member).map(Run::of) else { return false };
+                // This node's epoch can change once, after it has set entries.
+                entry.epoch = run.epoch;
+                run.id == self.own.id || mirrors.has(run)
             });
             entries
         })

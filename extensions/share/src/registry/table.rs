@@ -9,11 +9,11 @@ use chinwag::{Bytes, NodeId};
 
 use super::entry::{Change, Entry};
 use super::watchers::{Due, Watcher, WatcherId, Watchers};
-use crate::mesh::protocol::{Bell, Effects};
+use crate::mesh::protocol::{Bell, Effects, Run};
 
 pub(super) struct Table {
     /// Each member's value for each key, sorted by member id.
-    values: BTreeMap<Arc<str>, Vec<(NodeId, Bytes)>>,
+    values: BTreeMap<Arc<str>, Vec<(Run, Bytes)>>,
     stale: BTreeSet<NodeId>,
     pub(super) watchers: Watchers,
     gauges: Gauges,
@@ -37,13 +37,13 @@ impl Table {
     pub(super) fn put(
         &mut self,
         key: Arc<str>,
-        member: NodeId,
+        member: Run,
         value: Option<Bytes>,
         effects: &mut Effects,
     ) {
         // Most keys belong to one member.
         let values = self.values.entry(key.clone()).or_insert_with(|| Vec::with_capacity(1));
-        let found = values.binary_search_by_key(&member, |(id, _)| *id);
+        let found = values.binary_search_by_key(&member.id, |(run, _)| run.id);
         let (existed, exists) = (found.is_ok(), value.is_some());
         let is_changed = found.ok().map(|at| &values[at].1) != value.as_ref();
         match (found, value) {
@@ -58,7 +58,7 @@ impl Table {
         if is_changed {
             let entries = &self.gauges.entries;
             entries.set((entries.get() + u64::from(exists)).saturating_sub(existed.into()));
-            self.watchers.note(&(key, member), existed, exists, effects);
+            self.watchers.note(&(key, member.id), existed, exists, effects);
         }
     }
 
@@ -73,18 +73,26 @@ impl Table {
         self.values.get_key_value(key).into_iter().flat_map(|(key, all)| self.entries(key, all))
     }
 
+    /// Returns the value that `member` has for `key`.
+    pub(super) fn entry(&self, key: &Arc<str>, member: NodeId) -> Option<Entry> {
+        let values = self.values.get(key)?;
+        let at = values.binary_search_by_key(&member, |(run, _)| run.id).ok()?;
+        self.entries(key, &values[at..]).next()
+    }
+
     pub(super) fn list(&self, prefix: &str) -> impl Iterator<Item = Entry> {
         let from = self.values.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         let within = from.take_while(move |(key, _)| key.starts_with(prefix));
         within.flat_map(|(key, all)| self.entries(key, all))
     }
 
-    fn entries(&self, key: &Arc<str>, values: &[(NodeId, Bytes)]) -> impl Iterator<Item = Entry> {
+    fn entries(&self, key: &Arc<str>, values: &[(Run, Bytes)]) -> impl Iterator<Item = Entry> {
         values.iter().map(move |(member, value)| Entry {
             key: key.clone(),
-            member: *member,
+            member: member.id,
+            epoch: member.epoch,
             value: value.clone(),
-            is_stale: self.stale.contains(member),
+            is_stale: self.stale.contains(&member.id),
         })
     }
 
@@ -99,10 +107,7 @@ impl Table {
             Due::Stale(member) => Change::Stale(member),
             Due::Fresh(member) => Change::Fresh(member),
             Due::Changed((key, member)) => {
-                let values = self.values.get(&key).map_or(&[][..], Vec::as_slice);
-                let at = values.binary_search_by_key(&member, |(id, _)| *id).ok();
-                let entry = at.and_then(|at| self.entries(&key, &values[at..]).next());
-                entry.map_or(Change::Removed { key, member }, Change::Set)
+                self.entry(&key, member).map_or(Change::Removed { key, member }, Change::Set)
             }
         })
     }

@@ -15,7 +15,10 @@ fn mirrors(len_max: usize) -> Mirrors {
 }
 
 fn apply(mirrors: &mut Mirrors, update: &Update) -> Result<(), Refusal> {
-    let bytes = body::encode(update).expect("encoded");
+    apply_encoded(mirrors, body::encode(update).expect("encoded"))
+}
+
+fn apply_encoded(mirrors: &mut Mirrors, bytes: Bytes) -> Result<(), Refusal> {
     assert!(bytes.len() <= 64 * 1024, "a chunk has {} bytes", bytes.len());
     mirrors.handle_update(RUN, &body::decode::<Update>(bytes).unwrap(), &mut Effects::default())
 }
@@ -38,7 +41,7 @@ fn a_cut_of_many_chunks_is_applied_at_once_whatever_changes_meanwhile() {
     let mut counts = Vec::new();
     while let Some(update) = journal.poll_update(RUN, &mut Effects::default()) {
         journal.remove("big 7", &mut Effects::default());
-        apply(&mut mirrors, &update).expect("accepted");
+        apply_encoded(&mut mirrors, update).expect("accepted");
         counts.push(mirrors.table.list("").count());
     }
     assert_eq!(counts, [0, 0, 0, 0, 0, 0, 0, 0, 1_008, 1_007]);
@@ -54,10 +57,11 @@ fn keys_that_come_and_go_cost_a_stalled_reader_and_a_stalled_watch_nothing() {
     for key in (0..1_000).map(|key| key.to_string()) {
         set(&mut journal, &key, 50);
         journal.remove(&key, effects);
-        table.put(key.as_str().into(), RUN.id, Some(Bytes::new()), effects);
-        table.put(key.into(), RUN.id, None, effects);
+        table.put(key.as_str().into(), RUN, Some(Bytes::new()), effects);
+        table.put(key.into(), RUN, None, effects);
     }
-    assert_eq!(journal.poll_update(RUN, effects).expect("a cut").items.len(), 0);
+    let cut = body::decode::<Update>(journal.poll_update(RUN, effects).expect("a cut"));
+    assert_eq!(cut.expect("decoded").items.len(), 0);
     assert_eq!(table.poll_change(&watch), None);
 }
 
@@ -65,10 +69,10 @@ fn keys_that_come_and_go_cost_a_stalled_reader_and_a_stalled_watch_nothing() {
 fn a_busy_key_starves_no_other_and_a_prefix_may_end_within_a_character() {
     let (mut table, effects) = (Table::new(Gauges::default()), &mut Effects::default());
     let (all, other) = (table.watch("", Bell::default()), table.watch("x", Bell::default()));
-    table.put("é".into(), RUN.id, Some(Bytes::new()), effects);
+    table.put("é".into(), RUN, Some(Bytes::new()), effects);
     let mut keys = Vec::new();
     for value in 0..2 {
-        table.put("a".into(), RUN.id, Some(vec![value].into()), effects);
+        table.put("a".into(), RUN, Some(vec![value].into()), effects);
         let Some(Change::Set(entry)) = table.poll_change(&all) else { panic!("an entry is due") };
         keys.push(entry.key.to_string());
     }

@@ -1,78 +1,103 @@
 //! [`Backlog`]: the queue of messages and confirmations not yet sent to one subscribing member.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
-use super::wire::{ALIGN, OVERHEAD_LEN, Record, Update};
-use crate::limits::{MESSAGE_LEN_MAX, TOPIC_LEN_MAX};
+use chinwag::Bytes;
 
-/// The maximum total size of the records in one stream chunk, in bytes. A chunk may have 64 KiB.
-const CHUNK_LEN_MAX: usize = 63 * 1024;
-const _: () = assert!(MESSAGE_LEN_MAX + TOPIC_LEN_MAX + 2 * OVERHEAD_LEN <= CHUNK_LEN_MAX);
+use super::wire::{CHUNK_LEN_MAX, Record, Update};
+use crate::mesh::protocol::encode;
 
-/// An encoded message that is being published, with its topic.
-#[derive(Clone, Copy)]
-pub(super) struct Message<'a> {
-    pub(super) topic: &'a str,
-    /// The fingerprint of the message's type, by which a subscriber detects a type mismatch.
-    pub(super) layout: u64,
-    pub(super) bytes: &'a [u8],
+/// The size of a record, in bytes, from which it is encoded as a chunk of its own. All streams then
+/// share that chunk. Smaller records are combined for each stream, to save chunks.
+const OWN_CHUNK_LEN_MIN: usize = 16 * 1024;
+
+/// The number of records for which an empty queue keeps memory.
+const KEPT_CAPACITY: usize = 128;
+
+/// The reaction of a publisher to a member whose send queue is full. Each kind has its own share of
+/// the queue, so that neither can fill it for the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WhenFull {
+    /// The publisher waits for space.
+    Wait,
+    /// The publisher ends the member's stream, which gives its subscriptions a gap.
+    Disconnect,
 }
 
-impl Message<'_> {
-    pub(super) fn len(&self) -> u32 {
-        u32::try_from(self.bytes.len()).expect("a message has at most MESSAGE_LEN_MAX bytes")
+/// A record in the send queues of any number of members. Each queue only points to it.
+#[derive(Clone)]
+pub(super) struct SharedRecord {
+    contents: Contents,
+    /// An upper bound on the encoded size, in bytes.
+    len: usize,
+    when_full: WhenFull,
+}
+
+#[derive(Clone)]
+enum Contents {
+    /// An encoded `Update` that has only this record.
+    Chunk(Bytes),
+    Small(Record),
+}
+
+impl SharedRecord {
+    pub(super) fn new(record: Record, when_full: WhenFull) -> Arc<Self> {
+        let len = record.len();
+        let contents = match len {
+            OWN_CHUNK_LEN_MIN.. => Contents::Chunk(encode(&Update { records: vec![record] })),
+            _ => Contents::Small(record),
+        };
+        Arc::new(Self { contents, len, when_full })
     }
 }
 
 #[derive(Default)]
 pub(super) struct Backlog {
-    records: VecDeque<Record>,
-    len: usize,
+    records: VecDeque<Arc<SharedRecord>>,
+    /// The total size of the records, in bytes, indexed by their `WhenFull`.
+    lens: [usize; 2],
 }
 
 impl Backlog {
-    /// Returns the total size of the queued records, in bytes.
-    pub(super) fn len(&self) -> usize {
-        self.len
+    pub(super) fn is_empty(&self) -> bool {
+        self.records.is_empty()
     }
 
-    pub(super) fn push(&mut self, record: Record) {
-        self.len += record.len();
+    /// Returns the total size, in bytes, of the records that were queued with `when_full`.
+    pub(super) fn len(&self, when_full: WhenFull) -> usize {
+        self.lens[when_full as usize]
+    }
+
+    pub(super) fn push(&mut self, record: Arc<SharedRecord>) {
+        self.lens[record.when_full as usize] += record.len;
         self.records.push_back(record);
     }
 
-    /// Queues `message`. Appends it to the last record if that has the same topic and type and
-    /// still fits into a chunk, and otherwise starts a new record.
-    pub(super) fn push_message(&mut self, message: Message<'_>) {
-        if let Some(last) = self.records.back_mut()
-            && let before = last.len()
-            && before + OVERHEAD_LEN + message.bytes.len() <= CHUNK_LEN_MAX
-            && let Record::Messages { topic, layout, lens, bytes } = last
-            && (topic.as_str(), *layout) == (message.topic, message.layout)
-        {
-            bytes.resize(bytes.len().next_multiple_of(ALIGN), 0);
-            bytes.extend_from_slice(message.bytes);
-            lens.push(message.len());
-            self.len += last.len() - before;
-            return;
+    /// Removes as many of the oldest records as fit into one chunk, and returns that chunk.
+    pub(super) fn pop_chunk(&mut self) -> Option<Bytes> {
+        let (mut records, mut len) = (Vec::<Record>::new(), 0);
+        while let Some(next) = self.records.front() {
+            len += next.len;
+            let fits = len <= CHUNK_LEN_MAX && matches!(next.contents, Contents::Small(_));
+            if !fits && !records.is_empty() {
+                break;
+            }
+            let next = self.records.pop_front()?;
+            self.lens[next.when_full as usize] -= next.len;
+            if let (Contents::Small(record), Some(last)) = (&next.contents, records.last_mut())
+                && last.try_merge(record)
+            {
+                continue;
+            }
+            match Arc::unwrap_or_clone(next).contents {
+                Contents::Chunk(chunk) => return Some(chunk),
+                Contents::Small(record) => records.push(record),
+            }
         }
-        self.push(Record::Messages {
-            topic: message.topic.to_owned(),
-            layout: message.layout,
-            lens: vec![message.len()],
-            bytes: message.bytes.to_vec(),
-        });
-    }
-
-    pub(super) fn pop_chunk(&mut self) -> Option<Update> {
-        let mut len = 0;
-        let fits = |record: &&Record| {
-            len += record.len();
-            len <= CHUNK_LEN_MAX
-        };
-        let count = self.records.iter().take_while(fits).count();
-        let records: Vec<_> = self.records.drain(..count).collect();
-        self.len -= records.iter().map(Record::len).sum::<usize>();
-        (count > 0).then_some(Update { records })
+        if self.records.is_empty() {
+            self.records.shrink_to(KEPT_CAPACITY);
+        }
+        (!records.is_empty()).then(|| encode(&Update { records }))
     }
 }

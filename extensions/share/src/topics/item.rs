@@ -40,7 +40,9 @@ impl<T: Body<Received: fmt::Debug>> fmt::Debug for Item<T> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GapReason {
-    /// The stream from the member has broken or cannot be opened, or the member has died.
+    /// The stream from the member has broken or cannot be opened, the member has died, or it has
+    /// dropped this node for being too slow. A second gap follows when the member is back, is known
+    /// to have run meanwhile, or is forgotten.
     Disconnected,
     /// The publisher did not confirm the subscription in time, for example just after it joined.
     Late,

@@ -1,39 +1,44 @@
 //! [`Topics`]: publish and subscribe. A subscriber gets a gap wherever a message may be missing.
 
 mod backlog;
+mod disconnected;
 mod inbox;
 pub(crate) mod item;
 mod outlet;
 mod publisher;
 mod subscribers;
 pub(crate) mod subscription;
+mod waiters;
 mod wire;
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::cluster::{self, Snapshot};
 use chinwag::messages::Described;
-use chinwag::{ClusterExtension, Node, body};
+use chinwag::{Bytes, ClusterExtension, Member, Node, body};
 
-use self::backlog::Message;
 use self::inbox::Terms;
 use self::outlet::Outlet;
 use self::publisher::Publisher;
 use self::subscribers::Subscribers;
 use self::subscription::Subscription;
+use self::wire::Message;
 use crate::error::{InitError, PublishError, SubscribeError, SyncError};
 use crate::limits::{
-    MEMBER_WAIT_MAX, MESSAGE_LEN_MAX, QUEUE_LEN_DEFAULT, TIMEOUT_DEFAULT, TOPIC_LEN_MAX,
+    LAG_LEN_DEFAULT, MEMBER_WAIT_MAX, MESSAGE_LEN_MAX, QUEUE_LEN_DEFAULT, TIMEOUT_DEFAULT,
+    TOPIC_LEN_MAX,
 };
-use crate::mesh::protocol::{Bell, Protocol, Run};
-use crate::mesh::{Mesh, Probing, State, Unmet};
+use crate::mesh::protocol::{Bell, Protocol, Run, Source};
+use crate::mesh::{Mesh, Probing, State, Unmet, announces};
 
 /// The settings of [`Topics`], for [`Node::add_extension`].
 #[derive(Clone, Copy, Debug)]
 #[must_use = "pass it to `Node::add_extension`"]
 pub struct TopicsExtension {
     queue_len_max: usize,
+    lag_len_max: usize,
     stall_timeout: Duration,
     timeout: Duration,
 }
@@ -43,6 +48,7 @@ impl TopicsExtension {
     pub const fn new() -> Self {
         Self {
             queue_len_max: QUEUE_LEN_DEFAULT,
+            lag_len_max: LAG_LEN_DEFAULT,
             stall_timeout: MEMBER_WAIT_MAX,
             timeout: TIMEOUT_DEFAULT,
         }
@@ -54,9 +60,16 @@ impl TopicsExtension {
         Self { queue_len_max, ..self }
     }
 
+    /// Sets how many bytes of [`Topics::publish_now`] may wait to be sent to one member. A member
+    /// that falls further behind gets a gap. The default is [`LAG_LEN_DEFAULT`].
+    pub const fn lag_len_max(self, lag_len_max: usize) -> Self {
+        Self { lag_len_max, ..self }
+    }
+
     /// Sets how long `publish` waits for a member whose send queue is full and does not drain. It
     /// then breaks that member's stream. The default is [`MEMBER_WAIT_MAX`]. The queue drains in
-    /// steps of about 128 KiB, so a link must carry that much in this time.
+    /// steps of about 128 KiB, so a link must carry that much in this time. A pause of this node
+    /// does not count, and a change of the connection may take five times as long.
     pub const fn stall_timeout(self, stall_timeout: Duration) -> Self {
         Self { stall_timeout, ..self }
     }
@@ -84,9 +97,10 @@ impl ClusterExtension for TopicsExtension {
             node.counter("chinwag_topics_broken_streams_total", "Streams that have broken.")?;
         let count = node.gauge("chinwag_topics_subscribed", "Topics with a subscription here.")?;
         let sink = Subscribers::new(Terms { len_max: self.queue_len_max, gaps }, count);
-        let mesh = Mesh::start(node, Publisher::default(), sink, broken)?;
-        let outlet = Arc::new(Outlet::new(mesh.clone(), published, self.stall_timeout));
-        node.spawn(mesh.clone().report_first_sync(node.condition("topics"), is_ready));
+        let mesh = Mesh::start(node, Publisher::new(self.lag_len_max), sink, broken)?;
+        let outlet = Arc::new(Outlet::new(mesh.clone(), published, self));
+        let (condition, probing) = (node.condition("topics"), Probing::WhileStarting);
+        node.spawn(mesh.clone().report_first_sync(condition, probing, is_ready));
         Ok(Topics { mesh, outlet, timeout: self.timeout })
     }
 }
@@ -125,12 +139,20 @@ impl Topics {
             .mesh
             .with(|state, effects| state.feeds.sink.add(topic, layout, bell.clone(), effects))?;
         let subscription = Subscription::new(self.mesh.clone(), id, bell);
-        let is_done = |state: &State<Messages>, run| state.feeds.sink.is_settled(id, run);
-        let late = match self.mesh.wait(Probing::WhileStarting, MEMBER_WAIT_MAX, is_done).await {
+        let deadline = self.mesh.runtime.now().mono + MEMBER_WAIT_MAX;
+        let unannounced = self.mesh.probe(Probing::WhileStarting, MEMBER_WAIT_MAX).await;
+        let unsettled = |state: &State<Messages>, view: &Snapshot| {
+            // A member that has announced its leave can publish until its stream ends.
+            let publishers = state.members(view, &unannounced).chain(state.feeds.leavers());
+            publishers.filter(|run| !state.feeds.sink.is_settled(id, *run)).collect()
+        };
+        let late = match self.mesh.wait_for_none(deadline, unsettled).await {
             Ok(()) => Vec::new(),
             Err(Unmet::Missing(late)) => late,
             Err(Unmet::Closed) => return Err(SubscribeError::Closed),
         };
+        // Members that have ended before now are no loss to this subscription.
+        self.mesh.check_departures();
         self.mesh.with(|State { feeds, .. }, effects| {
             for run in late {
                 if feeds.follows(run) {
@@ -145,10 +167,12 @@ impl Topics {
     /// Queues `message` for every subscription to `topic`, also for those of this node.
     ///
     /// The first call made while there are other members waits up to [`MEMBER_WAIT_MAX`] to learn
-    /// their subscriptions. Later calls wait while a subscribed member's send queue is full; see
-    /// [`TopicsExtension::stall_timeout`]. No call waits for a subscription to be read. If the call
-    /// fails or is dropped, no subscriber gets the message. During [`Node::leave`] it works until
-    /// the node's handlers and work guards have ended, and the leave still sends queued messages.
+    /// their subscriptions. Later calls wait while the send queue of a member that subscribes to
+    /// `topic` is full; see [`TopicsExtension::stall_timeout`]. So the slowest subscriber sets the
+    /// pace, which [`Topics::publish_now`] avoids. No call waits for a subscription to be read.
+    ///
+    /// If the call fails or is dropped, no subscriber gets the message. During [`Node::leave`] it
+    /// works until the node's handlers have ended, and the leave still sends the queued messages.
     ///
     /// # Errors
     /// See [`PublishError`].
@@ -157,17 +181,52 @@ impl Topics {
         topic: impl AsRef<str>,
         message: &T,
     ) -> Result<(), PublishError> {
-        let topic = topic.as_ref();
-        if topic.len() > TOPIC_LEN_MAX {
-            return Err(PublishError::NameTooLong { len: topic.len() });
-        }
-        let bytes = body::encode(message)?;
-        if bytes.len() > MESSAGE_LEN_MAX {
-            return Err(PublishError::TooLarge { len: bytes.len() });
-        }
-        self.outlet
-            .publish(Message { topic, layout: body::fingerprint::<T>(), bytes: &bytes })
-            .await
+        let (topic, layout) = (topic.as_ref(), body::fingerprint::<T>());
+        let bytes = encode(topic, message)?;
+        self.outlet.publish(Message { topic, layout, bytes: &bytes }).await
+    }
+
+    /// Queues `message` like [`Topics::publish`], but never waits.
+    ///
+    /// A member that is more than [`lag_len_max`](TopicsExtension::lag_len_max) bytes behind loses
+    /// its queued messages, and all its subscriptions get a [gap](crate::Item::Gap). Other members
+    /// are not affected. A subscriber that this node does not know yet gets a gap too, so await
+    /// [`Topics::ready`] or [`Node::ready`] before the first message.
+    ///
+    /// # Errors
+    /// See [`PublishError`].
+    pub fn publish_now<T: Described>(
+        &self,
+        topic: impl AsRef<str>,
+        message: &T,
+    ) -> Result<(), PublishError> {
+        let (topic, layout) = (topic.as_ref(), body::fingerprint::<T>());
+        self.outlet.publish_now(Message { topic, layout, bytes: &encode(topic, message)? })
+    }
+
+    /// Returns the publishers whose messages cannot arrive now, sorted by id.
+    ///
+    /// These are the live members whose stream is broken or not yet open, or that are
+    /// [late](crate::GapReason::Late), and the members that were declared dead since this node
+    /// added the extension. A dead member may still run behind a partition, so it stays listed
+    /// until it is back, is known to have left, or is forgotten. [`Member::state`] tells the two
+    /// kinds apart. The list is empty once this node has left or ended.
+    pub fn missing_publishers(&self) -> Vec<Member> {
+        let Some(view) = self.mesh.node.upgrade().map(|node| node.view()) else {
+            return Vec::new();
+        };
+        self.mesh.with(|State { feeds, is_closed, .. }, _| {
+            let live = view.members().iter().filter(|member| {
+                !feeds.has_finished(Run::of(member)) && !feeds.sink.hears(Run::of(member))
+            });
+            let dead = view.gone().iter().map(|gone| &gone.member).filter(|member| {
+                member.state == cluster::State::Dead && feeds.sink.has_lost(member.id)
+            });
+            let publishers = live.chain(dead).filter(|it| !*is_closed && announces::<Messages>(it));
+            let mut missing: Vec<_> = publishers.cloned().collect();
+            missing.sort_by_key(|member| member.id);
+            missing
+        })
     }
 
     /// Waits until this node and every known member that runs the extension know each other's
@@ -181,9 +240,21 @@ impl Topics {
     }
 }
 
+/// Returns the bytes of `message`, after checking its size and that of the name of its `topic`.
+fn encode<T: Described>(topic: &str, message: &T) -> Result<Bytes, PublishError> {
+    if topic.len() > TOPIC_LEN_MAX {
+        return Err(PublishError::NameTooLong { len: topic.len() });
+    }
+    let bytes = body::encode(message)?;
+    if bytes.len() > MESSAGE_LEN_MAX {
+        return Err(PublishError::TooLarge { len: bytes.len() });
+    }
+    Ok(bytes)
+}
+
 /// Returns whether this node and `run` know each other's subscriptions.
 fn is_ready(state: &State<Messages>, run: Run) -> bool {
-    state.sessions.source.knows(run) && state.feeds.sink.is_current(run)
+    state.sessions.source.has_begun(run) && state.feeds.sink.is_current(run)
 }
 
 impl fmt::Debug for Topics {

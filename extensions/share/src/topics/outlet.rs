@@ -1,35 +1,42 @@
-//! [`Outlet`]: backpressure for `publish`. Calls wait in order until the send queues have space.
+//! [`Outlet`]: what publishing does about a member whose send queue is full: wait, or end its
+//! stream.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chinwag::monitoring::Counter;
 use chinwag::protocol::time::Instant;
 use futures_lite::future::yield_now;
-use tokio::sync::Mutex;
 
-use super::Messages;
-use super::backlog::Message;
-use super::wire::OVERHEAD_LEN;
+use super::backlog::WhenFull;
+use super::wire::{Message, OVERHEAD_LEN};
+use super::{Messages, TopicsExtension};
 use crate::error::PublishError;
 use crate::limits::MEMBER_WAIT_MAX;
-use crate::mesh::protocol::{Bell, Effects};
+use crate::mesh::protocol::{Bell, Effects, Run, Source};
 use crate::mesh::{Mesh, Probing, State};
 
 /// The number of bytes published after which `publish` yields to other tasks. Otherwise a
 /// publishing loop could fill a local subscription's queue before its task can read.
 const TURN_LEN: usize = 64 * 1024;
 
+/// The bounds on the interval at which a waiting `publish` checks for stalled members.
+const STALL_CHECK_MIN: Duration = Duration::from_millis(1);
+const STALL_CHECK_MAX: Duration = Duration::from_millis(100);
+
+/// The multiple of `stall_timeout` for which `publish` waits for a stream that is changing its
+/// connection, which takes several round trips.
+const MOVE_PATIENCE: u32 = 5;
+
 pub(super) struct Outlet {
     mesh: Arc<Mesh<Messages>>,
-    /// Wakes the first waiting `publish` call when a send queue has space. The other waiting calls
-    /// queue on this mutex.
-    room: Mutex<Bell>,
+    settings: TopicsExtension,
     /// Bytes published since the last yield.
     turn_len: AtomicUsize,
+    /// The number of `publish` calls that have had to wait so far.
+    waits: AtomicU64,
     published: Counter,
-    stall_timeout: Duration,
     /// The deadline of the first `publish` call's wait for the members' subscriptions.
     /// `is_introduced` says whether that wait is over.
     introduces_until: OnceLock<Instant>,
@@ -40,11 +47,31 @@ impl Outlet {
     pub(super) fn new(
         mesh: Arc<Mesh<Messages>>,
         published: Counter,
-        stall_timeout: Duration,
+        settings: TopicsExtension,
     ) -> Self {
-        let room = Mutex::new(mesh.with(|state, _| state.sessions.source.room.clone()));
-        let (turn_len, introduces_until, is_introduced) = Default::default();
-        Self { mesh, room, turn_len, published, stall_timeout, introduces_until, is_introduced }
+        let (turn_len, waits, introduces_until, is_introduced) = Default::default();
+        Self { mesh, settings, turn_len, waits, published, introduces_until, is_introduced }
+    }
+
+    /// Queues `message` for all subscribers, after ending the streams of those that are more than
+    /// `lag_len_max` behind.
+    pub(super) fn publish_now(&self, message: Message<'_>) -> Result<(), PublishError> {
+        self.mesh.with(|state, effects| {
+            loop {
+                let full = match self.push(state, message, WhenFull::Disconnect, effects) {
+                    Push::Done(result) => return result,
+                    Push::Full(runs) => runs,
+                };
+                for run in full {
+                    state.sessions.end(run, effects);
+                    effects.warn(format!(
+                        "member {} is {} bytes (`lag_len_max`) behind, so its subscriptions get a \
+                         gap: it has stalled, or this node publishes faster than it can receive",
+                        run.id, self.settings.lag_len_max
+                    ));
+                }
+            }
+        })
     }
 
     /// Queues `message` for all subscribers, and first waits if a send queue is full. The first
@@ -59,9 +86,9 @@ impl Outlet {
             self.turn_len.store(len, Ordering::Relaxed);
             yield_now().await;
         }
-        match self.mesh.with(|state, effects| self.push(state, message, effects)) {
-            Some(result) => result,
-            None => self.publish_with_room(message).await,
+        match self.mesh.with(|state, effects| self.push(state, message, WhenFull::Wait, effects)) {
+            Push::Done(result) => result,
+            Push::Full(_) => self.publish_with_space(message).await,
         }
     }
 
@@ -74,67 +101,118 @@ impl Outlet {
         }
         let now = self.mesh.runtime.now().mono;
         let left = self.introduces_until.get_or_init(|| now + MEMBER_WAIT_MAX).since(now);
-        let has_attached = |state: &State<Messages>, run| state.sessions.source.knows(run);
+        let has_attached = |state: &State<Messages>, run| state.sessions.source.has_begun(run);
         _ = self.mesh.wait(Probing::WhileStarting, left, has_attached).await;
         self.is_introduced.store(true, Ordering::Relaxed);
     }
 
-    /// Queues `message` for remote and local subscribers, or fails if this node has left or ended.
-    /// Returns `None`, and queues nothing, if a remote subscriber's send queue is full.
+    /// Queues `message` for remote and local subscribers, unless a send queue is full or this node
+    /// has left or ended.
     fn push(
         &self,
         state: &mut State<Messages>,
         message: Message<'_>,
+        when_full: WhenFull,
         effects: &mut Effects,
-    ) -> Option<Result<(), PublishError>> {
+    ) -> Push {
         if state.is_finished {
-            return Some(Err(PublishError::Closed));
+            return Push::Done(Err(PublishError::Closed));
         }
-        state.sessions.source.push(message, effects).then(|| {
-            if !state.is_closed {
-                state.feeds.sink.deliver_own(self.mesh.runtime.id(), message, effects);
-            }
-            self.published.add(1);
-            Ok(())
-        })
+        if let Err(full) = state.sessions.source.push(message, when_full, effects) {
+            return Push::Full(full);
+        }
+        if !state.is_closed {
+            state.feeds.sink.deliver_own(self.mesh.runtime.id(), message, effects);
+        }
+        self.published.add(1);
+        Push::Done(Ok(()))
     }
 
-    async fn publish_with_room(&self, message: Message<'_>) -> Result<(), PublishError> {
-        let (room, runtime) = (self.room.lock().await, &self.mesh.runtime);
-        let mut wake_at = runtime.now().mono;
+    async fn publish_with_space(&self, message: Message<'_>) -> Result<(), PublishError> {
+        let (number, bell) = (self.waits.fetch_add(1, Ordering::Relaxed), Bell::default());
+        let mut call = WaitingCall { outlet: self, number, bell: bell.clone(), waits_for: None };
         loop {
-            let mut due_at = wake_at;
-            let attempt = self.mesh.until(&room, |state, effects| {
-                due_at = self.break_stalled(state, message.topic, effects).unwrap_or(due_at);
-                self.push(state, message, effects)
-            });
-            if let Ok(result) = runtime.timeout_at(wake_at, attempt).await {
+            let attempt =
+                self.mesh.until(&bell, |state, effects| call.poll(state, message, effects));
+            if let Ok(result) = self.mesh.runtime.timeout(self.check_interval(), attempt).await {
                 return result;
             }
-            wake_at = due_at;
         }
     }
 
-    /// Ends the stream of each subscriber of `topic` whose full send queue has not drained for
-    /// `stall_timeout`. Returns the earliest deadline of the remaining full queues, if any.
-    fn break_stalled(
-        &self,
-        state: &mut State<Messages>,
-        topic: &str,
-        effects: &mut Effects,
-    ) -> Option<Instant> {
-        let (now, timeout) = (self.mesh.runtime.now().mono, self.stall_timeout);
-        let stalled = state.sessions.source.stalled(topic, now).into_iter();
-        let (overdue, others): (Vec<_>, Vec<_>) =
-            stalled.map(|(run, since)| (run, since + timeout)).partition(|(_, at)| *at <= now);
-        for (run, _) in overdue {
-            state.sessions.end(run, effects);
-            effects.warn(format!(
-                "member {} has taken no messages for {timeout:?}, so its subscriptions get a gap: \
-                 it has stalled, or its link needs a longer `stall_timeout`",
-                run.id
-            ));
+    fn check_interval(&self) -> Duration {
+        self.settings.stall_timeout.clamp(STALL_CHECK_MIN, STALL_CHECK_MAX)
+    }
+
+    /// Ends the stream of `run`, whose send queue is full, if that queue has not moved for
+    /// `stall_timeout`. Returns whether it did.
+    fn end_if_stalled(&self, state: &mut State<Messages>, run: Run, effects: &mut Effects) -> bool {
+        let (now, timeout) = (self.mesh.runtime.now().mono, self.settings.stall_timeout);
+        let divisor = if state.sessions.is_parked(run) { MOVE_PATIENCE } else { 1 };
+        let Some(waiters) = state.sessions.source.waiters(run) else { return true };
+        if waiters.count_stall(now, self.check_interval(), divisor) < timeout {
+            return false;
         }
-        others.into_iter().map(|(_, at)| at).min()
+        state.sessions.end(run, effects);
+        effects.warn(format!(
+            "member {} has taken no messages for {timeout:?}, so its subscriptions get a gap: it \
+             has stalled, or its link needs a longer `stall_timeout`",
+            run.id
+        ));
+        true
+    }
+}
+
+/// The outcome of one attempt to queue a message.
+enum Push {
+    Done(Result<(), PublishError>),
+    /// Nothing is queued, because the send queues of these subscribers are full.
+    Full(Vec<Run>),
+}
+
+/// A `publish` call that waits for space. It holds no lock and reserves nothing, so it affects no
+/// other call, even if it is never polled again.
+struct WaitingCall<'a> {
+    outlet: &'a Outlet,
+    /// The call's sequence number, which is its place among a send queue's waiters.
+    number: u64,
+    bell: Bell,
+    /// The member among whose waiters the call is registered.
+    waits_for: Option<Run>,
+}
+
+impl WaitingCall<'_> {
+    /// Tries to queue `message`. Returns `None` after registering at a full send queue.
+    fn poll(
+        &mut self,
+        state: &mut State<Messages>,
+        message: Message<'_>,
+        effects: &mut Effects,
+    ) -> Option<Result<(), PublishError>> {
+        self.unregister(state);
+        while self.waits_for.is_none() {
+            let mut full = match self.outlet.push(state, message, WhenFull::Wait, effects) {
+                Push::Done(result) => return Some(result),
+                Push::Full(runs) => runs,
+            };
+            full.retain(|run| !self.outlet.end_if_stalled(state, *run, effects));
+            self.waits_for = full.first().copied();
+        }
+        let waiters = state.sessions.source.waiters(self.waits_for?)?;
+        waiters.insert(self.number, self.bell.clone(), OVERHEAD_LEN + message.bytes.len());
+        None
+    }
+
+    fn unregister(&mut self, state: &mut State<Messages>) {
+        let waiters = self.waits_for.take().and_then(|run| state.sessions.source.waiters(run));
+        waiters.into_iter().for_each(|waiters| waiters.remove(self.number));
+    }
+}
+
+impl Drop for WaitingCall<'_> {
+    fn drop(&mut self) {
+        if self.waits_for.is_some() {
+            self.outlet.mesh.with(|state, _| self.unregister(state));
+        }
     }
 }

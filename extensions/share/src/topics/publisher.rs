@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chinwag::View;
 use chinwag::protocol::id::fnv1a;
-use chinwag::protocol::time::Instant;
+use chinwag::{Bytes, View};
 
 use super::Messages;
-use super::backlog::{Backlog, Message};
-use super::wire::{Record, Request, Update};
+use super::backlog::{Backlog, SharedRecord, WhenFull};
+use super::waiters::Waiters;
+use super::wire::{Message, Record, Request};
 use crate::limits::{BACKLOG_LEN_MAX, TOPIC_LEN_MAX, TOPICS_MAX};
 use crate::mesh::protocol::{Bell, Effects, Refusal, Run, Source};
 
@@ -19,58 +19,84 @@ use crate::mesh::protocol::{Bell, Effects, Refusal, Run, Source};
 const CONFIRMED_LEN_MAX: usize = 8 * BACKLOG_LEN_MAX;
 
 /// The sending side of the topics: each member's subscribed topics and queue of unsent messages.
-#[derive(Default)]
 pub(crate) struct Publisher {
     readers: BTreeMap<Run, Reader>,
     by_topic: BTreeMap<Arc<str>, Vec<Run>>,
+    /// The latest messages, which have one topic and are in no send queue yet. Adding a message
+    /// here takes the same time for any number of subscribers.
+    batch: Option<(Record, WhenFull)>,
     published: TopicFilter,
-    /// Wakes the first waiting `publish` call when a full send queue may have space, or is removed.
-    pub(super) room: Bell,
+    /// The capacity of a send queue, in bytes, for messages whose publisher does not wait.
+    lag_len_max: usize,
 }
 
+/// The publisher's state for one member that has a stream from it.
 #[derive(Default)]
 struct Reader {
     bell: Bell,
     topics: BTreeSet<Arc<str>>,
     has_named_all: bool,
     backlog: Backlog,
-    /// The time at which a `publish` call first found the send queue full. It is cleared when a
-    /// chunk is taken from the queue.
-    stalled_at: Option<Instant>,
+    waiters: Waiters,
 }
 
 impl Publisher {
-    /// Returns whether `reader` has an open stream, and has sent its complete list of topics.
-    pub(super) fn knows(&self, reader: Run) -> bool {
-        self.readers.get(&reader).is_some_and(|reader| reader.has_named_all)
+    pub(super) fn new(lag_len_max: usize) -> Self {
+        let (readers, by_topic, published) = Default::default();
+        Self { readers, by_topic, batch: None, published, lag_len_max }
     }
 
-    /// Queues `message` for all members that subscribe to its topic. Returns `false`, and queues
-    /// nothing, if the queue of any such member is full.
-    pub(super) fn push(&mut self, message: Message<'_>, effects: &mut Effects) -> bool {
+    /// Queues `message` for all members that subscribe to its topic.
+    ///
+    /// # Errors
+    /// The subscribers whose send queues are full. Nothing is queued then.
+    pub(super) fn push(
+        &mut self,
+        message: Message<'_>,
+        when_full: WhenFull,
+        effects: &mut Effects,
+    ) -> Result<(), Vec<Run>> {
+        if let Some((record, kind)) = &mut self.batch
+            && *kind == when_full
+            && record.try_append(message)
+        {
+            return Ok(());
+        }
+        self.queue_batch();
+        let len_max = match when_full {
+            WhenFull::Wait => BACKLOG_LEN_MAX,
+            WhenFull::Disconnect => self.lag_len_max.max(1),
+        };
         let runs = self.by_topic.get(message.topic).map_or(&[][..], Vec::as_slice);
-        if runs.iter().filter_map(|run| self.readers.get(run)).any(Reader::is_full) {
-            return false;
+        let readers = || runs.iter().filter_map(|run| self.readers.get_key_value(run));
+        let full = readers().filter(|(_, reader)| reader.backlog.len(when_full) >= len_max);
+        let full: Vec<_> = full.map(|(run, _)| *run).collect();
+        if !full.is_empty() {
+            return Err(full);
         }
-        for run in runs {
-            let Some(reader) = self.readers.get_mut(run) else { continue };
-            if reader.backlog.len() == 0 {
-                effects.ring(&reader.bell);
-            }
-            reader.backlog.push_message(message);
-        }
+        // The other streams reach the batch when they have sent their queues.
+        let idle = readers().filter(|(_, reader)| reader.backlog.is_empty());
+        idle.for_each(|(_, reader)| effects.ring(&reader.bell));
+        self.batch = (!runs.is_empty()).then(|| (message.into(), when_full));
         self.published.insert(message.topic);
-        true
+        Ok(())
     }
 
-    /// Returns the subscribers of `topic` whose send queues are full, each with the time at which
-    /// it began to block publishing. Records `now` as that time if there is none yet.
-    pub(super) fn stalled(&mut self, topic: &str, now: Instant) -> Vec<(Run, Instant)> {
-        let stalled = self.by_topic.get(topic).into_iter().flatten().filter_map(|run| {
-            let reader = self.readers.get_mut(run).filter(|reader| reader.is_full())?;
-            Some((*run, *reader.stalled_at.get_or_insert(now)))
-        });
-        stalled.collect()
+    /// Moves the batch of the latest messages into the send queues of its topic's subscribers.
+    fn queue_batch(&mut self) {
+        let Some((record, when_full)) = self.batch.take() else { return };
+        let Some(runs) = record.topic().and_then(|topic| self.by_topic.get(topic)) else { return };
+        let record = SharedRecord::new(record, when_full);
+        for (run, record) in runs.iter().zip(std::iter::repeat_n(record, runs.len())) {
+            if let Some(reader) = self.readers.get_mut(run) {
+                reader.backlog.push(record);
+            }
+        }
+    }
+
+    /// Returns the `publish` calls that wait for the send queue of `reader`, if it has a stream.
+    pub(super) fn waiters(&mut self, reader: Run) -> Option<&mut Waiters> {
+        self.readers.get_mut(&reader).map(|reader| &mut reader.waiters)
     }
 
     fn forget(by_topic: &mut BTreeMap<Arc<str>, Vec<Run>>, topic: &str, reader: Run) {
@@ -82,15 +108,13 @@ impl Publisher {
     }
 }
 
-impl Reader {
-    fn is_full(&self) -> bool {
-        self.backlog.len() >= BACKLOG_LEN_MAX
-    }
-}
-
 impl Source<Messages> for Publisher {
     fn attach(&mut self, reader: Run, bell: Bell) {
         self.readers.insert(reader, Reader { bell, ..Reader::default() });
+    }
+
+    fn has_begun(&self, reader: Run) -> bool {
+        self.readers.get(&reader).is_some_and(|reader| reader.has_named_all)
     }
 
     fn handle_request(
@@ -99,8 +123,10 @@ impl Source<Messages> for Publisher {
         request: &View<Request>,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
+        // The batch belongs to the subscribers that its topic has had until now.
+        self.queue_batch();
         let Some(reader) = self.readers.get_mut(&run) else { return Ok(()) };
-        if reader.backlog.len() > CONFIRMED_LEN_MAX {
+        if reader.backlog.len(WhenFull::Wait) > CONFIRMED_LEN_MAX {
             return Err(Refusal("the reader subscribes, and reads no confirmations".into()));
         }
         for topic in request.dropped.iter() {
@@ -122,25 +148,37 @@ impl Source<Messages> for Publisher {
             }
         }
         reader.has_named_all |= request.is_complete;
-        reader.backlog.push(Record::Confirmed { number, published });
+        let confirmed = Record::Confirmed { number, published };
+        reader.backlog.push(SharedRecord::new(confirmed, WhenFull::Wait));
         effects.ring(&reader.bell);
-        effects.ring(&self.room);
+        if !request.dropped.is_empty() {
+            reader.waiters.wake(usize::MAX, effects);
+        }
         effects.note_progress();
         Ok(())
     }
 
-    fn poll_update(&mut self, reader: Run, effects: &mut Effects) -> Option<Update> {
-        let reader = self.readers.get_mut(&reader)?;
-        if reader.stalled_at.take().is_some() {
-            effects.ring(&self.room);
+    fn poll_update(&mut self, reader: Run, effects: &mut Effects) -> Option<Bytes> {
+        if self.readers.get(&reader)?.backlog.is_empty() {
+            self.queue_batch();
         }
-        reader.backlog.pop_chunk()
+        let Reader { backlog, waiters, .. } = self.readers.get_mut(&reader)?;
+        let chunk = backlog.pop_chunk();
+        waiters.reset_stall();
+        // A woken call may never be polled, and then uses no space. An empty queue will wake nobody
+        // later, so it wakes all calls.
+        let space = match backlog.len(WhenFull::Wait) {
+            0 => usize::MAX,
+            len => BACKLOG_LEN_MAX.saturating_sub(len),
+        };
+        waiters.wake(space, effects);
+        chunk
     }
 
     fn detach(&mut self, run: Run, effects: &mut Effects) {
-        let Some(reader) = self.readers.remove(&run) else { return };
+        let Some(mut reader) = self.readers.remove(&run) else { return };
         reader.topics.iter().for_each(|topic| Self::forget(&mut self.by_topic, topic, run));
-        effects.ring(&self.room);
+        reader.waiters.wake(usize::MAX, effects);
     }
 }
 

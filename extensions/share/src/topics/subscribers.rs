@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use chinwag::monitoring::Gauge;
+use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, NodeId, View};
 
 use super::Messages;
-use super::backlog::Message;
+use super::disconnected::Disconnected;
 use super::inbox::{Batch, Inbox, Terms};
 use super::item::GapReason;
-use super::wire::{ALIGN, Added, ArchivedRecord, OVERHEAD_LEN, Request, Update};
+use super::wire::{ALIGN, Added, ArchivedRecord, Message, OVERHEAD_LEN, Request, Update};
 use crate::error::SubscribeError;
 use crate::limits::TOPICS_MAX;
 use crate::mesh::protocol::{Bell, Detached, Effects, Refusal, Run, Sink};
@@ -18,6 +20,10 @@ use crate::mesh::protocol::{Bell, Detached, Effects, Refusal, Run, Sink};
 /// The size in bytes at which a subscription request is full. Further topic names go into the next
 /// request.
 const REQUEST_LEN: usize = 48 * 1024;
+
+/// The time for which a member can still publish after announcing its leave: the default of
+/// `drain_timeout`.
+const LEAVE_TIME: Duration = Duration::from_secs(30);
 
 /// The receiving side of the topics. It tells each publisher this node's topics, and queues the
 /// incoming messages for the local subscriptions.
@@ -27,9 +33,14 @@ pub(crate) struct Subscribers {
     topics: BTreeMap<u64, Topic>,
     last_number: u64,
     streams: BTreeMap<Run, Stream>,
-    /// The publishers that missed a confirmation deadline or whose stream broke. `subscribe` does
-    /// not wait for them until they have confirmed all topics.
+    /// The publishers that missed a confirmation deadline. `subscribe` does not wait for them
+    /// until they have confirmed all topics.
     late: BTreeSet<Run>,
+    disconnected: Disconnected,
+    /// The publishers that have announced their leave while their stream did not work. They can
+    /// still publish, so each is owed a final gap. The value is when that gap is due, or `None`
+    /// until the next tick.
+    unheard_leavers: BTreeMap<NodeId, Option<Instant>>,
     terms: Arc<Terms>,
     topic_count: Gauge,
 }
@@ -66,8 +77,19 @@ struct Stream {
 
 impl Subscribers {
     pub(super) fn new(terms: Terms, topic_count: Gauge) -> Self {
-        let (numbers, topics, streams, late) = Default::default();
-        Self { numbers, topics, last_number: 0, streams, late, terms: terms.into(), topic_count }
+        let (numbers, topics, streams, late, disconnected, unheard_leavers) = Default::default();
+        let (last_number, terms) = (0, terms.into());
+        Self {
+            numbers,
+            topics,
+            last_number,
+            streams,
+            late,
+            disconnected,
+            unheard_leavers,
+            terms,
+            topic_count,
+        }
     }
 
     pub(super) fn add(
@@ -114,7 +136,7 @@ impl Subscribers {
     }
 
     /// Returns whether `subscribe` can stop waiting for `publisher`: it has confirmed the topic of
-    /// `id`, or is marked as late because it missed an earlier deadline or its stream broke.
+    /// `id`, or is marked as late because it missed an earlier deadline.
     pub(super) fn is_settled(&self, id: InboxId, publisher: Run) -> bool {
         self.confirmed(publisher) >= Some(id.topic) || self.late.contains(&publisher)
     }
@@ -122,6 +144,17 @@ impl Subscribers {
     /// Returns whether `publisher` has confirmed all topics that this node subscribes to.
     pub(super) fn is_current(&self, publisher: Run) -> bool {
         self.confirmed(publisher) >= Some(self.topics.last_key_value().map_or(0, |(last, _)| *last))
+    }
+
+    /// Returns whether the stream from `publisher` works, and the publisher is not late.
+    pub(super) fn hears(&self, publisher: Run) -> bool {
+        self.confirmed(publisher).is_some() && !self.late.contains(&publisher)
+    }
+
+    /// Returns whether the last stream from the id `publisher` has failed, and the publisher has
+    /// neither come back nor left.
+    pub(super) fn has_lost(&self, publisher: NodeId) -> bool {
+        self.disconnected.contains(publisher)
     }
 
     fn confirmed(&self, publisher: Run) -> Option<u64> {
@@ -166,12 +199,11 @@ impl Topic {
         self.inboxes.values_mut().for_each(|inbox| inbox.push(&batch, effects));
     }
 
-    /// Queues a `Late` gap (a notice that messages may be missing) for each established
-    /// subscription, because `from` may have published to the topic before it learned that this
-    /// node subscribes.
-    fn report_late(&mut self, from: NodeId, effects: &mut Effects) {
+    /// Queues a gap (a notice that messages of `from` may be missing) for each subscription whose
+    /// `subscribe` has returned. The others are not owed any message yet.
+    fn report_gap(&mut self, from: NodeId, reason: GapReason, effects: &mut Effects) {
         let open = self.inboxes.values_mut().filter(|inbox| inbox.is_open);
-        open.for_each(|inbox| inbox.push_gap(from, GapReason::Late, effects));
+        open.for_each(|inbox| inbox.push_gap(from, reason, effects));
     }
 }
 
@@ -204,9 +236,17 @@ impl Sink<Messages> for Subscribers {
                     topic.deliver(Batch { from: source.id, layout, lens, bytes }, effects);
                 }
                 ArchivedRecord::Confirmed { number, published } => {
+                    // The gap at the start of the outage does not cover what was published later.
+                    let was_lost = self.disconnected.remove(source.id);
+                    if self.unheard_leavers.remove(&source.id).is_some() || was_lost {
+                        for topic in self.topics.values_mut() {
+                            topic.report_gap(source.id, GapReason::Disconnected, effects);
+                        }
+                    }
                     for number in published.iter() {
-                        let topic = self.topics.get_mut(&number.to_native());
-                        topic.into_iter().for_each(|topic| topic.report_late(source.id, effects));
+                        if let Some(topic) = self.topics.get_mut(&number.to_native()) {
+                            topic.report_gap(source.id, GapReason::Late, effects);
+                        }
                     }
                     stream.confirmed = stream.confirmed.max(Some(number.to_native()));
                     if stream.is_complete && stream.confirmed >= stream.sent {
@@ -244,18 +284,45 @@ impl Sink<Messages> for Subscribers {
 
     fn detach(&mut self, source: Run, how: Detached, effects: &mut Effects) {
         let confirmed = self.streams.remove(&source).and_then(|stream| stream.confirmed);
-        if how == Detached::Broken {
-            self.late.insert(source);
-        } else {
+        if how != Detached::Broken {
             self.late.remove(&source);
         }
-        if how == Detached::Finished {
-            let unconfirmed = self.topics.iter_mut().filter(|(at, _)| Some(**at) > confirmed);
-            return unconfirmed.for_each(|(_, topic)| topic.report_late(source.id, effects));
+        let was_lost = self.disconnected.remove(source.id);
+        if matches!(how, Detached::Broken | Detached::Dead) {
+            self.disconnected.insert(source.id);
         }
-        for inbox in self.topics.values_mut().flat_map(|topic| topic.inboxes.values_mut()) {
-            inbox.push_gap(source.id, GapReason::Disconnected, effects);
+        let mut inboxes = self.topics.values().flat_map(|topic| topic.inboxes.values());
+        if how == Detached::Left && (confirmed.is_some() || inboxes.any(|inbox| inbox.is_open)) {
+            self.unheard_leavers.insert(source.id, None);
         }
+        let is_clean = how == Detached::Finished && !was_lost;
+        let reason = if is_clean { GapReason::Late } else { GapReason::Disconnected };
+        for (number, topic) in &mut self.topics {
+            if Some(*number) > confirmed {
+                topic.report_gap(source.id, reason, effects);
+            } else if !is_clean {
+                // A `subscribe` that has not returned yet already counts on this publisher.
+                let inboxes = topic.inboxes.values_mut();
+                inboxes.for_each(|inbox| inbox.push_gap(source.id, reason, effects));
+            }
+        }
+    }
+
+    fn handle_forgotten(&mut self, id: NodeId, effects: &mut Effects) {
+        // Nothing will show whether this publisher has run after it was declared dead.
+        for topic in self.topics.values_mut().take_while(|_| self.disconnected.contains(id)) {
+            topic.report_gap(id, GapReason::Disconnected, effects);
+        }
+    }
+
+    fn handle_tick(&mut self, now: Instant, effects: &mut Effects) {
+        self.unheard_leavers.retain(|id, due_at| {
+            let is_due = *due_at.get_or_insert(now + LEAVE_TIME) <= now;
+            for topic in self.topics.values_mut().take_while(|_| is_due) {
+                topic.report_gap(*id, GapReason::Disconnected, effects);
+            }
+            !is_due
+        });
     }
 
     fn close(&mut self, effects: &mut Effects) {

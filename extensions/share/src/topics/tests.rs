@@ -1,20 +1,26 @@
+use std::collections::BTreeMap;
+use std::iter::from_fn;
+
 use chinwag::NodeId;
 use chinwag::cluster::Epoch;
 use chinwag::messages::{Body, Received};
 use chinwag::monitoring::Gauge;
 
-use super::backlog::Backlog;
+use super::backlog::{Backlog, SharedRecord, WhenFull};
 use super::inbox::Queued;
 use super::wire::{Added, Record, Request, Update};
 use super::*;
 use crate::limits::TOPICS_MAX;
-use crate::mesh::protocol::{Effects, Run, Sink, Source};
+use crate::mesh::protocol::{Effects, Run, Sink};
 
 const RUN: Run = Run { id: NodeId::new(2), epoch: Epoch::new(1) };
 
 /// Returns a chunk as its receiver gets it.
 fn sent<B: Body>(chunk: &B) -> Received<B> {
-    let bytes = body::encode(chunk).expect("encoded");
+    received::<B>(body::encode(chunk).expect("encoded"))
+}
+
+fn received<B: Body>(bytes: Bytes) -> Received<B> {
     assert!(bytes.len() <= 64 * 1024, "a chunk has {} bytes", bytes.len());
     body::decode::<B>(bytes).expect("decoded")
 }
@@ -26,7 +32,7 @@ impl Pair {
     fn new() -> Self {
         let terms = Terms { len_max: QUEUE_LEN_DEFAULT, ..Terms::default() };
         let (mut source, mut sink) =
-            (Publisher::default(), Subscribers::new(terms, Gauge::default()));
+            (Publisher::new(LAG_LEN_DEFAULT), Subscribers::new(terms, Gauge::default()));
         source.attach(RUN, Bell::default());
         sink.attach(RUN, Bell::default());
         Self(source, sink, Effects::default())
@@ -37,7 +43,8 @@ impl Pair {
     }
 
     fn publish(&mut self, bytes: &[u8]) {
-        assert!(self.0.push(Message { topic: "t", layout: 0, bytes }, &mut self.2));
+        let message = Message { topic: "t", layout: 0, bytes };
+        self.0.push(message, WhenFull::Wait, &mut self.2).expect("there is space");
     }
 
     fn send_requests(&mut self) {
@@ -48,7 +55,7 @@ impl Pair {
 
     fn send_updates(&mut self) {
         while let Some(update) = self.0.poll_update(RUN, &mut self.2) {
-            self.1.handle_update(RUN, &sent(&update), &mut self.2).expect("accepted");
+            self.1.handle_update(RUN, &received::<Update>(update), &mut self.2).expect("accepted");
         }
     }
 }
@@ -65,17 +72,40 @@ fn every_mix_of_lengths_fits_its_chunks() {
         for topics in [&[""][..], &["123456789", &longest]] {
             let (mut backlog, mut count) = (Backlog::default(), 0);
             for (len, topic) in lens.iter().cycle().zip(topics.iter().cycle()) {
-                backlog.push_message(Message { topic, layout: 0, bytes: &vec![0; *len] });
-                if backlog.len() > 140_000 {
+                let message = Message { topic, layout: 0, bytes: &vec![0; *len] };
+                backlog.push(SharedRecord::new(message.into(), WhenFull::Wait));
+                if backlog.len(WhenFull::Wait) > 140_000 {
                     break;
                 }
             }
             while let Some(update) = backlog.pop_chunk() {
-                count += sent(&update).records.len();
+                count += received::<Update>(update).records.len();
             }
-            assert!(count > 1 && backlog.len() == 0, "{lens:?}");
+            assert!(count > 1 && backlog.len(WhenFull::Wait) == 0, "{lens:?}");
         }
     }
+}
+
+#[test]
+fn a_hundred_members_share_one_copy_of_a_burst() {
+    let (mut source, effects) = (Publisher::new(LAG_LEN_DEFAULT), &mut Effects::default());
+    let runs: Vec<_> = (0..100).map(|id| Run { id: NodeId::new(id), ..RUN }).collect();
+    let added = vec![Added { number: 1, topic: "t".into() }];
+    let request = sent(&Request { dropped: Vec::new(), added, is_complete: true });
+    for run in &runs {
+        source.attach(*run, Bell::default());
+        source.handle_request(*run, &request, effects).expect("accepted");
+        source.poll_update(*run, effects).expect("the confirmation");
+    }
+    for _ in 0..1_000 {
+        let message = Message { topic: "t", layout: 0, bytes: &[7; 1_000] };
+        source.push(message, WhenFull::Wait, effects).expect("there is space");
+    }
+    let mut chunks = Vec::new();
+    runs.iter().for_each(|run| chunks.extend(from_fn(|| source.poll_update(*run, effects))));
+    let buffers: BTreeMap<_, _> = chunks.iter().map(|it| (it.as_ptr(), it.len())).collect();
+    assert!(chunks.iter().map(Bytes::len).sum::<usize>() > 100_000_000);
+    assert!(buffers.values().sum::<usize>() < 1_100_000);
 }
 
 #[test]
@@ -107,7 +137,7 @@ fn both_ends_keep_to_the_limit_of_topics() {
     pair.subscribe("instead").expect("there is room again");
     pair.send_requests();
     pair.send_updates();
-    assert!(pair.0.knows(RUN) && pair.1.is_current(RUN));
+    assert!(pair.0.has_begun(RUN) && pair.1.is_current(RUN));
     let added = vec![Added { number: u64::MAX, topic: "more".into() }];
     let request = sent(&Request { dropped: Vec::new(), added, is_complete: true });
     assert!(pair.0.handle_request(RUN, &request, &mut pair.2).is_err());

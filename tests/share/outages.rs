@@ -1,0 +1,219 @@
+//! The gaps of a topic when publishers are cut off, come back, join and leave.
+
+use std::sync::{Arc, Mutex};
+
+use chinwag::cluster::State;
+use chinwag::{Config, Node, NodeId};
+use chinwag_share::GapReason::Disconnected;
+use chinwag_share::{Item, Topics, TopicsExtension};
+use chinwag_sim::fault::{Fault, Quality};
+use chinwag_sim::{World, check, millis, secs};
+use futures_lite::future::zip;
+
+use crate::cluster::{Cluster, lock};
+use crate::topics::due;
+
+fn missing(topics: &Topics) -> Vec<(NodeId, State)> {
+    topics.missing_publishers().iter().map(|member| (member.id, member.state)).collect()
+}
+
+async fn add_topics(node: &Node) -> Topics {
+    node.add_extension(TopicsExtension::new()).await.expect("added")
+}
+
+async fn plain_cluster(world: &World, count: usize) -> Vec<Node> {
+    world.cluster(count, |_: &Node| Ok::<(), String>(())).await
+}
+
+#[test]
+fn a_publisher_that_restarts_behind_a_partition_gives_a_second_gap() {
+    check(0..2, |world| async move {
+        let cluster = Cluster::start(&world, 2).await;
+        let subscriber = cluster.at(0).topics;
+        let mut numbers = subscriber.subscribe("t").await.expect("subscribed");
+        assert_eq!(missing(&subscriber), []);
+        world.now_goes_wrong().lasting(secs(40)).partition([0], [1]);
+        world.run_for(secs(30)).await;
+        assert_eq!(due(&mut numbers), [Err(Disconnected)]);
+        assert_eq!(missing(&subscriber), [(NodeId::new(2), State::Dead)]);
+
+        cluster.at(1).topics.publish("t", &1_u64).await.expect("published");
+        world.now_goes_wrong().lasting(secs(1)).kill(1);
+        world.run_for(secs(60)).await;
+        assert_eq!((due(&mut numbers), missing(&subscriber)), (vec![Err(Disconnected)], vec![]));
+    });
+}
+
+/// The third node has no topics, so that only the publisher's record can cause the gap. In the
+/// second case, the process that publishes has never been in the subscriber's view.
+#[test]
+fn a_publisher_that_leaves_behind_a_partition_gives_a_gap_when_that_is_known() {
+    for was_known in [true, false] {
+        check(0..2, move |world| async move {
+            let nodes = plain_cluster(&world, 3).await;
+            let subscriber = add_topics(&nodes[0]).await;
+            let mut numbers = subscriber.subscribe("t").await.expect("subscribed");
+            let early = if was_known { Some(add_topics(&nodes[1]).await) } else { None };
+            world.run_for(secs(2)).await;
+            world.now_goes_wrong().lasting(secs(40)).partition([0], [1, 2]);
+            if !was_known {
+                world.now_goes_wrong().lasting(secs(5)).kill(1);
+            }
+            world.run_for(secs(30)).await;
+            assert_eq!(due(&mut numbers).len(), usize::from(was_known));
+
+            let node = world.node(1).expect("it runs");
+            let publisher = match early {
+                Some(topics) => topics,
+                None => add_topics(&node).await,
+            };
+            publisher.publish("t", &1_u64).await.expect("published");
+            world.run_for(secs(2)).await;
+            node.leave().await.expect("it leaves");
+            world.run_for(secs(90)).await;
+            assert_eq!(due(&mut numbers), [Err(Disconnected)]);
+            assert_eq!(missing(&subscriber), []);
+        });
+    }
+}
+
+#[test]
+fn a_dead_publisher_gives_its_second_gap_when_it_is_forgotten() {
+    check(0..1, |world| async move {
+        let config = Config { tombstone_lifetime: secs(120), ..Config::lan() };
+        let boot = |_: &Node| Ok::<(), String>(());
+        let nodes = world.cluster_with(2, config, |builder, _| builder, boot).await;
+        let (subscriber, _) = (add_topics(&nodes[0]).await, add_topics(&nodes[1]).await);
+        let mut numbers = subscriber.subscribe("t").await.expect("subscribed");
+        world.now_goes_wrong().kill(1);
+        for listed in [1, 0] {
+            world.run_for(secs(100)).await;
+            assert_eq!(
+                (due(&mut numbers), missing(&subscriber).len()),
+                (vec![Err(Disconnected)], listed)
+            );
+        }
+    });
+}
+
+#[test]
+fn a_publisher_is_missing_for_as_long_as_its_link_is_broken() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::start(&world, 3).await;
+        let subscriber = cluster.at(0).topics;
+        let mut numbers = subscriber.subscribe("t").await.expect("subscribed");
+        world.now_goes_wrong().lasting(secs(60)).partition([0], [1]);
+        world.run_for(secs(25)).await;
+        assert_eq!(due(&mut numbers), [Err(Disconnected)]);
+        for _ in 0..3 {
+            assert_eq!(missing(&subscriber), [(NodeId::new(2), State::Alive)]);
+            assert_eq!(missing(&cluster.at(2).topics), []);
+            world.run_for(secs(15)).await;
+        }
+        world.run_for(secs(15)).await;
+        assert_eq!((due(&mut numbers), missing(&subscriber)), (vec![Err(Disconnected)], vec![]));
+    });
+}
+
+#[test]
+fn a_leaver_that_publishes_behind_a_broken_link_gives_a_gap_after_its_last_message() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::start(&world, 3).await;
+        let mut numbers = cluster.at(0).topics.subscribe("t").await.expect("subscribed");
+        world.now_goes_wrong().partition([0], [1]);
+        world.run_for(secs(25)).await;
+        let node = cluster.node(1);
+        let guard = node.work_guard("last job").expect("in time");
+        let job = async {
+            world.run_for(secs(20)).await;
+            assert_eq!(due(&mut numbers), [Err(Disconnected)]);
+            cluster.at(1).topics.publish("t", &1_u64).await.expect("published");
+            drop(guard);
+        };
+        zip(node.leave(), job).await.0.expect("it leaves");
+        world.run_for(secs(20)).await;
+        assert_eq!(due(&mut numbers), [Err(Disconnected)]);
+    });
+}
+
+#[test]
+fn a_subscription_that_meets_a_leave_gets_no_gap() {
+    check(0..12, |world| async move {
+        let cluster = Cluster::start(&world, 3).await;
+        world.now_goes_wrong().delay(millis(5), millis(5));
+        let (node, leaver) = (cluster.node(1), cluster.at(1).topics);
+        leaver.publish("t", &1_u64).await.expect("published");
+        let guard = node.work_guard("last job").expect("in time");
+        let job = async {
+            world.run_for(millis(30 * (world.seed() % 2))).await;
+            drop(guard);
+        };
+        let subscribe = async {
+            world.run_for(millis(world.choose(70).into())).await;
+            cluster.at(0).topics.subscribe("t").await.expect("subscribed")
+        };
+        let (_, mut numbers) = zip(zip(node.leave(), job), subscribe).await;
+        world.run_for(secs(10)).await;
+        assert_eq!(due(&mut numbers), []);
+    });
+}
+
+/// Host 2 restarts, and subscribes once it has joined. Host 1 leaves at about the same time, or
+/// host 2 leaves again as soon as it has joined.
+#[test]
+#[ignore = "slow"]
+fn a_leave_that_meets_a_join_causes_no_gap() {
+    check(0..30, |world| async move {
+        let gaps = Arc::new(Mutex::new(Vec::new()));
+        let (noted, clock) = (gaps.clone(), world.clone());
+        Cluster::running(&world, 4, TopicsExtension::new(), move |process| {
+            let (process, gaps, world) = (process.clone(), noted.clone(), clock.clone());
+            let node = process.node.upgrade().expect("it runs");
+            drop(process.node.runtime().spawn(async move {
+                let (id, joined) = (node.id(), node.wait_for(|it| it.live() > 1, secs(10)).await);
+                drop(node);
+                let Some(_) = joined.ok() else { return };
+                let Ok(mut numbers) = process.topics.subscribe::<u64>("t").await else { return };
+                while let Some(Item::Gap { from, reason }) = numbers.next().await {
+                    lock(&gaps).push((world.now(), id, from, reason));
+                }
+            }));
+        })
+        .await;
+        let delay = millis([0, 2, 20][world.choose(3) as usize]);
+        let quality = Quality { delay, jitter: delay, ..Quality::default() };
+        world.now_goes_wrong().links(quality);
+        world.now_goes_wrong().lasting(secs(3)).leave(2);
+        while world.node(2).is_some() {
+            world.run_for(millis(1)).await;
+        }
+        while world.node(2).is_none() {
+            world.run_for(millis(1)).await;
+        }
+        let leaver = 1 + world.choose(2);
+        while leaver == 2 && world.node(2).is_some_and(|node| node.view().live() == 1) {
+            world.run_for(millis(1)).await;
+        }
+        world.run_for((delay + millis(1)) * world.choose(100) / 10).await;
+        world.now_goes_wrong().lasting(secs(3)).leave(leaver);
+        world.run_for(secs(15)).await;
+        assert_eq!(*lock(&gaps), []);
+    });
+}
+
+#[test]
+fn a_paused_member_without_topics_delays_only_the_first_subscription() {
+    check(0..1, |world| async move {
+        let nodes = plain_cluster(&world, 3).await;
+        world.now_goes_wrong().lasting(secs(3)).fault(Fault::FullPause(2));
+        world.run_for(millis(1)).await;
+        let topics = add_topics(&nodes[0]).await;
+        topics.subscribe::<u64>("first").await.expect("subscribed");
+        let began = world.now();
+        for topic in ["a", "b", "c"] {
+            topics.subscribe::<u64>(topic).await.expect("subscribed");
+            topics.publish(topic, &1_u64).await.expect("published");
+        }
+        assert!(world.now() - began < millis(50), "{:?}", world.now() - began);
+    });
+}
