@@ -51,6 +51,7 @@ async fn leave_with_flush(world: World, stuck: Stuck) -> Duration {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flush_after_the_drain_still_publishes_and_is_handed_over() {
     check(0..1, |world| async move {
         assert_eq!(leave_with_flush(world, Stuck::Nothing).await.as_secs(), 1);

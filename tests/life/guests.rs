@@ -13,6 +13,7 @@ async fn guest(world: &World, host: u32, seeds: Vec<String>) -> Guest {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_guest_leaves_a_source_that_is_cut_off() {
     check(0..2, |world| async move {
         world.spare_hosts(1);

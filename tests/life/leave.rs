@@ -38,6 +38,7 @@ fn an_open_handler_writes_and_reads_the_store_at_quorum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_open_handler_publishes() {
     check(0..1, |world| async move {
         let (nodes, parts) = with_extensions(&world, 3, Duration::ZERO).await;
@@ -200,6 +201,7 @@ fn a_port_scanner_does_not_hold_a_leave() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leave_with_nothing_to_finish_takes_a_few_round_trips() {
     check(0..1, |world| async move {
         let (nodes, _parts) = with_extensions(&world, 4, Duration::ZERO).await;

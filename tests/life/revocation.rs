@@ -1,66 +1,45 @@
-use chinwag::{Builder, Config, Node};
-use chinwag_sim::{check, millis, secs};
+//! Three of four nodes reload a revocation list that names the fourth, and one then evicts it.
+
+use chinwag::{Config, Health, Node};
+use chinwag_sim::{World, check, secs};
 
 use crate::authority::{Authority, reload};
-use crate::program::desk::{Peer, PeerClient};
+use crate::cluster::bare;
 use crate::program::secret;
 
+/// Starts four nodes on one host. The simulator does not judge them, so it accepts that the fourth
+/// takes the others for dead.
+async fn cluster(world: &World, authority: &Authority, config: &Config) -> Vec<Node> {
+    let (ip, mut nodes) = (bare(world, 1).await[0].local_addr().ip(), Vec::new());
+    for (id, port) in (1..=4_u64).zip(8_001..) {
+        let builder = Node::builder(id, (ip, port).into()).config(config.clone()).cluster("demo");
+        let builder = builder.secret(secret(0)).certificates(authority.certificates(id));
+        let node = builder.seeds([format!("{ip}:8001")]).start_on(world.runtime(0)).await;
+        nodes.push(node.expect("it starts"));
+    }
+    for node in &nodes {
+        node.wait_for(|view| view.live() == 4, secs(30)).await.expect("they meet");
+    }
+    nodes
+}
+
+/// The fourth node cannot hear of its eviction, so it still lists the others.
 #[test]
 #[ignore = "slow"]
-fn matrix() {
-    for transitional in [false, true] {
-        for traffic in [0, 1, 2] {
-            for pause in [0, 50, 3_000, 40_000] {
-                for evictor in [0usize, 2] {
-                    check(0..2, |world| async move {
-                        let authority = Authority::new(4);
-                        let all = [1, 2, 3, 4].map(|id| authority.certificates(id));
-                        let configure = move |builder: Builder<_>, host: u32| {
-                            let c = all[host as usize].clone();
-                            builder.secret(secret(0)).certificates(if transitional {
-                                c.transitional()
-                            } else {
-                                c
-                            })
-                        };
-                        let config = Config { cluster: "demo".into(), ..Config::lan() };
-                        let nodes = world
-                            .cluster_with(4, config, configure, |n: &Node| n.add_service(Peer))
-                            .await;
-                        world.now_goes_wrong().lasting(millis(1)).pause(3);
-                        let mut subs = Vec::new();
-                        for a in 0..4 {
-                            for b in 1..=4u64 {
-                                let p = PeerClient(nodes[a].client(b).without_timeout());
-                                if traffic >= 1 {
-                                    p.ping().await.expect("x");
-                                }
-                                if traffic == 2 {
-                                    subs.push(p.subscribe().await);
-                                }
-                            }
-                        }
-                        world.run_for(secs(1)).await;
-                        authority.revoke(&[4]);
-                        reload(&nodes[..3]);
-                        world.run_for(millis(pause)).await;
-                        let e = nodes[evictor].evict(nodes[3].id());
-                        let mut s = String::new();
-                        for _ in 0..6 {
-                            world.run_for(secs(10)).await;
-                            s += &format!(
-                                " {:?}/{}/{:?}",
-                                nodes[3].health(),
-                                nodes[3].members().live(),
-                                [0, 1, 2].map(|i| nodes[i].members().live())
-                            );
-                        }
-                        eprintln!(
-                            "tr={transitional} traffic={traffic} pause={pause} ev={evictor} {e:?}{s}"
-                        );
-                    });
-                }
+fn an_evicted_node_that_only_the_others_know_as_revoked_is_not_ready() {
+    for preset in [Config::lan, Config::wan] {
+        check(0..1, |world| async move {
+            let authority = Authority::new(4);
+            let nodes = cluster(&world, &authority, &preset()).await;
+            world.run_for(secs(3)).await;
+            authority.revoke(&[4]);
+            reload(&nodes[..3]);
+            nodes[0].evict(nodes[3].id()).expect("a member");
+            for _ in 0..3 {
+                world.run_for(secs(10)).await;
+                assert_eq!(nodes[3].readiness().health, Health::CertificateRevoked);
+                assert!(nodes[..3].iter().all(|node| node.members().live() == 3));
             }
-        }
+        });
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// Every job by its id. A real queue would forget old jobs that are done.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Jobs(BTreeMap<u64, Job>);
+pub(crate) struct Jobs(BTreeMap<u64, Job>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Job {
@@ -17,7 +17,7 @@ struct Job {
 
 /// A change of the jobs. Each can be repeated without harm.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Command {
+pub(crate) enum Command {
     /// Adds the job with this id for a tenant, unless the tenant has this many open jobs.
     Add(u64, String, u64),
     /// Marks the job with this id as done.

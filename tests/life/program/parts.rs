@@ -46,6 +46,7 @@ impl Counters {
 
 impl Parts {
     /// Adds the store, leases, registry and topics.
+    #[allow(dead_code, reason = "`integrations/queue` includes this file, and adds its own")]
     pub(crate) async fn add_to(node: &Node) -> Result<Self, Error> {
         let store = StoreExtension::new(MemoryStorage::new()).replicas_at_least(3);
         let store = node.add_extension(store).await?;
