@@ -442,6 +442,12 @@ impl Network {
     pub fn reset_stream(&mut self, from: u32, to: u32) {
         let link = self.link(from, to);
         self.links.stream_at[link] = 0;
+        self.discard_stream_data(from, to);
+    }
+
+    /// Frees the bandwidth from `from` to `to` that the unsent data of a broken stream would use.
+    pub(crate) fn discard_stream_data(&mut self, from: u32, to: u32) {
+        self.troubles.entry((from, to)).and_modify(|trouble| trouble.streams_carried_at = 0);
     }
 
     /// Returns the nanoseconds until `len` bytes of a stream are transmitted. If the link's queue

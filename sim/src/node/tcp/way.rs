@@ -56,6 +56,7 @@ impl State {
         let pipe = &mut conn.pipes[end];
         pipe.under_way.retain(|(_, packet)| !matches!(packet, Packet::Data(..) | Packet::End));
         pipe.last_at = pipe.under_way.back().map_or(0, |&(at, _)| at);
+        self.network.discard_stream_data(conn.ends[end].host, conn.ends[1 - end].host);
         self.send_packet(id, end, Packet::Reset);
     }
 
