@@ -58,6 +58,22 @@ fn the_first_calls_of_new_guests_go_to_all_members() {
 }
 
 #[test]
+fn members_that_have_not_added_the_service_yet_fail_no_call() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(6, |_: &Node| Ok::<(), Infallible>(())).await;
+        nodes[5].add_service(Feed).expect("added");
+        let patient = FeedClient(nodes[0].balanced());
+        let limited = FeedClient(nodes[0].balanced().attempts(2));
+        let mut refusals = 0;
+        for _ in 0..20 {
+            assert_eq!(patient.who().await.map(|id| id.to_native()), Ok(nodes[5].id().get()));
+            refusals += u32::from(limited.who().await.is_err());
+        }
+        assert!(refusals > 0, "a low limit counts every member");
+    });
+}
+
+#[test]
 fn a_guest_closes_only_connections_that_it_does_not_use() {
     check(0..3, |world| async move {
         let nodes = world.cluster(3, |node: &Node| node.add_service(Feed)).await;

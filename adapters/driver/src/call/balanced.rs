@@ -39,6 +39,13 @@ const TURNS_MAX: usize = 16;
 /// was slow.
 const DIALS_AHEAD_MAX: usize = 64;
 
+/// The number of members without the service or method that a call may ask without using an
+/// attempt. New members often add their services some time after they have joined.
+const SKIPS_MAX: u32 = 32;
+
+/// The least time for which a call waits for one member before it moves to another.
+const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
+
 /// A client that spreads calls to the service `S` over the members; see
 /// [`Node::balanced`](crate::Node::balanced). Clones share one retry budget.
 ///
@@ -47,8 +54,8 @@ const DIALS_AHEAD_MAX: usize = 64;
 /// background. Such a member is called only if no other member is left.
 ///
 /// If the chosen member has no capacity, the call waits until its deadline. Each time it has waited
-/// for `room_wait_max`, it moves to a member for which no call is waiting, if there is one. Moving
-/// does not count as an attempt either.
+/// for `room_wait_max` or half of its remaining time, it moves to a member for which no call is
+/// waiting, if there is one. Moving does not count as an attempt either.
 ///
 /// A failed call is retried on another member
 ///
@@ -115,7 +122,8 @@ impl<S: Service> Balanced<S> {
     }
 
     /// Sets the maximum number of attempts per call, including the first. 0 counts as 1. The
-    /// default is [`RETRY_ATTEMPTS_DEFAULT`].
+    /// default is [`RETRY_ATTEMPTS_DEFAULT`]. Unless the limit is lower than that, up to 32
+    /// members that lack the service or the method do not count.
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts.max(1);
@@ -226,7 +234,7 @@ impl<S: Service> Balanced<S> {
     }
 
     /// Makes one attempt at a unary call, starting at `member`, and returns the result. Each time
-    /// the call has waited unsent for `room_wait_max`, it moves to a member for which no call is
+    /// the call has waited unsent for a while, it moves to a member for which no call is
     /// waiting, if there is one. Only the last member is added to `tried`.
     async fn attempt(
         &self,
@@ -236,7 +244,12 @@ impl<S: Service> Balanced<S> {
         deadline: Option<Instant>,
     ) -> Result<ReplyParts, Status> {
         let node = &self.target.shared.node;
-        let later = || node.runtime.now().mono + node.rpc.room_wait_max;
+        let later = || {
+            // A call with a short timeout must move while it still has time.
+            let now = node.runtime.now().mono;
+            let half = deadline.map_or(Duration::MAX, |deadline| deadline.since(now) / 2);
+            now + node.rpc.room_wait_max.min(half.max(MOVE_WAIT_MIN))
+        };
         loop {
             let mut target = self.target.at(member);
             target.end_all_at(deadline);
@@ -418,6 +431,8 @@ struct Attempts {
     deadline: Option<Instant>,
     tried: Picks,
     count: u32,
+    /// The number of attempts whose member lacked the service or the method.
+    unknown: u32,
     /// The number of attempts that ended with `Overloaded`.
     overloaded: u32,
     /// The status of the last attempt.
@@ -435,6 +450,7 @@ impl Attempts {
             deadline: client.target.deadline(client.target.shared.node.runtime.now().mono),
             tried: Picks::new(),
             count: 0,
+            unknown: 0,
             overloaded: 0,
             last: Status::unsent(Code::Unavailable, "there is no other member"),
             is_final: false,
@@ -446,7 +462,8 @@ impl Attempts {
     /// backs off, where the last status requires it. Returns `None` if the last failure is final,
     /// or if attempts, members, budget or time have run out.
     async fn next<S: Service>(&mut self, client: &Balanced<S>) -> Option<NodeId> {
-        if self.is_final || self.count >= client.attempts {
+        let skips = if client.attempts < RETRY_ATTEMPTS_DEFAULT { 0 } else { SKIPS_MAX };
+        if self.is_final || self.count - self.unknown.min(skips) >= client.attempts {
             return None;
         }
         let member = client.choose_for(&self.last, &mut self.tried, self.deadline).await?;
@@ -475,6 +492,8 @@ impl Attempts {
     fn fail(&mut self, status: Status, is_idempotent: bool) {
         self.may_have_run |= status.may_have_run();
         self.is_final = !is_worth_another(&status, is_idempotent);
+        self.unknown +=
+            u32::from(matches!(status.code, Code::UnknownService | Code::UnknownMethod));
         self.last = status;
     }
 
