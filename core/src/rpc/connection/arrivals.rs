@@ -14,6 +14,7 @@ use crate::rpc::flow::charges::{charge_of_message, depth_of};
 use crate::rpc::recv::inbound::Ends;
 use crate::rpc::recv::receive::Frame;
 use crate::rpc::send::flows::Owner;
+use crate::rpc::send::overload::Outcome;
 use crate::rpc::stream::event::Event;
 use crate::rpc::stream::{Held, HeldKind, ORDER};
 use crate::rpc::types::config::{ANSWERS_FACTOR, COPY_LEN_MAX};
@@ -220,7 +221,7 @@ impl Connection {
             && let Some(call) = self.calls.find(header.call)
         {
             if status.code == Code::DeadlineExceeded {
-                self.room.handle_miss(now.mono, call, &mut self.calls);
+                self.room.handle_outcome(now.mono, call, Outcome::DeadlineMissed, &self.calls);
             } else if self.repeat_refused(call, status) {
                 return Ok(());
             }
@@ -245,6 +246,7 @@ impl Connection {
             self.stats.late_replies += 1;
             return;
         };
+        self.room.handle_outcome(now.mono, call, Outcome::Answered, &self.calls);
         let Some(open) = self.calls.end(call) else { return };
         self.close_call(call, &open);
         self.events.push_back(Event::Response { call, headers, result, attachments, held });
@@ -256,6 +258,7 @@ impl Connection {
     pub(crate) fn on_cancel(&mut self, now: Now, call: u32) {
         // Do this for an answered call too: its response may still be queued, and is no longer
         // wanted.
+        self.flows.handle_given_up(now.mono, Owner::Inbound(call));
         self.drop_queued(Owner::Inbound(call));
         if let Some((id, _)) = self.inbound.find(call) {
             self.close_inbound(id);

@@ -9,6 +9,7 @@ use super::{Connection, Phase};
 use crate::rpc::recv::inbound::Inbound;
 use crate::rpc::send::calls::{Calls, Open, Progress};
 use crate::rpc::send::flows::Owner;
+use crate::rpc::send::overload::Outcome;
 use crate::rpc::stream::event::Event;
 use crate::rpc::types::distrust::Distrust;
 use crate::rpc::types::errors::CloseReason;
@@ -191,7 +192,13 @@ impl Connection {
             match due {
                 StreamRef::Call(call) => {
                     if self.peer().is_some() {
-                        self.room.handle_miss(now.mono, call, &mut self.calls);
+                        self.room.handle_outcome(
+                            now.mono,
+                            call,
+                            Outcome::DeadlineMissed,
+                            &self.calls,
+                        );
+                        self.flows.handle_given_up(now.mono, Owner::Call(call));
                     }
                     let waiting = self.calls.get(call).filter(|open| open.number().is_none());
                     let why = match waiting.and_then(|open| self.room.lack_of(open.class)) {

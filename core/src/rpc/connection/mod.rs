@@ -326,14 +326,7 @@ impl Connection {
             return;
         }
         self.expire_calls(now);
-        while let Some((call, lack)) = self.room.pop_refused(now.mono, &self.calls) {
-            let why = format!(
-                "{}, and calls that waited for room have missed their deadlines: until none \
-                 waits, a call waits for only a tenth of its timeout",
-                lack.text()
-            );
-            self.end_call(call, Code::Overloaded, &why);
-        }
+        self.room.requeue(now.mono, &self.calls);
         // Ping only if the outbox is empty, so that pings do not pile up if the peer does not read.
         if self.reports.ask_at.take_if(|at| *at <= now.mono).is_some() && self.outbox.len() == 0 {
             self.outbox.plain(FrameHeader::new(Kind::Ping, 0), &[]);

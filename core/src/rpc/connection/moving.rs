@@ -59,7 +59,7 @@ impl Connection {
         self.unsent.calls.extend(staying);
         moving.sort_by_key(|(id, call)| (call.request.since, id.serial));
         let moved: Vec<_> = moving.into_iter().map(|(id, call)| (id, next.adopt(call))).collect();
-        next.room.put_first(now.mono, moved.iter().map(|&(_, call)| call), &next.calls);
+        next.room.put_first(moved.iter().map(|&(_, call)| call), &next.calls);
         next.begin_waiting(now);
         moved.iter().for_each(|&(_, call)| next.charge_waiting(now, call));
         Ok(moved)

@@ -1,10 +1,12 @@
 //! Sends requests, one-way messages, responses and chunks, and starts waiting calls when capacity
 //! is free (`docs/protocol.md` §5.1.1, §5.3, §5.7, §5.12).
 
+use alloc::format;
 use alloc::string::{String, ToString};
 
 use bytes::Bytes;
 
+use super::room::Dequeued;
 use super::{Connection, Phase};
 use crate::clock::Timestamp;
 use crate::rpc::flow::charges::charge_of_request;
@@ -66,9 +68,21 @@ impl Connection {
     fn begin_by_level(&mut self, now: Now) {
         for level in (0..self.room.levels()).rev() {
             while let Some(limits) = self.call_limits()
-                && let Some((call, number, waited)) =
+                && let Some(dequeued) =
                     self.room.next(level, now.mono, limits, &mut self.calls, &mut self.streams)
             {
+                let (call, number, waited) = match dequeued {
+                    Dequeued::Begun(call, number, waited) => (call, number, waited),
+                    Dequeued::TooLate(call, lack) => {
+                        let why = format!(
+                            "{}, and the call has waited so long that it has less time left than \
+                             recent calls have needed",
+                            lack.text()
+                        );
+                        self.end_call(call, Code::Overloaded, &why);
+                        continue;
+                    }
+                };
                 let is_streaming = waited.shape.is_streaming();
                 if is_streaming {
                     self.keep_repeat(call, &waited);

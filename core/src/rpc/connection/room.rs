@@ -11,7 +11,7 @@ use core::time::Duration;
 use crate::rpc::flow::budget::{ALL_OF_IT, Allowance, Budget};
 use crate::rpc::flow::shares::{CallLimits, Class, Lack};
 use crate::rpc::send::calls::{Calls, Open, Progress};
-use crate::rpc::send::overload::Overload;
+use crate::rpc::send::overload::{Outcome, Overload, Verdict};
 use crate::rpc::send::wait_queue::{WaitQueue, Waiter};
 use crate::rpc::send::waiting_call::{WAITING_OVERHEAD, WaitingCall};
 use crate::rpc::stream::Streams;
@@ -43,9 +43,18 @@ struct Queue {
     waiters: WaitQueue,
     /// The resource that blocks this queue's next call.
     lack: Option<Lack>,
+    /// The resource that has blocked the queue most recently.
+    last_lack: Option<Lack>,
     /// The time since which the next call has been blocked on capacity that may never be freed.
     stalled_since: Option<Instant>,
-    overload: Overload,
+}
+
+/// A call that has left its queue because there is capacity for it.
+pub(crate) enum Dequeued {
+    /// The call has a slot. It has its id on the wire and its request.
+    Begun(CallId, u32, Box<WaitingCall>),
+    /// The call can no longer finish in time, and must be failed. The queue had waited for `Lack`.
+    TooLate(CallId, Lack),
 }
 
 /// Calls queued until the peer has capacity, and gossip queued until its hello.
@@ -72,6 +81,7 @@ pub(crate) struct Room {
     len: usize,
     /// The number and the bytes of waiting calls, by caller id.
     usage: BTreeMap<u64, Usage>,
+    overload: Overload,
     /// Whether a cancel or a release has freed capacity since the last transmit. Waiting calls
     /// begin only at the next transmit, because the user may be about to cancel them too (§5.12.2).
     pub(crate) is_freed: bool,
@@ -92,6 +102,7 @@ impl Room {
             count: 0,
             len: 0,
             usage: BTreeMap::new(),
+            overload: Overload::default(),
             is_freed: false,
             gossip: VecDeque::new(),
             gossip_len: 0,
@@ -156,8 +167,11 @@ impl Room {
             waiting.discard(trash);
             return Err(RequestError::Full);
         }
+        if !self.has_calls() {
+            self.overload.handle_first_waiter(now.mono);
+        }
         let call = self.open(class, Box::new(waiting), calls);
-        self.enqueue(now.mono, call, calls);
+        self.enqueue(call, calls);
         Ok(call)
     }
 
@@ -181,19 +195,16 @@ impl Room {
 
     /// Puts the opened calls `first` into their queues, in order and ahead of all calls that wait
     /// there.
-    pub(crate) fn put_first(
-        &mut self,
-        now: Instant,
-        first: impl Iterator<Item = CallId>,
-        calls: &Calls,
-    ) {
+    pub(crate) fn put_first(&mut self, first: impl Iterator<Item = CallId>, calls: &Calls) {
+        // A call that was passed over is still listed by age, so it is queued again too. Entries
+        // that occur twice are skipped once their call has begun.
         let queues = mem::take(&mut self.queues);
         let later = queues.iter().flat_map(|queue| queue.waiters.iter()).map(|waiter| waiter.call);
-        first.chain(later).for_each(|call| self.enqueue(now, call, calls));
+        first.chain(later).for_each(|call| self.enqueue(call, calls));
     }
 
     /// Appends a call to the queue for its class, unless it is no longer waiting.
-    fn enqueue(&mut self, now: Instant, call: CallId, calls: &Calls) {
+    fn enqueue(&mut self, call: CallId, calls: &Calls) {
         let Some(&Open { class, progress: Progress::Waiting(ref waiting), .. }) = calls.get(call)
         else {
             return;
@@ -202,15 +213,11 @@ impl Room {
         if self.levels() <= class.level() {
             self.queues.resize_with((class.level() + 1) * QUEUES_OF_LEVEL, Queue::default);
         }
-        let Queue { waiters, overload, .. } = &mut self.queues[index_of(class)];
+        let waiters = &mut self.queues[index_of(class)].waiters;
         waiters.push(Waiter { call, caller, since });
         if waiters.len() > 2 * self.count + 64 {
             // Purge stale entries, so that repeated calling and cancelling cannot fill memory.
             waiters.sweep(|call| calls.is_waiting(call));
-        }
-        if let Some(timeout) = waiting.timeout() {
-            overload.watch(now, call, since, timeout);
-            overload.sweep(self.count, |call| calls.is_waiting(call));
         }
     }
 
@@ -247,9 +254,8 @@ impl Room {
         mem::take(&mut self.gossip)
     }
 
-    /// Dequeues the next call that is nested in `level` handlers and has capacity, and gives it a
-    /// slot. Returns its local id, its id on the wire, and its request. The queues of a level are
-    /// served round-robin, and so are the callers of a queue.
+    /// Dequeues the next call that is nested in `level` handlers and has capacity. The queues of
+    /// a level are served round-robin, and so are the callers of a queue.
     pub(crate) fn next(
         &mut self,
         level: usize,
@@ -257,15 +263,16 @@ impl Room {
         limits: CallLimits,
         calls: &mut Calls,
         streams: &mut Streams,
-    ) -> Option<(CallId, u32, Box<WaitingCall>)> {
-        for _ in 0..QUEUES_OF_LEVEL {
+    ) -> Option<Dequeued> {
+        let mut queues_left = QUEUES_OF_LEVEL;
+        while queues_left > 0 {
+            queues_left -= 1;
             let nth = usize::from(self.turns[level]) % QUEUES_OF_LEVEL;
             self.turns[level] = u8::try_from(nth + 1).expect("there are few");
             let queue = self.queues.get_mut(level * QUEUES_OF_LEVEL + nth)?;
             let stalled_since = queue.stalled_since.take();
             queue.lack = None;
             let Some((waiter, _)) = queue.waiters.next(|call| calls.is_waiting(call)) else {
-                queue.overload = Overload::default();
                 continue;
             };
             let class = calls.get(waiter.call)?.class;
@@ -274,51 +281,63 @@ impl Room {
                 (!streams.reserve(StreamRef::Call(waiter.call))).then_some(Lack::OwnReserve)
             });
             if let Some(lack) = queue.lack {
+                queue.last_lack = Some(lack);
                 let may_stall = calls.shares.may_stall(limits, class, lack);
                 queue.stalled_since = may_stall.then(|| stalled_since.unwrap_or(now));
                 continue;
             }
             queue.waiters.begin(waiter);
-            queue.overload.handle_begun();
-            let (number, waited) = calls.begin(now, waiter.call, limits)?;
-            self.leave(&waited);
-            return Some((waiter.call, number, waited));
+            // A call that waits alone delays no other, and there is nothing to learn from it.
+            let verdict = match self.count {
+                1 => Verdict::Begin,
+                _ => {
+                    self.overload.judge(now, waiter.call, calls.get(waiter.call)?.waiting()?, class)
+                }
+            };
+            match verdict {
+                Verdict::Begin => {
+                    let (number, waited) = calls.begin(waiter.call, limits)?;
+                    self.leave(&waited);
+                    return Some(Dequeued::Begun(waiter.call, number, waited));
+                }
+                Verdict::Refuse => {
+                    let lack = queue.last_lack.unwrap_or(Lack::Slot);
+                    return Some(Dequeued::TooLate(waiter.call, lack));
+                }
+                Verdict::PassOver => queues_left = QUEUES_OF_LEVEL,
+            }
         }
         None
     }
 
     /// Returns the earliest time at which a waiting call may have to be refused, because the
-    /// capacity that it needs may never be freed, or its queue is overloaded (§5.12.2, §5.12.12).
+    /// capacity that it needs may never be freed, or to return to its queue (§5.12.2, §5.12.12).
     pub(crate) fn next_at(&self) -> Option<Instant> {
-        let timers = |queue: &Queue| [queue.ends_at(self.stall_max), queue.overload.next_at()];
-        self.queues.iter().flat_map(timers).flatten().min()
+        let stalls = self.queues.iter().filter_map(|queue| queue.ends_at(self.stall_max));
+        stalls.chain(self.overload.next_at()).min()
     }
 
-    /// Records that `call` has missed its deadline. If it waited for over a tenth of its timeout,
-    /// the miss counts towards load shedding in its queue.
-    pub(crate) fn handle_miss(&mut self, now: Instant, call: CallId, calls: &mut Calls) {
-        let Some(open) = calls.get(call) else { return };
-        let (Some(timeout), Some(Queue { waiters, overload, .. })) =
-            (open.timeout_if_late(now), self.queues.get_mut(index_of(open.class)))
-        else {
-            return;
-        };
-        if overload.handle_miss(timeout, calls.begun_count()) {
-            for Waiter { call, since, .. } in waiters.iter() {
-                if let Some(timeout) = calls.waiting_mut(call).and_then(|it| it.timeout()) {
-                    overload.watch(now, call, since, timeout);
-                }
-            }
+    /// Records how `call` is ending, if it is still in `calls`, to learn how much time calls need.
+    #[inline(always)]
+    pub(crate) fn handle_outcome(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        outcome: Outcome,
+        calls: &Calls,
+    ) {
+        if (self.has_calls() || self.overload.has_begun_calls())
+            && let Some(open) = calls.get(call)
+        {
+            self.overload.handle_outcome(now, call, open.waiting(), outcome);
         }
     }
 
-    /// Returns a waiting call that load shedding refuses now, and the resource that blocks it. The
-    /// caller must end the call.
-    pub(crate) fn pop_refused(&mut self, now: Instant, calls: &Calls) -> Option<(CallId, Lack)> {
-        self.queues.iter_mut().find_map(|queue| {
-            let mut due = core::iter::from_fn(|| queue.overload.pop_due(now));
-            Some((due.find(|&call| calls.is_waiting(call))?, queue.lack.unwrap_or(Lack::Slot)))
-        })
+    /// Puts the calls that were passed over back into their queues, if that is due by `until`.
+    pub(crate) fn requeue(&mut self, until: Instant, calls: &Calls) {
+        while let Some(call) = self.overload.pop_passed_over(until) {
+            self.enqueue(call, calls);
+        }
     }
 
     /// Dequeues a call that has waited `stall_max` for capacity that may never be freed, and
@@ -335,6 +354,7 @@ impl Room {
     /// Dequeues any waiting call, so that a closing connection can fail or move it. Skips streaming
     /// calls if `keeps_streams`.
     pub(crate) fn pop(&mut self, calls: &Calls, keeps_streams: bool) -> Option<CallId> {
+        self.requeue(Instant::FAR_FUTURE, calls);
         // Streaming calls have the queues with odd indexes.
         self.queues.iter_mut().step_by(1 + usize::from(keeps_streams)).find_map(|queue| {
             queue.waiters.next(|call| calls.is_waiting(call))?;

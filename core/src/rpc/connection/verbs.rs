@@ -12,6 +12,8 @@ use crate::rpc::flow::answers::Answers;
 use crate::rpc::flow::budget::Budget;
 use crate::rpc::flow::charges::{Charges, charge_of_request};
 use crate::rpc::flow::shares::Class;
+use crate::rpc::send::flows::Owner;
+use crate::rpc::send::overload::Outcome;
 use crate::rpc::stream::{Held, HeldKind, Streams, reserve_of};
 use crate::rpc::types::body::Body;
 use crate::rpc::types::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, GOSSIP_OUT_LEN_MAX};
@@ -245,7 +247,11 @@ impl Connection {
     ///
     /// No waiting call takes its place before the next transmit or input. So a user who cancels a
     /// batch of calls starts none of them.
-    pub fn cancel(&mut self, _now: Now, call: CallId) -> bool {
+    pub fn cancel(&mut self, now: Now, call: CallId) -> bool {
+        if self.peer().is_some() {
+            self.room.handle_outcome(now.mono, call, Outcome::Cancelled, &self.calls);
+        }
+        self.flows.handle_given_up(now.mono, Owner::Call(call));
         let Some(open) = self.calls.end(call) else {
             let unsent = self.unsent.calls.remove(&call);
             return unsent.map(|it| it.request.discard(&mut self.outbox.trash)).is_some();

@@ -4,16 +4,12 @@
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::num::NonZeroU32;
-use core::time::Duration;
 
-use super::overload::Overload;
 use super::waiting_call::WaitingCall;
 use crate::rpc::flow::shares::{CallLimits, Class, Shares};
 use crate::rpc::types::config::SLOTS_MAX;
 use crate::rpc::types::ids::CallId;
 use crate::slots::Slots;
-use crate::time::Instant;
 
 const SLOT_BITS: u32 = SLOTS_MAX.trailing_zeros();
 const GENERATIONS: u32 = 1 << (u32::BITS - SLOT_BITS);
@@ -36,9 +32,8 @@ pub(crate) enum Progress {
     /// The request waits for the peer's hello, or for capacity.
     Waiting(Box<WaitingCall>),
     /// The call has a slot, and `number` is its id on the wire. `position` is the request's offset
-    /// in the outgoing byte stream; `None` while it is still queued. `late_timeout_ms` is the
-    /// call's timeout, if it spent over a tenth of that waiting for capacity.
-    Begun { number: u32, position: Option<u64>, late_timeout_ms: Option<NonZeroU32> },
+    /// in the outgoing byte stream; `None` while it is still queued.
+    Begun { number: u32, position: Option<u64> },
 }
 
 #[derive(Debug)]
@@ -100,7 +95,7 @@ impl Calls {
             return None;
         }
         let number = self.take_slot(limits, class)?;
-        let progress = Progress::Begun { number, position, late_timeout_ms: None };
+        let progress = Progress::Begun { number, position };
         let call = self.open(Open { has_deadline, class, progress });
         self.wire[slot_of(number)].call = Some(call.slot);
         Some((call, number))
@@ -110,7 +105,6 @@ impl Calls {
     /// request. Check [`Shares::lack`] first.
     pub(crate) fn begin(
         &mut self,
-        now: Instant,
         call: CallId,
         limits: CallLimits,
     ) -> Option<(u32, Box<WaitingCall>)> {
@@ -118,9 +112,7 @@ impl Calls {
         let number = self.take_slot(limits, class)?;
         self.wire[slot_of(number)].call = Some(call.slot);
         let open = self.get_mut(call)?;
-        let in_ms = |it: Duration| u32::try_from(it.as_millis() + 1).ok().and_then(NonZeroU32::new);
-        let late_timeout_ms = open.timeout_if_late(now).and_then(in_ms);
-        let begun = Progress::Begun { number, position: None, late_timeout_ms };
+        let begun = Progress::Begun { number, position: None };
         match core::mem::replace(&mut open.progress, begun) {
             Progress::Waiting(waiting) => Some((number, waiting)),
             Progress::Begun { .. } => None,
@@ -233,17 +225,9 @@ impl Open {
         if let Progress::Begun { number, .. } = self.progress { Some(number) } else { None }
     }
 
-    /// Returns the call's timeout if it has spent over a tenth of that waiting for capacity. A
-    /// missed deadline then counts as a sign of overload (§5.12.12).
-    pub(crate) fn timeout_if_late(&self, now: Instant) -> Option<Duration> {
-        match &self.progress {
-            Progress::Waiting(waiting) => {
-                waiting.timeout().filter(|&it| Overload::is_long_wait(now.since(waiting.since), it))
-            }
-            Progress::Begun { late_timeout_ms, .. } => {
-                late_timeout_ms.map(|ms| Duration::from_millis(ms.get().into()))
-            }
-        }
+    /// Returns the stored request, if the call still waits for capacity.
+    pub(crate) fn waiting(&self) -> Option<&WaitingCall> {
+        if let Progress::Waiting(waiting) = &self.progress { Some(waiting) } else { None }
     }
 
     /// Returns the request's offset in the outgoing byte stream, or `None` if it has not reached

@@ -14,6 +14,7 @@
 //! A fragmented message occupies one of a few lanes until it is complete. Without that limit, many
 //! half-received messages would fill the peer's memory.
 
+mod late;
 mod message;
 mod outgoing;
 
@@ -31,6 +32,7 @@ use crate::rpc::wire::message::Message;
 use crate::rpc::wire::outbox::Outbox;
 use crate::slots::Slots;
 use crate::time::Instant;
+use late::LateFlows;
 pub(crate) use message::Owner;
 use message::{Lens, Queue, hash};
 pub(crate) use outgoing::Outgoing;
@@ -52,6 +54,11 @@ struct Flow {
     under_way: Option<(u8, usize)>,
     /// Whether the first message is a response that waits for credit.
     is_parked: bool,
+    /// The time at which the flow was created, if it began with a request or a response. It is
+    /// cleared when that message is sent.
+    since: Option<Instant>,
+    /// Whether the flow has been put behind all others for being late.
+    has_gone_last: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +88,7 @@ pub(crate) struct Flows {
     laneless: VecDeque<Key>,
     /// Flows (send queues) whose first message is a response that waits for the peer's credit.
     parked: VecDeque<Key>,
+    late: LateFlows,
     /// A bit mask of the lanes (slots for messages sent in fragments) in use. `aborts` marks the
     /// lanes whose message has to be aborted.
     lanes: u8,
@@ -144,7 +152,10 @@ impl Flows {
     /// send.
     #[inline]
     pub(crate) fn is_ready(&self) -> bool {
-        !self.ring.is_empty() || self.aborts != 0 || self.has_lane_for_waiting()
+        !self.ring.is_empty()
+            || self.aborts != 0
+            || self.has_lane_for_waiting()
+            || !self.late.flows.is_empty()
     }
 
     /// Returns whether `owner` has any queued messages.
@@ -173,7 +184,7 @@ impl Flows {
 
     /// Appends `message` to the send queue of `owner`, creating the queue if needed. `position` is
     /// the outbox's current offset.
-    fn push(&mut self, owner: Owner, message: Message, position: u64) {
+    fn push(&mut self, now: Instant, owner: Owner, message: Message, position: u64) {
         if !self.is_ready() {
             self.turned_at = position;
         }
@@ -184,9 +195,11 @@ impl Flows {
             return;
         }
         self.serial = self.serial.wrapping_add(1);
+        let since = matches!(message.header.kind, Kind::Request | Kind::Response).then_some(now);
         let (serial, queue) = (self.serial, Queue::new(message));
-        let at =
-            self.flows.insert(Flow { owner, serial, queue, under_way: None, is_parked: false });
+        let (under_way, is_parked, has_gone_last) = Default::default();
+        let flow = Flow { owner, serial, queue, under_way, is_parked, since, has_gone_last };
+        let at = self.flows.insert(flow);
         self.ring.push_back(Key { at, serial });
         self.inbound_count += u32::from(matches!(owner, Owner::Inbound(_)));
         let flows = &self.flows;
@@ -230,8 +243,14 @@ impl Flows {
         len_max: usize,
     ) -> Option<FlowStep> {
         self.send_aborts(outbox);
+        if self.late.is_refuted(now, |key| key.flow(&self.flows).is_some()) {
+            self.late.reset().rev().for_each(|key| self.ring.push_front(key));
+        }
         while let Some(key) = self.next() {
             if key.flow(&self.flows).is_none() {
+                continue;
+            }
+            if self.put_last_if_late(now, key) {
                 continue;
             }
             let turn_len = if self.ring.is_empty() {
@@ -250,6 +269,26 @@ impl Flows {
             return Some(turn);
         }
         None
+    }
+
+    /// Puts the send queue `key` behind all others if its request or response has not begun and
+    /// would arrive too late. Returns whether it did.
+    fn put_last_if_late(&mut self, now: Instant, key: Key) -> bool {
+        let flow = self.flow(key.at);
+        let since = flow.since.filter(|_| flow.under_way.is_none() && !flow.has_gone_last);
+        let Some(since) = since.filter(|&it| self.late.is_late(now.since(it))) else {
+            return false;
+        };
+        self.flow_mut(key.at).has_gone_last = true;
+        self.late.flows.push_back((key, since));
+        true
+    }
+
+    /// Records that the call `owner` is given up, in case its request or response is still queued.
+    pub(crate) fn handle_given_up(&mut self, now: Instant, owner: Owner) {
+        if let Some(since) = self.find(owner).and_then(|at| self.flow(at).since) {
+            self.late.handle_given_up(now.since(since));
+        }
     }
 
     /// Returns whether the first message of the send queue `key` has more than
@@ -347,6 +386,7 @@ impl Flows {
             self.lens.sub(message, message.len());
             outbox.whole(now, message);
             flow.queue.pop_front();
+            flow.since = None;
         }
     }
 
@@ -365,7 +405,7 @@ impl Flows {
         self.lens.sub(message, piece);
         flow.under_way = Some((lane, rest - piece));
         if piece == rest {
-            flow.under_way = None;
+            (flow.under_way, flow.since) = (None, None);
             flow.queue.pop_front();
             self.lanes &= !(1 << lane);
         }
@@ -435,7 +475,7 @@ impl Flows {
         if let Some(at) = self.laneless.iter().position(|&key| self.fits_lane(key)) {
             return self.laneless.remove(at);
         }
-        self.ring.pop_front()
+        self.ring.pop_front().or_else(|| Some(self.late.flows.pop_front()?.0))
     }
 
     fn find(&self, owner: Owner) -> Option<u32> {
@@ -463,6 +503,9 @@ impl Flows {
             self.lens.parked -= if flow.is_parked && nth == 0 { left } else { 0 };
             message.content.discard(trash);
         }
+        if self.index.is_empty() {
+            self.late = LateFlows::default();
+        }
         self.sweep();
     }
 
@@ -471,7 +514,8 @@ impl Flows {
     /// could fill memory with keys.
     fn sweep(&mut self) {
         let live = self.flows.count() as usize;
-        let keys = self.ring.len() + self.laneless.len() + self.parked.len();
+        let keys =
+            self.ring.len() + self.laneless.len() + self.parked.len() + self.late.flows.len();
         if keys <= 2 * live + 64 {
             return;
         }
@@ -479,6 +523,7 @@ impl Flows {
         self.ring.retain(is_live);
         self.laneless.retain(is_live);
         self.parked.retain(is_live);
+        self.late.flows.retain(|(key, _)| is_live(key));
     }
 }
 

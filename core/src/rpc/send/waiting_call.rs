@@ -36,8 +36,8 @@ pub(crate) enum Dials {
 /// A request or one-way message that owns all its data, so that it can be sent later.
 #[derive(Debug)]
 pub(crate) struct WaitingCall {
-    service: String,
-    method: String,
+    pub(super) service: String,
+    pub(super) method: String,
     fingerprint: Fingerprint,
     pub(crate) headers: Headers,
     body: Bytes,

@@ -1,133 +1,174 @@
 //! §5.12.12, and what else keeps the queues of calls from doing harm.
 
-use alloc::collections::VecDeque;
+mod load;
 
+use self::load::{Arrivals, Load, TIMEOUT};
 use super::*;
+use crate::rng::Rng;
 
-const TIMEOUT: Duration = Duration::from_secs(5);
-const STEP: Duration = Duration::from_millis(10);
+const SECOND: Duration = Duration::from_secs(1);
 
-/// Slots outside handlers, with the limit that [`Load::new`] sets.
-const SLOTS: u32 = 48;
-
-/// A caller, and a peer whose handlers all take the same time.
-struct Load {
-    pair: Pair,
-    takes: Duration,
-    running: VecDeque<(Instant, InboundId)>,
-    answered: u32,
-    failed: Vec<Status>,
+/// A batch of calls of one second with the default limits, 2,000 at a time.
+fn batch() -> Load {
+    Load { arrivals: Arrivals::Closed(2_000), in_flight_max: 16_384, ..Load::default() }
 }
 
-impl Load {
-    fn new(takes_ms: u32) -> Self {
-        let config = Config { in_flight_max: 64, ..Config::default() };
-        let pair = Pair::connected_with(config, Config::default());
-        Self {
-            pair,
-            takes: MS * takes_ms,
-            running: VecDeque::new(),
-            answered: 0,
-            failed: Vec::new(),
-        }
-    }
+/// 130 % of what a line of 1 MB/s carries, in requests and answers of these sizes.
+fn thin_line(request_len: usize, answer_len: usize) -> Load {
+    let (arrivals, takes, bandwidth) = (Arrivals::Open(13), MS * 10, Some(1_000_000));
+    Load { arrivals, takes, bandwidth, request_len, answer_len, ..batch() }
+}
 
-    fn call(&mut self, timeout: Duration, body: &[u8]) {
-        self.pair.a.request(self.pair.now, within(timeout, body)).expect("taken");
-    }
+#[test]
+#[ignore = "slow"]
+fn s5_12_12_a_pause_fails_only_the_calls_of_a_batch_that_it_has_delayed() {
+    let pause = SECOND * 10..SECOND * 13;
+    let run = Load { pause: pause.clone(), ..batch() }.run(0, 40);
+    assert!(run.failed().count() > 0 && run.successes_a_second(20..40) >= 760);
+    assert_eq!(run.failed().find(|call| call.made_at > pause.end), None);
+}
 
-    /// Lets one step pass. A request with a body is never answered.
-    fn step(&mut self) {
-        let pair = &mut self.pair;
-        pair.now = later(pair.now, STEP);
-        while let Some(&(_, id)) = self.running.front().filter(|(at, _)| *at <= pair.now.mono) {
-            self.running.pop_front();
-            // Its caller may have given up.
-            _ = pair.b.respond(pair.now, id, Ok(Body::EMPTY));
-        }
-        pair.pass(Duration::ZERO);
-        pair.pump();
-        for event in events(&mut pair.b) {
-            if let Event::Request { id, body, .. } = event
-                && body.is_empty()
-            {
-                self.running.push_back((pair.now.mono + self.takes, id));
-            }
-        }
-        for (_, result) in responses(events(&mut pair.a)) {
-            self.answered += u32::from(result.is_ok());
-            self.failed.extend(result.err());
-        }
+#[test]
+#[ignore = "slow"]
+fn s5_12_12_items_that_hang_fail_no_other_item_of_their_batch() {
+    for at_a_time in [2_000, 2_600] {
+        let arrivals = Arrivals::Closed(at_a_time);
+        let run = Load { arrivals, hanging_per_mille: 40, ..batch() }.run(0, 30);
+        assert!(run.failed().count() > 500);
+        assert_eq!(run.failed().find(|call| !call.hangs), None, "{at_a_time} at a time");
     }
+}
 
-    /// Offers so many per cent of the capacity for `seconds`. Returns the successes in per cent of
-    /// it.
-    fn offer(&mut self, per_cent: u32, seconds: u32) -> u32 {
-        let (before, mut made) = (self.answered, 0);
-        let takes_ms = u32::try_from(self.takes.as_millis()).expect("short");
-        let capacity = |steps: u32| SLOTS * steps * 10 / takes_ms;
-        for step in 1..=100 * seconds {
-            while made < capacity(step) * per_cent / 100 {
-                self.call(TIMEOUT, b"");
-                made += 1;
-            }
-            self.step();
-        }
-        100 * (self.answered - before) / capacity(100 * seconds)
-    }
-
-    fn finish(&mut self) {
-        while self.pair.a.calls_open() > 0 {
-            self.step();
-        }
+/// The first case has a queue of old calls before any is answered. In the second, a batch that has
+/// fitted no longer does.
+#[test]
+fn s5_12_12_successes_return_after_handlers_have_hung_or_become_slower() {
+    let hanging =
+        Load { arrivals: Arrivals::Open(62), hanging_per_mille: 1_000, ..Load::default() };
+    let batch = Load { arrivals: Arrivals::Closed(150), ..Load::default() };
+    for (load, takes) in [(hanging, SECOND), (batch, SECOND * 3)] {
+        let mut run = load.run(0, 8);
+        run.load = Load { takes, hanging_per_mille: 0, ..load };
+        run.go_on(42);
+        let (successes, most) = (run.successes(20..50), run.load.capacity(3_000));
+        assert!(successes * 10 >= most * 9, "{successes} of {most} with {takes:?}");
     }
 }
 
 #[test]
 #[ignore = "slow"]
+fn s5_12_12_a_timeout_around_the_call_is_learned() {
+    for outer in [2, 3, 5] {
+        let (timeout, outer_timeout) = (Some(SECOND * 10), Some(SECOND * outer));
+        let load = Load { arrivals: Arrivals::Open(1_000), timeout, outer_timeout, ..batch() };
+        let successes = load.run(0, 40).successes_a_second(20..40);
+        assert!(successes >= 768 * 9 / 10, "{successes} a second with {outer} s");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn s5_12_12_an_overloaded_line_carries_messages_that_arrive_in_time() {
+    for (request_len, answer_len) in [(100_000, 0), (0, 100_000)] {
+        let successes = thin_line(request_len, answer_len).run(0, 50).successes_a_second(30..50);
+        assert!(successes >= 9, "{successes} a second with {request_len} and {answer_len} bytes");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn s5_12_12_a_service_that_hangs_has_no_call_of_another_refused() {
+    let load = Load { arrivals: Arrivals::Open(400), hanging_per_mille: 750, takes: MS, ..batch() };
+    let run = Load { hangs_in_other_service: true, ..load }.run(0, 30);
+    assert!(run.failed().count() > 5_000);
+    assert_eq!(run.failed().find(|call| !call.hangs), None);
+}
+
+#[test]
+#[ignore = "slow"]
 fn s5_12_12_successes_stay_near_capacity_under_overload() {
-    for takes_ms in [200, 1_000, 3_000, 4_000] {
+    for takes in [200, 1_000, 3_000, 4_000].map(|it| MS * it) {
         for per_cent in [130, 1_000] {
-            let mut load = Load::new(takes_ms);
-            load.offer(per_cent, 24);
-            load.failed.clear();
-            let successes = load.offer(per_cent, 24);
-            assert!(successes >= 95, "{successes} % with {takes_ms} ms at {per_cent} %");
-            let is_refused = |it: &&Status| it.code == Code::Overloaded && it.never_sent();
-            let refused = load.failed.iter().find(is_refused).expect("the excess is refused");
-            assert!(refused.message.contains("`in_flight_max`"), "{refused}");
+            let load = Load { takes, ..Load::default() };
+            let arrivals = Arrivals::Open(load.capacity(per_cent));
+            let run = Load { arrivals, ..load.clone() }.run(0, 48);
+            let (successes, most) = (run.successes(24..48), load.capacity(2_400));
+            assert!(successes * 100 >= most * 95, "{successes} of {most}, {takes:?}, {per_cent} %");
+            let refusal = run.refusal.expect("the excess is refused");
+            assert!(refusal.never_sent() && refusal.message.contains("`in_flight_max`"));
+        }
+    }
+}
+
+/// The seed draws an open or a closed loop, the kind of timeout, a pause, items that hang, and
+/// slots or a thin line as the bottleneck. Long after the pause, an overload must leave 80 % of the
+/// capacity, and a load that fits must fail no healthy call.
+#[test]
+#[ignore = "slow"]
+fn s5_12_12_any_load_gets_the_capacity_and_a_load_that_fits_loses_nothing() {
+    for seed in 0..60 {
+        let mut rng = Rng::new(seed);
+        let seconds = [3, 5, 8][rng.index(3)];
+        let limit = SECOND * seconds;
+        let is_line = rng.below(4) == 0;
+        let mut load = match is_line {
+            true if rng.below(2) == 0 => thin_line(30_000 << rng.below(3), 0),
+            true => thin_line(0, 30_000 << rng.below(3)),
+            false => Load { takes: limit / (4 << rng.below(3)), ..Load::default() },
+        };
+        (load.timeout, load.outer_timeout) = match rng.below(4) {
+            0 => (None, Some(limit)),
+            1 => (Some(SECOND * 10), Some(limit)),
+            _ => (Some(limit), None),
+        };
+        load.spread_per_cent = [0, 10, 50][rng.index(3)];
+        load.hanging_per_mille = [0, 0, 10, 40][rng.index(4)];
+        let pause_at = MS * (2_000 + rng.below(15_000));
+        load.pause = pause_at..pause_at + MS * [0, 1_000, 3_000][rng.index(3)];
+        let (capacity, fits) = (load.capacity(100), rng.below(2) == 0);
+        // By Little's law, a closed loop's calls take this many per cent of their time limit.
+        let closed = |per_cent: u32| Arrivals::Closed(load.capacity(per_cent * seconds));
+        load.arrivals = match (fits, rng.below(2)) {
+            (true, 0) => Arrivals::Open(capacity / 2),
+            (true, _) => closed(50),
+            (false, 0) => Arrivals::Open(load.capacity([130, 300][rng.index(2)])),
+            (false, _) => closed(150),
+        };
+        let run = load.run(seed, 80);
+        if fits {
+            let late = run.failed().find(|call| !call.hangs && call.made_at > SECOND * 30);
+            assert_eq!(late, None, "seed {seed}: {load:?}");
+        } else {
+            let (successes, most) = (run.successes(40..80), load.healthy_capacity(limit, 40));
+            assert!(successes * 10 >= most * 8, "seed {seed}: {successes} of {most}, {load:?}");
         }
     }
 }
 
 #[test]
 fn s5_12_12_a_burst_that_fits_is_untouched_also_after_an_overload() {
-    let mut load = Load::new(400);
-    load.offer(300, 10);
-    load.finish();
-    (load.answered, load.failed) = (0, Vec::new());
-    (0..11 * SLOTS).for_each(|_| load.call(TIMEOUT, b""));
-    (0..SLOTS).for_each(|_| load.call(MS * 1_000, b""));
-    load.finish();
-    assert_eq!(load.answered, 11 * SLOTS, "misses of short calls say nothing of longer ones");
+    let load = Load { takes: MS * 400, ..Load::default() };
+    let mut run = Load { arrivals: Arrivals::Open(load.capacity(300)), ..load }.run(0, 10);
+    run.finish();
+    run.calls.clear();
+    (0..11 * 48).for_each(|_| run.call(Some(TIMEOUT)));
+    (0..48).for_each(|_| run.call(Some(SECOND)));
+    run.finish();
+    assert_eq!(run.failed().count(), 48, "misses of short calls say nothing of longer ones");
 }
 
+/// The first calls are cancelled after a second, which looks like a timeout. The later ones are
+/// not.
 #[test]
-fn s5_12_12_a_handler_that_hangs_now_and_then_causes_no_refusal() {
-    let mut load = Load::new(400);
-    for step in 0..3_000 {
-        if step % 300 == 0 {
-            load.call(TIMEOUT, b"hang");
-        }
-        // Each call waits for about a second.
-        while load.pair.a.calls_open() < 4 * SLOTS {
-            load.call(TIMEOUT, b"");
-        }
-        load.step();
-    }
-    load.finish();
-    let codes: Vec<_> = load.failed.iter().map(|status| status.code).collect();
-    assert_eq!(codes, [Code::DeadlineExceeded; 10]);
+fn s5_12_12_a_call_that_is_passed_over_and_not_cancelled_succeeds() {
+    let load = Load { takes: MS * 400, timeout: None, ..Load::default() };
+    let arrivals = Arrivals::Open(load.capacity(200));
+    let mut run = Load { arrivals, outer_timeout: Some(SECOND), ..load }.run(0, 6);
+    assert!(run.successes(4..6) > 200);
+    run.load.outer_timeout = None;
+    run.go_on(2);
+    run.finish();
+    assert_eq!(run.failed().find(|call| call.made_at > SECOND * 6), None);
 }
 
 #[test]

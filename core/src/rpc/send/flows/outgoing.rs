@@ -116,7 +116,7 @@ impl Flows {
             outbox.whole(now, &mut message);
             return Some(position);
         }
-        self.push(owner, message, position);
+        self.push(now, owner, message, position);
         None
     }
 }

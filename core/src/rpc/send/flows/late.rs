@@ -1,0 +1,51 @@
+//! [`LateFlows`]: the large requests and answers that would arrive too late, and go last
+//! (`docs/protocol.md` §5.12.12).
+//!
+//! If they come faster than the socket takes them, each waits until its call is given up. A message
+//! does not know when that will be, so the wait of the last one that was given up is the estimate.
+
+use alloc::collections::VecDeque;
+use core::time::Duration;
+
+use super::Key;
+use crate::rpc::send::overload::clearly_after;
+use crate::time::Instant;
+
+/// The flows (send queues of calls) that wait behind all others, because their call is about to be
+/// given up.
+#[derive(Debug, Default)]
+pub(super) struct LateFlows {
+    /// The time that the last message whose call was given up had been queued for.
+    given_up_after: Option<Duration>,
+    /// The flows, oldest first, each with the time at which it was queued.
+    pub(super) flows: VecDeque<(Key, Instant)>,
+}
+
+impl LateFlows {
+    /// Records that a call was given up after its message had `waited` for the socket.
+    pub(super) fn handle_given_up(&mut self, waited: Duration) {
+        self.given_up_after = Some(waited);
+    }
+
+    /// Returns whether a message that has `waited` would arrive too late. A third of the time is
+    /// allowed for the buffers, the network and the handler.
+    pub(super) fn is_late(&self, waited: Duration) -> bool {
+        self.given_up_after
+            .is_some_and(|limit| (limit / 3 * 2..clearly_after(limit)).contains(&waited))
+    }
+
+    /// Returns whether the oldest flow has waited longer than the estimate, which is then wrong.
+    /// Drops the flows before it for which `is_live` is false.
+    pub(super) fn is_refuted(&mut self, now: Instant, is_live: impl Fn(Key) -> bool) -> bool {
+        while self.flows.front().is_some_and(|&(key, _)| !is_live(key)) {
+            self.flows.pop_front();
+        }
+        let Some(&(_, since)) = self.flows.front() else { return false };
+        self.given_up_after.is_some_and(|limit| now.since(since) >= clearly_after(limit))
+    }
+
+    /// Forgets the estimate, and returns all flows, oldest first.
+    pub(super) fn reset(&mut self) -> impl DoubleEndedIterator<Item = Key> + use<> {
+        core::mem::take(self).flows.into_iter().map(|(key, _)| key)
+    }
+}
