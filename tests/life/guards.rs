@@ -78,9 +78,9 @@ fn a_work_guard_holds_the_leave_and_one_that_awaits_the_drain_acts_last() {
             nodes[1].spawn(async move {
                 guard.leaving().await;
                 if is_last {
-                    guard.drained().await
+                    guard.drained().await;
                 } else {
-                    node.sleep(secs(8)).await
+                    node.sleep(secs(8)).await;
                 }
                 PeerClient(node.client(1)).ping().await.expect("the node still calls");
                 lock(&order).push(name);

@@ -70,11 +70,8 @@ async fn run(shared: Arc<Shared>, guards_until: Instant, until: Instant) {
     let is_overdue = !life.is_announced();
     shared.announce_leave();
     if is_overdue {
-        warn_of_guards(
-            shared,
-            &[GuardKind::Leave],
-            "the leave goes on although guards are still held",
-        );
+        let warning = "the leave goes on although guards are still held";
+        warn_of_guards(shared, &[GuardKind::Leave], warning);
     }
     let follow = async {
         life.wait(runtime, until, |_| life.is_acknowledged()).await;

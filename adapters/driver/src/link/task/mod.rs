@@ -72,6 +72,8 @@ pub(crate) struct LinkTask {
     is_refused: bool,
     /// Whether the socket failed after the hello, while neither side was going away.
     is_broken: bool,
+    /// Whether the link had unfinished work at its last poll during a leave.
+    was_busy: bool,
     /// Whether the sending half of the socket is closed.
     is_half_closed: bool,
     has_finished: bool,
@@ -138,6 +140,7 @@ impl LinkTask {
             dial_error: None,
             is_refused: false,
             is_broken: false,
+            was_busy: true,
             is_half_closed: false,
             has_finished: false,
             _alive: Alive::new(&node.life),
@@ -387,6 +390,16 @@ impl LinkTask {
         }
     }
 
+    /// Wakes the leave, unless this poll has changed nothing. A flush can end the work of the link
+    /// without counting as progress.
+    #[cold]
+    fn notify_leave(&mut self, has_changed: bool) {
+        let is_busy = self.link.is_busy(false);
+        if std::mem::replace(&mut self.was_busy, is_busy) != is_busy || has_changed {
+            self.node.life.notice_drain();
+        }
+    }
+
     /// Polls the one timer that serves the state machine's deadlines, the dial backoff and the idle
     /// timeout. If the timer has fired, handles what is due and returns `true`.
     fn tick(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
@@ -495,6 +508,7 @@ impl Future for LinkTask {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
+        let mut has_changed = this.link.bell.is_ringing();
         this.link.bell.begin(cx.waker());
         if this.turn == FlushTurn::Asked {
             this.turn = FlushTurn::Done;
@@ -524,9 +538,12 @@ impl Future for LinkTask {
             let is_over = !has_progressed || !this.wakers.is_empty();
             if is_over && !this.tick(cx, now) {
                 this.come_round(cx);
-                this.node.life.notice_drain();
+                if this.node.life.is_announced() {
+                    this.notify_leave(has_changed || has_progressed);
+                }
                 return Poll::Pending;
             }
+            has_changed = true;
             // Read the clock again only after handlers, which can be slow. A write is fast.
             if has_handled {
                 now = this.node.runtime.now();
