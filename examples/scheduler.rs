@@ -82,7 +82,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         start(&node, move |job, runs| println!("leader {id}: run {runs} of {job}")).await?;
         nodes.push(node);
     }
-    nodes[0].sleep(Duration::from_secs(8)).await; // new voters wait for 4 s
+    nodes[0].sleep(Duration::from_secs(8)).await; // new voters wait for 4.8 s
     println!("node 2 leaves"); // it ranks first for the name "scheduler"
     nodes[1].leave().await?;
     nodes[0].sleep(Duration::from_secs(3)).await;

@@ -8,9 +8,16 @@ use chinwag::cluster::NodeRuntime;
 use chinwag::{Node, Status, View, message, service};
 use chinwag_leases::{Lease, Leases, NotHolder, Slots};
 
-type Shard = BTreeMap<String, u64>;
+/// The counters of one slot.
+#[message]
+struct Shard {
+    /// The token of the lease under which the counters began at zero.
+    since: u64,
+    counts: BTreeMap<String, u64>,
+}
 
-#[message(name = "add", reply = u64)]
+/// Returns the new count and the shard's `since`, by which a caller notices a loss.
+#[message(name = "add", reply = (u64, u64))]
 struct Add {
     key: String,
 }
@@ -22,26 +29,33 @@ struct Counters {
 
 #[service(name = "counters")]
 impl Counters {
-    async fn add(&self, add: View<Add>) -> Result<u64, Status> {
+    async fn add(&self, add: View<Add>) -> Result<(u64, u64), Status> {
         let mut shards = self.shards.lock().expect("no panic");
         let slot = self.slots.check(add.key.as_str())?.slot;
         let shard = shards.get_mut(&slot).ok_or_else(NotHolder::default)?;
-        Ok(*shard.entry(add.key.to_string()).and_modify(|sum| *sum += 1).or_insert(1))
+        let count = shard.counts.entry(add.key.to_string()).or_default();
+        *count += 1;
+        Ok((*count, shard.since))
     }
 }
 
 /// Serves one slot until its lease is ending, and hands the slot's counters over.
 async fn keep(counters: Arc<Counters>, mut lease: Lease) -> Result<(), Status> {
-    let shard = lease.inherit::<Shard>()?.map(View::into_owned).transpose()?;
-    counters.shards.lock().expect("no panic").insert(lease.slot(), shard.unwrap_or_default());
+    let shard = match lease.inherit::<Shard>()? {
+        Some(inherited) => inherited.into_owned()?,
+        // The slot is new, or its state was lost. A program with a database would load it here.
+        None => Shard { since: lease.token(), counts: BTreeMap::new() },
+    };
+    counters.shards.lock().expect("no panic").insert(lease.slot(), shard);
     lease.ending().await;
     let shard = counters.shards.lock().expect("no panic").remove(&lease.slot());
-    lease.hand_over(&shard.unwrap_or_default()).await?;
+    if let Some(shard) = shard {
+        lease.hand_over(&shard).await?;
+    }
     Ok(())
 }
 
-pub(crate) async fn start(node: &Node) -> Result<Slots, Box<dyn Error>> {
-    let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
+pub(crate) fn start(node: &Node, leases: &Leases) -> Result<Slots, Box<dyn Error>> {
     let slots = leases.spread("counters", 64)?;
     let counters = Arc::new(Counters { slots: slots.clone(), shards: Mutex::default() });
     node.add_service(counters.clone())?;
@@ -54,6 +68,6 @@ pub(crate) async fn start(node: &Node) -> Result<Slots, Box<dyn Error>> {
 }
 
 /// Works on any node, also while the key moves.
-pub(crate) async fn add(slots: &Slots, key: &str) -> Result<u64, Status> {
-    Ok(CountersClient(slots.client(key)).add(&Add { key: key.into() }).await?.to_native())
+pub(crate) async fn add(slots: &Slots, key: &str) -> Result<(u64, u64), Status> {
+    Ok(CountersClient(slots.client(key)).add(&Add { key: key.into() }).await?.into_owned()?)
 }

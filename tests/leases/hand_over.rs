@@ -1,65 +1,13 @@
 //! The counters of `docs/sharding.md` lose nothing while nodes join and leave.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use chinwag::{Code, Node};
-use chinwag_leases::Slots;
-use chinwag_sim::{Handles, World, check, millis, secs};
+use chinwag_leases::{Leases, Slots};
+use chinwag_sim::{check, millis, secs};
 use chinwag_tests::seeds;
 use futures_util::future::join_all;
 
+use super::caller::{Caller, KEYS};
 use super::counters::{add, start};
-
-const KEYS: usize = 60;
-
-/// Adds to all counters, and checks every sum.
-struct Caller {
-    world: World,
-    slots: Handles<Slots>,
-    rounds: u64,
-}
-
-impl Caller {
-    async fn new(world: &World, count: usize) -> Self {
-        let (_, slots) = world.cluster_of(count, |node| async move { start(&node).await }).await;
-        let mut caller = Self { world: world.clone(), slots, rounds: 0 };
-        caller.round(0).await;
-        caller
-    }
-
-    async fn sums(&self, host: u32) -> Vec<u64> {
-        let slots = &self.slots.get(host).expect("it runs");
-        let call =
-            |key: usize| async move { add(slots, &key.to_string()).await.expect("answered") };
-        join_all((0..KEYS).map(call)).await
-    }
-
-    async fn round(&mut self, host: u32) {
-        self.rounds += 1;
-        assert_eq!(self.sums(host).await, [self.rounds; KEYS]);
-    }
-
-    /// Calls from `host` for `time`, often at first.
-    async fn run(&mut self, host: u32, time: Duration) {
-        let (until, mut pause) = (self.world.now() + time, millis(1));
-        while self.world.now() < until {
-            self.round(host).await;
-            self.world.run_for(pause).await;
-            pause = (pause * 3).min(millis(700));
-        }
-    }
-
-    /// Asserts that exactly these hosts hold slots.
-    fn assert_holders(&self, hosts: &[u32]) {
-        let held = |host| {
-            let node = self.world.node(host)?;
-            node.stats().extension("chinwag_leases_held").filter(|count| *count > 0)
-        };
-        let held: BTreeMap<_, _> = (0..8).filter_map(|host| Some((host, held(host)?))).collect();
-        assert_eq!((held.keys().copied().collect(), held.values().sum()), (hosts.to_vec(), 64));
-    }
-}
 
 #[test]
 fn the_guide_shows_the_tested_code() {
@@ -75,7 +23,7 @@ fn nothing_is_lost_at_a_join_or_a_leave() {
         world.spare_hosts(1);
         let mut caller = Caller::new(&world, 3).await;
         world.start(3).await;
-        caller.run(0, secs(3)).await;
+        caller.run(0, secs(6)).await;
         caller.assert_holders(&[0, 1, 2, 3]);
         for host in [1, 3] {
             world.now_goes_wrong().leave(host);
@@ -166,12 +114,16 @@ fn a_member_that_reaches_no_majority_gives_its_slots_away_with_their_state() {
 fn a_call_waits_out_a_killed_holder_and_fails_without_a_majority() {
     check(0..1, |world| async move {
         let caller = Caller::new(&world, 3).await;
-        let slots = caller.slots.get(0).expect("it runs");
+        let slots = caller.slots(0);
         let survives = |key: usize| slots.holder(slots.slot_of(key.to_string())) != Some(3.into());
-        let expected: Vec<_> = (0..KEYS).map(|key| 1 + u64::from(survives(key))).collect();
+        let expected: Vec<_> =
+            (0..KEYS).map(|key| (1 + u64::from(survives(key)), survives(key))).collect();
+        let (_, first) = add(&slots, "first").await.expect("answered");
         world.now_goes_wrong().kill(2);
         world.run_for(millis(10)).await;
-        assert_eq!(caller.sums(0).await, expected);
+        // A slot whose state was lost counts since a later token.
+        let is_kept = |(count, since)| (count, since < first + 2_000_000);
+        assert_eq!(caller.add_all(0).await.into_iter().map(is_kept).collect::<Vec<_>>(), expected);
 
         world.now_goes_wrong().kill(1);
         world.run_for(secs(4)).await;
@@ -194,12 +146,14 @@ async fn nothing_is_lost_at_a_leave_on_tokio_and_smol() {
             }
         };
         let node = node.expect("started");
-        let slots = start(&node).await.expect("added");
+        let leases = node.add_extension(Leases::voters([1, 2, 3])).await.expect("added");
+        let slots = start(&node, &leases).expect("added");
         all.push((node, slots));
     }
     let round = async || {
         let slots = &all[0].1;
-        join_all((0..KEYS).map(|key| async move { add(slots, &key.to_string()).await.ok() })).await
+        let count = |key: usize| async move { Some(add(slots, &key.to_string()).await.ok()?.0) };
+        join_all((0..KEYS).map(count)).await
     };
     let before = round().await;
     all[2].0.leave().await.expect("it runs");

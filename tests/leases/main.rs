@@ -1,12 +1,17 @@
 //! Leases in whole clusters.
 
+mod caller;
 mod counters;
 mod hand_over;
+mod joins;
 #[path = "../promises/log.rs"]
 mod log;
 mod mistakes;
 mod oracle;
+mod outages;
+mod recipe;
 #[expect(dead_code, reason = "the example's `main` needs real sockets")]
 #[path = "../../examples/scheduler.rs"]
 mod scheduler;
+mod settings;
 mod stories;

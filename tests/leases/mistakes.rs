@@ -66,15 +66,18 @@ fn other_voters_and_another_count_are_refused_by_name() {
         let others = [spread(1, 9), spread(3, 8)].map(|slots| slots.expect("added"));
         world.run_for(secs(16)).await;
         assert!(first.check("a").is_ok() && others.iter().all(|it| it.check("a").is_err()));
-        // One line for each voter, one for the stall, and one for the vacant slots.
-        assert_eq!(warnings.of(2, "with a count of 8 slots").len(), 5);
-        assert_eq!(warnings.of(4, "has the voters [1, 2, 3] and the term 4s").len(), 5);
+        // One line for each voter, and one for the stall.
+        assert_eq!(warnings.of(2, "with a count of 8 slots").len(), 4);
+        assert_eq!(warnings.of(4, "has the voters [1, 2, 3] and the term 4s").len(), 4);
+        let is_ready = |host| world.node(host).expect("it runs").readiness().is_ready();
+        assert_eq!([0, 1, 2, 3].map(is_ready), [true, false, true, false]);
         assert_fails(all.get(1).expect("it runs").ready().await, "with a count of 8 slots");
         assert_fails(all.get(3).expect("it runs").ready().await, "lease settings differ");
 
         drop(first);
         world.run_for(secs(2)).await;
         assert!(others[0].check("a").is_ok(), "the count changes once no slot is held");
+        assert!(is_ready(1));
     });
 }
 

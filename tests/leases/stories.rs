@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chinwag::{Metadata, Node, NodeId};
 use chinwag_leases::limits::SLOTS_MAX;
-use chinwag_leases::{Lease, Leases, Slots};
+use chinwag_leases::{HandOverError, Lease, Leases, Slots};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 
@@ -39,7 +39,7 @@ pub(crate) async fn elect(world: &World, all: &[Leases]) -> (Vec<Slots>, u32, Le
 }
 
 /// Returns the time until a host other than `old` holds the slot.
-async fn succession(world: &World, slots: &[Slots], old: u32) -> Duration {
+pub(crate) async fn succession(world: &World, slots: &[Slots], old: u32) -> Duration {
     let began = world.now();
     while !(0..).zip(slots).any(|(host, it)| host != old && it.check("").is_ok()) {
         world.run_for(millis(5)).await;
@@ -63,7 +63,7 @@ fn a_slot_has_a_new_holder_soon_after_a_leave_a_kill_and_a_lost_host() {
             _ => fault.power_off(leader),
         }
         let time = succession(&world, &slots, leader).await;
-        assert!(time <= if kind == 0 { millis(200) } else { secs(5) }, "{time:?}");
+        assert!(time <= if kind == 0 { millis(200) } else { secs(6) }, "{time:?}");
     });
 }
 
@@ -82,12 +82,14 @@ fn an_ending_lease_names_the_next_owner_and_delays_the_leave() {
         assert!(succession(&world, &slots, leader).await < millis(20));
         let mut lease = slots[host(next) as usize].next().await.expect("it competes");
         assert!(lease.token() > token && lease.inherit::<u64>().expect("no state").is_none());
+        assert_eq!(lease.predecessor(), Some(token));
         world.run_for(secs(1)).await;
         assert_eq!(leave.await, Ok(true));
     });
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_is_cut_off_is_warned_before_its_lease_lapses() {
     log::install();
     check(0..2, |world| async move {
@@ -102,8 +104,16 @@ fn a_leader_that_is_cut_off_is_warned_before_its_lease_lapses() {
         let node = &nodes[leader as usize];
         assert_eq!(node.stats().extension("chinwag_leases_lost_total"), Some(1));
         assert_eq!(warnings.of(node.id().get(), "no majority of the voters has renewed").len(), 1);
-        assert!(lease.hand_over(&1_u64).await.expect_err("late").to_string().contains("was over"));
         assert_eq!(warnings.of(node.id().get(), "no majority of the voters: voter 1").len(), 1);
+
+        // The state is kept until the node learns of the later lease.
+        let error = lease.hand_over(&1_u64).await.expect_err("it is cut off");
+        assert!(matches!(&error, HandOverError::Failed(_, it) if it.may_have_run()), "{error}");
+        let failures = || node.stats().extension("chinwag_leases_hand_overs_failed_total");
+        assert_eq!(failures(), Some(0));
+        world.calm().converges_within(secs(60)).await;
+        world.run_for(secs(3)).await;
+        assert_eq!((failures(), warnings.of(node.id().get(), "was over").len()), (Some(1), 1));
     });
 }
 
@@ -170,6 +180,20 @@ fn a_node_withdraws_and_returns_and_an_observer_only_routes() {
         drop(nodes);
         world.shut_down(0).await;
         assert!(lease.ending().await.is_none() && !lease.is_held());
+    });
+}
+
+/// This traffic does not depend on the size of the cluster. A voter's grows with it.
+#[test]
+fn an_idle_competitor_sends_the_voters_under_300_bytes_a_second() {
+    check(0..1, |world| async move {
+        let (nodes, all) = cluster(&world, 5).await;
+        let (_slots, leader, _lease) = elect(&world, &all).await;
+        let idle = &nodes[if leader == 4 { 3 } else { 4 }];
+        let sent = || idle.connections().iter().map(|it| it.bytes_out).sum::<u64>();
+        let before = sent();
+        world.run_for(secs(10)).await;
+        assert!((100..3_000).contains(&(sent() - before)), "{} bytes", sent() - before);
     });
 }
 

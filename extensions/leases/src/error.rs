@@ -45,7 +45,7 @@ pub enum LeasesError {
 }
 
 /// The reason why [`Lease::hand_over`](crate::Lease::hand_over) did not move the state. The lease
-/// is released anyway.
+/// is no longer held anyway.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum HandOverError {
@@ -55,10 +55,11 @@ pub enum HandOverError {
     /// No node competes for the slot any more.
     #[error("the state was not handed over: no node is left to take the slot")]
     NoSuccessor,
-    /// The lease ended before the hand-over, so another node may have held the slot since.
+    /// A later lease of the slot has begun without the state, or this node has ended.
     #[error("the state was not handed over: the lease was over first")]
     Lapsed,
-    /// The last call to a successor has failed. If it may have run, the state may have arrived.
+    /// The last call to a successor has failed. If it may have run, the state may have arrived, or
+    /// may still arrive.
     #[error("the hand-over to node {0} has failed: {1}")]
     Failed(NodeId, #[source] Status),
 }

@@ -7,18 +7,21 @@ use std::time::Duration;
 use chinwag::{ClusterExtension, Code, Node, NodeId, Status};
 
 use crate::error::LeasesError;
-use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, TERM_DEFAULT, TERM_RANGE, VOTERS_MAX};
-use crate::machine::Term;
+use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, TERM_DEFAULT, TERM_RANGE};
+use crate::machine::{Term, VoterList};
+use crate::operator::Operator;
+use crate::readiness::{self, Monitor, Survey};
 use crate::service::Voting;
-use crate::set::Set;
-use crate::shared::{Shared, announce, lock};
+use crate::set::{Placement, Set};
+use crate::shared::{Shared, ended, lock};
 use crate::slots::Slots;
-use crate::{readiness, task};
+use crate::task;
 
-/// The settings of leases, for [`Node::add_extension`]. They must be the same on every node.
+/// The settings of leases, for [`Node::add_extension`]. They should be the same on every node.
 ///
-/// To change them, first stop all old voters for one old term. Otherwise an old and a new majority
-/// can both grant a slot.
+/// A rolling restart can change the voters: see `docs/sharding.md`. It cannot change the term,
+/// because a voter refuses nodes with another one. For that, first stop all voters for 1.2 old
+/// terms.
 #[derive(Clone, Debug)]
 #[must_use = "pass it to `Node::add_extension`"]
 pub struct LeasesExtension {
@@ -27,9 +30,9 @@ pub struct LeasesExtension {
 }
 
 impl LeasesExtension {
-    /// Sets how long a voter's grant lasts; the default is [`TERM_DEFAULT`]. A holder keeps its
-    /// leases through a pause or an outage of a little over half a term. A dead holder's slots stay
-    /// vacant for one term, and a newly started voter grants no new lease for one term.
+    /// Sets how long a lease lasts without a renewal; the default is [`TERM_DEFAULT`]. A holder
+    /// keeps its leases through a pause or an outage of a little over half a term. A dead holder's
+    /// slots stay vacant for 1.2 terms, and a new voter grants no vacant slot for as long.
     pub fn term(self, term: Duration) -> Self {
         Self { term, ..self }
     }
@@ -41,16 +44,18 @@ impl ClusterExtension for LeasesExtension {
 
     async fn init(mut self, node: &Node) -> Result<Leases, LeasesError> {
         self.voters.sort_unstable();
-        if !(1..=VOTERS_MAX).contains(&self.voters.len()) || !self.voters.is_sorted_by(|a, b| a < b)
-        {
-            return Err(LeasesError::Voters(self.voters.into_iter().map(NodeId::get).collect()));
+        let voters = VoterList(self.voters);
+        if !voters.is_valid() {
+            return Err(LeasesError::Voters(voters.0.into_iter().map(NodeId::get).collect()));
         }
         if !TERM_RANGE.contains(&self.term) {
             return Err(LeasesError::Term(self.term));
         }
-        let shared = Arc::new(Shared::new(node, self.voters, Term(self.term))?);
-        node.add_service(Voting::new(shared.clone()))?;
-        node.spawn(readiness::report(shared.clone(), node.condition("leases"), node.watch()));
+        let shared = Arc::new(Shared::new(node, voters, Term(self.term))?);
+        let monitor = Monitor::new(node, shared.clone())?;
+        node.add_service(Voting(shared.clone()))?;
+        node.add_service(Operator(shared.clone()))?;
+        node.spawn(monitor.run(node.condition("leases"), node.watch()));
         Ok(Leases { shared })
     }
 }
@@ -80,11 +85,11 @@ impl Leases {
     /// # Errors
     /// See [`LeasesError`], and the [limits](crate::limits).
     pub fn spread(&self, name: &str, count: u32) -> Result<Slots, LeasesError> {
-        self.open(name, count, true)
+        self.open(name, count, Some(Placement::ByRank))
     }
 
     /// Competes for `name` with a single slot, whose holder is the leader. The leadership moves
-    /// when a node joins that ranks higher for the name.
+    /// when a node joins that ranks higher for the name. To avoid that, use [`Leases::elect`].
     ///
     /// # Errors
     /// As [`Leases::spread`].
@@ -92,15 +97,32 @@ impl Leases {
         self.spread(name, 1)
     }
 
+    /// Competes for `name` with a single slot, whose holder stays the leader for as long as its
+    /// lease is healthy. No join ends the lease, and [`Slots::holder`] names the leader.
+    ///
+    /// If a lease waits a whole term for [`Slots::next`], this node gives it up, and competes again
+    /// at the next call of that method. So another node leads if this node's task has ended.
+    ///
+    /// # Errors
+    /// As [`Leases::spread`].
+    pub fn elect(&self, name: &str) -> Result<Slots, LeasesError> {
+        self.open(name, 1, Some(Placement::Election))
+    }
+
     /// Returns the slots of `name` without competing for them, to call their holders.
     ///
     /// # Errors
     /// As [`Leases::spread`].
     pub fn observe(&self, name: &str, count: u32) -> Result<Slots, LeasesError> {
-        self.open(name, count, false)
+        self.open(name, count, None)
     }
 
-    fn open(&self, name: &str, count: u32, competes: bool) -> Result<Slots, LeasesError> {
+    fn open(
+        &self,
+        name: &str,
+        count: u32,
+        placement: Option<Placement>,
+    ) -> Result<Slots, LeasesError> {
         if !(1..=NAME_LEN_MAX).contains(&name.len()) {
             return Err(LeasesError::Name(name.len()));
         }
@@ -115,47 +137,60 @@ impl Leases {
         if set.count != count {
             return Err(LeasesError::CountDiffers(set.count));
         }
-        if competes && !set.state().is_competing {
-            announce(&node, &sets, Some(&set))?;
-            set.state().compete();
+        if let Some(placement) = placement.filter(|it| set.state().placement != Some(*it)) {
+            let role = set.state().role_with(placement);
+            self.shared.announce(&node, &sets, Some((&set, role)))?;
+            set.update(|state, _| {
+                (state.placement, state.is_open) = (Some(placement), true);
+                set.rank(state);
+            });
         }
+        let slots = Slots::new(set.clone());
         let watch = node.watch(); // before the view is read, so that no change is missed
         set.follow(&node);
-        let slots = Slots::new(set.clone());
         sets.insert(name.to_owned(), set.clone());
         drop(sets);
         self.shared.recheck.notify_one();
         if known.is_none() {
-            node.spawn(task::run(&node, set, watch, guard));
+            node.spawn(task::run(set, watch, guard));
         }
         Ok(slots)
     }
 
     /// Waits until a majority of the voters is ready to grant new leases. If this node is a voter,
     /// it must be ready too. In a rolling restart, wait for this before you stop the next voter.
-    /// The condition `leases` of [`Node::readiness`] follows the same rule.
+    /// The condition `leases` of [`Node::readiness`] keeps track of the same facts, except that it
+    /// tolerates a minority of voters that refuse this node.
     ///
     /// # Errors
-    /// `AppError` at once if a voter has other settings, or another count for a name that this node
-    /// competes for. `Unavailable` after three terms, with the state of each missing voter.
+    /// `AppError` at once if a voter has another term, or another count for a name that this node
+    /// competes for, or if a competitor gets its leases from other voters. `Unavailable` after
+    /// three terms, with the state of each missing voter.
     pub async fn ready(&self) -> Result<(), Status> {
         let Shared { runtime, term, .. } = &*self.shared;
         runtime.cooperate().await;
         let deadline = runtime.now().mono + term.0 * 3;
-        loop {
-            let Some(missing) = readiness::ask_voters(&self.shared).await? else { return Ok(()) };
+        while !runtime.has_ended() {
+            let survey = Survey::take(&self.shared, true).await;
+            let conflict = readiness::conflict(&self.shared);
+            let conflict = conflict.map(|why| Status::new(Code::AppError, why));
+            if let Some(refusal) = survey.refusal().or(conflict) {
+                return Err(refusal);
+            }
+            let Some(missing) = survey.missing(&self.shared) else { return Ok(()) };
             if runtime.now().mono >= deadline {
                 let message = format!("leases are not ready: {missing}");
                 return Err(Status::never_ran(Code::Unavailable, message));
             }
             runtime.sleep(term.window() / 4).await;
         }
+        Err(ended())
     }
 }
 
 impl fmt::Debug for Leases {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Shared { voters, term, .. } = &*self.shared;
-        f.debug_struct("Leases").field("voters", voters).field("term", &term.0).finish()
+        f.debug_struct("Leases").field("voters", &voters.0).field("term", &term.0).finish()
     }
 }

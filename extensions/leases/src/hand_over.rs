@@ -3,119 +3,243 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Code, NodeId};
+use chinwag::protocol::time::Instant;
+use chinwag::{Code, NodeId, Status};
+use tracing::warn;
 
 use crate::error::HandOverError;
+use crate::legacy::Offer;
 use crate::machine::Ticket;
-use crate::service::{Cargo, Offer, Voting};
-use crate::set::{Set, State};
+use crate::peers::{self, Peer};
+use crate::service::{Candidacy, Cargo, Inheritance, Outcome, Transfer};
+use crate::set::Set;
+use crate::shared::LOG;
 
-/// A lease that is being handed over. It is no longer held, but its slot stays reserved for the
-/// next holder until this value is dropped.
+/// A lease that is being handed over. It is no longer held, and is released when this value is
+/// dropped.
 pub(crate) struct Passing {
     set: Arc<Set>,
-    ticket: Ticket,
+    transfer: Transfer,
+    /// The time after which the slot is no longer reserved, once every heir was tried. Time in the
+    /// queue of an heir is added to it.
+    deadline: Instant,
+    /// The node that gets the next offer, whatever its rank.
+    first: Option<NodeId>,
+    /// The last heir that has failed, and the reason.
+    failure: Option<(NodeId, Status)>,
+    /// The last offer that may have been taken although its call has failed.
+    unanswered: Option<(NodeId, Status)>,
 }
 
+/// The end of a hand-over: the node that holds the slot now, or the reason why none will.
+type End = Result<NodeId, HandOverError>;
+
 impl Passing {
-    pub(crate) fn new(set: Arc<Set>, ticket: Ticket) -> Self {
-        let signal = set.update(|state, _| {
+    /// Stops holding the lease `ticket`, whose heir will get `inheritance`.
+    pub(crate) fn new(set: Arc<Set>, ticket: Ticket, inheritance: Inheritance) -> Self {
+        let (signal, now) = set.update(|state, now| {
+            if state.holder.held(now, ticket.slot) == Some(ticket) {
+                state.leads = false;
+            }
             state.holder.pass(ticket);
             state.seen_ending.remove(&ticket);
-            state.signals.remove(&ticket)
+            (state.signals.remove(&ticket), now.mono)
         });
         signal.inspect(|signal| signal.raise(None));
-        Self { set, ticket }
+        let transfer = Transfer { name: set.name.clone(), count: set.count, ticket, inheritance };
+        let deadline = now + set.shared.term.ending_max();
+        Self { set, transfer, deadline, first: None, failure: None, unanswered: None }
     }
 
-    /// Gives up the slot without state, and offers it to the next holder in a background task. That
-    /// is faster than waiting for that node to request it.
+    /// Hands the slot over in a background task. Without state, the slot is only released unless
+    /// another node should hold it. An offer is faster than waiting for that node's own request.
     ///
-    /// `told` is the next holder that `Lease::ending` reported to the application. Without it, the
-    /// offer goes to the highest-ranked node, unless that is this node.
-    pub(crate) fn finish(self, told: Option<NodeId>) {
-        let next = told.or_else(|| self.set.next_owner(&self.set.state(), self.ticket.slot));
-        let cargo = if told.is_some() { Cargo::Pushed } else { Cargo::Nothing };
-        if next.is_some() {
-            self.set.shared.runtime.clone().spawn(async move { _ = self.offer(next, cargo).await });
+    /// `first` is the next holder that `Lease::ending` has reported to the application, if any.
+    pub(crate) fn finish(mut self, first: Option<NodeId>) {
+        let (set, slot) = (self.set.clone(), self.transfer.ticket.slot);
+        self.first = first;
+        if self.state_len().is_some() {
+            set.shared.runtime.spawn(async move { _ = self.hand_over().await });
+        } else if first.is_some() || set.next_owner(&set.state(), slot).is_some() {
+            set.shared.runtime.spawn(async move { _ = self.offer_until_deadline().await });
         }
     }
 
-    /// Offers the slot with `cargo` to `first`, then to the competing nodes by rank, including this
-    /// node. Returns the node that took it. Failed calls are retried until the lease expires or
-    /// `Term::ending_max` has passed.
-    pub(crate) async fn offer(
-        &self,
-        mut first: Option<NodeId>,
-        cargo: Cargo,
-    ) -> Result<NodeId, HandOverError> {
-        let (Self { set, ticket }, shared) = (self, &*self.set.shared);
-        let len = if let Cargo::State { bytes, .. } = &cargo { bytes.len() as u64 } else { 0 };
-        let has_state = matches!(cargo, Cargo::State { .. });
-        // The next holder tries for two windows.
-        let patience = (shared.term.window() * 4).max(Duration::from_secs(2));
-        let mut deadline = shared.runtime.now().mono + shared.term.ending_max();
-        let offer =
-            Offer { name: set.name.clone(), mark: set.mark.clone(), ticket: *ticket, cargo };
-        // Skip unreachable voters at first: an offer to one would use up the lease's remaining
-        // time.
-        let silent =
-            |state: &State| state.holder.silent_voters().map(|at| shared.voters[at]).collect();
-        let (mut declined, mut failed, mut error): (_, Vec<_>, _) =
-            (Vec::new(), silent(&set.state()), None);
-        while shared.runtime.now().mono < deadline || has_state && shared.is_leaving() {
-            let (is_granted, mut owners) = set.read(|state, now| {
-                let mut owners = set.owners(state, ticket.slot, usize::MAX);
-                owners.extend(state.holder.is_stalled().then(|| shared.runtime.id()));
-                (state.holder.is_granted(now, *ticket), owners)
-            });
-            if !is_granted {
-                break;
+    /// Hands the slot over with its state, and counts and logs the end. If no heir has taken it by
+    /// the deadline, returns `Failed` and goes on in a background task, unless the node leaves.
+    pub(crate) async fn hand_over(mut self) -> End {
+        if let Some(end) = self.offer_until_deadline().await {
+            return report(&self.set, self.transfer.ticket, end);
+        }
+        let (set, ticket) = (self.set.clone(), self.transfer.ticket);
+        set.update(|state, _| state.holder.unreserve(ticket));
+        if set.shared.is_leaving() {
+            return self.offer_to_the_end().await;
+        }
+        let (heir, mut status) = self.failure.clone().unwrap_or_else(|| {
+            let why = "no competing node reaches a majority of the voters";
+            (set.shared.runtime.id(), Status::new(Code::Unavailable, why))
+        });
+        status.message.push_str("; the state is kept, and offered until the slot has a new holder");
+        set.shared.runtime.spawn(async move { _ = self.offer_to_the_end().await });
+        Err(HandOverError::Failed(heir, status.having_run()))
+    }
+
+    async fn offer_until_deadline(&mut self) -> Option<End> {
+        loop {
+            let end = self.offer_to_each().await;
+            let shared = &self.set.shared;
+            if end.is_some() || shared.runtime.now().mono >= self.deadline {
+                return end;
             }
-            owners.retain(|id| !declined.contains(id));
-            let Some(heir) = first.take().or(owners.into_iter().find(|id| !failed.contains(id)))
-            else {
-                if failed.is_empty() {
-                    return Err(error.unwrap_or(HandOverError::NoSuccessor));
-                }
-                failed.clear();
-                shared.runtime.sleep(shared.term.window() / 8).await;
-                continue;
-            };
-            let queued_at = shared.runtime.now().mono;
-            let place = shared.lanes.enter(heir, len).await;
-            deadline = deadline + shared.runtime.now().mono.since(queued_at);
-            let Some(place) = place else {
-                failed.push(heir);
-                continue;
-            };
-            if !set.read(|state, now| state.holder.is_granted(now, *ticket)) {
-                break;
-            }
-            // The link gets a second for each megabyte.
-            let timeout = patience + Duration::from_micros(place.len_under_way());
-            let client = shared.node.upgrade().map(|node| node.client::<Voting>(heir));
-            match client.ok_or(HandOverError::Lapsed)?.timeout(timeout).call(&offer).await {
-                Ok(is_taken) if *is_taken => return Ok(heir),
-                Ok(_) => declined.push(heir),
-                Err(status) if status.code == Code::TooLarge => {
-                    return Err(HandOverError::Failed(heir, status));
-                }
-                Err(status) => {
-                    if status.code == Code::DeadlineExceeded {
-                        place.note_timeout();
-                    }
-                    failed.push(heir);
-                    error = Some(HandOverError::Failed(heir, status));
-                }
+            shared.runtime.sleep(shared.term.window() / 8).await;
+        }
+    }
+
+    async fn offer_to_the_end(mut self) -> End {
+        loop {
+            self.set.shared.runtime.sleep(self.set.shared.term.window() / 2).await;
+            if let Some(end) = self.offer_to_each().await {
+                return report(&self.set, self.transfer.ticket, end);
             }
         }
-        Err(error.unwrap_or(HandOverError::Lapsed))
+    }
+
+    /// Offers the slot once to each competing node by rank, including this node. Returns `None` if
+    /// a later offer may still succeed.
+    async fn offer_to_each(&mut self) -> Option<End> {
+        let set = self.set.clone();
+        if set.shared.runtime.has_ended() {
+            return Some(Err(HandOverError::Lapsed));
+        }
+        let (local, mut tried, mut has_heir) = (set.shared.runtime.id(), Vec::new(), false);
+        loop {
+            let is_named = self.first.is_some();
+            let Some(heir) = self.first.take().or_else(|| self.next_heir(&tried)) else { break };
+            tried.push(heir);
+            let outcome = if heir != local {
+                self.offer_to(heir, is_named).await
+            } else if self.state_len().is_some() {
+                let Transfer { ticket, inheritance, .. } = &self.transfer;
+                set.inherit(*ticket, inheritance.clone()).await.map(Some)
+            } else {
+                // A program that drops each lease at once would get the next one without a pause.
+                return Some(Err(HandOverError::NoSuccessor));
+            };
+            match outcome {
+                Ok(Some(Outcome::Taken)) => return Some(Ok(heir)),
+                Ok(Some(Outcome::Superseded)) => {
+                    let failed = |(heir, status)| HandOverError::Failed(heir, status);
+                    return Some(Err(self.unanswered.take().map_or(HandOverError::Lapsed, failed)));
+                }
+                Ok(Some(Outcome::Declined)) => continue,
+                Ok(None) => {}
+                Err(status) if status.code == Code::TooLarge => {
+                    return Some(Err(HandOverError::Failed(heir, status)));
+                }
+                Err(status) => self.failure = Some((heir, status)),
+            }
+            has_heir = true;
+        }
+        if has_heir || set.state().placement.is_some() {
+            return None;
+        }
+        let failed = |(heir, status)| HandOverError::Failed(heir, status);
+        Some(Err(self.unanswered.take().map_or(HandOverError::NoSuccessor, failed)))
+    }
+
+    /// Returns the highest-ranked node that may take the slot and is not in `tried`.
+    fn next_heir(&self, tried: &[NodeId]) -> Option<NodeId> {
+        let (mut heirs, is_stalled) = self.set.read(|state, _| {
+            let mut heirs = self.set.owners(state, self.transfer.ticket.slot, usize::MAX);
+            heirs.extend(state.others.reserves.iter().copied());
+            (heirs, state.holder.is_stalled())
+        });
+        heirs.retain(|id| !tried.contains(id));
+        if is_stalled {
+            // Many heirs may be out of reach. Their timeouts must pass together, because the
+            // voters' grants expire meanwhile.
+            heirs.iter().for_each(|heir| _ = peers::poll(&self.set, *heir));
+        }
+        heirs.first().copied()
+    }
+
+    /// Offers the slot to another node. Returns `None` if that node cannot have it now, but may
+    /// later. `is_named` says that the application expects it to go there.
+    async fn offer_to(&mut self, heir: NodeId, is_named: bool) -> Result<Option<Outcome>, Status> {
+        let set = self.set.clone();
+        let shared = &set.shared;
+        let Peer { candidacy, is_legacy } = peers::ask(&set, heir).await?;
+        match candidacy {
+            Candidacy::Absent => return Ok(Some(Outcome::Declined)),
+            Candidacy::CutOff => return Ok(None),
+            // A node that has just started may crash again, so this one keeps the slot if it can.
+            Candidacy::New if !is_named && set.state().is_candidate() => return Ok(None),
+            Candidacy::New | Candidacy::Stable => {}
+        }
+        let queued_at = shared.runtime.now().mono;
+        let place = shared.lanes.enter(heir, self.state_len().unwrap_or(0)).await;
+        let waited = shared.runtime.now().mono.since(queued_at);
+        self.deadline = self.deadline + waited;
+        let Some(place) = place else { return Ok(None) };
+        // An heir may have begun to leave during a long wait.
+        if waited > shared.term.window() && !set.state().others.candidates.contains(&heir) {
+            return Ok(None);
+        }
+        // An heir tries for two windows. The link gets a second for each megabyte.
+        let timeout = (shared.term.window() * 4).max(Duration::from_secs(2));
+        let timeout = timeout + Duration::from_micros(place.len_under_way());
+        let reply = self.send(heir, is_legacy, timeout).await;
+        if let Err(status) = &reply {
+            if status.code == Code::DeadlineExceeded {
+                place.note_timeout();
+            }
+            if status.code != Code::AppError && status.may_have_run() {
+                self.unanswered = Some((heir, status.clone()));
+            }
+        }
+        reply.map(Some)
+    }
+
+    async fn send(
+        &self,
+        heir: NodeId,
+        is_legacy: bool,
+        timeout: Duration,
+    ) -> Result<Outcome, Status> {
+        let client = self.set.shared.client(heir)?.timeout(timeout);
+        if !is_legacy {
+            return Ok(client.call(&self.transfer).await?.into_owned()?);
+        }
+        let Transfer { name, ticket, inheritance, .. } = &self.transfer;
+        let (mark, cargo) = (self.set.marks.competes.clone(), inheritance.cargo.clone());
+        let is_taken =
+            client.call(&Offer { name: name.clone(), mark, ticket: *ticket, cargo }).await?;
+        Ok(if *is_taken { Outcome::Taken } else { Outcome::Declined })
+    }
+
+    /// Returns the size of the state in bytes, or `None` if the slot is passed on without state.
+    fn state_len(&self) -> Option<u64> {
+        match &self.transfer.inheritance.cargo {
+            Cargo::State { bytes, .. } => Some(bytes.len() as u64),
+            Cargo::Nothing | Cargo::Pushed => None,
+        }
     }
 }
 
 impl Drop for Passing {
     fn drop(&mut self) {
-        self.set.update(|state, now| state.holder.release(now, self.ticket));
+        self.set.update(|state, now| state.holder.release(now.mono, self.transfer.ticket));
     }
+}
+
+/// Counts the `end` of the hand-over of the state of `ticket`, and logs a loss. Returns `end`.
+pub(crate) fn report(set: &Set, ticket: Ticket, end: End) -> End {
+    let (shared, name, slot) = (&set.shared, &set.name, ticket.slot);
+    end.inspect(|_| shared.handed_over.add(1)).inspect_err(|error| {
+        shared.hand_overs_failed.add(1);
+        if !matches!(error, HandOverError::NoSuccessor) {
+            warn!(target: LOG, local = %shared.runtime.id(), name, slot, "{error}");
+        }
+    })
 }

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use chinwag::{Described, NodeId, Received, body};
 
 use crate::error::{HandOverError, InheritError};
-use crate::hand_over::Passing;
+use crate::hand_over::{Passing, report};
 use crate::machine::Ticket;
-use crate::service::Cargo;
+use crate::service::{Cargo, Inheritance};
 use crate::set::Signal;
 use crate::shared::LOG;
 use crate::slots::Slots;
@@ -20,6 +20,7 @@ use crate::slots::Slots;
 pub struct Lease {
     slots: Slots,
     ticket: Ticket,
+    predecessor: Option<u64>,
     cargo: Cargo,
     signal: Arc<Signal>,
     /// Whether a future from `ending` has completed, so that the application knows the next holder.
@@ -28,8 +29,14 @@ pub struct Lease {
 }
 
 impl Lease {
-    pub(crate) fn new(slots: Slots, ticket: Ticket, cargo: Cargo, signal: Arc<Signal>) -> Self {
-        Self { slots, ticket, cargo, signal, is_told: Arc::default(), is_handed_over: false }
+    pub(crate) fn new(
+        slots: Slots,
+        ticket: Ticket,
+        Inheritance { predecessor, cargo }: Inheritance,
+        signal: Arc<Signal>,
+    ) -> Self {
+        let is_told = Arc::default();
+        Self { slots, ticket, predecessor, cargo, signal, is_told, is_handed_over: false }
     }
 
     /// Returns the number of the slot.
@@ -44,6 +51,15 @@ impl Lease {
         self.ticket.token
     }
 
+    /// Returns the [token](Lease::token) of the lease that has passed the slot on to this one. No
+    /// program has had the slot between the two.
+    ///
+    /// Returns `None` if the slot was vacant: this is its first lease, or the last one was lost, or
+    /// was dropped and no other node took it over. Any earlier state must then be loaded anew.
+    pub fn predecessor(&self) -> Option<u64> {
+        self.predecessor
+    }
+
     /// Returns whether the lease is held now, according to the local clock. This is never true for
     /// two leases of one slot at once. Once it is false, it stays false.
     pub fn is_held(&self) -> bool {
@@ -54,9 +70,12 @@ impl Lease {
     /// leaves or withdraws, or renewals fail and less than a quarter of the term remains.
     ///
     /// Returns the next owner, if that is another node. Dropping the lease then offers the slot to
-    /// that node first, so you can send it state of any size beforehand. The lease is renewed for
-    /// at most 5 s more, or for 1.25 terms if that is longer. While the node leaves, a lease for
-    /// which this has returned is renewed until you give it up, within the node's `drain_timeout`.
+    /// that node first, so you can send it state of any size beforehand.
+    ///
+    /// If renewals fail, the lease is held for at most a quarter of the term more, which is 1 s by
+    /// default, and after a pause it may be over already. Otherwise it is renewed for at most 5 s
+    /// more, or for 1.25 terms if that is longer. While the node leaves, a lease for which this has
+    /// returned is renewed until you give it up, within the node's `drain_timeout`.
     pub fn ending(&self) -> impl Future<Output = Option<NodeId>> + Send + use<> {
         let (signal, is_told) = (self.signal.clone(), self.is_told.clone());
         let (set, ticket) = (self.slots.set().clone(), self.ticket);
@@ -93,27 +112,31 @@ impl Lease {
     /// Stops holding the slot, and gives it to the next owner with `state`, which must fit into one
     /// message. Returns the node that then holds it. No other lease comes between the two.
     ///
-    /// If that node fails or is leaving, the following owners are tried, also this node. New offers
-    /// stop after 5 s, or 1.25 terms if that is longer. A leave waits for the hand-over, and lifts
-    /// that limit. Dropping the future releases the slot, and the state may then not arrive.
+    /// If that node fails or is leaving, the following owners are tried, also this node. It works
+    /// for a lease that has lapsed too, as long as no later lease has begun.
+    ///
+    /// If no node has taken the slot after 5 s, or 1.25 terms if that is longer, this returns
+    /// [`HandOverError::Failed`]. The node then keeps the state, and offers it until the slot has a
+    /// new holder. A leave waits for the hand-over, and lifts that limit. Dropping the future
+    /// releases the slot, and the state may then not arrive.
     ///
     /// # Errors
-    /// See [`HandOverError`]. A failure is also counted, and logged if another node competes.
+    /// See [`HandOverError`]. A final failure is also counted, and logged if another node competes.
     pub async fn hand_over<B: Described>(mut self, state: &B) -> Result<NodeId, HandOverError> {
-        let (set, fingerprint) = (self.slots.set().clone(), body::fingerprint::<B>());
-        self.is_handed_over = true;
-        let passing = Passing::new(set.clone(), self.ticket);
-        let result = match body::encode(state) {
-            Ok(bytes) => passing.offer(None, Cargo::State { fingerprint, bytes }).await,
-            Err(error) => Err(error.into()),
-        };
-        let (local, name, slot) = (set.shared.runtime.id(), &set.name, self.ticket.slot);
-        result.inspect(|_| set.shared.handed_over.add(1)).inspect_err(|error| {
-            set.shared.hand_overs_failed.add(1);
-            if !matches!(error, HandOverError::NoSuccessor) {
-                tracing::warn!(target: LOG, %local, name, slot, "{error}");
+        let fingerprint = body::fingerprint::<B>();
+        match body::encode(state) {
+            Ok(bytes) => self.pass(Cargo::State { fingerprint, bytes }).hand_over().await,
+            Err(error) => {
+                drop(self.pass(Cargo::Nothing)); // a release, so that the next holder sees the loss
+                report(self.slots.set(), self.ticket, Err(error.into()))
             }
-        })
+        }
+    }
+
+    fn pass(&mut self, cargo: Cargo) -> Passing {
+        self.is_handed_over = true;
+        let inheritance = Inheritance { predecessor: Some(self.ticket.token), cargo };
+        Passing::new(self.slots.set().clone(), self.ticket, inheritance)
     }
 }
 
@@ -126,7 +149,8 @@ impl Drop for Lease {
         }
         if !self.is_handed_over {
             let told = self.signal.next.get().filter(|_| self.is_told.load(Relaxed));
-            Passing::new(set.clone(), self.ticket).finish(told.copied().flatten());
+            let next = told.copied().flatten();
+            self.pass(if next.is_some() { Cargo::Pushed } else { Cargo::Nothing }).finish(next);
         }
     }
 }

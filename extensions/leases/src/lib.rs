@@ -5,7 +5,7 @@
 //!      |          |
 //!   service      set, task, hand_over             calls, timers and the view
 //!      |          |
-//!    Voter      Holder                            the rules, without I/O
+//!    Voter      Holder, Quorum                    the rules, without I/O
 //! ```
 //!
 //! The member list decides which node asks for a slot. Only the voters decide which node holds it.
@@ -13,11 +13,13 @@
 #![forbid(unsafe_code)]
 
 mod client;
+mod conflict;
 mod error;
 mod extension;
 mod hand_over;
 mod lane;
 mod lease;
+mod legacy;
 pub mod limits;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
@@ -25,6 +27,9 @@ pub mod machine;
 #[cfg(not(feature = "fuzzing"))]
 #[allow(unreachable_pub, reason = "the feature `fuzzing` exports it")]
 mod machine;
+mod marks;
+pub mod operator;
+mod peers;
 mod readiness;
 mod service;
 mod set;

@@ -1,73 +1,220 @@
-//! Whether a majority of the voters grants leases, for `Leases::ready` and the node's readiness.
+//! Whether a quorum grants leases, for `Leases::ready`, the node's readiness and the metrics.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chinwag::{Code, Condition, Epoch, Node, Status, Watch};
+use chinwag::protocol::time::Instant;
+use chinwag::{Code, Condition, Epoch, Gauge, MetricError, Node, NodeId, Status, Watch};
 use futures_lite::future::or;
+use tracing::{error, warn};
 
-use crate::machine::majority;
-use crate::service::{Vote, vote};
-use crate::shared::{Shared, lock};
+use crate::machine::VoterState;
+use crate::service::vote;
+use crate::shared::{LOG, Shared, ended, lock};
 
-/// Keeps `condition` up to date until the node leaves. Once a majority has answered, the voters are
-/// asked again only when one of them has come or gone, a name is opened, or a holder has stalled.
-pub(crate) async fn report(shared: Arc<Shared>, condition: Condition, mut watch: Watch) {
-    while let Some(runs) = voter_runs(&shared) {
-        let missing = ask_voters(&shared).await.unwrap_or_else(|status| Some(status.message));
-        if let Some(missing) = missing {
-            condition.set_waiting(missing);
-            shared.runtime.sleep(shared.term.window() / 2).await;
-            continue;
+/// The answer of each voter in force to one question.
+pub(crate) struct Survey(BTreeMap<NodeId, Result<VoterState, Status>>);
+
+impl Survey {
+    /// Asks every voter for its state. With `checks_counts`, also asks whether it accepts the count
+    /// of each name that this node competes for.
+    pub(crate) async fn take(shared: &Arc<Shared>, checks_counts: bool) -> Self {
+        let sets = lock(&shared.sets).clone().into_values();
+        let sets = sets.filter(|set| checks_counts && set.state().placement.is_some());
+        let names: Vec<_> = sets.map(|set| (set.name.clone(), set.count)).collect();
+        let mut answers = BTreeMap::new();
+        // An answer can bring further voters into force, and those bring none.
+        for _ in 0..2 {
+            let voters: Vec<_> = lock(&shared.quorum).voters().collect();
+            let ask = |id| (id, shared.runtime.spawn(ask(shared.clone(), id, names.clone())));
+            let calls: Vec<_> =
+                voters.into_iter().filter(|id| !answers.contains_key(id)).map(ask).collect();
+            for (id, call) in calls {
+                answers.insert(id, call.await.unwrap_or_else(|_| Err(ended())));
+            }
         }
-        condition.set_ready();
-        let change_of_voters = async {
-            while voter_runs(&shared).as_ref() == Some(&runs) && watch.next().await.is_some() {}
-        };
-        or(change_of_voters, shared.recheck.notified()).await;
+        let quorum = lock(&shared.quorum);
+        answers.retain(|id, _| quorum.voters().any(|voter| voter == *id));
+        Self(answers)
     }
-}
 
-/// Returns the run of each other voter that is live, or `None` once this node leaves.
-fn voter_runs(shared: &Shared) -> Option<Vec<Option<Epoch>>> {
-    let view = shared.node.upgrade().filter(|node| !node.is_leaving())?.members();
-    Some(shared.voters.iter().map(|id| view.get(*id).map(|voter| voter.epoch)).collect())
-}
+    /// Returns the error of a voter that refuses this node's settings or a count, if any does.
+    pub(crate) fn refusal(&self) -> Option<Status> {
+        self.0.values().find_map(refusal).cloned()
+    }
 
-/// Asks every voter once. Returns `None` if a majority grants new leases, with this node among them
-/// if it is a voter. Otherwise it returns the state of each voter that does not.
-///
-/// # Errors
-/// A voter has other settings, or the node has ended.
-pub(crate) async fn ask_voters(shared: &Shared) -> Result<Option<String>, Status> {
-    let Shared { runtime, voters, term, settings, .. } = shared;
-    let ended = || Status::never_ran(Code::Unavailable, "the node has ended");
-    let sets = lock(&shared.sets).clone().into_values();
-    let sets = sets.filter(|set| set.state().is_competing);
-    let mut votes: Vec<_> = sets.map(|set| set.vote(Vec::new())).collect();
-    let last = votes.pop().unwrap_or(Vote { settings: *settings, ..Vote::default() });
-    let ask = |node: Node| {
-        let ask = |&id| {
-            let (voter, votes, last, term) = (node.client(id), votes.clone(), last.clone(), *term);
-            runtime.spawn(async move {
-                for each in votes {
-                    vote(voter.clone(), term, each).await?;
-                }
-                vote(voter, term, last).await
-            })
-        };
-        voters.iter().map(ask).collect::<Vec<_>>()
-    };
-    let calls = shared.node.upgrade().map(ask).ok_or_else(ended)?;
-    let (mut missing, mut is_own_missing) = (Vec::new(), false);
-    for (id, call) in voters.iter().zip(calls) {
-        missing.push(match call.await.map_err(|_| ended())? {
-            Ok(answer) if answer.is_ready => continue,
-            Ok(_) => format!("voter {id} has just started"),
-            Err(status) if status.code == Code::AppError => return Err(status),
+    /// Returns `None` if a quorum grants new leases, with this node in it if it is a voter.
+    /// Otherwise returns the state of each voter that does not.
+    pub(crate) fn missing(&self, shared: &Shared) -> Option<String> {
+        let is_ready = |id| matches!(self.0.get(&id), Some(Ok(VoterState::Ready)));
+        let local = shared.runtime.id();
+        if lock(&shared.quorum).agreed(is_ready)
+            && (is_ready(local) || !self.0.contains_key(&local))
+        {
+            return None;
+        }
+        let missing = self.0.iter().filter(|(id, _)| !is_ready(**id)).map(|(id, it)| match it {
+            Ok(state) => format!("voter {id} {}", describe(*state)),
             Err(status) => format!("voter {id}: {status}"),
         });
-        is_own_missing |= *id == runtime.id();
+        Some(missing.collect::<Vec<_>>().join("; "))
     }
-    let is_ready = voters.len() - missing.len() >= majority(voters.len()) && !is_own_missing;
-    Ok((!is_ready).then(|| missing.join("; ")))
+}
+
+fn refusal(answer: &Result<VoterState, Status>) -> Option<&Status> {
+    answer.as_ref().err().filter(|status| status.code == Code::AppError)
+}
+
+/// Returns the words that follow "voter 1" in a message about a voter in `state`.
+pub(crate) fn describe(state: VoterState) -> &'static str {
+    match state {
+        VoterState::Starting => "has just started",
+        VoterState::Ready => "answers",
+        VoterState::ClockSetBack => {
+            "has started with its wall clock ahead, and is of no use until it is restarted"
+        }
+    }
+}
+
+/// Sends `voter` an empty request for each of `names`, or one without a name if there is none.
+async fn ask(
+    shared: Arc<Shared>,
+    voter: NodeId,
+    mut names: Vec<(String, u32)>,
+) -> Result<VoterState, Status> {
+    loop {
+        let (name, count) = names.pop().unwrap_or_default();
+        let asked = shared.runtime.now().mono;
+        let request = lock(&shared.quorum).request(asked, voter, Vec::new());
+        let answer = vote(&shared, voter, (&name, count), request).await?;
+        if !lock(&shared.quorum).handle_answer(shared.runtime.now().mono, (voter, asked), &answer) {
+            return Err(Status::new(Code::AppError, "its list of voters is invalid"));
+        }
+        if names.is_empty() {
+            return Ok(answer.state);
+        }
+    }
+}
+
+/// Returns the description of a conflict with other competitors' settings, if there is one.
+pub(crate) fn conflict(shared: &Shared) -> Option<String> {
+    lock(&shared.sets).values().find_map(|set| {
+        let state = set.state();
+        state.placement.and_then(|_| state.conflicts.first())
+    })
+}
+
+/// The background task that asks the voters twice per term. That keeps the node stable, and its
+/// lists of voters, its condition `leases` and its gauges up to date.
+pub(crate) struct Monitor {
+    shared: Arc<Shared>,
+    voters: Gauge,
+    answering: Gauge,
+    ready: Gauge,
+    lists: Gauge,
+    /// The voters that have a problem.
+    problems: BTreeMap<NodeId, Problem>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Problem {
+    /// The voter has not answered since this time, which was not logged yet.
+    SilentSince(Instant),
+    Silent,
+    Refuses,
+    ClockSetBack,
+}
+
+impl Monitor {
+    pub(crate) fn new(node: &Node, shared: Arc<Shared>) -> Result<Self, MetricError> {
+        Ok(Self {
+            shared,
+            voters: node.gauge("chinwag_leases_voters", "Voters in the lists in force.")?,
+            answering: node.gauge("chinwag_leases_voters_answering", "Voters that answer.")?,
+            ready: node.gauge("chinwag_leases_voters_ready", "Voters that grant new leases.")?,
+            lists: node.gauge("chinwag_leases_voter_lists", "Lists of voters in force.")?,
+            problems: BTreeMap::new(),
+        })
+    }
+
+    /// Runs until the node leaves.
+    pub(crate) async fn run(mut self, condition: Condition, mut watch: Watch) {
+        let (shared, mut checks_counts) = (self.shared.clone(), true);
+        let (runtime, term) = (&shared.runtime, shared.term);
+        while let Some(runs) = voter_runs(&shared) {
+            let began = runtime.now().mono;
+            let survey = Survey::take(&shared, checks_counts).await;
+            self.record(&survey);
+            let missing = conflict(&shared).or_else(|| survey.missing(&shared));
+            let missing = missing.or_else(|| stalled(&shared));
+            let contact_at = lock(&shared.quorum).contact_at().filter(|_| missing.is_none());
+            let due = contact_at.map(|at| at.min(began) + term.0 / 2).unwrap_or_default();
+            checks_counts = missing.is_some() || survey.refusal().is_some();
+            missing.map_or_else(|| condition.set_ready(), |why| condition.set_waiting(why));
+
+            let timer = runtime.sleep_until(due.max(runtime.now().mono + term.window() / 2));
+            let change_of_voters = async {
+                while voter_runs(&shared).as_ref() == Some(&runs) && watch.next().await.is_some() {}
+            };
+            let change_of_sets = async {
+                shared.recheck.notified().await;
+                checks_counts = true;
+            };
+            or(change_of_sets, or(change_of_voters, timer)).await;
+        }
+    }
+
+    /// Sets the gauges, and logs each new problem of a voter.
+    fn record(&mut self, Survey(answers): &Survey) {
+        let Shared { runtime, quorum, term, .. } = &*self.shared;
+        let (local, now, lists) = (runtime.id(), runtime.now().mono, lock(quorum).lists().clone());
+        if lists.len() > 1 && self.lists.get() <= 1 {
+            let why = "a lease needs a majority of each until all nodes have the same";
+            warn!(target: LOG, %local, "the nodes have different voters, {lists:?}: {why}");
+        }
+        let states = || answers.values().flatten();
+        self.lists.set(lists.len() as u64);
+        self.voters.set(answers.len() as u64);
+        self.answering.set(states().count() as u64);
+        self.ready.set(states().filter(|state| **state == VoterState::Ready).count() as u64);
+        let before = std::mem::take(&mut self.problems);
+        for (id, answer) in answers {
+            let problem = match (answer, before.get(id).copied()) {
+                (Ok(VoterState::Starting | VoterState::Ready), _) => continue,
+                (Ok(state @ VoterState::ClockSetBack), known) => {
+                    if known != Some(Problem::ClockSetBack) {
+                        warn!(target: LOG, %local, "voter {id} {}", describe(*state));
+                    }
+                    Problem::ClockSetBack
+                }
+                (Err(status), known) if refusal(answer).is_some() => {
+                    if known != Some(Problem::Refuses) {
+                        error!(target: LOG, %local, "voter {id} refuses this node: {status}");
+                    }
+                    Problem::Refuses
+                }
+                (Err(status), Some(Problem::SilentSince(at))) if now.since(at) >= term.0 * 3 => {
+                    let why = format!("so fewer of the others may fail: {status}");
+                    warn!(target: LOG, %local, "voter {id} has been silent for three terms, {why}");
+                    Problem::Silent
+                }
+                (Err(_), Some(known @ (Problem::SilentSince(_) | Problem::Silent))) => known,
+                (Err(_), _) => Problem::SilentSince(now),
+            };
+            self.problems.insert(*id, problem);
+        }
+    }
+}
+
+/// Returns the description of a name for which this node is cut off from the voters, if any.
+fn stalled(shared: &Shared) -> Option<String> {
+    let sets = lock(&shared.sets);
+    let name = &sets.values().find(|set| set.state().holder.is_stalled())?.name;
+    Some(format!("no majority of the voters answers the requests for {name:?} in time"))
+}
+
+/// Returns the run of each other listed voter that is live, or `None` once this node leaves.
+fn voter_runs(shared: &Shared) -> Option<Vec<Option<Epoch>>> {
+    let view = shared.node.upgrade().filter(|node| !node.is_leaving())?.members();
+    Some(shared.voters.0.iter().map(|id| view.get(*id).map(|voter| voter.epoch)).collect())
 }

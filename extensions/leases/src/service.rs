@@ -1,35 +1,52 @@
 //! [`Voting`]: the RPC service through which nodes request leases from voters, and hand over slots.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use chinwag::{Bytes, CallOptions, Client, Code, Context, Status, View, message, service};
+use chinwag::protocol::time::nanos;
+use chinwag::{Bytes, CallOptions, Code, Context, NodeId, Status, View, message, service};
 
-use crate::machine::{Answer, Ask, Term, Ticket, Voter};
+use crate::legacy::{self, Offer, Vote};
+use crate::machine::{Answer, Request, Sender, Ticket, Voter, VoterList};
+use crate::set::Set;
 use crate::shared::{Shared, lock};
 
-/// A holder's requests to one voter about the slots of one name. With no requests, it only checks
-/// that the voter is ready and has the same settings and slot count.
-#[message(name = "vote", reply = Answer)]
-#[derive(Clone, Default)]
-pub(crate) struct Vote {
-    pub(crate) settings: u64,
-    pub(crate) name: String,
-    pub(crate) count: u32,
-    pub(crate) asks: Vec<(Ask, Ticket)>,
+/// A holder's request to one voter about the slots of one name. With an empty name, it only asks
+/// for the voter's state.
+#[message(name = "ballot", reply = Answer)]
+pub(crate) struct Ballot {
+    /// The sender's term, which must be equal to the voter's.
+    term_nanos: u64,
+    name: String,
+    count: u32,
+    request: Request,
 }
 
-/// A request that the receiver take over the slot of the sender's lease. The reply is `true` once
-/// the receiver holds the slot, and `false` if it does not compete for it.
-#[message(name = "offer", reply = bool)]
-pub(crate) struct Offer {
+/// A request that the receiver take over the slot of the sender's lease `ticket`.
+#[message(name = "transfer", reply = Outcome)]
+pub(crate) struct Transfer {
     pub(crate) name: String,
-    pub(crate) mark: String,
+    pub(crate) count: u32,
     pub(crate) ticket: Ticket,
+    pub(crate) inheritance: Inheritance,
+}
+
+/// The values that a lease gets from the lease before it.
+#[message]
+#[derive(Clone)]
+pub(crate) struct Inheritance {
+    /// The value of `Lease::predecessor`.
+    pub(crate) predecessor: Option<u64>,
     pub(crate) cargo: Cargo,
+}
+
+impl Inheritance {
+    /// The inheritance of a lease on a vacant slot.
+    pub(crate) const NONE: Self = Self { predecessor: None, cargo: Cargo::Nothing };
 }
 
 /// The state, if any, that is handed over with a slot.
 #[message]
+#[derive(Clone)]
 pub(crate) enum Cargo {
     Nothing,
     /// No state is attached, but the previous holder's application was told the next holder, and
@@ -41,62 +58,169 @@ pub(crate) enum Cargo {
     },
 }
 
-pub(crate) struct Voting {
-    shared: Arc<Shared>,
-    voter: Option<Mutex<Voter>>,
+/// The reply to a [`Transfer`].
+#[message]
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// The receiver has inherited the lease.
+    Taken,
+    /// The receiver does not compete for the slot.
+    Declined,
+    /// A later lease has begun, so no node can inherit this one.
+    Superseded,
 }
+
+/// The question whether the receiver can take over slots of a name.
+#[message(name = "candidacy", reply = Candidacy)]
+pub(crate) struct AskCandidacy {
+    pub(crate) name: String,
+    pub(crate) count: u32,
+}
+
+/// Whether a node can take over slots of a name.
+#[message]
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Candidacy {
+    /// The node does not compete for them.
+    Absent,
+    /// The node competes, but reaches no quorum at present.
+    CutOff,
+    /// The node has reached quorums for less than a term.
+    New,
+    /// The node has reached quorums for a term or longer.
+    Stable,
+}
+
+/// The request for the receiver's [`Settings`].
+#[message(name = "settings", reply = Settings)]
+pub(crate) struct AskSettings;
+
+/// The settings by which a node wins leases.
+#[message]
+pub(crate) struct Settings {
+    pub(crate) term_nanos: u64,
+    /// The lists of voters that are in force for the node.
+    pub(crate) lists: Vec<VoterList>,
+    /// Whether the node has reached quorums for a term or longer.
+    pub(crate) is_stable: bool,
+}
+
+pub(crate) struct Voting(pub(crate) Arc<Shared>);
 
 #[service(name = "chinwag.leases")]
 impl Voting {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        let is_voter = shared.voters.contains(&shared.runtime.id());
-        let voter = is_voter.then(|| Mutex::new(Voter::new(shared.runtime.now(), shared.term)));
-        Self { shared, voter }
+    async fn ballot(&self, cx: &Context, ballot: View<Ballot>) -> Result<Answer, Status> {
+        let from = Sender { id: member(cx)?, is_legacy: false };
+        let Ballot { term_nanos, name, count, request } = ballot.into_owned()?;
+        if term_nanos != nanos(self.0.term.0) {
+            return Err(self.settings_differ());
+        }
+        self.decide(&mut lock(&self.0.voter), from, (&name, count), &request)
     }
 
-    async fn vote(&self, cx: &Context, vote: View<Vote>) -> Result<Answer, Status> {
-        refuse_guests(cx)?;
-        let Shared { runtime, voters, term, settings, .. } = &*self.shared;
-        let Vote { settings: theirs, name, count, asks } = vote.into_owned()?;
-        let Some(voter) = self.voter.as_ref().filter(|_| theirs == *settings) else {
-            let voters: Vec<_> = voters.iter().map(|id| id.get()).collect();
-            let (id, term) = (runtime.id(), term.0);
-            let has = format!("node {id} has the voters {voters:?} and the term {term:?}");
-            return Err(Status::new(Code::AppError, format!("lease settings differ: {has}")));
-        };
-        let answer = lock(voter).handle_asks(runtime.now(), (&name, count), &asks);
-        answer.map_err(|error| Status::new(Code::AppError, error.to_string()))
+    async fn transfer(&self, cx: &Context, transfer: View<Transfer>) -> Result<Outcome, Status> {
+        member(cx)?;
+        let Transfer { name, count, ticket, inheritance } = transfer.into_owned()?;
+        match self.set(&name).filter(|set| set.count == count) {
+            Some(set) => set.inherit(ticket, inheritance).await,
+            None => Ok(Outcome::Declined),
+        }
+    }
+
+    async fn candidacy(&self, ask: View<AskCandidacy>) -> Candidacy {
+        let set = self.set(&ask.name).filter(|set| set.count == ask.count);
+        set.map_or(Candidacy::Absent, |set| set.candidacy())
+    }
+
+    async fn settings(&self, _ask: View<AskSettings>) -> Settings {
+        self.0.settings_in_force()
+    }
+
+    async fn vote(&self, cx: &Context, vote: View<Vote>) -> Result<legacy::Answer, Status> {
+        let (from, vote) = (Sender { id: member(cx)?, is_legacy: true }, vote.into_owned()?);
+        if vote.settings != self.0.settings {
+            return Err(self.settings_differ());
+        }
+        let mut voter = lock(&self.0.voter);
+        let request = vote.to_request(|slot, id| voter.token_of(&vote.name, slot, id));
+        Ok(self.decide(&mut voter, from, (&vote.name, vote.count), &request)?.into())
     }
 
     async fn offer(&self, cx: &Context, offer: View<Offer>) -> Result<bool, Status> {
-        refuse_guests(cx)?;
+        member(cx)?;
         let Offer { name, mark, ticket, cargo } = offer.into_owned()?;
-        let set = lock(&self.shared.sets).get(&name).cloned();
-        match set.filter(|set| set.mark == mark) {
-            Some(set) => set.inherit(ticket, cargo).await,
-            None => Ok(false),
-        }
+        let Some(set) = self.set(&name).filter(|set| set.marks.competes == mark) else {
+            return Ok(false);
+        };
+        // Without cargo, the lease may be one that no program has used.
+        let predecessor = (!matches!(cargo, Cargo::Nothing)).then_some(ticket.token);
+        Ok(set.inherit(ticket, Inheritance { predecessor, cargo }).await? == Outcome::Taken)
     }
 }
 
-fn refuse_guests(cx: &Context) -> Result<(), Status> {
+impl Voting {
+    fn set(&self, name: &str) -> Option<Arc<Set>> {
+        lock(&self.0.sets).get(name).cloned()
+    }
+
+    fn decide(
+        &self,
+        voter: &mut Voter,
+        from: Sender,
+        slots: (&str, u32),
+        request: &Request,
+    ) -> Result<Answer, Status> {
+        let (now, quorum) = (self.0.runtime.now(), lock(&self.0.quorum));
+        let answer = voter.handle_request(now, &quorum, from, slots, request);
+        answer.map_err(|error| Status::new(Code::AppError, error.to_string()))
+    }
+
+    fn settings_differ(&self) -> Status {
+        let Shared { runtime, voters, term, .. } = &*self.0;
+        let has =
+            format!("node {} has the voters {voters:?} and the term {:?}", runtime.id(), term.0);
+        Status::new(Code::AppError, format!("lease settings differ: {has}"))
+    }
+}
+
+/// Returns the id of the caller, which must not be a guest.
+fn member(cx: &Context) -> Result<NodeId, Status> {
     if cx.caller().is_guest {
         return Err(Status::new(Code::AppError, "a guest cannot hold leases"));
     }
-    Ok(())
+    Ok(cx.caller().id)
 }
 
-/// Sends `vote` to a voter, and returns its answer. The call times out after three windows (3/8 of
-/// the term): with a longer round trip, a lease would be ending anyway.
-pub(crate) async fn vote(voter: Client<Voting>, term: Term, vote: Vote) -> Result<Answer, Status> {
+/// Sends `request` about the lease `name` with `count` slots to `voter`, and returns its answer.
+/// The call times out after three windows (3/8 of the term): with a longer round trip, a lease
+/// would be ending anyway.
+pub(crate) async fn vote(
+    shared: &Shared,
+    voter: NodeId,
+    (name, count): (&str, u32),
+    request: Request,
+) -> Result<Answer, Status> {
     // A renewal must not wait behind the program's own calls to the voter.
-    let options = CallOptions::new().timeout(term.window() * 3).urgent();
-    let answer = voter.with_options(options).call(&vote).await;
-    let explain = |status: Status| match status.code {
-        Code::UnknownService => Status::new(status.code, "it has not added the extension `Leases`"),
-        _ => status,
-    };
-    Ok(answer.map_err(explain)?.into_owned()?)
+    let options = CallOptions::new().timeout(shared.term.window() * 3).urgent();
+    let client = shared.client(voter)?.with_options(options);
+    let ballot = Ballot { term_nanos: nanos(shared.term.0), name: name.to_owned(), count, request };
+    let legacy_run = lock(&shared.legacy_voters).get(&voter).copied();
+    if legacy_run.is_none() || legacy_run != shared.epoch_of(voter) {
+        let run = shared.epoch_of(voter);
+        match client.call(&ballot).await {
+            Ok(answer) => return Ok(answer.into_owned()?),
+            Err(status) if status.code == Code::UnknownMethod => {
+                lock(&shared.legacy_voters).extend(run.map(|run| (voter, run)));
+            }
+            Err(status) if status.code == Code::UnknownService => {
+                return Err(Status::new(status.code, "it has not added the extension `Leases`"));
+            }
+            Err(status) => return Err(status),
+        }
+    }
+    let asks = ballot.request.asks.iter().map(|&(ask, ticket)| (ask.into(), ticket)).collect();
+    let vote = Vote { settings: shared.settings, name: ballot.name, count, asks };
+    Ok(client.call(&vote).await?.into_owned()?.upgrade(shared.voters.clone()))
 }
 
 #[cfg(test)]

@@ -1,25 +1,27 @@
 //! [`Set`]: the slots of one name on one node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
-use chinwag::protocol::rng::mix;
-use chinwag::protocol::time::Instant;
-use chinwag::{Code, Member, Node, NodeId, Picks, Rendezvous, Status, Topology};
+use chinwag::protocol::time::{Instant, Now};
+use chinwag::{Code, Node, NodeId, Picks, Rendezvous, Status, Topology};
 use tokio::sync::{Notify, oneshot};
 
-use crate::machine::{Ask, Holder, Ticket};
-use crate::service::{Cargo, Vote};
-use crate::shared::{ANNOUNCEMENT, Shared, announce, lock};
+use crate::conflict::{self, Conflicts};
+use crate::machine::{Holder, Takeover, Ticket};
+use crate::marks::{Competitors, Marks, Role};
+use crate::peers::Peers;
+use crate::service::{Candidacy, Inheritance, Outcome};
+use crate::shared::{Shared, lock};
 
 pub(crate) struct Set {
     pub(crate) shared: Arc<Shared>,
     pub(crate) name: String,
     pub(crate) count: u32,
-    /// Eight hex digits of a hash of the name, the slot count, the voters and the term. A node
-    /// publishes this mark in its metadata to show that it competes for these slots.
-    pub(crate) mark: String,
+    pub(crate) marks: Marks,
+    pub(crate) peers: Peers,
     state: Mutex<State>,
     /// Wakes the background task that drives this set's `Holder`.
     pub(crate) bell: Notify,
@@ -27,30 +29,46 @@ pub(crate) struct Set {
     pub(crate) arrivals: Notify,
 }
 
+/// The rule by which the slots of a name are assigned to the competing nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Placement {
+    /// Each slot moves to the node that ranks highest for it.
+    ByRank,
+    /// The one slot stays with its holder for as long as its lease is healthy.
+    Election,
+}
+
 pub(crate) struct State {
     pub(crate) holder: Holder,
-    /// The nodes to which slots can be assigned: those that compete and reach a majority of the
-    /// voters. Suspect members are excluded, so that their slots can move before they are declared
-    /// dead.
-    pub(crate) candidates: Topology,
-    pub(crate) is_competing: bool,
+    /// The placement that the program has asked for, or `None` if this node does not compete.
+    pub(crate) placement: Option<Placement>,
+    pub(crate) others: Competitors,
+    /// The nodes to which slots can be assigned: the other candidates, and this node if it is one.
+    ranking: Topology,
+    pub(crate) conflicts: Conflicts,
+    /// Whether this node has had a lease of the name.
+    pub(crate) has_held: bool,
+    /// Whether this node has won the election, and its lease is not ending.
+    pub(crate) leads: bool,
+    /// Whether a lease has waited a whole term for `Slots::next`, which has not caught up since.
+    pub(crate) is_neglected: bool,
     /// Whether `Slots::next` should wait for more leases. After this node stops competing, it stays
     /// `true` until the background task's next step.
     pub(crate) is_open: bool,
     /// The number of handles from `Leases::open` that are still in use, directly or through a clone
     /// or a lease.
     pub(crate) users: usize,
-    /// The leases that this node has won and `Slots::next` has not returned yet, each with any
-    /// state that its previous holder handed over.
-    pub(crate) untaken: BTreeMap<Ticket, Cargo>,
+    /// The leases that this node has won and `Slots::next` has not returned yet, each with the time
+    /// at which it began.
+    pub(crate) untaken: BTreeMap<Ticket, (Inheritance, Instant)>,
     /// The end notification of each lease that `Slots::next` has returned and that is not yet
     /// ending.
     pub(crate) signals: BTreeMap<Ticket, Arc<Signal>>,
     /// Leases whose users have seen them ending, and have not given them up yet.
     pub(crate) seen_ending: BTreeSet<Ticket>,
-    /// Incoming hand-overs in progress, by slot: the transferred state, and a sender that reports
-    /// success. The sender is dropped if the takeover fails.
-    pub(crate) offers: BTreeMap<u32, (Cargo, oneshot::Sender<()>)>,
+    /// Incoming hand-overs in progress, by slot, each with a sender for its outcome. The sender is
+    /// dropped if the takeover fails.
+    pub(crate) offers: BTreeMap<u32, (Inheritance, oneshot::Sender<Outcome>)>,
 }
 
 /// A one-time notification that tells the application that its lease is ending.
@@ -70,24 +88,44 @@ impl Signal {
 }
 
 impl State {
-    /// Returns whether slots can be assigned to this node: it competes, and is not cut off from a
-    /// majority of the voters.
-    pub(crate) fn is_candidate(&self) -> bool {
-        self.is_competing && !self.holder.is_stalled()
+    /// Returns whether this node wants leases. It does not if they would go unused in an election,
+    /// or if it would be the newcomer beside nodes that get the same slots from other voters.
+    fn wants_leases(&self) -> bool {
+        let is_unused = self.is_neglected && self.placement == Some(Placement::Election);
+        self.placement.is_some() && !is_unused && (self.has_held || self.conflicts.is_empty())
     }
 
-    pub(crate) fn compete(&mut self) {
-        (self.is_competing, self.is_open) = (true, true);
+    /// Returns whether slots can be assigned to this node: it wants leases, and is not cut off from
+    /// a quorum.
+    pub(crate) fn is_candidate(&self) -> bool {
+        self.wants_leases() && !self.holder.is_stalled()
+    }
+
+    /// Returns the role that this node announces, or `None` if it does not compete.
+    pub(crate) fn role(&self) -> Option<Role> {
+        self.placement.map(|placement| self.role_with(placement))
+    }
+
+    /// Returns the role that this node has if it competes with `placement`.
+    pub(crate) fn role_with(&self, placement: Placement) -> Role {
+        Role {
+            is_candidate: self.placement.is_none() || self.is_candidate(),
+            leads: (placement == Placement::Election).then_some(self.leads),
+        }
     }
 }
 
 impl Set {
     pub(crate) fn new(shared: Arc<Shared>, name: &str, count: u32) -> Arc<Self> {
-        let hash = fnv1a_from(fnv1a_from(shared.settings, &count.to_le_bytes()), name.as_bytes());
         let state = Mutex::new(State {
-            holder: Holder::new(shared.term, shared.voters.len(), count, shared.runtime.seed()),
-            candidates: topology(shared.runtime.id(), false, &[]),
-            is_competing: false,
+            holder: Holder::new(shared.term, count, shared.runtime.seed()),
+            placement: None,
+            others: Competitors::default(),
+            ranking: topology(shared.runtime.id(), false, &[]),
+            conflicts: Conflicts::default(),
+            has_held: false,
+            leads: false,
+            is_neglected: false,
             is_open: false,
             users: 0,
             untaken: BTreeMap::new(),
@@ -95,9 +133,9 @@ impl Set {
             seen_ending: BTreeSet::new(),
             offers: BTreeMap::new(),
         });
-        let (name, mark) = (name.to_owned(), format!("{:08x}", mix(hash) >> 32));
-        let (bell, arrivals) = (Notify::new(), Notify::new());
-        Arc::new(Self { shared, name, count, mark, state, bell, arrivals })
+        let (marks, peers) = (Marks::new(shared.settings, name, count), Peers::default());
+        let (name, bell, arrivals) = (name.to_owned(), Notify::new(), Notify::new());
+        Arc::new(Self { shared, name, count, marks, peers, state, bell, arrivals })
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -106,20 +144,16 @@ impl Set {
 
     /// Locks the state, and calls `read` with it and the current time. The clock is read under the
     /// lock, so that a late reply cannot extend a lease that a caller has seen expire.
-    pub(crate) fn read<T>(&self, read: impl FnOnce(&mut State, Instant) -> T) -> T {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&mut State, Now) -> T) -> T {
         let mut state = self.state();
-        read(&mut state, self.shared.runtime.now().mono)
+        read(&mut state, self.shared.runtime.now())
     }
 
     /// Calls `change` with the locked state and the current time, then wakes the background task.
-    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut State, Instant) -> T) -> T {
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut State, Now) -> T) -> T {
         let result = self.read(change);
         self.bell.notify_one();
         result
-    }
-
-    pub(crate) fn vote(&self, asks: Vec<(Ask, Ticket)>) -> Vote {
-        Vote { settings: self.shared.settings, name: self.name.clone(), count: self.count, asks }
     }
 
     pub(crate) fn held(&self, slot: u32) -> Option<Ticket> {
@@ -127,14 +161,20 @@ impl Set {
         held.filter(|_| !self.shared.runtime.has_ended())
     }
 
-    /// Returns up to `count` competing nodes, ranked for `slot` by rendezvous hashing. The first
-    /// one should hold the slot.
+    /// Returns up to `count` candidates, ranked for `slot` by rendezvous hashing, but with the
+    /// winner of an election in front. The first one should hold the slot.
     pub(crate) fn owners(&self, state: &State, slot: u32, count: usize) -> Picks {
         let key = fnv1a_from(fnv1a(self.name.as_bytes()), &slot.to_le_bytes());
-        let (on, mut owners) = (&state.candidates, Picks::new());
+        let (on, mut owners) = (&state.ranking, Picks::new());
         let count = count.min(on.len() + usize::from(on.has_local()));
         Rendezvous::from_hash(key).owners(on, count, &mut owners).expect("there are that many");
-        owners
+        let leader = state.leads.then(|| self.shared.runtime.id()).or(state.others.leader);
+        let Some(leader) = leader else { return owners };
+        let mut led = Picks::new();
+        led.extend(
+            iter::once(leader).chain(owners.into_iter().filter(|id| *id != leader)).take(count),
+        );
+        led
     }
 
     /// Returns the node that should hold `slot`, or `None` if that is this node or no node
@@ -143,33 +183,36 @@ impl Set {
         self.owners(state, slot, 1).pop().filter(|id| *id != self.shared.runtime.id())
     }
 
-    /// Updates the competing nodes from the current member list and from this node's own status. If
-    /// they have changed, reassigns the slots.
-    pub(crate) fn follow(&self, node: &Node) {
-        let competes = |member: &&Member| {
-            let marks = member.metadata.get(ANNOUNCEMENT).unwrap_or_default().as_bytes();
-            let mut marks = marks.chunks(self.mark.len());
-            member.state == chinwag::State::Alive && marks.any(|it| it == self.mark.as_bytes())
-        };
-        self.update(|state, _| {
-            let view = node.view();
-            let others: Vec<_> = view.members().iter().filter(competes).map(|it| it.id).collect();
-            let known = &state.candidates;
-            if known.has_local() != state.is_candidate() || !known.iter().eq(others.iter().copied())
+    /// Reads the competing nodes from the current member list. If the candidates have changed,
+    /// reassigns the slots.
+    pub(crate) fn follow(self: &Arc<Self>, node: &Node) {
+        let begins_check = self.update(|state, _| {
+            let (slots, conflicts) = ((&*self.name, self.count), state.conflicts.hashes());
+            let others =
+                Competitors::read(node.view().members(), slots, self.shared.settings, &conflicts);
+            let before = std::mem::replace(&mut state.others, others);
+            if (&before.candidates, before.leader)
+                != (&state.others.candidates, state.others.leader)
             {
-                self.rank(state, &others);
+                self.rank(state);
             }
+            state.conflicts.follow(&state.others)
         });
+        if begins_check {
+            self.shared.runtime.spawn(conflict::check(self.clone()));
+        }
     }
 
-    /// Sets the competing nodes to `others`, plus this node if it is eligible. Then tells the
-    /// `Holder` which slots this node should request.
-    pub(crate) fn rank(&self, state: &mut State, others: &[NodeId]) {
-        state.candidates = topology(self.shared.runtime.id(), state.is_candidate(), others);
-        if state.is_competing {
-            let is_own = |slot| self.next_owner(state, slot).is_none();
+    /// Ranks the candidates anew, and tells the `Holder` which slots this node should request.
+    pub(crate) fn rank(&self, state: &mut State) {
+        let is_candidate = state.is_candidate();
+        state.ranking = topology(self.shared.runtime.id(), is_candidate, &state.others.candidates);
+        if state.wants_leases() {
+            let is_own = |slot| is_candidate && self.next_owner(state, slot).is_none();
             let own: Vec<_> = (0..self.count).map(is_own).collect();
             state.holder.compete(|slot| own[slot as usize]);
+        } else {
+            state.holder.withdraw();
         }
     }
 
@@ -179,32 +222,60 @@ impl Set {
         let node = self.shared.node.upgrade();
         let sets = lock(&self.shared.sets);
         let has_stopped = self.update(|state, _| {
-            let stops = is_due(state) && std::mem::take(&mut state.is_competing);
-            stops.then(|| state.holder.withdraw()).is_some()
+            let stops = is_due(state) && state.placement.take().is_some();
+            if stops {
+                (state.leads, state.is_neglected) = (false, false);
+                self.rank(state);
+            }
+            stops
         });
         if let Some(node) = node.as_ref().filter(|_| has_stopped) {
-            _ = announce(node, &sets, None); // a shorter entry fails only on a node that has left
-            self.follow(node);
+            _ = self.shared.announce(node, &sets, None); // fails only on a node that has left
+            self.shared.recheck.notify_one();
         }
     }
 
-    /// Accepts a hand-over: acquires the slot of the previous holder's lease `before`, with the
-    /// state in `cargo`. Returns `true` on success, and `false` if this node does not compete.
-    /// Fails if the slot is in use here, or no majority of the voters grants it.
-    pub(crate) async fn inherit(&self, before: Ticket, cargo: Cargo) -> Result<bool, Status> {
-        let (sender, won) = oneshot::channel();
-        let is_trying = self.update(|state, now| {
-            let is_trying = state.is_competing.then(|| state.holder.inherit(now, before))?;
-            state.offers.extend(is_trying.then_some((before.slot, (cargo, sender))));
-            Some(is_trying)
+    /// Returns whether this node can take over slots.
+    pub(crate) fn candidacy(&self) -> Candidacy {
+        self.read(|state, now| {
+            let quorum = lock(&self.shared.quorum);
+            if !state.wants_leases() {
+                Candidacy::Absent
+            } else if state.holder.is_stalled() || !quorum.has_contact(now.mono) {
+                Candidacy::CutOff
+            } else if quorum.is_stable(now.mono) {
+                Candidacy::Stable
+            } else {
+                Candidacy::New
+            }
+        })
+    }
+
+    /// Accepts a hand-over: acquires the slot of the previous holder's lease `before`. Fails if the
+    /// slot is in use here, or no quorum grants it.
+    pub(crate) async fn inherit(
+        &self,
+        before: Ticket,
+        inheritance: Inheritance,
+    ) -> Result<Outcome, Status> {
+        let (sender, outcome) = oneshot::channel();
+        let takeover = self.update(|state, now| {
+            let takeover = state.wants_leases().then(|| state.holder.inherit(now.mono, before))?;
+            if takeover == Takeover::Begun {
+                state.offers.insert(before.slot, (inheritance, sender));
+            }
+            Some(takeover)
         });
-        let why = match is_trying {
-            None => return Ok(false),
-            Some(true) if won.await.is_ok() => return Ok(true),
-            Some(true) => "no majority of the voters has granted the slot to its heir",
-            Some(false) => "the heir still uses the slot",
-        };
-        Err(Status::new(Code::AppError, why))
+        let failed = |why| Status::new(Code::AppError, why);
+        match takeover {
+            None => Ok(Outcome::Declined),
+            Some(Takeover::Done) => Ok(Outcome::Taken),
+            Some(Takeover::Superseded) => Ok(Outcome::Superseded),
+            Some(Takeover::Busy) => Err(failed("the heir still uses the slot")),
+            Some(Takeover::Begun) => outcome
+                .await
+                .map_err(|_| failed("no majority of the voters has granted the slot to its heir")),
+        }
     }
 }
 

@@ -1,43 +1,46 @@
-//! [`Shared`]: the settings, metrics and open names that all leases of one node share.
+//! [`Shared`]: the settings, the voter, the metrics and the open names of one node.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
 use chinwag::protocol::time::nanos;
-use chinwag::{Counter, Gauge, MetricError, Node, NodeId, NodeRuntime, WeakNode};
+use chinwag::{
+    Client, Code, Counter, Epoch, Gauge, MetricError, Node, NodeId, NodeRuntime, Status, WeakNode,
+};
 use tokio::sync::Notify;
 
 use crate::error::LeasesError;
 use crate::lane::Lanes;
-use crate::limits::NAMES_MAX;
-use crate::machine::Term;
+use crate::machine::{Quorum, Term, Voter, VoterList};
+use crate::marks::{self, Role};
+use crate::service::{Settings, Voting};
 use crate::set::Set;
-
-/// The metadata key under which a node lists the lease names that it competes for, as one hash of
-/// eight hex digits per name.
-pub(crate) const ANNOUNCEMENT: &str = "chinwag.leases";
 
 /// The target of log lines.
 pub(crate) const LOG: &str = "chinwag::leases";
 
 pub(crate) type Sets = BTreeMap<String, Arc<Set>>;
 
-/// The settings, metrics and open names that all leases of one node share.
+/// The settings, the voter, the metrics and the open names that all leases of one node share.
 ///
-/// Locks are taken in this order: `sets`, the state of a set, `held`.
+/// Locks are taken in this order: `sets`, the state of a set, `voter`, `quorum`, any other.
 pub(crate) struct Shared {
     pub(crate) node: WeakNode,
     pub(crate) runtime: NodeRuntime,
-    /// The nodes that grant leases, sorted by id.
-    pub(crate) voters: Vec<NodeId>,
+    /// The voters that this node's settings name.
+    pub(crate) voters: VoterList,
     pub(crate) term: Term,
-    /// A hash of the voters and the term. Every vote request carries it, so that a voter can refuse
-    /// a node with other settings.
+    /// A hash of the voters and the term.
     pub(crate) settings: u64,
     pub(crate) sets: Mutex<Sets>,
+    /// Every node has a voter, because another node's list may name it.
+    pub(crate) voter: Mutex<Voter>,
+    pub(crate) quorum: Mutex<Quorum>,
+    /// The run of each voter that has turned out to know only the messages of release 0.1.3.
+    pub(crate) legacy_voters: Mutex<BTreeMap<NodeId, Epoch>>,
     pub(crate) lanes: Lanes,
-    /// Has the voters asked again for the readiness, after a change that the view does not show.
+    /// Makes the node's readiness be checked again, after a change in one of the sets.
     pub(crate) recheck: Notify,
     pub(crate) won: Counter,
     pub(crate) lost: Counter,
@@ -47,15 +50,19 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(node: &Node, voters: Vec<NodeId>, term: Term) -> Result<Self, MetricError> {
+    pub(crate) fn new(node: &Node, voters: VoterList, term: Term) -> Result<Self, MetricError> {
         let add = |hash, id: &NodeId| fnv1a_from(hash, &id.get().to_le_bytes());
+        let runtime = node.runtime();
         Ok(Self {
             node: node.downgrade(),
-            runtime: node.runtime(),
-            settings: voters.iter().fold(fnv1a(&nanos(term.0).to_le_bytes()), add),
+            settings: voters.0.iter().fold(fnv1a(&nanos(term.0).to_le_bytes()), add),
+            sets: Mutex::default(),
+            voter: Voter::new(runtime.now(), term, runtime.seed()).into(),
+            quorum: Quorum::new(term, voters.clone()).into(),
+            runtime,
             voters,
             term,
-            sets: Mutex::default(),
+            legacy_voters: Mutex::default(),
             lanes: Lanes::default(),
             recheck: Notify::new(),
             won: node.counter("chinwag_leases_won_total", "Leases that began on this node.")?,
@@ -72,22 +79,44 @@ impl Shared {
     pub(crate) fn is_leaving(&self) -> bool {
         self.node.upgrade().is_some_and(|node| node.is_leaving() && !node.is_evicted())
     }
+
+    /// Returns a client for the leases of `peer`, or an error if this node has ended.
+    pub(crate) fn client(&self, peer: NodeId) -> Result<Client<Voting>, Status> {
+        self.node.upgrade().map(|node| node.client(peer)).ok_or_else(ended)
+    }
+
+    /// Returns the run of `peer`, if that is another live member.
+    pub(crate) fn epoch_of(&self, peer: NodeId) -> Option<Epoch> {
+        self.node.upgrade()?.members().get(peer).map(|member| member.epoch)
+    }
+
+    pub(crate) fn settings_in_force(&self) -> Settings {
+        let quorum = lock(&self.quorum);
+        Settings {
+            term_nanos: nanos(self.term.0),
+            lists: quorum.lists().iter().cloned().collect(),
+            is_stable: quorum.is_stable(self.runtime.now().mono),
+        }
+    }
+
+    /// Writes this node's role for each name in `sets` to its metadata. `planned` is a role that
+    /// the node is about to take.
+    pub(crate) fn announce(
+        &self,
+        node: &Node,
+        sets: &Sets,
+        planned: Option<(&Set, Role)>,
+    ) -> Result<(), LeasesError> {
+        let others = sets.values().filter(|set| planned.is_none_or(|(it, _)| it.name != set.name));
+        let roles = others.filter_map(|set| Some((&**set, set.state().role()?))).chain(planned);
+        let names: Vec<_> = roles.map(|(set, role)| set.marks.of(role)).collect();
+        marks::announce(node, self.settings, &names)
+    }
 }
 
-/// Writes to the node's metadata a hash of each lease name in `sets` that this node competes for,
-/// and of `joining`, for which it is about to compete. A name for which the node reaches no
-/// majority of the voters gets a placeholder that matches no name and keeps its space reserved.
-pub(crate) fn announce(node: &Node, sets: &Sets, joining: Option<&Set>) -> Result<(), LeasesError> {
-    let marks = sets.values().filter_map(|set| {
-        let state = set.state();
-        state.is_competing.then_some(if state.is_candidate() { &*set.mark } else { "stalled." })
-    });
-    let marks: Vec<&str> = marks.chain(joining.map(|set| &*set.mark)).collect();
-    match marks.len() {
-        0 => Ok(node.remove_metadata_entry(ANNOUNCEMENT)?),
-        1..=NAMES_MAX => Ok(node.pin_metadata_entry(ANNOUNCEMENT, &marks.concat())?),
-        _ => Err(LeasesError::TooManyNames),
-    }
+/// Returns the error of a call that was not made because this node has ended.
+pub(crate) fn ended() -> Status {
+    Status::never_ran(Code::Unavailable, "the node has ended")
 }
 
 /// Locks `mutex`, ignoring poisoning: no user code runs under these locks, and a lease must be

@@ -46,14 +46,18 @@ impl Slots {
     /// not compete, because it is leaving, has withdrawn or ended, or only observes. Keep calling
     /// until then, because a lease may carry handed-over state. Dropping the future loses nothing.
     ///
-    /// Leases are won and renewed even while no task waits here. A slot is returned again only
-    /// after its last lease was given up, or has been [ending](Lease::ending) for too long.
+    /// Leases are won and renewed even while no task waits here, but one that waits for a whole
+    /// term is logged. A slot is returned again only after its last lease was given up, or has been
+    /// [ending](Lease::ending) for too long.
     pub async fn next(&self) -> Option<Lease> {
         let set = self.set();
         loop {
             let arrival = set.arrivals.notified();
             let taken = set.read(|state, now| {
-                let Some((ticket, cargo)) = state.untaken.pop_first() else {
+                let Some((ticket, (inheritance, _))) = state.untaken.pop_first() else {
+                    if std::mem::take(&mut state.is_neglected) {
+                        set.bell.notify_one();
+                    }
                     return (!state.is_open).then_some(None);
                 };
                 let signal = Arc::<Signal>::default();
@@ -62,7 +66,7 @@ impl Slots {
                 } else {
                     state.signals.insert(ticket, signal.clone());
                 }
-                Some(Some(Lease::new(self.clone(), ticket, cargo, signal)))
+                Some(Some(Lease::new(self.clone(), ticket, inheritance, signal)))
             });
             match taken {
                 Some(Some(lease)) => return Some(lease),
@@ -100,9 +104,12 @@ impl Slots {
     pub fn check(&self, key: impl AsRef<[u8]>) -> Result<Held, NotHolder> {
         let (set, slot) = (self.set(), self.slot_of(key));
         set.held(slot).map(|ticket| Held { slot, token: ticket.token }).ok_or_else(|| {
-            // If the first-ranked node still waits for the slot, the second usually holds it.
-            let mut owners = set.owners(&set.state(), slot, 2).into_iter();
-            NotHolder { hint: owners.find(|id| *id != set.shared.runtime.id()) }
+            // If the first-ranked node still waits for the slot, a voter has usually named the
+            // holder. Until then, the second-ranked node is the best guess.
+            let state = set.state();
+            let mut hints =
+                state.holder.held_by(slot).into_iter().chain(set.owners(&state, slot, 2));
+            NotHolder { hint: hints.find(|id| *id != set.shared.runtime.id()) }
         })
     }
 

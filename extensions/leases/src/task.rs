@@ -1,25 +1,30 @@
 //! The background task of a [`Set`]. It drives the `Holder`, calls the voters, and delays the
 //! node's leave until the leases are given up.
 
+use std::collections::BTreeMap;
 use std::mem;
 use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Client, Code, Node, NodeId, Status, Watch, WorkGuard};
+use chinwag::{NodeId, Status, Watch, WorkGuard};
 use futures_lite::future::or;
 use tracing::warn;
 
 use crate::hand_over::Passing;
-use crate::machine::{Answer, Event, Ticket, Verdict};
-use crate::service::{Cargo, Vote, Voting, vote};
-use crate::set::{Set, Signal, State};
-use crate::shared::{LOG, announce, lock};
+use crate::machine::{Answer, Event, Request, Ticket, Verdict, VoterState};
+use crate::marks::Role;
+use crate::peers;
+use crate::readiness::describe;
+use crate::service::{Candidacy, Cargo, Inheritance, Outcome, vote};
+use crate::set::{Placement, Set, Signal, State};
+use crate::shared::{LOG, lock};
 
 struct Task {
     set: Arc<Set>,
-    voters: Vec<Client<Voting>>,
     /// A description of each voter's latest reply, for use in log warnings.
-    news: Arc<Mutex<Vec<String>>>,
+    news: Arc<Mutex<BTreeMap<NodeId, String>>>,
+    /// This node's role at the end of the last step.
+    role: Option<Role>,
     /// The number of held leases that this task has added to the node-wide `held` gauge.
     held: usize,
     /// The time since which this node has requested slots without winning one. It is moved into the
@@ -31,30 +36,32 @@ struct Task {
 #[derive(Default)]
 struct Effects {
     signals: Vec<(Arc<Signal>, Option<NodeId>)>,
-    /// Ending or expired leases that the application never took, and that the task must give up.
-    unused: Vec<Ticket>,
+    /// Ending leases that the application never took, and that the task must pass on.
+    unused: Vec<(Ticket, Inheritance)>,
     lapsed: Vec<u32>,
     overdue: Vec<u32>,
-    votes: Vec<(usize, Vote)>,
+    requests: Vec<(NodeId, Request)>,
+    /// The slots that this node holds and another one should, each with that node.
+    misplaced: Vec<(u32, NodeId)>,
+    has_new_role: bool,
+    has_stalled: bool,
+    is_newly_neglected: bool,
 }
 
 /// Returns the background task that acquires and renews the leases of `set`. It ends when the set
 /// has no handle and no lease left, or when the node ends.
-pub(crate) fn run(
-    node: &Node,
-    set: Arc<Set>,
-    mut watch: Watch,
-    guard: WorkGuard,
-) -> impl Future<Output = ()> + use<> {
-    let voters: Vec<_> = set.shared.voters.iter().map(|id| node.client(*id)).collect();
-    let news = Arc::new(Mutex::new(vec!["has not answered".to_owned(); voters.len()]));
-    let mut task = Task { set: set.clone(), voters, news, held: 0, asking_since: None };
+pub(crate) fn run(set: Arc<Set>, mut watch: Watch, guard: WorkGuard) -> impl Future<Output = ()> {
+    let role = set.state().role();
+    let mut task =
+        Task { set: set.clone(), news: Arc::default(), role, held: 0, asking_since: None };
     async move {
         let (mut leaving, mut guard) = (Some(guard.leaving()), Some(guard));
         let mut alarm = set.shared.runtime.sleep_until(Instant::FAR_FUTURE);
+        let is_settled =
+            |state: &State| !state.is_open && state.holder.is_settled(&lock(&set.shared.quorum));
         loop {
             alarm.reset(task.step().unwrap_or(Instant::FAR_FUTURE));
-            if set.read(|state, _| !state.is_open && state.holder.is_settled()) {
+            if is_settled(&set.state()) {
                 guard.take_if(|_| leaving.is_none());
                 let mut sets = lock(&set.shared.sets);
                 if set.state().users == 0 {
@@ -90,66 +97,75 @@ impl Task {
     /// time at which the next step is due.
     fn step(&mut self) -> Option<Instant> {
         let (set, mut effects) = (self.set.clone(), Effects::default());
-        let is_leaving = set.shared.is_leaving();
+        let (shared, is_leaving) = (&set.shared, set.shared.is_leaving());
         let mut state = set.state();
-        let now = set.shared.runtime.now();
+        let (now, was_stalled) = (shared.runtime.now(), state.holder.is_stalled());
         if is_leaving {
             // The node's `drain_timeout` bounds the users that prepare a hand-over.
             let State { holder, seen_ending, .. } = &mut *state;
             seen_ending.iter().for_each(|ticket| holder.extend(now.mono, *ticket));
         }
-        let was_candidate = state.is_candidate();
-        state.holder.handle_timeout(now);
-        let is_candidate = state.is_candidate();
-        if is_candidate != was_candidate {
-            let others: Vec<_> = state.candidates.iter().collect();
-            set.rank(&mut state, &others);
+        let is_old = |(_, began): &(_, Instant)| now.mono.since(*began) >= shared.term.0;
+        effects.is_newly_neglected = !state.is_neglected && state.untaken.values().any(is_old);
+        state.is_neglected |= effects.is_newly_neglected;
+
+        let quorum = lock(&shared.quorum);
+        state.holder.handle_timeout(now, &quorum);
+        effects.requests.extend(std::iter::from_fn(|| state.holder.poll_request(now, &quorum)));
+        drop(quorum);
+        effects.has_stalled = state.holder.is_stalled() && !was_stalled;
+        state.leads = state.placement == Some(Placement::Election)
+            && state.holder.held(now, 0).is_some_and(|it| !state.holder.is_ending(now, it));
+        effects.has_new_role = mem::replace(&mut self.role, state.role()) != self.role;
+        if effects.has_new_role {
+            set.rank(&mut state);
         }
-        state.is_open = state.is_competing;
+        state.is_open = state.placement.is_some();
         while let Some(event) = state.holder.poll_event() {
-            self.apply(&mut state, event, &mut effects);
+            self.apply(&mut state, now.mono, event, &mut effects);
         }
-        for voter in 0..self.voters.len() {
-            let asks = state.holder.poll_asks(now.mono, voter);
-            effects.votes.extend(asks.map(|asks| (voter, set.vote(asks))));
-        }
-        let (deadline, (held, asking)) =
-            (state.holder.poll_timeout(), state.holder.counts(now.mono));
+        let misplaced = state.holder.misplaced(now.mono).into_iter();
+        effects
+            .misplaced
+            .extend(misplaced.filter_map(|it| Some((it, set.next_owner(&state, it)?))));
+        let (deadline, (held, asking)) = (state.holder.poll_timeout(), state.holder.counts());
         drop(state);
-        if is_candidate != was_candidate {
-            self.announce(is_candidate);
-        }
         self.set_held(held);
         self.warn_of_vacancies(now.mono, asking);
+        self.warn_of(&effects);
         self.perform(effects);
         deadline
     }
 
-    fn apply(&mut self, state: &mut State, event: Event, effects: &mut Effects) {
+    fn apply(&mut self, state: &mut State, now: Instant, event: Event, effects: &mut Effects) {
         match event {
             Event::Won(ticket) | Event::Inherited(ticket) => {
                 let is_heir = matches!(event, Event::Inherited(_));
                 let offer = is_heir.then(|| state.offers.remove(&ticket.slot)).flatten();
-                let (cargo, won) = offer.unzip();
-                state.untaken.insert(ticket, cargo.unwrap_or(Cargo::Nothing));
-                won.map(|won| won.send(()));
+                let (inheritance, outcome) = offer.unzip();
+                state.untaken.insert(ticket, (inheritance.unwrap_or(Inheritance::NONE), now));
+                state.has_held = true;
+                outcome.map(|outcome| outcome.send(Outcome::Taken));
                 self.set.shared.won.add(1);
                 self.asking_since = None;
             }
             Event::NotInherited(slot) => _ = state.offers.remove(&slot),
+            Event::Superseded(slot) => {
+                state.offers.remove(&slot).map(|(_, outcome)| outcome.send(Outcome::Superseded));
+            }
             Event::Ending(ticket) => {
                 let next = self.set.next_owner(state, ticket.slot);
                 effects.signals.extend(state.signals.remove(&ticket).map(|signal| (signal, next)));
-                // A lease with handed-over state stays queued, so that the application can pass the
-                // state on.
-                if matches!(state.untaken.get(&ticket), Some(Cargo::Nothing)) {
-                    state.untaken.remove(&ticket);
-                    effects.unused.push(ticket);
+                // State that was pushed is with the application, which must get the lease for it.
+                let is_pushed = |(it, _): &(Inheritance, _)| matches!(it.cargo, Cargo::Pushed);
+                if !state.untaken.get(&ticket).is_some_and(is_pushed) {
+                    effects.unused.extend(state.untaken.remove(&ticket).map(|it| (ticket, it.0)));
                 }
             }
             Event::Lapsed(ticket) => {
                 effects.lapsed.push(ticket.slot);
-                effects.unused.extend(state.untaken.remove(&ticket).map(|_| ticket));
+                let pushed = state.untaken.remove(&ticket);
+                effects.unused.extend(pushed.map(|_| (ticket, Inheritance::NONE)));
             }
             Event::Overdue(ticket) => {
                 effects.overdue.push(ticket.slot);
@@ -159,37 +175,63 @@ impl Task {
     }
 
     fn perform(&self, effects: Effects) {
-        let Set { shared, name, arrivals, .. } = &*self.set;
+        let Set { shared, arrivals, bell, .. } = &*self.set;
+        if let Some(node) = shared.node.upgrade().filter(|_| effects.has_new_role) {
+            _ = shared.announce(&node, &lock(&shared.sets), None); // the entry keeps its length
+            shared.recheck.notify_one();
+            bell.notify_one(); // the slots that this node should request have changed
+        }
         arrivals.notify_waiters();
         effects.signals.into_iter().for_each(|(signal, next)| signal.raise(next));
-        for ticket in effects.unused {
-            Passing::new(self.set.clone(), ticket).finish(None);
+        for (ticket, inheritance) in effects.unused {
+            Passing::new(self.set.clone(), ticket, inheritance).finish(None);
         }
-        for (voter, request) in effects.votes {
+        for (voter, request) in effects.requests {
             let (set, news) = (self.set.clone(), self.news.clone());
-            let call = vote(self.voters[voter].clone(), shared.term, request);
             shared.runtime.spawn(async move {
-                let answer = call.await;
+                let answer = vote(&set.shared, voter, (&set.name, set.count), request).await;
+                lock(&news).insert(voter, news_of(&answer));
                 set.update(|state, now| {
-                    state.holder.handle_answer(now, voter, answer.as_ref().ok());
+                    let quorum = &mut lock(&set.shared.quorum);
+                    state.holder.handle_answer(now, quorum, voter, answer.as_ref().ok());
                 });
-                note(&set, &news, voter, &answer);
             });
         }
-        for (slots, how) in [
-            (effects.lapsed, "no majority of the voters has renewed them"),
-            (effects.overdue, "they were ending, and were neither dropped nor handed over in time"),
-        ] {
-            let Some(first) = slots.first() else { continue };
-            let (local, count) = (shared.runtime.id(), slots.len());
-            shared.lost.add(count as u64);
-            warn!(target: LOG, %local, name, count, first, "leases are lost: {how}");
+        for (slot, owner) in effects.misplaced {
+            let answer = peers::poll(&self.set, owner).and_then(Result::ok);
+            if answer.is_some_and(|peer| peer.candidacy == Candidacy::Stable) {
+                self.set.update(|state, now| state.holder.vacate(now.mono, slot));
+            }
         }
     }
 
     fn set_held(&mut self, held: usize) {
         let gauge = lock(&self.set.shared.held);
         gauge.set(gauge.get() + held as u64 - mem::replace(&mut self.held, held) as u64);
+    }
+
+    /// Counts and logs the problems among `effects`.
+    fn warn_of(&self, effects: &Effects) {
+        let Set { shared, name, .. } = &*self.set;
+        let local = shared.runtime.id();
+        for (slots, how) in [
+            (&effects.lapsed, "no majority of the voters has renewed them"),
+            (
+                &effects.overdue,
+                "they were ending, and were neither dropped nor handed over in time",
+            ),
+        ] {
+            let (Some(first), count) = (slots.first(), slots.len()) else { continue };
+            shared.lost.add(count as u64);
+            warn!(target: LOG, %local, name, count, first, "leases are lost: {how}");
+        }
+        if effects.has_stalled {
+            let why = self.news();
+            warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
+        }
+        if effects.is_newly_neglected {
+            warn!(target: LOG, %local, name, "a lease has waited a whole term for `Slots::next`");
+        }
     }
 
     /// Logs a warning after three terms of requesting slots without winning one, and then every
@@ -204,35 +246,22 @@ impl Task {
         }
     }
 
-    /// Updates this node's metadata after it has lost (`is_back` is `false`) or regained contact
-    /// with a majority of the voters, so that the other nodes reassign its slots. Logs a loss.
-    fn announce(&self, is_back: bool) {
-        let Set { shared, name, bell, .. } = &*self.set;
-        let Some(node) = shared.node.upgrade() else { return };
-        _ = announce(&node, &lock(&shared.sets), None); // cannot overflow: same entry length
-        shared.recheck.notify_one();
-        bell.notify_one(); // the slots that this node should request have changed
-        if !is_back {
-            let (local, why) = (node.id(), self.news());
-            warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
-        }
-    }
-
     fn news(&self) -> String {
-        let news = self.set.shared.voters.iter().zip(lock(&self.news).clone());
-        news.map(|(id, said)| format!("voter {id} {said}")).collect::<Vec<_>>().join("; ")
+        let (quorum, news) = (lock(&self.set.shared.quorum), lock(&self.news));
+        let said = |id| news.get(&id).map_or("has not answered", String::as_str);
+        quorum.voters().map(|id| format!("voter {id} {}", said(id))).collect::<Vec<_>>().join("; ")
     }
 }
 
 impl Drop for Task {
-    /// Unregisters the set, and wakes the callers of `Slots::next` and `Lease::ending`, because
-    /// their tasks can outlive the node.
+    /// Unregisters the set, and wakes the callers of `Slots::next`, `Lease::ending` and
+    /// `Lease::hand_over`, because their tasks can outlive the node.
     fn drop(&mut self) {
         lock(&self.set.shared.sets).retain(|_, set| !Arc::ptr_eq(set, &self.set));
-        let signals = self.set.read(|state, _| {
-            (state.is_competing, state.is_open) = (false, false);
+        let (signals, _offers) = self.set.read(|state, _| {
+            (state.placement, state.is_open) = (None, false);
             state.untaken.clear();
-            mem::take(&mut state.signals)
+            (mem::take(&mut state.signals), mem::take(&mut state.offers))
         });
         signals.values().for_each(|signal| signal.raise(None));
         self.set.arrivals.notify_waiters();
@@ -240,22 +269,19 @@ impl Drop for Task {
     }
 }
 
-/// Stores a description of a voter's `answer` in `news`, for later warnings. Logs it at once if the
-/// voter has newly refused the whole message, for example because its settings differ.
-fn note(set: &Set, news: &Mutex<Vec<String>>, voter: usize, answer: &Result<Answer, Status>) {
-    let has = |answer: &Answer, is_so: fn(&Verdict) -> bool| answer.verdicts.iter().any(is_so);
-    let said = match answer {
-        Err(status) => format!("fails: {status}"),
-        Ok(answer) if !answer.is_ready => "has just started".to_owned(),
-        Ok(answer) if has(answer, |it| matches!(it, Verdict::Token(_))) => {
-            "refuses the token, so compare the wall clocks".to_owned()
-        }
-        Ok(answer) if has(answer, |it| *it == Verdict::Refused) => "has another holder".to_owned(),
-        Ok(_) => "answers".to_owned(),
+/// Returns the words that follow "voter 1" in a warning about the voter's `answer`.
+fn news_of(answer: &Result<Answer, Status>) -> String {
+    let refusal = |verdict: &Verdict| match verdict {
+        Verdict::Token(_) => Some("refuses the token, so compare the wall clocks".to_owned()),
+        Verdict::HeldBy(holder) => Some(format!("has another holder, node {holder}")),
+        Verdict::Refused => Some("keeps the slot for another holder".to_owned()),
+        Verdict::Granted | Verdict::Outranked | Verdict::Superseded => None,
     };
-    let is_new = mem::replace(&mut lock(news)[voter], said.clone()) != said;
-    if is_new && answer.as_ref().is_err_and(|status| status.code == Code::AppError) {
-        let (local, id) = (set.shared.runtime.id(), set.shared.voters[voter]);
-        warn!(target: LOG, %local, name = set.name, "voter {id} {said}");
+    match answer {
+        Err(status) => format!("fails: {status}"),
+        Ok(Answer { state, verdicts, .. }) => {
+            let refusal = verdicts.iter().find_map(refusal).filter(|_| *state == VoterState::Ready);
+            refusal.unwrap_or_else(|| describe(*state).to_owned())
+        }
     }
 }

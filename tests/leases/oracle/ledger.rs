@@ -21,8 +21,13 @@ pub(super) struct Ledger {
 pub(super) struct Book {
     /// The number of the secret that a starting node gets.
     pub(super) key: u8,
-    /// Whether hosts are suspended, which the promise does not cover.
+    /// The voters that a starting node lists.
+    pub(super) voters: Vec<u64>,
+    pub(super) farewell: Farewell,
+    /// Whether hosts are suspended with their wall clocks, which the promise does not cover.
     pub(super) clocks_stop: bool,
+    /// Whether nodes beyond the first three may vote.
+    pub(super) has_more_voters: bool,
     pub(super) is_idle: bool,
     /// The reads and writes that a register has refused.
     pub(super) fenced: u64,
@@ -37,6 +42,18 @@ pub(super) struct Book {
     tokens: BTreeMap<u32, u64>,
     /// The highest token and the value of each slot's register.
     registers: BTreeMap<u32, (u64, Option<String>)>,
+}
+
+/// The way in which programs give up a lease that is ending.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Farewell {
+    /// They drop it, keep it for a while, or hand it over, at random.
+    #[default]
+    Any,
+    /// They keep it for a while.
+    Linger,
+    /// They hand it over. No lease may then begin without state.
+    HandOver,
 }
 
 /// Takes a lease out of the book when its task ends, also by a crash.
@@ -75,7 +92,8 @@ impl Ledger {
         let runtime = NodeRuntime::current();
         let (id, started) = (runtime.id().get(), runtime.now().wall.as_millis());
         let before = self.book().walls.get(&id).copied().unwrap_or(0);
-        self.book().is_set_back |= id <= 3 && started + 1_500 < before;
+        let is_voter = id <= 3 || self.book().has_more_voters;
+        self.book().is_set_back |= is_voter && started + 1_500 < before;
         loop {
             let now = runtime.now().wall.as_millis();
             self.book().walls.entry(id).and_modify(|wall| *wall = now.max(*wall)).or_insert(now);
@@ -90,9 +108,12 @@ impl Ledger {
         let entry = self.enter(lease, runtime.id().get());
         or(self.write(slot, token), async { _ = ending.await }).await;
         self.access(slot, token, None); // a read that was under way
-        match runtime.rng().below(4) {
-            0 => {}
-            1 => runtime.sleep(millis(runtime.rng().below_u64(7_000))).await,
+        let farewell = self.book().farewell;
+        match (farewell, runtime.rng().below(4)) {
+            (Farewell::Any, 0) => {}
+            (Farewell::Any, 1) | (Farewell::Linger, _) => {
+                runtime.sleep(millis(runtime.rng().below_u64(7_000))).await;
+            }
             _ => _ = entry.take().expect("it was entered").hand_over(&token).await,
         }
     }
@@ -101,15 +122,24 @@ impl Ledger {
     fn enter(&self, mut lease: Lease, id: u64) -> Entry {
         let (slot, token, mut book) = (lease.slot(), lease.token(), self.book());
         let giver = lease.inherit::<u64>().expect("a token").map(|token| token.to_native());
+        let before = book.tokens.get(&slot).copied();
+        assert!(giver.is_none() || lease.predecessor() == giver, "{lease:?} has another's state");
+        assert!(
+            giver.is_some() || book.farewell != Farewell::HandOver,
+            "{lease:?} has lost its state"
+        );
         // A node can pause between winning a lease and taking it.
         if lease.is_held() {
             let rival = book.leases.values().find(|(it, _)| it.slot() == slot && it.is_held());
             assert!(rival.is_none() || book.clocks_stop, "{lease:?} is held twice: {rival:?}");
-            let before = book.tokens.insert(slot, token).unwrap_or(0);
             if !book.is_set_back && !book.clocks_stop {
-                assert!(token > before, "the token of {lease:?} is not above {before}");
-                assert!(giver.is_none_or(|it| it == before), "{lease:?} has inherited stale state");
+                assert!(Some(token) > before, "the token of {lease:?} is not above {before:?}");
+                let is_direct = lease.predecessor().is_none_or(|it| Some(it) == before);
+                assert!(is_direct, "{lease:?} has inherited stale state");
             }
+        }
+        if lease.is_held() || Some(token) > before {
+            book.tokens.insert(slot, token);
         }
         book.count += 1;
         let number = book.count;

@@ -1,5 +1,6 @@
-//! The promise of leases under swarms of faults, key changes and rolling restarts.
+//! The promise of leases under swarms of faults, key changes, load and rolling restarts.
 
+pub(crate) mod continuity;
 mod ledger;
 
 use std::panic::catch_unwind;
@@ -11,7 +12,8 @@ use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step};
 use chinwag_tests::seeds;
 
-use self::ledger::{Ledger, SLOTS};
+use self::continuity::Slow;
+use self::ledger::{Farewell, Ledger, SLOTS};
 
 const HOSTS: u32 = 5;
 
@@ -20,17 +22,20 @@ fn secret(n: u8) -> Secret {
     Secret::from_bytes([n; 32])
 }
 
-/// Starts nodes that all compete. `voters` returns the voters as a node's settings name them.
-async fn cluster(world: &World, voters: fn(u64) -> Vec<u64>) -> Ledger {
+/// Starts nodes that all compete, with the voters 1, 2 and 3.
+async fn cluster(world: &World) -> Ledger {
     let ledger = Ledger::default();
+    ledger.book().voters = vec![1, 2, 3];
     let (for_keys, for_boot) = (ledger.clone(), ledger.clone());
     let configure =
         move |builder: Builder<OnRuntime>, _| builder.secret(secret(for_keys.book().key));
     let boot = move |node: &Node| {
         let (ledger, weak) = (for_boot.clone(), node.downgrade());
+        let voters = ledger.book().voters.clone();
+        node.add_service(Slow).expect("it is the only one");
         node.spawn(async move {
             let node = weak.upgrade().expect("it runs");
-            let leases = node.add_extension(Leases::voters(voters(node.id().get()))).await;
+            let leases = node.add_extension(Leases::voters(voters)).await;
             let slots = leases.expect("added").spread("slots", SLOTS).expect("within the limits");
             drop(node);
             let runtime = NodeRuntime::current();
@@ -44,10 +49,6 @@ async fn cluster(world: &World, voters: fn(u64) -> Vec<u64>) -> Ledger {
     world.cluster_with(HOSTS as usize, Config::lan(), configure, boot).await;
     world.run_for(secs(6)).await;
     ledger
-}
-
-fn three(_: u64) -> Vec<u64> {
-    vec![1, 2, 3]
 }
 
 fn nodes(world: &World) -> impl Iterator<Item = Node> {
@@ -102,7 +103,7 @@ async fn settles(world: &World, ledger: &Ledger) {
 #[ignore = "slow"]
 fn no_slot_is_held_twice_under_a_swarm() {
     check(seeds!(quick: 2, whole: 30), |world| async move {
-        let ledger = cluster(&world, three).await;
+        let ledger = cluster(&world).await;
         world.swarm(secs(40));
         world.run_for(secs(40)).await;
         heal(&world).await;
@@ -115,7 +116,7 @@ fn no_slot_is_held_twice_under_a_swarm() {
 #[ignore = "slow"]
 fn no_slot_is_held_twice_while_voters_restart_and_keys_change() {
     check(seeds!(quick: 1, whole: 16), |world| async move {
-        let ledger = cluster(&world, three).await;
+        let ledger = cluster(&world).await;
         let some_time = |most: u32| millis(world.choose(most).into());
         for _ in 0..8 {
             let (host, fault) = (world.choose(HOSTS), world.now_goes_wrong());
@@ -144,19 +145,72 @@ fn no_slot_is_held_twice_while_voters_restart_and_keys_change() {
     });
 }
 
-/// A suspended host believes its lease when it wakes, so only the tokens protect the register.
+/// One voter more or less is safe under any partition, also if nodes go back and forth.
+#[test]
+#[ignore = "slow"]
+fn no_slot_is_held_twice_while_clocks_are_skewed_and_a_voter_is_added() {
+    check(seeds!(quick: 1, whole: 2), |world| async move {
+        let ledger = cluster(&world).await;
+        ledger.book().has_more_voters = true;
+        world.swarm(secs(30));
+        for _ in 0..6 {
+            let drift = [-95_000, 95_000][world.choose(2) as usize];
+            let (fault, node) = (world.now_goes_wrong().lasting(secs(5)), world.choose(HOSTS));
+            fault.clock(node, step(Duration::ZERO).drift_ppm(drift));
+            ledger.book().voters = (1..=3 + u64::from(world.choose(2))).collect();
+            // `World::restart` would wait for a host that the swarm has paused.
+            world.now_goes_wrong().lasting(millis(10)).crash(world.choose(HOSTS));
+            world.run_for(secs(5)).await;
+        }
+        heal(&world).await;
+        settles(&world, &ledger).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_slewed_clock_and_a_suspend_give_no_second_holder() {
+    check(0..2, |world| async move {
+        let ledger = cluster(&world).await;
+        let (_, _, id) = ledger.held()[world.choose(SLOTS) as usize];
+        let node = u32::try_from(id - 1).expect("a small id");
+        let fault = || world.now_goes_wrong().lasting(secs(8));
+        if world.seed().is_multiple_of(2) {
+            fault().clock(node, step(Duration::ZERO).drift_ppm(-83_333));
+            world.run_for(secs(1)).await;
+            fault().partition([node], (0..HOSTS).filter(|other| *other != node));
+            // Its program goes on using each lease for as long as that is held.
+            ledger.book().farewell = Farewell::Linger;
+        } else {
+            fault().fault(Fault::Suspend { node, wall_stops: false });
+            world.run_for(secs(8)).await;
+        }
+        for _ in 0..600 {
+            world.run_for(millis(10)).await;
+            let mut slots: Vec<_> = ledger.held().into_iter().map(|(slot, ..)| slot).collect();
+            slots.sort_unstable();
+            assert!(slots.is_sorted_by(|a, b| a < b), "a slot is held twice: {slots:?}");
+        }
+        heal(&world).await;
+        settles(&world, &ledger).await;
+    });
+}
+
+/// A host whose clocks both stand still believes its lease when it wakes, so only the tokens
+/// protect the register.
 #[test]
 #[ignore = "slow"]
 fn tokens_protect_a_register_from_suspended_hosts() {
     check(seeds!(quick: 1, whole: 4), |world| async move {
-        let ledger = cluster(&world, three).await;
+        let ledger = cluster(&world).await;
         ledger.book().clocks_stop = true;
         for _ in 0..2 {
             let (_, _, id) = ledger.held()[world.choose(4) as usize];
             let node = u32::try_from(id - 1).expect("a small id");
-            let fault = Fault::Suspend { node, wall_stops: false };
+            let fault = Fault::Suspend { node, wall_stops: true };
             world.now_goes_wrong().lasting(secs(8)).fault(fault);
             world.run_for(secs(10 + u64::from(world.choose(4)))).await;
+            heal(&world).await;
         }
         settles(&world, &ledger).await;
         assert!(ledger.book().fenced > 0, "no late access was tried");
@@ -167,7 +221,7 @@ fn tokens_protect_a_register_from_suspended_hosts() {
 #[ignore = "slow"]
 fn new_keys_and_idleness_end_no_lease() {
     check(1..2, |world| async move {
-        let ledger = cluster(&world, three).await;
+        let ledger = cluster(&world).await;
         let held = ledger.held();
         assert_eq!(held.len(), SLOTS as usize);
         for _ in 0..3 {
@@ -184,7 +238,7 @@ fn new_keys_and_idleness_end_no_lease() {
 #[ignore = "slow"]
 fn voters_that_restart_in_turn_end_no_lease() {
     check(seeds!(quick: 1, whole: 4), |world| async move {
-        let ledger = cluster(&world, three).await;
+        let ledger = cluster(&world).await;
         let others = || ledger.held().into_iter().filter(|(_, _, id)| *id > 3).collect::<Vec<_>>();
         let held = others();
         assert!(!held.is_empty(), "only voters hold slots");
@@ -199,13 +253,16 @@ fn voters_that_restart_in_turn_end_no_lease() {
     });
 }
 
-/// The oracle can fail: with two separate majorities, each side grants every slot.
+/// The oracle can fail: a node that is its own only voter, and is cut off, grants every slot.
 #[test]
 #[ignore = "slow"]
 fn the_oracle_catches_two_holders() {
     let failure = catch_unwind(|| {
         check(0..1, |world| async move {
-            cluster(&world, |id| vec![if id < 3 { 1 } else { 3 }]).await;
+            cluster(&world).await.book().voters = vec![5];
+            world.now_goes_wrong().partition([4], 0..4);
+            world.restart(4).await;
+            world.run_for(secs(6)).await;
         });
     });
     let failure = failure.expect_err("the promise needs equal settings");

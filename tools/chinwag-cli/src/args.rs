@@ -162,6 +162,11 @@ pub(crate) enum Command {
     /// Change the cluster's secret while it runs: `install`, then `use`, then `remove`
     #[command(subcommand)]
     Keys(Keys),
+    /// List the voters of leases, and the holder and the token of each slot
+    Leases {
+        /// List only the slots of the lease with this name
+        lease: Option<String>,
+    },
     /// List the replicas of the store, or forget one that is gone for good
     #[command(subcommand)]
     Store(crate::store::Store),

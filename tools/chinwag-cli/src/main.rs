@@ -5,6 +5,7 @@ mod args;
 mod commands;
 mod gone;
 mod keys;
+mod leases;
 mod load;
 mod members;
 mod names;
@@ -76,6 +77,7 @@ async fn run(args: Args) -> Result<(), Failure> {
         Command::Call { member, service, method, body } => {
             commands::call(&session, &member, (service, method), body).await
         }
+        Command::Leases { lease } => leases::run(&session, lease.as_deref()).await,
         Command::Store(command) => store::run(&session, command).await,
         Command::Keys(Keys::List) => keys::list(&session).await,
         Command::Keys(Keys::Install { file }) => keys::install(&session, &file).await,

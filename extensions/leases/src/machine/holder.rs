@@ -1,20 +1,21 @@
 //! [`Holder`]: the state machine that requests slots from the voters and renews their leases.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use chinwag::NodeId;
 use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::{Instant, Now};
 
 use super::line::Line;
 use super::slot::{Common, Slot};
 use super::tenure::{Phase, Reply, Tenure};
-use super::{Answer, Ask, Event, Term, Ticket, majority, shortened};
+use super::{Answer, Ask, Event, Quorum, Request, Term, Ticket, Verdict, shortened};
 
 /// The state machine that acquires and renews one node's leases on the slots of one name.
 ///
 /// Call [`Holder::handle_timeout`] after any other input, and at the time that
-/// [`Holder::poll_timeout`] returns. Then take the events, and send each voter the requests that
-/// [`Holder::poll_asks`] returns. Voters are numbered from 0.
+/// [`Holder::poll_timeout`] returns. Then take the events, and send the requests that
+/// [`Holder::poll_request`] returns.
 #[derive(Debug)]
 pub struct Holder {
     slots: Vec<Slot>,
@@ -24,13 +25,27 @@ pub struct Holder {
     is_stalled: bool,
 }
 
+/// A holder's reaction to the offer of another lease's slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Takeover {
+    /// The holder asks the voters. One of the events `Inherited`, `NotInherited` and `Superseded`
+    /// follows.
+    Begun,
+    /// The holder has inherited this lease before, so the offer is a repetition.
+    Done,
+    /// The holder has had a later lease of the slot.
+    Superseded,
+    /// The holder still uses the slot or is taking it over, or the slot does not exist.
+    Busy,
+}
+
 impl Holder {
     /// Returns a holder of `count` slots that does not compete yet.
-    pub fn new(term: Term, voters: usize, count: u32, seed: u64) -> Self {
+    pub fn new(term: Term, count: u32, seed: u64) -> Self {
         let common = Common {
             term,
             rng: Rng::new(seed),
-            lines: (0..voters).map(|_| Line::default()).collect(),
+            lines: BTreeMap::new(),
             events: VecDeque::new(),
             is_competing: false,
             pause_until: Instant::ZERO,
@@ -40,7 +55,7 @@ impl Holder {
     }
 
     /// Starts or continues competing, and sets the slots to request: the slot numbers for which
-    /// `is_first_owner` returns `true`.
+    /// `is_first_owner` returns `true`. This ends no lease: see [`Holder::vacate`].
     pub fn compete(&mut self, mut is_first_owner: impl FnMut(u32) -> bool) {
         self.common.is_competing = true;
         (0..).zip(&mut self.slots).for_each(|(at, slot)| slot.is_wanted = is_first_owner(at));
@@ -52,33 +67,59 @@ impl Holder {
         (self.common.is_competing, self.is_stalled) = (false, false);
     }
 
+    /// Returns the slots on which this node has a healthy lease, but is not the first owner.
+    pub fn misplaced(&mut self, now: Instant) -> Vec<u32> {
+        let term = self.common.term;
+        let leases = self.slots.iter_mut().filter_map(|slot| slot.misplaced(now, term));
+        leases.map(|lease| lease.ticket.slot).collect()
+    }
+
+    /// Marks the lease on `slot` as ending, if it is [misplaced](Holder::misplaced). Call it once
+    /// the first owner has said that it is stable (rule 7).
+    pub fn vacate(&mut self, now: Instant, slot: u32) {
+        if let Some(lease) = self.slots[slot as usize].misplaced(now, self.common.term) {
+            self.common.end(now, lease);
+        }
+    }
+
     /// Starts to take over the slot of the previous holder's lease `before`, and keeps trying for a
-    /// quarter of the term (rule 8). Returns `false` if the slot does not exist, or if this node
-    /// already holds it or is taking it over.
-    pub fn inherit(&mut self, now: Instant, before: Ticket) -> bool {
-        let Some(slot) = self.slots.get_mut(before.slot as usize) else { return false };
-        if slot.heir_of.is_some() || slot.leases.iter().any(|it| it.phase != Phase::Passing) {
-            return false;
+    /// quarter of the term (rule 8).
+    pub fn inherit(&mut self, now: Instant, before: Ticket) -> Takeover {
+        let Some(slot) = self.slots.get_mut(before.slot as usize) else { return Takeover::Busy };
+        match slot.latest {
+            (_, Some(inherited)) if inherited == before => return Takeover::Done,
+            (token, _) if token > before.token => return Takeover::Superseded,
+            _ => {}
+        }
+        if slot.heir_of.is_some() || !slot.leases.iter().all(Tenure::is_passed) {
+            return Takeover::Busy;
         }
         slot.undo(now, &mut self.common);
         (slot.heir_of, slot.ask_at) = (Some((before, now + self.common.term.window() * 2)), now);
-        true
+        Takeover::Begun
     }
 
-    /// Stops holding a lease, but keeps renewing it until [`Holder::release`], so that the slot
-    /// stays reserved for the next holder.
+    /// Stops holding a lease, but keeps renewing it, so that the slot stays reserved for the next
+    /// holder.
     pub fn pass(&mut self, ticket: Ticket) {
-        let leases = self.slots[ticket.slot as usize].leases.iter_mut();
-        leases.filter(|it| it.ticket == ticket).for_each(|it| it.phase = Phase::Passing);
+        if let Some(lease) = self.lease(ticket) {
+            lease.phase = Phase::Reserved;
+        }
     }
 
-    /// Gives an ending lease [`Term::ending_max`] from now, unless it has lapsed.
+    /// Stops renewing a lease that was passed, but does not release it. An heir can still inherit
+    /// it, until a stable node wins the slot.
+    pub fn unreserve(&mut self, ticket: Ticket) {
+        if let Some(lease) = self.lease(ticket) {
+            lease.phase = Phase::Unreserved;
+        }
+    }
+
+    /// Gives an ending lease [`Term::ending_max`] from now.
     pub fn extend(&mut self, now: Instant, ticket: Ticket) {
-        let leases = self.slots[ticket.slot as usize].leases.iter_mut();
-        for lease in leases.filter(|it| it.ticket == ticket && now < it.until) {
-            if let Phase::Ending(at) = &mut lease.phase {
-                *at = now + self.common.term.ending_max();
-            }
+        let until = now + self.common.term.ending_max();
+        if let Some(Tenure { phase: Phase::Ending(at), .. }) = self.lease(ticket) {
+            *at = until;
         }
     }
 
@@ -88,7 +129,7 @@ impl Holder {
         let slot = &mut self.slots[ticket.slot as usize];
         if let Some(at) = slot.leases.iter().position(|it| it.ticket == ticket) {
             slot.leases.remove(at);
-            self.common.ask_all(Ask::Release, ticket); // rule 4
+            self.common.release(ticket); // rule 4
             if slot.heir_of.is_none() {
                 slot.ask_at = self.common.pause(now);
             }
@@ -97,70 +138,102 @@ impl Holder {
 
     /// Applies the reply of `voter` to the last message sent to it, which can win or extend leases.
     /// `answer` is `None` if the call has failed.
-    pub fn handle_answer(&mut self, now: Instant, voter: usize, answer: Option<&Answer>) {
-        let Common { term, lines, events, .. } = &mut self.common;
-        let Some((sent, asks)) = lines[voter].sent.take() else { return };
-        let answer = answer.filter(|answer| answer.verdicts.len() == asks.len());
-        let prompt = answer.filter(|_| now < sent + shortened(term.window()));
-        lines[voter].is_ready = prompt.is_some_and(|answer| answer.is_ready);
-        lines[voter].silent_since.take_if(|_| prompt.is_some());
+    pub fn handle_answer(
+        &mut self,
+        now: Now,
+        quorum: &mut Quorum,
+        voter: NodeId,
+        answer: Option<&Answer>,
+    ) {
+        let term = self.common.term;
+        let Some(line) = self.common.lines.get_mut(&voter) else { return };
+        let Some((sent, asks)) = line.sent.take() else { return };
+        // The answer's lists come into force before its grants are counted (rule 12).
+        let answer = answer.filter(|answer| {
+            answer.verdicts.len() == asks.len()
+                && quorum.handle_answer(now.mono, (voter, sent.mono), answer)
+        });
+        line.is_failing = answer.is_none();
+        if line.is_failing {
+            line.repeat_undos(&asks);
+        } else if now.mono < sent.mono + shortened(term.window()) {
+            line.silent_since = None;
+        }
         for (at, (ask, ticket)) in asks.into_iter().enumerate() {
             let slot = &mut self.slots[ticket.slot as usize];
             let mut tenures = slot.leases.iter_mut().chain(&mut slot.attempt);
-            let tenure = tenures.find(|it| it.ticket == ticket);
-            let (Some(tenure), Ask::Renew | Ask::Attempt | Ask::Inherit(_)) = (tenure, ask) else {
-                continue;
-            };
-            let reply = answer.map_or(Reply::Lost, |answer| Reply::Said(answer.verdicts[at]));
-            tenure.count(now, *term, (voter, sent), reply);
-            if let Some(lease) = slot.attempt.take_if(|it| it.phase == Phase::Held) {
-                slot.leases.push(lease);
-                let is_heir = slot.heir_of.take().is_some();
-                events.push_back(if is_heir {
-                    Event::Inherited(ticket)
-                } else {
-                    Event::Won(ticket)
-                });
+            let Some(tenure) = tenures.find(|it| it.ticket == ticket) else { continue };
+            if !matches!(ask, Ask::Undo | Ask::Release) {
+                let reply = answer.map_or(Reply::Lost, |answer| Reply::Said(answer.verdicts[at]));
+                tenure.count(now, (term, quorum), (voter, sent), reply);
+                self.conclude(now.mono, ticket, reply);
             }
+        }
+    }
+
+    /// Acts on a counted `reply`, if `ticket` is the present attempt of its slot.
+    fn conclude(&mut self, now: Instant, ticket: Ticket, reply: Reply) {
+        let slot = &mut self.slots[ticket.slot as usize];
+        if slot.attempt.as_ref().is_none_or(|attempt| attempt.ticket != ticket) {
+            return;
+        }
+        if let Some(lease) = slot.attempt.take_if(|it| it.phase == Phase::Held) {
+            let before = slot.heir_of.take().map(|(before, _)| before);
+            slot.leases.push(lease);
+            slot.latest = (ticket.token, before);
+            let event = if before.is_some() { Event::Inherited } else { Event::Won };
+            self.common.events.push_back(event(ticket));
+        } else if let Reply::Said(Verdict::HeldBy(holder)) = reply {
+            slot.held_by = Some(holder);
+        } else if matches!(reply, Reply::Said(Verdict::Superseded)) && slot.heir_of.take().is_some()
+        {
+            slot.undo(now, &mut self.common);
+            self.common.events.push_back(Event::Superseded(ticket.slot));
         }
     }
 
     /// Advances every slot to `now`, which can start attempts and end leases. Also updates whether
-    /// this node is stalled (cut off from a majority of the voters).
-    pub fn handle_timeout(&mut self, now: Now) {
+    /// this node is stalled (cut off from a quorum).
+    pub fn handle_timeout(&mut self, now: Now, quorum: &Quorum) {
         self.advanced = now.mono;
-        let can_move = self.has_majority(|line| line.is_ready);
+        let lines = &mut self.common.lines;
+        // A line stays until its call has ended, or a later call could get its answer.
+        lines.retain(|id, line| line.sent.is_some() || quorum.voters().any(|voter| voter == *id));
+        quorum.voters().for_each(|voter| _ = lines.entry(voter).or_default());
         for (number, slot) in (0..).zip(&mut self.slots) {
-            slot.advance(now, number, can_move, &mut self.common);
+            slot.advance(now, number, quorum, &mut self.common);
         }
-        let voters = self.common.lines.len();
+        let Common { lines, term, is_competing, .. } = &self.common;
+        let answers = |id| lines[&id].silent_at(*term).is_none_or(|at| now.mono < at);
         let mut leases = self.slots.iter().flat_map(|slot| &slot.leases);
-        self.is_stalled = self.common.is_competing
-            && voters - self.silent_voters().count() < majority(voters)
+        self.is_stalled = *is_competing
+            && !quorum.agreed(answers)
             && leases.all(|lease| lease.phase != Phase::Held);
     }
 
-    /// Returns the requests to send to `voter`, including renewals that are due. Returns `None` if
-    /// nothing is due, or until [`Holder::handle_answer`] has completed the previous message. A
-    /// node that is cut off from the voters gets an empty list, to send as a probe.
-    pub fn poll_asks(&mut self, now: Instant, voter: usize) -> Option<Vec<(Ask, Ticket)>> {
-        let line = &mut self.common.lines[voter];
-        if line.sent.is_some() {
-            return None;
-        }
-        let mut is_due = false;
-        if now >= line.renew_at {
-            is_due = self.is_stalled; // an empty message checks if the voter is reachable
-            let leases = self.slots.iter().flat_map(|slot| &slot.leases);
-            for lease in leases.filter(|lease| now < lease.until) {
-                line.queued.entry(lease.ticket).or_insert(Ask::Renew);
-                is_due = true;
+    /// Returns the next message to send, with its voter, and includes the renewals that are due. A
+    /// voter gets no other message until [`Holder::handle_answer`] has completed this one.
+    pub fn poll_request(&mut self, now: Now, quorum: &Quorum) -> Option<(NodeId, Request)> {
+        for (voter, line) in self.common.lines.iter_mut().filter(|(_, it)| it.sent.is_none()) {
+            let mut is_due = false;
+            if now.mono >= line.renew_at {
+                is_due = line.silent_since.is_some(); // even an empty message shows if it is back
+                for lease in self.slots.iter_mut().flat_map(|slot| &mut slot.leases) {
+                    if lease.phase != Phase::Unreserved && lease.lasts(now) {
+                        let ask = if lease.is_passed() { Ask::Reserve } else { Ask::Renew };
+                        line.queued.entry(lease.ticket).or_insert(ask);
+                        is_due = true;
+                    }
+                }
+            }
+            if is_due {
+                line.renew_at = now.mono + self.common.term.window(); // rule 3
+            }
+            if is_due || (!line.queued.is_empty() && !line.is_failing) {
+                return Some((*voter, quorum.request(now.mono, *voter, line.send(now))));
             }
         }
-        if is_due {
-            line.renew_at = now + self.common.term.window(); // rule 3
-        }
-        (is_due || !line.queued.is_empty()).then(|| line.send(now))
+        None
     }
 
     /// Removes and returns the oldest unreported change in this node's leases, if any.
@@ -171,64 +244,52 @@ impl Holder {
     /// Returns the next time at which to call [`Holder::handle_timeout`], if any.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let Common { lines, term, .. } = &self.common;
-        let lines = lines.iter().flat_map(|line| [Some(line.renew_at), line.silent_at(*term)]);
+        let lines = lines.values().flat_map(|line| [Some(line.renew_at), line.silent_at(*term)]);
         let slots = self.slots.iter().flat_map(|slot| slot.deadlines(*term));
         lines.flatten().chain(slots).filter(|at| *at > self.advanced).min()
     }
 
-    /// Returns whether this node has reached no majority of the voters for half a term, and all its
-    /// leases are ending. Other nodes should then request its slots (rule 9).
+    /// Returns whether this node has reached no quorum for half a term, and all its leases are
+    /// ending. Other nodes should then request its slots (rule 11).
     pub fn is_stalled(&self) -> bool {
         self.is_stalled
     }
 
-    /// Returns the indices of the voters that count as unreachable: for half a term, they have
-    /// answered no message within an eighth of the term.
-    pub fn silent_voters(&self) -> impl Iterator<Item = usize> {
-        let silences = self.common.lines.iter().map(|line| line.silent_at(self.common.term));
-        (0..)
-            .zip(silences)
-            .filter(|(_, at)| at.is_some_and(|at| at <= self.advanced))
-            .map(|it| it.0)
-    }
-
     /// Returns the unexpired lease that this node holds on `slot`, if any. A lease that is being
     /// handed over does not count.
-    pub fn held(&self, now: Instant, slot: u32) -> Option<Ticket> {
-        let leases = &self.slots.get(slot as usize)?.leases;
-        leases.iter().find(|lease| lease.is_held(now)).map(|lease| lease.ticket)
+    pub fn held(&mut self, now: Now, slot: u32) -> Option<Ticket> {
+        let lease =
+            self.slots.get_mut(slot as usize)?.leases.iter_mut().find(|it| !it.is_passed())?;
+        lease.lasts(now).then_some(lease.ticket)
     }
 
-    /// Returns whether a majority's grants of this lease are unexpired, also if the lease is no
-    /// longer held because it is being handed over.
-    pub fn is_granted(&self, now: Instant, ticket: Ticket) -> bool {
-        let is_granted = |lease: &Tenure| lease.ticket == ticket && now < lease.until;
-        self.slots[ticket.slot as usize].leases.iter().any(is_granted)
+    /// Returns the node that holds `slot` according to a voter, if this node requests it in vain.
+    pub fn held_by(&self, slot: u32) -> Option<NodeId> {
+        self.slots.get(slot as usize)?.held_by
     }
 
     /// Returns whether the lease should be given up soon, is being handed over, or has ended.
-    pub fn is_ending(&self, now: Instant, ticket: Ticket) -> bool {
-        let lasts = |it: &Tenure| it.ticket == ticket && it.phase == Phase::Held && now < it.until;
-        !self.slots[ticket.slot as usize].leases.iter().any(lasts)
+    pub fn is_ending(&mut self, now: Now, ticket: Ticket) -> bool {
+        !self.lease(ticket).is_some_and(|lease| lease.phase == Phase::Held && lease.lasts(now))
     }
 
-    /// Returns the number of slots that this node holds, and the number that it is trying to
-    /// acquire.
-    pub fn counts(&self, now: Instant) -> (usize, usize) {
+    /// Returns the number of slots that this node held at the last [`Holder::handle_timeout`], and
+    /// the number that it is trying to acquire.
+    pub fn counts(&self) -> (usize, usize) {
         let leases = self.slots.iter().flat_map(|slot| &slot.leases);
         let asking = self.slots.iter().filter(|slot| slot.is_asking());
-        (leases.filter(|lease| lease.is_held(now)).count(), asking.count())
+        (leases.filter(|lease| !lease.is_passed() && !lease.has_lapsed).count(), asking.count())
     }
 
     /// Returns whether this node has finished giving up its slots: it neither has nor requests a
-    /// lease, and a majority of the voters has no request (such as a release) queued or in flight.
-    pub fn is_settled(&self) -> bool {
+    /// lease, and it waits for no quorum to answer a request, such as a release.
+    pub fn is_settled(&self, quorum: &Quorum) -> bool {
         let is_free = |slot: &Slot| slot.leases.is_empty() && !slot.is_asking();
-        self.slots.iter().all(is_free) && self.has_majority(Line::is_idle)
+        self.slots.iter().all(is_free)
+            && quorum.agreed(|id| self.common.lines.get(&id).is_none_or(Line::is_done))
     }
 
-    fn has_majority(&self, is_so: impl Fn(&Line) -> bool) -> bool {
-        let lines = &self.common.lines;
-        lines.iter().filter(|line| is_so(line)).count() >= majority(lines.len())
+    fn lease(&mut self, ticket: Ticket) -> Option<&mut Tenure> {
+        self.slots[ticket.slot as usize].leases.iter_mut().find(|lease| lease.ticket == ticket)
     }
 }

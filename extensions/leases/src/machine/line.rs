@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::mem;
 
-use chinwag::protocol::time::Instant;
+use chinwag::protocol::time::{Instant, Now};
 
 use super::{Ask, Term, Ticket};
 
@@ -14,11 +14,11 @@ pub(super) struct Line {
     /// The newest unsent request for each attempt or lease.
     pub(super) queued: BTreeMap<Ticket, Ask>,
     /// The message in flight: the time just before it was sent, and its requests.
-    pub(super) sent: Option<(Instant, Vec<(Ask, Ticket)>)>,
+    pub(super) sent: Option<(Now, Vec<(Ask, Ticket)>)>,
     pub(super) renew_at: Instant,
-    /// Whether the voter's last reply came within an eighth of the term, and said that the voter
-    /// grants new leases.
-    pub(super) is_ready: bool,
+    /// Whether the last call has failed. The voter then gets one message per window, and no new
+    /// attempts, whose undos would pile up.
+    pub(super) is_failing: bool,
     /// The send time of the first message since the voter's last prompt reply (one within an eighth
     /// of the term), or `None` if none was sent since. It detects an unreachable voter.
     pub(super) silent_since: Option<Instant>,
@@ -26,12 +26,19 @@ pub(super) struct Line {
 
 impl Line {
     /// Takes all queued requests, records them as in flight, and returns them sorted for sending.
-    pub(super) fn send(&mut self, now: Instant) -> Vec<(Ask, Ticket)> {
+    pub(super) fn send(&mut self, now: Now) -> Vec<(Ask, Ticket)> {
         let queued = mem::take(&mut self.queued).into_iter();
         let mut asks: Vec<_> = queued.map(|(ticket, ask)| (ask, ticket)).collect();
         asks.sort_unstable();
-        self.silent_since.get_or_insert(now);
+        self.silent_since.get_or_insert(now.mono);
         self.sent.insert((now, asks)).1.clone()
+    }
+
+    /// Queues the undos of a failed message again. A voter that kept the attempt would refuse every
+    /// heir of the present lease (rule 8).
+    pub(super) fn repeat_undos(&mut self, asks: &[(Ask, Ticket)]) {
+        let undos = asks.iter().filter(|(ask, _)| *ask == Ask::Undo);
+        self.queued.extend(undos.map(|&(ask, ticket)| (ticket, ask))); // rule 1
     }
 
     /// Returns the time from which the voter counts as unreachable, unless it replies promptly
@@ -48,7 +55,8 @@ impl Line {
         }
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.queued.is_empty() && self.sent.is_none()
+    /// Returns whether all requests were answered, or waiting for that is of no use.
+    pub(super) fn is_done(&self) -> bool {
+        self.is_failing || (self.queued.is_empty() && self.sent.is_none())
     }
 }

@@ -1,21 +1,22 @@
 //! [`Slot`]: when a holder asks for one slot, and when it gives the slot up.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use chinwag::NodeId;
 use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::{Instant, Now, nanos};
 
 use super::line::Line;
 use super::tenure::{Phase, Reply, Tenure};
-use super::{Ask, Event, Term, Ticket, Verdict};
+use super::{Ask, Event, Quorum, Term, Ticket, Verdict};
 
 /// The state that all slots of one holder share.
 #[derive(Debug)]
 pub(super) struct Common {
     pub(super) term: Term,
     pub(super) rng: Rng,
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: BTreeMap<NodeId, Line>,
     pub(super) events: VecDeque<Event>,
     pub(super) is_competing: bool,
     /// The end of the current random pause before new attempts. All slots use the same time, so
@@ -24,8 +25,14 @@ pub(super) struct Common {
 }
 
 impl Common {
-    pub(super) fn ask_all(&mut self, ask: Ask, ticket: Ticket) {
-        self.lines.iter_mut().for_each(|line| _ = line.queued.insert(ticket, ask));
+    pub(super) fn release(&mut self, ticket: Ticket) {
+        self.lines.values_mut().for_each(|line| _ = line.queued.insert(ticket, Ask::Release));
+    }
+
+    /// Marks a held lease as ending (rule 7).
+    pub(super) fn end(&mut self, now: Instant, lease: &mut Tenure) {
+        lease.phase = Phase::Ending(now + self.term.ending_max());
+        self.events.push_back(Event::Ending(lease.ticket));
     }
 
     /// Returns the time at which a slot may be requested again: the end of the current pause, or of
@@ -50,6 +57,10 @@ pub(super) struct Slot {
     /// The previous holder's lease that this node is trying to take over, and the deadline for
     /// that.
     pub(super) heir_of: Option<(Ticket, Instant)>,
+    /// The token of this node's latest lease, and the lease that it has inherited from, if any.
+    pub(super) latest: (u64, Option<Ticket>),
+    /// The node that a voter has named when it refused this node's last attempt.
+    pub(super) held_by: Option<NodeId>,
     pub(super) ask_at: Instant,
     /// A fencing token for the next attempt, which a voter suggested when it refused the last one.
     offered: Option<u64>,
@@ -57,36 +68,55 @@ pub(super) struct Slot {
 
 impl Slot {
     /// Applies the slot's timers: ends leases, undoes a failed attempt, and starts a new one if
-    /// due.
-    ///
-    /// `number` is the slot's number. `can_move` says whether a majority of the voters grants new
-    /// leases. Only then is a lease ended because another node should hold it.
-    pub(super) fn advance(&mut self, now: Now, number: u32, can_move: bool, common: &mut Common) {
-        let is_misplaced = !self.is_wanted && can_move;
-        self.leases.retain_mut(|lease| advance_lease(lease, now.mono, is_misplaced, common));
+    /// due. `number` is the slot's number.
+    pub(super) fn advance(&mut self, now: Now, number: u32, quorum: &Quorum, common: &mut Common) {
+        self.leases.retain_mut(|lease| advance_lease(lease, now, quorum, common));
         let is_late = |(_, until): &mut (Ticket, Instant)| now.mono >= *until;
         if self.heir_of.take_if(|heir| is_late(heir) || !common.is_competing).is_some() {
             self.undo(now.mono, common);
             common.events.push_back(Event::NotInherited(number));
         }
-        let has_failed = |attempt: &Tenure| now.mono >= attempt.until || attempt.is_answered();
-        if !self.is_asking() || self.attempt.as_ref().is_some_and(has_failed) {
+        let has_failed = |attempt: &mut Tenure| !attempt.lasts(now) || attempt.is_answered();
+        if !self.is_asking() || self.attempt.as_mut().is_some_and(has_failed) {
             self.undo(now.mono, common);
         }
-        if self.is_asking() && self.attempt.is_none() && now.mono >= self.ask_at {
-            let (ask, least) = match self.heir_of {
-                Some((before, _)) => (Ask::Inherit(before.id), before.token.saturating_add(1)),
-                None => (Ask::Attempt, 0),
-            };
-            let token = self.offered.take().unwrap_or(now.wall.as_micros()).max(least);
-            let ticket = Ticket { slot: number, id: common.rng.next_u64(), token };
-            self.attempt = Some(Tenure::attempt(now.mono, common.term, ticket, common.lines.len()));
-            common.ask_all(ask, ticket);
+        if !self.is_asking() {
+            self.held_by = None;
+        } else if self.attempt.is_none() && now.mono >= self.ask_at {
+            self.begin_attempt(now, number, common);
         }
     }
 
+    fn begin_attempt(&mut self, now: Now, number: u32, common: &mut Common) {
+        let (ask, least) = match self.heir_of {
+            Some((Ticket { id, token, .. }, _)) => {
+                (Ask::Inherit { id, token }, token.saturating_add(1))
+            }
+            None => (Ask::Attempt, 0),
+        };
+        let token = self.offered.take().unwrap_or(now.wall.as_micros()).max(least);
+        let ticket = Ticket { slot: number, id: common.rng.next_u64(), token };
+        let mut voters = Vec::new();
+        for (voter, line) in common.lines.iter_mut().filter(|(_, line)| !line.is_failing) {
+            line.queued.insert(ticket, ask);
+            voters.push(*voter);
+        }
+        self.attempt = Some(Tenure::attempt(now, common.term, ticket, &voters));
+    }
+
+    /// Returns whether this node requests the slot.
     pub(super) fn is_asking(&self) -> bool {
-        self.heir_of.is_some() || (self.is_wanted && self.leases.is_empty())
+        let is_free = self.leases.iter().all(|lease| lease.phase == Phase::Unreserved);
+        self.heir_of.is_some() || (self.is_wanted && is_free)
+    }
+
+    /// Returns the healthy lease of this slot, if another node should hold it.
+    pub(super) fn misplaced(&mut self, now: Instant, term: Term) -> Option<&mut Tenure> {
+        // After a hand-over, this node's member list may be older than the previous holder's. So a
+        // new lease is not moved again for one window `W`.
+        let can_move =
+            |it: &&mut Tenure| it.phase == Phase::Held && now >= it.began + term.window();
+        self.leases.iter_mut().find(can_move).filter(|_| !self.is_wanted)
     }
 
     /// Cancels the current attempt to acquire the slot, if any, at each voter that may have granted
@@ -94,11 +124,13 @@ impl Slot {
     pub(super) fn undo(&mut self, now: Instant, common: &mut Common) {
         let Some(attempt) = self.attempt.take() else { return };
         let mut offers = Vec::new();
-        for (line, vote) in common.lines.iter_mut().zip(&attempt.votes) {
-            match vote.reply {
-                Reply::Said(Verdict::Token(token)) => offers.push(token),
-                Reply::Said(Verdict::Refused) => {}
-                _ => line.undo(attempt.ticket),
+        for vote in &attempt.votes {
+            match (vote.reply, common.lines.get_mut(&vote.voter)) {
+                (Reply::Said(Verdict::Token(token)), _) => offers.push(token),
+                (Reply::Awaited | Reply::Lost | Reply::Said(Verdict::Granted), Some(line)) => {
+                    line.undo(attempt.ticket);
+                }
+                _ => {}
             }
         }
         self.offered = (!offers.is_empty()).then(|| offers[common.rng.index(offers.len())]);
@@ -111,11 +143,11 @@ impl Slot {
     pub(super) fn deadlines(&self, term: Term) -> impl Iterator<Item = Instant> {
         let of_lease = move |lease: &Tenure| {
             let own = match lease.phase {
-                Phase::Held => Some([lease.until - term.0 / 4, lease.began + term.window()]),
-                Phase::Ending(at) => Some([at; 2]),
-                Phase::Attempt | Phase::Passing => None,
+                Phase::Held => Some(lease.until - term.0 / 4),
+                Phase::Ending(at) => Some(at),
+                Phase::Attempt | Phase::Reserved | Phase::Unreserved => None,
             };
-            own.into_iter().flatten().chain([lease.until])
+            own.into_iter().chain([lease.until])
         };
         let asks = self.is_asking().then_some(self.ask_at).into_iter();
         let tenures = self.leases.iter().chain(&self.attempt).flat_map(of_lease);
@@ -123,36 +155,24 @@ impl Slot {
     }
 }
 
-/// Marks `lease` as ending (to be given up soon) if it should move, is about to expire, has an
-/// outdated fencing token, or this node no longer competes. Releases it at the voters once it has
-/// expired or has been ending for too long. Returns `false` in the last case: remove it then.
-///
-/// `is_misplaced` says that another node should hold the slot.
-fn advance_lease(
-    lease: &mut Tenure,
-    now: Instant,
-    is_misplaced: bool,
-    common: &mut Common,
-) -> bool {
-    let (term, ticket) = (common.term, lease.ticket);
-    // After a hand-over, this node's member list may be older than the previous holder's. So a new
-    // lease is not moved again for one window `W`.
-    let should_move = is_misplaced && now >= lease.began + term.window();
-    let is_failing = now + term.0 / 4 >= lease.until || lease.is_outranked();
-    if lease.phase == Phase::Held && (should_move || is_failing || !common.is_competing) {
-        lease.phase = Phase::Ending(now + term.ending_max()); // rule 7
-        common.events.push_back(Event::Ending(ticket));
+/// Marks `lease` as ending (to be given up soon) if it is about to expire, has an outdated fencing
+/// token, or this node no longer competes. Returns `false` once it has been ending for too long:
+/// remove it then.
+fn advance_lease(lease: &mut Tenure, now: Now, quorum: &Quorum, common: &mut Common) -> bool {
+    let (ticket, lasts) = (lease.ticket, lease.lasts(now));
+    let is_failing = now.mono + common.term.0 / 4 >= lease.until || lease.is_outranked(quorum);
+    if lease.phase == Phase::Held && (is_failing || !common.is_competing) {
+        common.end(now.mono, lease);
     }
-    if now >= lease.until && !lease.has_lapsed {
+    if !lasts && !lease.has_lapsed {
         lease.has_lapsed = true;
-        common.ask_all(Ask::Release, ticket);
         // A lease that is being handed over expires once the next holder has won. That is no loss.
-        common.events.extend((lease.phase != Phase::Passing).then_some(Event::Lapsed(ticket)));
+        common.events.extend((!lease.is_passed()).then_some(Event::Lapsed(ticket)));
     }
-    let is_overdue = matches!(lease.phase, Phase::Ending(at) if now >= at);
-    if is_overdue {
-        common.ask_all(Ask::Release, ticket);
-        common.events.extend((!lease.has_lapsed).then_some(Event::Overdue(ticket)));
+    let is_overdue = matches!(lease.phase, Phase::Ending(at) if now.mono >= at);
+    if is_overdue && lasts {
+        common.release(ticket);
+        common.events.push_back(Event::Overdue(ticket));
     }
     !is_overdue
 }

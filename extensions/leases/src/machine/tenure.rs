@@ -1,10 +1,11 @@
 //! [`Tenure`]: one attempt to acquire a slot, or the resulting lease.
 
-use chinwag::protocol::time::Instant;
+use chinwag::NodeId;
+use chinwag::protocol::time::{Instant, Now, WallTime};
 
-use super::{Term, Ticket, Verdict, majority, shortened};
+use super::{Quorum, Term, Ticket, Verdict, shortened};
 
-/// One attempt to acquire a slot, or the resulting lease, with each voter's reply and grant expiry.
+/// One attempt to acquire a slot, or the resulting lease, with each voter's reply.
 #[derive(Debug)]
 pub(super) struct Tenure {
     pub(super) ticket: Ticket,
@@ -13,8 +14,11 @@ pub(super) struct Tenure {
     /// The deadline of the attempt, or the expiry time of the lease. Once this time has passed, it
     /// is never extended.
     pub(super) until: Instant,
+    /// The same deadline on the wall clock, which goes on while the host is suspended.
+    wall_until: WallTime,
+    /// One entry for each voter that was asked.
     pub(super) votes: Vec<Vote>,
-    /// Whether the lease's expiry has been handled, so that it is released and reported only once.
+    /// Whether the lease's expiry has been handled, so that it is reported only once.
     pub(super) has_lapsed: bool,
 }
 
@@ -22,75 +26,108 @@ pub(super) struct Tenure {
 pub(super) enum Phase {
     Attempt,
     Held,
-    /// The lease is still held, but should be given up. It is released at this time at the latest.
+    /// The lease is still held, but should be given up. It is removed at this time at the latest.
     Ending(Instant),
     /// The lease is being handed over. It is no longer held, but is renewed to reserve the slot for
     /// the next holder.
-    Passing,
+    Reserved,
+    /// The lease is still offered to heirs, but is no longer renewed, so that any stable node can
+    /// win the slot.
+    Unreserved,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Reply {
-    #[default]
     Awaited,
     /// The call has failed, but the request may have reached the voter.
     Lost,
     Said(Verdict),
 }
 
-/// One voter's latest reply about an attempt or lease, and the time at which its grant expires.
-#[derive(Clone, Copy, Debug, Default)]
+/// One voter's latest reply about an attempt or lease.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Vote {
+    pub(super) voter: NodeId,
     pub(super) reply: Reply,
-    until: Instant,
+    /// The time, on both clocks, just before the last granted request was sent.
+    granted: Option<(Instant, WallTime)>,
 }
 
 impl Tenure {
-    pub(super) fn attempt(now: Instant, term: Term, ticket: Ticket, voters: usize) -> Self {
-        let until = now + shortened(term.window()); // rule 1
-        let votes = vec![Vote::default(); voters];
-        Self { ticket, began: now, phase: Phase::Attempt, until, votes, has_lapsed: false }
+    /// Returns an attempt that is sent to `voters`.
+    pub(super) fn attempt(now: Now, term: Term, ticket: Ticket, voters: &[NodeId]) -> Self {
+        let vote = |&voter| Vote { voter, reply: Reply::Awaited, granted: None };
+        Self {
+            ticket,
+            began: now.mono,
+            phase: Phase::Attempt,
+            until: now.mono + shortened(term.window()), // rule 1
+            wall_until: now.wall + shortened(term.window()),
+            votes: voters.iter().map(vote).collect(),
+            has_lapsed: false,
+        }
     }
 
-    /// Records a voter's `reply`, and extends the lease to the latest time that a majority's grants
-    /// cover. An attempt becomes a held lease once a majority has granted it in time.
+    /// Records a voter's `reply`, and extends the lease to the latest time that a quorum's grants
+    /// cover. An attempt becomes a held lease once a quorum has granted it in time.
     ///
-    /// `from` is the voter's index and the time just before the request was sent.
-    pub(super) fn count(&mut self, now: Instant, term: Term, from: (usize, Instant), reply: Reply) {
-        let (voter, sent) = from;
-        self.votes[voter].reply = reply;
+    /// `sent` is the time just before the request was sent.
+    pub(super) fn count(
+        &mut self,
+        now: Now,
+        (term, quorum): (Term, &Quorum),
+        (voter, sent): (NodeId, Now),
+        reply: Reply,
+    ) {
+        let at = self.votes.iter().position(|vote| vote.voter == voter).unwrap_or_else(|| {
+            self.votes.push(Vote { voter, reply, granted: None });
+            self.votes.len() - 1
+        });
+        self.votes[at].reply = reply;
         let is_granted = matches!(reply, Reply::Said(Verdict::Granted | Verdict::Outranked));
-        if !is_granted || now >= self.until {
+        if !is_granted || !self.lasts(now) {
             return; // rules 1 and 3
         }
-        self.votes[voter].until = sent + shortened(term.0); // rule 3
-        let lasts = |end: &Instant| self.has_majority(|vote| vote.until >= *end);
-        let end = self.votes.iter().map(|vote| vote.until).filter(lasts).max();
-        if let Some(end) = end.filter(|end| *end > self.until) {
-            self.until = end;
+        self.votes[at].granted = Some((sent.mono, sent.wall)); // rule 3
+        let Some((mono, wall)) = quorum.agreed(|id| self.vote(id)?.granted) else { return };
+        let length = shortened(term.0);
+        if mono + length > self.until {
+            (self.until, self.wall_until) = (mono + length, wall + length);
             if self.phase == Phase::Attempt {
                 self.phase = Phase::Held;
             }
         }
     }
 
-    pub(super) fn is_held(&self, now: Instant) -> bool {
-        matches!(self.phase, Phase::Held | Phase::Ending(_)) && now < self.until
+    /// Returns whether the deadline is ahead on both clocks. An expiry by the wall clock is
+    /// recorded, so that it stays if that clock is set back.
+    pub(super) fn lasts(&mut self, now: Now) -> bool {
+        if now.wall >= self.wall_until {
+            self.until = Instant::ZERO; // rule 3
+        }
+        now.mono < self.until
     }
 
-    /// Returns whether a majority of the voters knows a higher fencing token for the slot. This can
-    /// happen after the host was suspended.
-    pub(super) fn is_outranked(&self) -> bool {
-        self.has_majority(|vote| {
+    /// Returns whether the program has begun to hand the lease over.
+    pub(super) fn is_passed(&self) -> bool {
+        matches!(self.phase, Phase::Reserved | Phase::Unreserved)
+    }
+
+    /// Returns whether a quorum knows a higher fencing token for the slot. This can happen after
+    /// the host was suspended.
+    pub(super) fn is_outranked(&self, quorum: &Quorum) -> bool {
+        let knows_higher = |vote: &Vote| {
             matches!(vote.reply, Reply::Said(Verdict::Outranked | Verdict::Superseded))
-        })
+        };
+        self.votes.iter().any(knows_higher)
+            && quorum.agreed(|id| self.vote(id).is_some_and(knows_higher))
     }
 
     pub(super) fn is_answered(&self) -> bool {
         !self.votes.iter().any(|vote| matches!(vote.reply, Reply::Awaited))
     }
 
-    fn has_majority(&self, is_so: impl Fn(&Vote) -> bool) -> bool {
-        self.votes.iter().filter(|vote| is_so(vote)).count() >= majority(self.votes.len())
+    fn vote(&self, voter: NodeId) -> Option<&Vote> {
+        self.votes.iter().find(|vote| vote.voter == voter)
     }
 }

@@ -1,13 +1,16 @@
-//! The voter's rules as stories. The fuzz target `leases` runs voters and holders together.
+//! The rules of the voter and the quorum as stories. The fuzz target `leases` runs all machines
+//! together.
 
 use chinwag::protocol::time::{Instant, Now, WallTime};
 
-use super::Ask::{Attempt, Inherit, Release, Renew, Undo};
-use super::Verdict::{Granted, Outranked, Refused, Superseded, Token};
+use super::Ask::{Attempt, Release, Renew, Reserve, Undo};
+use super::Verdict::{Granted, HeldBy, Outranked, Refused, Superseded, Token};
 use super::*;
 use crate::limits::{SLOTS_MAX, VOTER_NAMES_MAX};
 
 const TERM: Term = Term(Duration::from_secs(4));
+const RUN: u64 = 77;
+const ASKER: Sender = Sender { id: NodeId::new(9), is_legacy: false };
 
 fn at(millis: u64) -> Now {
     let nanos = millis * 1_000_000;
@@ -19,26 +22,73 @@ fn ticket(id: u64, millis: u64) -> Ticket {
     Ticket { slot: 0, id, token: millis * 1_000 }
 }
 
-/// Each step has its time in milliseconds, the ask, its ticket and the verdict.
-fn tell(story: &[(u64, Ask, Ticket, Verdict)]) {
-    let mut voter = Voter::new(at(0), TERM);
-    for &(millis, ask, ticket, verdict) in story {
-        let answer = voter.handle_asks(at(millis), ("jobs", 1), &[(ask, ticket)]);
-        assert_eq!(answer.expect("a valid message").verdicts, [verdict], "{ask:?} at {millis}");
+fn inherit(Ticket { id, token, .. }: Ticket) -> Ask {
+    Ask::Inherit { id, token }
+}
+
+fn list(ids: &[u64]) -> VoterList {
+    VoterList(ids.iter().copied().map(NodeId::new).collect())
+}
+
+/// A voter, and the properties of the requests that it gets.
+struct Story {
+    voter: Voter,
+    from: Sender,
+    run: Option<u64>,
+    is_stable: bool,
+}
+
+impl Story {
+    /// Starts a voter at `millis`. Requests come from a stable node, and name the voter's run.
+    fn from(millis: u64) -> Self {
+        Self {
+            voter: Voter::new(at(millis), TERM, RUN),
+            from: ASKER,
+            run: Some(RUN),
+            is_stable: true,
+        }
+    }
+
+    fn ask(
+        &mut self,
+        now: Now,
+        slots: (&str, u32),
+        ask: (Ask, Ticket),
+    ) -> Result<Answer, VoterError> {
+        let request = Request { run: self.run, is_stable: self.is_stable, asks: vec![ask] };
+        self.voter.handle_request(now, &Quorum::new(TERM, list(&[1])), self.from, slots, &request)
+    }
+
+    /// Each step has its time in milliseconds, the ask, its ticket and the verdict.
+    #[track_caller]
+    fn tell(mut self, steps: &[(u64, Ask, Ticket, Verdict)]) -> Self {
+        for &(millis, ask, ticket, verdict) in steps {
+            let answer = self.ask(at(millis), ("jobs", 1), (ask, ticket)).expect("a valid message");
+            assert_eq!(answer.verdicts, [verdict], "the verdict on {ask:?} at {millis}");
+        }
+        self
     }
 }
 
+#[track_caller]
+fn tell(steps: &[(u64, Ask, Ticket, Verdict)]) -> Story {
+    Story::from(0).tell(steps)
+}
+
 #[test]
-fn a_new_voter_renews_after_a_window_and_grants_after_a_term() {
-    let (old, new) = (ticket(1, 1), ticket(2, 4_100));
-    tell(&[(499, Renew, old, Refused), (500, Renew, old, Granted), (4_499, Attempt, new, Refused)]);
-    tell(&[(3_999, Attempt, new, Refused), (4_000, Attempt, new, Granted)]);
+fn a_new_voter_renews_after_a_stretched_window_and_grants_after_a_stretched_term() {
+    let (old, new) = (ticket(1, 1), ticket(2, 4_900));
+    let refused = (5_399, Attempt, new, HeldBy(ASKER.id));
+    tell(&[(599, Renew, old, Refused), (600, Renew, old, Granted), refused]);
+    tell(&[(4_799, Attempt, new, Refused), (4_800, Attempt, new, Granted)]);
+    let run = |millis| Story::from(0).ask(at(millis), ("jobs", 1), (Undo, old)).map(|it| it.run);
+    assert_eq!([run(599), run(600)], [Ok(None), Ok(Some(RUN))]);
 }
 
 #[test]
 fn a_token_lies_between_the_earlier_ones_and_half_a_term_ahead() {
     tell(&[
-        (4_000, Attempt, ticket(1, 4_000), Token(4_000_001)),
+        (4_800, Attempt, ticket(1, 4_000), Token(4_800_000)),
         (5_000, Attempt, ticket(2, 7_001), Token(5_000_000)),
         (5_000, Attempt, ticket(3, 7_000), Granted),
         (5_001, Release, ticket(3, 7_000), Granted),
@@ -47,12 +97,14 @@ fn a_token_lies_between_the_earlier_ones_and_half_a_term_ahead() {
 }
 
 #[test]
-fn tokens_still_rise_after_the_wall_clock_was_set_back() {
-    let mut voter = Voter::new(at(3_600_000), TERM);
+fn tokens_still_rise_after_the_wall_clock_was_set_back_and_the_voter_says_so() {
+    let mut story = Story::from(3_600_000);
     let now = Now { wall: at(10).wall, ..at(3_605_000) };
     let mut ask = |token| {
-        let asks = [(Attempt, Ticket { slot: 0, id: token, token })];
-        voter.handle_asks(now, ("jobs", 1), &asks).expect("a valid message").verdicts[0]
+        let ask = (Attempt, Ticket { slot: 0, id: token, token });
+        let answer = story.ask(now, ("jobs", 1), ask).expect("a valid message");
+        assert_eq!(answer.state, VoterState::ClockSetBack);
+        answer.verdicts[0]
     };
     assert_eq!([ask(10_000), ask(3_604_000_001)], [Token(3_604_000_001), Granted]);
 }
@@ -62,40 +114,138 @@ fn only_an_heir_takes_a_granted_slot_and_its_failure_changes_nothing() {
     let (first, heir, rival) = (ticket(1, 5_000), ticket(2, 5_100), ticket(3, 5_200));
     tell(&[
         (5_000, Attempt, first, Granted),
-        (5_100, Inherit(7), heir, Refused),
-        (5_100, Inherit(1), heir, Granted),
+        (5_100, inherit(ticket(7, 5_000)), heir, Refused),
+        (5_100, inherit(first), heir, Granted),
         (5_101, Undo, heir, Granted),
-        (5_200, Attempt, rival, Refused),
+        (5_200, Attempt, rival, HeldBy(ASKER.id)),
         (5_300, Renew, first, Granted),
-        (5_400, Release, rival, Granted),
-        (5_400, Attempt, ticket(4, 5_400), Refused),
+        (5_400, Release, ticket(9, 4_900), Granted),
+        (5_400, Attempt, ticket(4, 5_400), HeldBy(ASKER.id)),
     ]);
 }
 
 #[test]
+fn an_expired_grant_waits_for_an_heir_or_a_stable_node() {
+    let (first, next) = (ticket(1, 5_000), ticket(2, 60_000));
+    let expired = || Story { is_stable: false, ..tell(&[(5_000, Attempt, first, Granted)]) };
+    expired().tell(&[(60_000, Attempt, next, Refused), (60_000, inherit(first), next, Granted)]);
+    expired().tell(&[(60_000, Release, first, Granted), (60_000, Attempt, next, Granted)]);
+    tell(&[(5_000, Attempt, first, Granted), (60_000, Attempt, next, Granted)]);
+}
+
+#[test]
 fn a_late_renewal_revives_no_lease_for_an_heir() {
-    let (first, second) = (ticket(1, 5_000), ticket(2, 9_000));
-    let begin = [(5_000, Attempt, first, Granted), (9_000, Attempt, second, Granted)];
-    let heir = (13_000, Inherit(1), ticket(3, 13_000), Refused);
-    tell(&[&begin[..], &[(13_000, Renew, first, Outranked), heir]].concat());
-    let released = [(9_001, Release, second, Granted), (9_002, Renew, first, Superseded)];
-    tell(&[&begin[..], &released, &[heir]].concat());
+    let (first, second, heir) = (ticket(1, 5_000), ticket(2, 10_000), ticket(3, 15_000));
+    let begin = || tell(&[(5_000, Attempt, first, Granted), (10_000, Attempt, second, Granted)]);
+    begin().tell(&[(15_000, Renew, first, Outranked), (15_000, inherit(first), heir, Refused)]);
+    begin().tell(&[
+        (10_001, Release, second, Granted),
+        (10_002, Renew, first, Superseded),
+        (15_000, inherit(first), heir, Superseded),
+    ]);
+}
+
+#[test]
+fn an_attempt_still_counts_after_many_later_ones_were_undone() {
+    let attempts = (1..=20).map(|n| (5_000 * n, Attempt, ticket(n, 5_000 * n), Granted));
+    let undos = (3..=20).map(|n| (200_000, Undo, ticket(n, 5_000 * n), Granted));
+    let heir = (200_000, inherit(ticket(1, 5_000)), ticket(99, 200_000), Refused);
+    tell(&attempts.chain(undos).chain([heir]).collect::<Vec<_>>());
+}
+
+/// The voter has restarted at 10 s, so it cannot know whether a lease has followed `old`.
+#[test]
+fn a_restarted_voter_lets_only_a_confirmed_lease_be_inherited() {
+    let (old, heir) = (ticket(1, 5_000), ticket(2, 16_000));
+    let renewed =
+        |run, ask| Story { run, ..Story::from(10_000) }.tell(&[(11_500, ask, old, Granted)]);
+    renewed(Some(RUN), Reserve).tell(&[(16_000, inherit(old), heir, Refused)]);
+    renewed(Some(RUN + 1), Renew).tell(&[(16_000, inherit(old), heir, Refused)]);
+    renewed(Some(RUN), Renew).tell(&[
+        (11_600, inherit(old), heir, Token(11_600_000)),
+        (11_600, inherit(old), ticket(3, 11_600), Granted),
+    ]);
+    // A lease of a fast clock can exceed the floor, but a forgotten grant may still last.
+    let fast = ticket(4, 14_100);
+    Story::from(10_000).tell(&[(14_000, inherit(fast), ticket(5, 14_200), Refused)]);
+}
+
+#[test]
+fn the_lease_of_an_old_node_is_inherited_while_its_grant_lasts() {
+    let (old, heir) = (ticket(1, 5_000), ticket(2, 16_000));
+    let from = Sender { is_legacy: true, ..ASKER };
+    let renewed =
+        || Story { from, run: None, ..Story::from(10_000) }.tell(&[(12_000, Renew, old, Granted)]);
+    renewed().tell(&[(14_000, inherit(old), heir, Refused), (16_000, inherit(old), heir, Granted)]);
+    renewed().tell(&[(16_800, inherit(old), heir, Refused)]);
 }
 
 #[test]
 fn another_count_and_too_many_names_are_refused_until_the_grants_expire() {
-    let mut voter = Voter::new(at(0), TERM);
+    let mut story = Story::from(0);
     let mut ask = |millis, name: &str, count, token| {
-        let answer = voter.handle_asks(at(millis), (name, count), &[(Attempt, ticket(1, token))]);
-        answer.map(|answer| answer.verdicts[0])
+        let answer = story.ask(at(millis), (name, count), (Attempt, ticket(1, token)));
+        answer.map(|answer| (answer.verdicts[0], answer.run == Some(RUN)))
     };
     for name in 0..VOTER_NAMES_MAX {
-        assert_eq!(ask(5_000, &name.to_string(), 8, 7_000), Ok(Granted));
+        assert_eq!(ask(5_000, &name.to_string(), 8, 7_000), Ok((Granted, true)));
     }
-    assert_eq!(ask(8_999, "0", 9, 8_999), Err(VoterError::CountDiffers(8)));
-    assert_eq!(ask(8_999, "more", 8, 8_999), Err(VoterError::TooManyNames));
-    assert_eq!(ask(9_000, "0", SLOTS_MAX + 1, 9_000), Err(VoterError::TooLarge));
-    assert_eq!(ask(9_000, "0", 9, 7_000), Ok(Token(9_000_000)), "forgotten tokens stay refused");
-    assert_eq!(ask(9_000, "more", 8, 9_000), Ok(Granted));
-    assert_eq!(ask(9_000, "none", 0, 9_000), Ok(Refused));
+    assert_eq!(ask(9_799, "0", 9, 9_799), Err(VoterError::CountDiffers(8)));
+    assert_eq!(ask(9_799, "more", 8, 9_799), Err(VoterError::TooManyNames));
+    assert_eq!(ask(9_800, "0", SLOTS_MAX + 1, 9_800), Err(VoterError::TooLarge));
+    let forgotten = ask(9_800, "0", 9, 7_000);
+    assert_eq!(forgotten, Ok((Token(9_800_000), false)), "forgotten tokens stay refused");
+    assert_eq!(ask(9_800, "more", 8, 9_800), Ok((Granted, false)));
+    assert_eq!(ask(9_800, "none", 0, 9_800), Ok((Refused, false)));
+}
+
+/// Gives `quorum` a prompt answer with `lists` from `voter` at `millis`.
+fn hear(quorum: &mut Quorum, millis: u64, voter: u64, lists: &[&[u64]]) -> bool {
+    let lists = lists.iter().map(|ids| list(ids)).collect();
+    let answer = Answer { run: None, state: VoterState::Ready, lists, verdicts: Vec::new() };
+    quorum.handle_answer(at(millis).mono, (voter.into(), at(millis).mono), &answer)
+}
+
+#[test]
+fn a_quorum_is_a_majority_of_every_list_in_force() {
+    let (old, new): (&[u64], &[u64]) = (&[1, 2, 3], &[1, 2, 3, 4, 5]);
+    let mut quorum = Quorum::new(TERM, list(new));
+    let suffice = |quorum: &Quorum, ids: &[u64]| quorum.agreed(|id| ids.contains(&id.get()));
+    assert!(suffice(&quorum, &[3, 4, 5]) && !suffice(&quorum, &[1, 2]));
+
+    hear(&mut quorum, 0, 3, &[new, old]);
+    assert!(!suffice(&quorum, &[3, 4, 5]) && suffice(&quorum, &[2, 3, 4]));
+    assert_eq!(quorum.lists_to_pass_on(), [list(new)], "hearsay is not passed on");
+    hear(&mut quorum, 1_000, 3, &[new]);
+    hear(&mut quorum, 1_000, 6, &[old]);
+    assert_eq!(quorum.lists().len(), 1, "only listed voters count");
+
+    hear(&mut quorum, 2_000, 1, &[old]);
+    hear(&mut quorum, 60_000, 3, &[new]);
+    assert_eq!(quorum.lists_to_pass_on(), [list(new), list(old)], "silence retires nothing");
+    for (millis, count) in [(61_000, 2), (65_799, 2), (65_800, 1)] {
+        hear(&mut quorum, millis, 1, &[new]);
+        assert_eq!(quorum.lists().len(), count, "a replaced list stays while its grants last");
+    }
+}
+
+#[test]
+fn an_answer_with_invalid_lists_is_ignored() {
+    let (mut quorum, many) = (Quorum::new(TERM, list(&[1])), Vec::from_iter(0..16));
+    for lists in [&[][..], &[&[][..]], &[&[2, 1]], &[&many], &[&[1][..]; 32]] {
+        assert!(!hear(&mut quorum, 0, 1, lists), "{lists:?}");
+    }
+    assert_eq!((quorum.lists().len(), quorum.contact_at()), (1, None));
+}
+
+#[test]
+fn a_node_is_stable_after_a_term_without_a_gap() {
+    let mut quorum = Quorum::new(TERM, list(&[1, 2, 3]));
+    let steps = [(0, false), (3_000, false), (4_000, true), (7_001, false), (10_000, false)];
+    for (millis, is_stable) in steps.into_iter().chain([(11_001, true)]) {
+        (1..=2).for_each(|voter| _ = hear(&mut quorum, millis, voter, &[&[1, 2, 3]]));
+        assert_eq!(quorum.is_stable(at(millis).mono), is_stable, "at {millis}");
+    }
+    hear(&mut quorum, 14_000, 3, &[&[1, 2, 3]]);
+    assert!(!quorum.is_stable(at(14_002).mono), "one voter is no quorum");
 }

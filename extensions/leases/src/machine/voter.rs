@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use chinwag::NodeId;
 use chinwag::protocol::time::{Instant, Now, WallTime};
 
-use super::{Answer, Ask, Term, Ticket, Verdict};
+use super::record::{Circumstances, Grant, Record};
+use super::{Answer, Ask, Quorum, Request, Term, Ticket, Verdict, VoterState, stretched};
 use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, VOTER_NAMES_MAX};
 
 /// The state machine that grants slots at one voter, for all lease names. It has no timers, and
@@ -12,40 +14,34 @@ use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, VOTER_NAMES_MAX};
 #[derive(Debug)]
 pub struct Voter {
     term: Term,
-    started: Instant,
-    /// The fencing token that every new lease must exceed. It is at least as high as every token
-    /// that the voter has forgotten, by a restart or by evicting a name.
+    started: Now,
+    /// The value of [`Answer::run`].
+    run: u64,
+    /// The floor of a new name. It is at least as high as every token that the voter has forgotten,
+    /// by a restart or by evicting a name.
     floor: u64,
-    /// The highest wall time seen, and at least the start time plus one term. Fencing tokens more
-    /// than half a term ahead of it are refused. It never falls, so that tokens can still rise
-    /// after the clock was set back.
+    /// The highest wall time seen. Fencing tokens more than half a term ahead of it are refused. It
+    /// never falls, so that tokens can still rise after the clock was set back.
     wall_max: WallTime,
-    names: BTreeMap<String, Grants>,
+    names: BTreeMap<String, Records>,
 }
 
 /// A voter's record of one lease name: its number of slots, and the state of each requested slot.
 #[derive(Debug)]
-struct Grants {
+struct Records {
     count: u32,
-    slots: BTreeMap<u32, Slot>,
+    /// The voter's floor when it first heard of the name.
+    floor: u64,
+    slots: BTreeMap<u32, Record>,
 }
 
-#[derive(Debug, Default)]
-struct Slot {
-    grant: Option<Grant>,
-    /// The highest fencing token of an attempt that was granted and not undone.
-    highest: u64,
-    /// The fencing token up to which all leases of the slot have ended. Their renewals are refused.
-    ended: u64,
-    /// The values of `grant` and `highest` before the latest granted attempt. They are restored if
-    /// that attempt is undone.
-    before: Option<(Option<Grant>, u64)>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Grant {
-    ticket: Ticket,
-    until: Instant,
+/// The node that has sent a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sender {
+    /// The id of the node.
+    pub id: NodeId,
+    /// Whether the node has used the messages of release 0.1.3.
+    pub is_legacy: bool,
 }
 
 /// The reason why a voter refuses a whole message. It has granted nothing then.
@@ -64,52 +60,72 @@ pub enum VoterError {
 }
 
 impl Voter {
-    /// Returns a voter that starts at `now`.
-    pub fn new(now: Now, term: Term) -> Self {
-        let wall_max = now.wall + term.0;
-        let floor = wall_max.as_micros(); // rule 6
-        Self { term, started: now.mono, floor, wall_max, names: BTreeMap::new() }
+    /// Returns a voter that starts at `now`. `run` must be random.
+    pub fn new(now: Now, term: Term, run: u64) -> Self {
+        let floor = (now.wall + term.0).as_micros(); // rule 6
+        Self { term, started: now, run, floor, wall_max: now.wall, names: BTreeMap::new() }
     }
 
-    /// Decides each request in `asks`, in order, for the lease `name` with `count` slots, and
-    /// returns the verdicts. With an empty name, it only reports whether the voter is ready.
+    /// Decides each ask of `request`, in order, for the lease `name` with `count` slots. With an
+    /// empty name, it only reports its state. `quorum` is that of the voter's own node.
     ///
     /// # Errors
     /// See [`VoterError`].
-    pub fn handle_asks(
+    pub fn handle_request(
         &mut self,
         now: Now,
+        quorum: &Quorum,
+        from: Sender,
         (name, count): (&str, u32),
-        asks: &[(Ask, Ticket)],
+        request: &Request,
     ) -> Result<Answer, VoterError> {
-        let age = now.mono.since(self.started);
-        let (can_renew, is_ready) = (age >= self.term.window(), age >= self.term.0); // rule 5
+        let mut verdicts = Vec::new();
         if !name.is_empty() {
             self.make_room(now.mono, name, count)?;
+            if !request.asks.is_empty() {
+                verdicts = self.decide(now, from, (name, count), request);
+            }
         }
-        if name.is_empty() || asks.is_empty() {
-            return Ok(Answer { is_ready, verdicts: Vec::new() });
-        }
+        let run = self.can_renew(now.mono).then_some(self.run);
+        Ok(Answer { run, state: self.state(now), lists: quorum.lists_to_pass_on(), verdicts })
+    }
+
+    fn decide(
+        &mut self,
+        now: Now,
+        from: Sender,
+        (name, count): (&str, u32),
+        request: &Request,
+    ) -> Vec<Verdict> {
+        let (can_renew, has_waited) = (self.can_renew(now.mono), self.has_waited(now.mono));
         self.wall_max = self.wall_max.max(now.wall);
-        let tokens = (self.floor, (self.wall_max + self.term.0 / 2).as_micros());
-        let new = || Grants { count, slots: BTreeMap::new() };
-        let slots = &mut self.names.entry(name.to_owned()).or_insert_with(new).slots;
+        if has_waited {
+            self.wall_max = self.wall_max.max(self.started.wall + self.term.0);
+        }
+        let token_max = (self.wall_max + self.term.0 / 2).as_micros();
+        let given = Circumstances { now, has_waited, token_max, is_stable: request.is_stable };
+        let (until, names_run) = (now.mono + stretched(self.term.0), request.run == Some(self.run));
+        let new = || Records { count, floor: self.floor, slots: BTreeMap::new() };
+        let Records { floor, slots, .. } = self.names.entry(name.to_owned()).or_insert_with(new);
         let decide = |&(ask, ticket): &(Ask, Ticket)| {
             if ticket.slot >= count {
                 return Verdict::Refused;
             }
-            let slot = slots.entry(ticket.slot).or_default();
-            let grant = Grant { ticket, until: now.mono + self.term.0 };
+            let record = slots.entry(ticket.slot).or_insert_with(|| Record::new(*floor));
+            let grant = Grant { ticket, to: from, until };
             match ask {
-                Ask::Undo => slot.undo(ticket),
-                Ask::Release => slot.release(ticket),
-                Ask::Renew if can_renew => slot.renew(now.mono, grant),
-                Ask::Attempt if is_ready => slot.attempt(now, None, grant, tokens),
-                Ask::Inherit(of) if is_ready => slot.attempt(now, Some(of), grant, tokens),
-                Ask::Renew | Ask::Attempt | Ask::Inherit(_) => Verdict::Refused,
+                Ask::Undo => record.undo(ticket),
+                Ask::Release => record.release(ticket),
+                Ask::Renew | Ask::Reserve if !can_renew => Verdict::Refused,
+                Ask::Renew => record.renew(now.mono, grant, names_run),
+                Ask::Reserve => record.renew(now.mono, grant, false),
+                Ask::Attempt => record.attempt(grant, given),
+                Ask::Inherit { id, token } => {
+                    record.inherit(Ticket { id, token, ..ticket }, grant, given)
+                }
             }
         };
-        Ok(Answer { is_ready, verdicts: asks.iter().map(decide).collect() })
+        request.asks.iter().map(decide).collect()
     }
 
     /// Checks that the voter can track the lease `name` with `count` slots. To make that possible,
@@ -119,77 +135,57 @@ impl Voter {
         if name.len() > NAME_LEN_MAX || count > SLOTS_MAX {
             return Err(VoterError::TooLarge);
         }
-        let has_room = |names: &BTreeMap<String, Grants>| match names.get(name) {
-            Some(grants) if grants.count != count => Err(VoterError::CountDiffers(grants.count)),
+        let has_room = |names: &BTreeMap<String, Records>| match names.get(name) {
+            Some(records) if records.count != count => Err(VoterError::CountDiffers(records.count)),
             None if names.len() >= VOTER_NAMES_MAX => Err(VoterError::TooManyNames),
             _ => Ok(()),
         };
         has_room(&self.names).or_else(|error| {
-            self.names.retain(|other, grants| {
+            self.names.retain(|other, Records { slots, .. }| {
                 let is_kept = (other != name && error != VoterError::TooManyNames)
-                    || grants.slots.values().any(|slot| slot.holder(now).is_some());
+                    || slots.values().any(|record| record.holder(now).is_some());
                 if !is_kept {
-                    self.floor = grants.slots.values().map(Slot::floor).fold(self.floor, u64::max);
+                    self.floor = slots.values().map(Record::highest).fold(self.floor, u64::max);
+                    self.run = self.run.wrapping_add(1); // rule 9
                 }
                 is_kept
             });
             has_room(&self.names)
         })
     }
-}
 
-impl Slot {
-    fn holder(&self, now: Instant) -> Option<Ticket> {
-        self.grant.filter(|grant| now < grant.until).map(|grant| grant.ticket)
+    fn can_renew(&self, now: Instant) -> bool {
+        now >= self.started.mono + stretched(self.term.window()) // rule 5
     }
 
-    fn floor(&self) -> u64 {
-        self.highest.max(self.ended)
+    fn has_waited(&self, now: Instant) -> bool {
+        now >= self.started.mono + stretched(self.term.0) // rule 5
     }
 
-    /// Decides a request for a new lease, and stores `grant` if it is granted.
-    ///
-    /// `of` is the id of the lease to replace, or `None` if the slot must be vacant. `tokens` holds
-    /// the voter's bounds for fencing tokens: the lower (exclusive) and the upper (inclusive).
-    fn attempt(&mut self, now: Now, of: Option<u64>, grant: Grant, tokens: (u64, u64)) -> Verdict {
-        let holder = self.holder(now.mono);
-        if holder.map(|it| it.id) != of || holder.is_some_and(|it| it.token < self.highest) {
-            return Verdict::Refused; // rules 2 and 8
+    /// Returns whether the voter grants new leases.
+    pub fn state(&self, now: Now) -> VoterState {
+        if !self.has_waited(now.mono) {
+            VoterState::Starting
+        } else if now.wall < self.started.wall + self.term.0 / 2 {
+            VoterState::ClockSetBack
+        } else {
+            VoterState::Ready
         }
-        let (token, floor) = (grant.ticket.token, tokens.0.max(self.floor()));
-        if token <= floor || token > tokens.1 {
-            return Verdict::Token(floor.saturating_add(1).max(now.wall.as_micros())); // rule 6
-        }
-        self.before = Some((self.grant.replace(grant), self.highest));
-        self.highest = token;
-        Verdict::Granted
     }
 
-    fn renew(&mut self, now: Instant, grant: Grant) -> Verdict {
-        if grant.ticket.token <= self.ended {
-            return Verdict::Superseded;
-        }
-        self.ended = grant.ticket.token - 1;
-        if self.holder(now).is_some_and(|holder| holder != grant.ticket) {
-            return Verdict::Refused; // rule 2
-        }
-        (self.grant, self.before) = (Some(grant), None);
-        if self.highest > grant.ticket.token { Verdict::Outranked } else { Verdict::Granted }
+    /// Returns the token of the attempt or lease `id` on a slot of `name`, if the voter has it.
+    pub fn token_of(&self, name: &str, slot: u32, id: u64) -> Option<u64> {
+        self.names.get(name)?.slots.get(&slot)?.token_of(id)
     }
 
-    fn undo(&mut self, ticket: Ticket) -> Verdict {
-        if self.grant.is_some_and(|grant| grant.ticket == ticket) {
-            (self.grant, self.highest) = self.before.take().unwrap_or((None, self.highest));
-        }
-        Verdict::Granted
+    /// Returns each name that the voter has a record of, with its number of slots.
+    pub fn names(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.names.iter().map(|(name, records)| (name.as_str(), records.count))
     }
 
-    fn release(&mut self, ticket: Ticket) -> Verdict {
-        self.ended = self.ended.max(ticket.token);
-        let replaced = self.before.as_mut().map(|(grant, _)| grant);
-        for grant in replaced.into_iter().chain([&mut self.grant]) {
-            grant.take_if(|grant| grant.ticket == ticket); // rule 4
-        }
-        Verdict::Granted
+    /// Returns the unexpired grants of `name` with their nodes, in the order of the slots.
+    pub fn grants(&self, now: Instant, name: &str) -> Vec<(Ticket, NodeId)> {
+        let slots = self.names.get(name).into_iter().flat_map(|records| records.slots.values());
+        slots.filter_map(|record| record.holder(now)).map(|it| (it.ticket, it.to.id)).collect()
     }
 }

@@ -4,6 +4,7 @@
 mod cluster;
 mod fleet;
 mod keys;
+mod leases;
 mod pods;
 mod store;
 

@@ -1,0 +1,107 @@
+//! [`Conflicts`]: the competitors that get the same slots from other voters than this node does.
+//!
+//! Nodes whose settings differ are safe together if one list of voters is in force for both, as in
+//! a rolling change of the voters. Otherwise each side could hold every slot.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::{CallOptions, NodeId, Status};
+use tracing::error;
+
+use crate::marks::Competitors;
+use crate::service::{AskSettings, Settings};
+use crate::set::Set;
+use crate::shared::{LOG, lock};
+
+/// The settings that conflict with this node's for one lease name.
+#[derive(Default)]
+pub(crate) struct Conflicts {
+    /// A description of each conflict, by the hash of the other side's settings.
+    found: BTreeMap<u64, String>,
+    /// Whether the task [`check`] runs.
+    is_checked: bool,
+}
+
+impl Conflicts {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.found.is_empty()
+    }
+
+    pub(crate) fn hashes(&self) -> BTreeSet<u64> {
+        self.found.keys().copied().collect()
+    }
+
+    /// Returns the description of one conflict, if there is any.
+    pub(crate) fn first(&self) -> Option<String> {
+        self.found.values().next().cloned()
+    }
+
+    /// Forgets the conflicts whose members are all gone. Returns whether the caller must start the
+    /// task [`check`].
+    pub(crate) fn follow(&mut self, others: &Competitors) -> bool {
+        self.found.retain(|hash, _| others.foreign.contains_key(hash));
+        !others.foreign.is_empty() && !std::mem::replace(&mut self.is_checked, true)
+    }
+}
+
+/// Compares this node's settings with those of the foreign competitors of `set`, once per window,
+/// until none is left or the set is closed.
+pub(crate) async fn check(set: Arc<Set>) {
+    let shared = &set.shared;
+    // Nodes start with different members, and go on to the next one after a failure.
+    let mut turn = shared.runtime.rng().index(1 << 16);
+    loop {
+        let foreign = set.read(|state, _| {
+            state.conflicts.is_checked = !state.others.foreign.is_empty() && state.users > 0;
+            state.conflicts.is_checked.then(|| state.others.foreign.clone())
+        });
+        let Some(foreign) = foreign.filter(|_| !shared.is_leaving()) else { return };
+        for (hash, members) in foreign {
+            let member = members[turn % members.len()];
+            match settings_of(&set, member).await {
+                Ok(theirs) => compare(&set, (hash, member), &theirs),
+                Err(_) => turn += 1,
+            }
+        }
+        shared.runtime.sleep(shared.term.window()).await;
+    }
+}
+
+async fn settings_of(set: &Set, member: NodeId) -> Result<Settings, Status> {
+    let options = CallOptions::new().timeout(set.shared.term.window() * 2).urgent();
+    let client = set.shared.client(member)?.with_options(options);
+    Ok(client.call(&AskSettings).await?.into_owned()?)
+}
+
+/// Records whether the settings with `hash`, which `member` has, conflict with this node's.
+fn compare(set: &Arc<Set>, (hash, member): (u64, NodeId), theirs: &Settings) {
+    let shared = &set.shared;
+    let has_contact = lock(&shared.quorum).has_contact(shared.runtime.now().mono);
+    let own = shared.settings_in_force();
+    let is_shared = own.term_nanos == theirs.term_nanos
+        && own.lists.iter().any(|list| theirs.lists.contains(list));
+    let has_changed = if is_shared {
+        set.state().conflicts.found.remove(&hash).is_some()
+    } else if has_contact && theirs.is_stable {
+        // A node without a quorum may just not have heard of the other's list yet.
+        let (name, term) = (&set.name, Duration::from_nanos(theirs.term_nanos));
+        let text = format!(
+            "lease settings differ: node {member} competes for {name:?} with the voters {:?} and \
+             the term {term:?}, and this node with {:?} and {:?}",
+            theirs.lists, own.lists, shared.term.0
+        );
+        let is_new = set.state().conflicts.found.insert(hash, text.clone()).is_none();
+        if is_new {
+            error!(target: LOG, local = %shared.runtime.id(), name, "{text}");
+        }
+        is_new
+    } else {
+        false
+    };
+    if let Some(node) = shared.node.upgrade().filter(|_| has_changed) {
+        set.follow(&node);
+        shared.recheck.notify_one();
+    }
+}

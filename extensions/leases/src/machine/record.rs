@@ -1,0 +1,154 @@
+//! [`Record`]: what one voter remembers of one slot.
+
+use chinwag::protocol::time::{Instant, Now};
+
+use super::{Sender, Ticket, Verdict};
+
+/// The most grants of one slot that a voter keeps. They pile up only if askers die one after the
+/// other, each between its attempt and its first renewal or its undo.
+const GRANTS_MAX: usize = 8;
+
+/// A voter's grants of one slot, and the fencing tokens that it has seen there.
+#[derive(Debug)]
+pub(super) struct Record {
+    /// The grants that were neither undone nor released, also expired ones. The newest is last, and
+    /// only that one excludes other nodes.
+    grants: Vec<Grant>,
+    /// The highest token that was renewed or released, and so belongs to a lease that has begun.
+    begun: u64,
+    /// The highest token that was released.
+    released: u64,
+    /// The highest token of a grant that has left `grants` without being undone.
+    dropped: u64,
+    /// A bound for the tokens of the leases that the voter may have forgotten (rule 6).
+    floor: u64,
+    /// Whether a holder has shown that the voter has forgotten no lease after its own (rule 9).
+    is_confirmed: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Grant {
+    pub(super) ticket: Ticket,
+    pub(super) to: Sender,
+    pub(super) until: Instant,
+}
+
+/// The facts about the voter and the message that decide an attempt, beside the slot's record.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Circumstances {
+    pub(super) now: Now,
+    /// Whether the grants of the voter's previous run have expired (rule 5).
+    pub(super) has_waited: bool,
+    /// The highest token that the voter accepts (rule 6).
+    pub(super) token_max: u64,
+    /// Whether the asker is stable (rule 10).
+    pub(super) is_stable: bool,
+}
+
+impl Record {
+    pub(super) fn new(floor: u64) -> Self {
+        Self { grants: Vec::new(), begun: 0, released: 0, dropped: 0, floor, is_confirmed: false }
+    }
+
+    /// Returns the unexpired grant that excludes other nodes, if any.
+    pub(super) fn holder(&self, now: Instant) -> Option<&Grant> {
+        self.grants.last().filter(|grant| now < grant.until)
+    }
+
+    /// Returns the token of the grant with the id `id`, if the voter has it.
+    pub(super) fn token_of(&self, id: u64) -> Option<u64> {
+        self.grants.iter().find(|grant| grant.ticket.id == id).map(|grant| grant.ticket.token)
+    }
+
+    /// Returns the highest token of a lease, or of an attempt that may have become one.
+    pub(super) fn highest(&self) -> u64 {
+        let granted = self.grants.iter().map(|grant| grant.ticket.token);
+        granted.fold(self.begun.max(self.dropped), u64::max)
+    }
+
+    /// Decides a request for a new lease on a vacant slot.
+    pub(super) fn attempt(&mut self, grant: Grant, given: Circumstances) -> Verdict {
+        if let Some(holder) = self.holder(given.now.mono) {
+            return Verdict::HeldBy(holder.to.id); // rule 2
+        }
+        if !given.is_stable && !self.grants.is_empty() {
+            return Verdict::Refused; // rule 10
+        }
+        if !given.has_waited {
+            return Verdict::Refused; // rule 5
+        }
+        self.add(grant, 0, given)
+    }
+
+    /// Decides a request for a new lease that directly follows the lease `of`.
+    pub(super) fn inherit(&mut self, of: Ticket, grant: Grant, given: Circumstances) -> Verdict {
+        if self.begun > of.token {
+            return Verdict::Superseded;
+        }
+        let holder = self.holder(given.now.mono);
+        if holder.is_some_and(|holder| holder.ticket != of) || self.highest() > of.token {
+            return Verdict::Refused; // rules 2 and 8
+        }
+        // A holder of release 0.1.3 cannot confirm its lease, so its unexpired grant has to do.
+        let is_legacy = holder.is_some_and(|holder| holder.to.is_legacy);
+        if of.token <= self.floor && !is_legacy {
+            return Verdict::Refused; // rule 8
+        }
+        if !given.has_waited && !self.is_confirmed {
+            return Verdict::Refused; // rules 5 and 9
+        }
+        self.add(grant, of.token, given)
+    }
+
+    /// Stores `grant` if its token is above `above` and within the voter's bounds.
+    fn add(&mut self, grant: Grant, above: u64, given: Circumstances) -> Verdict {
+        let (token, above) = (grant.ticket.token, self.highest().max(self.floor).max(above));
+        if token <= above || token > given.token_max {
+            // Rule 6: the asker can retry with this token.
+            return Verdict::Token(above.saturating_add(1).max(given.now.wall.as_micros()));
+        }
+        self.push(grant);
+        Verdict::Granted
+    }
+
+    fn push(&mut self, grant: Grant) {
+        if self.grants.len() == GRANTS_MAX {
+            self.dropped = self.dropped.max(self.grants.remove(0).ticket.token);
+        }
+        self.grants.push(grant);
+    }
+
+    /// Decides a renewal. `confirms` says whether it also confirms the lease (rule 9).
+    pub(super) fn renew(&mut self, now: Instant, grant: Grant, confirms: bool) -> Verdict {
+        let token = grant.ticket.token;
+        if token < self.begun || token <= self.released {
+            return Verdict::Superseded;
+        }
+        self.begun = token;
+        if self.holder(now).is_some_and(|holder| holder.ticket != grant.ticket) {
+            return Verdict::Refused; // rule 2
+        }
+        if confirms {
+            (self.is_confirmed, self.floor) = (true, self.floor.min(token - 1));
+        }
+        self.grants.retain(|other| other.ticket.token > token);
+        self.push(grant);
+        if self.highest() > token { Verdict::Outranked } else { Verdict::Granted }
+    }
+
+    pub(super) fn undo(&mut self, ticket: Ticket) -> Verdict {
+        self.grants.retain(|grant| grant.ticket != ticket);
+        Verdict::Granted
+    }
+
+    /// Removes the grant of a lease that has ended, and those of the leases before it.
+    pub(super) fn release(&mut self, ticket: Ticket) -> Verdict {
+        self.begun = self.begun.max(ticket.token);
+        self.released = self.released.max(ticket.token);
+        if let Some(at) = self.grants.iter().position(|grant| grant.ticket == ticket) {
+            let ended = self.grants.drain(..=at).map(|grant| grant.ticket.token); // rule 4
+            self.dropped = ended.fold(self.dropped, u64::max);
+        }
+        Verdict::Granted
+    }
+}

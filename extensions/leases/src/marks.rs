@@ -1,0 +1,119 @@
+//! The metadata entry by which nodes tell each other which lease names they compete for.
+//!
+//! The entry has one *mark* of eight characters per name, and a second one per election. A colon
+//! and the hash of the node's settings follow, unless the node runs release 0.1.3 or its metadata
+//! is full. Marks depend on that hash, so a reader needs it while the list of voters is changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chinwag::protocol::id::fnv1a_from;
+use chinwag::protocol::rng::mix;
+use chinwag::{Member, Node, NodeId, State};
+
+use crate::error::LeasesError;
+use crate::limits::NAMES_MAX;
+
+/// The key of the metadata entry.
+const KEY: &str = "chinwag.leases";
+const MARK_LEN: usize = 8;
+/// The placeholder for a name whose slots the node cannot take at present. It matches no name, and
+/// keeps the mark's space reserved.
+const STALLED: &str = "stalled.";
+/// The placeholder for the second mark of an election that the node does not lead.
+const FOLLOWER: &str = "follower";
+
+/// The marks of one lease name, for nodes with one hash of their settings.
+pub(crate) struct Marks {
+    /// The mark of a node that competes for the slots.
+    pub(crate) competes: String,
+    /// The mark of the node that has won the election.
+    leads: String,
+}
+
+/// A node's part in the competition for one name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Role {
+    /// Whether slots can be assigned to the node.
+    pub(crate) is_candidate: bool,
+    /// Whether the node leads, if the name is an election.
+    pub(crate) leads: Option<bool>,
+}
+
+impl Marks {
+    pub(crate) fn new(settings: u64, name: &str, count: u32) -> Self {
+        let hash = mix(fnv1a_from(fnv1a_from(settings, &count.to_le_bytes()), name.as_bytes()));
+        Self {
+            competes: format!("{:08x}", hash >> 32),
+            leads: format!("{:08x}", hash & 0xffff_ffff),
+        }
+    }
+
+    /// Returns the part of the metadata entry that announces `role`.
+    pub(crate) fn of(&self, role: Role) -> String {
+        let first = if role.is_candidate { &self.competes } else { STALLED };
+        let second = role.leads.map(|leads| if leads { &self.leads } else { FOLLOWER });
+        [first, second.unwrap_or_default()].concat()
+    }
+}
+
+/// Writes the metadata entry of `node`. `names` has the marks of each name that it competes for.
+pub(crate) fn announce(node: &Node, settings: u64, names: &[String]) -> Result<(), LeasesError> {
+    let marks = names.concat();
+    match names.len() {
+        0 => Ok(node.remove_metadata_entry(KEY)?),
+        1..=NAMES_MAX => Ok(node
+            .pin_metadata_entry(KEY, &format!("{marks}:{settings:016x}"))
+            .or_else(|_| node.pin_metadata_entry(KEY, &marks))?),
+        _ => Err(LeasesError::TooManyNames),
+    }
+}
+
+/// The other members that compete for one name, according to their metadata.
+#[derive(Default)]
+pub(crate) struct Competitors {
+    /// The members to which slots can be assigned. Suspect members are excluded, so that their
+    /// slots can move before they are declared dead.
+    pub(crate) candidates: Vec<NodeId>,
+    /// The candidate that has won the election, if the name is one.
+    pub(crate) leader: Option<NodeId>,
+    /// The members that may become candidates again: suspect ones, and those that are stalled for
+    /// any name.
+    pub(crate) reserves: Vec<NodeId>,
+    /// The competitors with other settings than this node's, by the hash of those.
+    pub(crate) foreign: BTreeMap<u64, Vec<NodeId>>,
+}
+
+impl Competitors {
+    /// Reads the competitors for the lease `name` with `count` slots from `members`. `settings` is
+    /// this node's hash. Members with a hash in `conflicts` are only listed as foreign.
+    pub(crate) fn read(
+        members: &[Member],
+        (name, count): (&str, u32),
+        settings: u64,
+        conflicts: &BTreeSet<u64>,
+    ) -> Self {
+        let (mut found, mut known) = (Self::default(), BTreeMap::new());
+        for member in members {
+            let Some(entry) = member.metadata.get(KEY) else { continue };
+            let (entry, hash) = entry.split_once(':').unwrap_or((entry, ""));
+            let hash = u64::from_str_radix(hash, 16).unwrap_or(settings);
+            let marks = known.entry(hash).or_insert_with(|| Marks::new(hash, name, count));
+            let has =
+                |mark: &str| entry.as_bytes().chunks(MARK_LEN).any(|it| it == mark.as_bytes());
+            let (competes, is_conflict) = (has(&marks.competes), conflicts.contains(&hash));
+            if is_conflict || (competes && hash != settings) {
+                found.foreign.entry(hash).or_default().push(member.id);
+            }
+            if is_conflict {
+                continue;
+            }
+            if competes && member.state == State::Alive {
+                found.candidates.push(member.id);
+                found.leader = found.leader.or(has(&marks.leads).then_some(member.id));
+            } else if competes || has(STALLED) {
+                found.reserves.push(member.id);
+            }
+        }
+        found
+    }
+}

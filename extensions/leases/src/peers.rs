@@ -1,0 +1,83 @@
+//! [`Peers`]: whether other competitors can take over slots, according to their own recent answers.
+//!
+//! The member list does not show whether this node can reach a member, or that member the voters.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use chinwag::protocol::time::Instant;
+use chinwag::{CallOptions, Code, NodeId, Status};
+use futures_lite::future::or;
+use tokio::sync::Notify;
+
+use crate::service::{AskCandidacy, Candidacy};
+use crate::set::Set;
+use crate::shared::{ended, lock};
+
+/// The recent answers of other competitors, which all slots of one name share.
+#[derive(Default)]
+pub(crate) struct Peers {
+    answers: Mutex<BTreeMap<NodeId, Entry>>,
+    arrivals: Notify,
+}
+
+/// A peer's answer and the time until which it is used, or `None` while the call is open.
+type Entry = Option<(Result<Peer, Status>, Instant)>;
+
+/// One competitor's answer.
+#[derive(Clone, Copy)]
+pub(crate) struct Peer {
+    pub(crate) candidacy: Candidacy,
+    /// Whether the peer knows only the messages of release 0.1.3. It then counts as stable.
+    pub(crate) is_legacy: bool,
+}
+
+/// Returns the answer of `peer`, if it is less than half a window old. Otherwise asks the peer, and
+/// wakes the background task of `set` when the call has ended.
+pub(crate) fn poll(set: &Arc<Set>, peer: NodeId) -> Option<Result<Peer, Status>> {
+    let runtime = &set.shared.runtime;
+    if runtime.has_ended() {
+        return Some(Err(ended()));
+    }
+    let (now, mut answers) = (runtime.now().mono, lock(&set.peers.answers));
+    let is_fresh = |answer: &Entry| answer.as_ref().is_none_or(|it| now < it.1);
+    if let Some(known) = answers.get(&peer).filter(|answer| is_fresh(answer)) {
+        return known.as_ref().map(|(answer, _)| answer.clone());
+    }
+    answers.retain(|_, answer| is_fresh(answer));
+    answers.insert(peer, None);
+    drop(answers);
+    let set = set.clone();
+    runtime.spawn(async move {
+        let answer = call(&set, peer).await;
+        let until = set.shared.runtime.now().mono + set.shared.term.window() / 2;
+        lock(&set.peers.answers).insert(peer, Some((answer, until)));
+        set.peers.arrivals.notify_waiters();
+        set.bell.notify_one();
+    });
+    None
+}
+
+/// Waits for a recent answer of `peer`.
+pub(crate) async fn ask(set: &Arc<Set>, peer: NodeId) -> Result<Peer, Status> {
+    loop {
+        let arrival = set.peers.arrivals.notified();
+        if let Some(answer) = poll(set, peer) {
+            return answer;
+        }
+        // The timer ends the wait if the node ends, and with it the call.
+        or(arrival, set.shared.runtime.sleep(set.shared.term.0)).await;
+    }
+}
+
+async fn call(set: &Set, peer: NodeId) -> Result<Peer, Status> {
+    let options = CallOptions::new().timeout(set.shared.term.window() * 2).urgent();
+    let client = set.shared.client(peer)?.with_options(options);
+    let (candidacy, is_legacy) =
+        match client.call(&AskCandidacy { name: set.name.clone(), count: set.count }).await {
+            Ok(candidacy) => (candidacy.into_owned()?, false),
+            Err(status) if status.code == Code::UnknownMethod => (Candidacy::Stable, true),
+            Err(status) => return Err(status),
+        };
+    Ok(Peer { candidacy, is_legacy })
+}

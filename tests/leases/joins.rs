@@ -1,0 +1,134 @@
+//! A join moves a slot only to a node that can use it, and never ends an elected leader's lease.
+
+use chinwag::Node;
+use chinwag_leases::{Lease, Leases, Slots};
+use chinwag_sim::{Handles, World, check, millis, secs};
+
+use crate::caller::Caller;
+use crate::log::{self, Warnings};
+use crate::stories::{cluster, host, succession};
+
+/// The host of a node that ranks first for the name [`NAME`], and starts later than the others.
+const JOINER: u32 = 4;
+const NAME: &str = "boss";
+
+/// Starts four nodes that compete by `open`. Returns their handles, the holder's host and its lease.
+async fn led(world: &World, open: fn(&Leases) -> Slots) -> (Handles<Slots>, u32, Lease) {
+    world.spare_hosts(1);
+    let boot = move |node: Node| async move {
+        node.add_extension(Leases::voters([1, 2, 3])).await.map(|leases| open(&leases))
+    };
+    let (_, all) = world.cluster_of(4, boot).await;
+    world.run_for(secs(7)).await;
+    let leader = host(all.get(0).expect("it runs").holder(0).expect("all compete"));
+    let lease = all.get(leader).expect("it runs").next().await.expect("it competes");
+    (all, leader, lease)
+}
+
+async fn has_ended(world: &World, lease: &Lease) -> bool {
+    world.run_for(millis(1)).await;
+    futures_lite::future::poll_once(lease.ending()).await.is_some()
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_joiner_that_cannot_reach_the_holder_or_crashes_in_a_loop_takes_nothing() {
+    check(0..2, |world| async move {
+        let (all, leader, lease) = led(&world, |it| it.leader(NAME).expect("added")).await;
+        if world.seed() == 0 {
+            world.now_goes_wrong().lasting(secs(20)).partition([JOINER], [leader]);
+            world.start(JOINER).await;
+            world.run_for(secs(19)).await;
+        } else {
+            for _ in 0..6 {
+                world.restart(JOINER).await;
+                world.run_for(secs(3)).await;
+            }
+        }
+        assert!(!has_ended(&world, &lease).await, "the lease has ended without need");
+
+        let token = lease.token();
+        assert_eq!(lease.ending().await.map(host), Some(JOINER));
+        assert_eq!(lease.hand_over(&7_u64).await.map(host).ok(), Some(JOINER));
+        let lease = all.get(JOINER).expect("it runs").next().await.expect("it competes");
+        assert_eq!(lease.predecessor(), Some(token));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_join_ends_the_lease_of_an_elected_leader() {
+    check(0..1, |world| async move {
+        let (all, leader, lease) = led(&world, |it| it.elect(NAME).expect("added")).await;
+        for seconds in [2, 6, 10] {
+            world.restart(JOINER).await;
+            world.run_for(secs(seconds)).await;
+            assert!(!has_ended(&world, &lease).await, "the lease has ended without need");
+        }
+        let named = |by| all.get(by).expect("it runs").holder(0).map(host);
+        assert_eq!([0, 1, 2, 3, 4].map(named), [Some(leader); 5]);
+
+        world.now_goes_wrong().kill(leader);
+        let lease = all.get(JOINER).expect("it runs").next().await.expect("it competes");
+        assert_eq!(lease.predecessor(), None, "the lease before was lost");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn another_node_leads_if_the_elected_one_takes_no_lease() {
+    log::install();
+    check(0..1, |world| async move {
+        let (warnings, (_, all)) = (Warnings::of_this_thread(), cluster(&world, 3).await);
+        let idle = all[0].elect(NAME).expect("added");
+        drop(idle.next().await); // its task ends here, and it wins again
+        world.run_for(secs(1)).await;
+        let slots = [idle, all[1].elect(NAME).expect("added")];
+        assert!(slots[0].check("").is_ok());
+        assert!(succession(&world, &slots, 0).await < secs(5));
+        assert_eq!(warnings.of(1, "has waited a whole term for `Slots::next`").len(), 1);
+
+        let lease = slots[1].next().await.expect("it competes");
+        slots[1].withdraw();
+        drop(lease);
+        assert!(slots[0].next().await.is_some_and(|lease| lease.is_held()), "it competes again");
+    });
+}
+
+#[test]
+fn state_passes_through_a_node_that_never_takes_its_lease() {
+    check(0..1, |world| async move {
+        let (_, all) = cluster(&world, 3).await;
+        let open = |host: usize| all[host].leader(NAME).expect("added");
+        let first = open(0);
+        let lease = first.next().await.expect("it competes");
+        let (token, second) = (lease.token(), open(1));
+        world.run_for(secs(1)).await;
+        first.withdraw();
+        assert_eq!(lease.hand_over(&7_u64).await.map(host).ok(), Some(1));
+        let third = open(2);
+        world.run_for(secs(1)).await;
+        drop(second);
+        let mut lease = third.next().await.expect("it competes");
+        let state = lease.inherit::<u64>().expect("a u64").map(|it| it.to_native());
+        assert_eq!((state, lease.predecessor()), (Some(7), Some(token)));
+    });
+}
+
+/// The holder of a slot can then rank third or lower.
+#[test]
+#[ignore = "slow"]
+fn calls_find_the_holders_while_many_joiners_wait_for_their_slots() {
+    check(0..1, |world| async move {
+        world.spare_hosts(5);
+        let mut caller = Caller::new(&world, 3).await;
+        for host in 3..8 {
+            world.start(host).await;
+        }
+        world.run_for(secs(2)).await;
+        let began = world.now();
+        caller.round(0).await;
+        assert!(world.now() - began < millis(100), "the calls have waited for the slots to move");
+        caller.assert_holders(&[0, 1, 2]);
+    });
+}

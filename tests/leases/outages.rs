@@ -1,0 +1,116 @@
+//! State survives outages, load and slow links, and reaches only the lease that follows directly.
+
+use chinwag::{Node, NodeRuntime, Raw};
+use chinwag_leases::Leases;
+use chinwag_sim::fault::Quality;
+use chinwag_sim::{check, millis, secs};
+use futures_lite::future::zip;
+
+use crate::caller::Caller;
+use crate::oracle::continuity::{Slow, load};
+use crate::stories::{cluster, host};
+
+#[test]
+#[ignore = "slow"]
+fn a_stall_of_the_network_or_of_two_voters_loses_nothing() {
+    check(0..4, |world| async move {
+        let mut caller = Caller::new(&world, 5).await;
+        world.run_for(millis(world.choose(2_000).into())).await;
+        let length = secs([4, 5, 12][usize::try_from(world.seed() / 2 % 3).expect("small")]);
+        let fault = || world.now_goes_wrong().lasting(length);
+        if world.seed().is_multiple_of(2) {
+            (1..5).for_each(|host| fault().partition([host], 0..host));
+        } else {
+            (0..2).for_each(|host| fault().pause(host));
+        }
+        world.run_for(length + secs(8)).await;
+        caller.round(3).await;
+        caller.assert_holders(&[0, 1, 2, 3, 4]);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_nodes_own_slow_calls_to_the_voters_end_no_lease() {
+    check(0..1, |world| async move {
+        let mut caller = Caller::new(&world, 4).await;
+        let node = |host| world.node(host).expect("it runs");
+        let won = || node(3).stats().extension("chinwag_leases_won_total");
+        let before = won();
+        (0..3).for_each(|voter| node(voter).add_service(Slow).expect("it is the only one"));
+        load(&node(3));
+        for _ in 0..10 {
+            world.run_for(secs(1)).await;
+            caller.assert_holders(&[0, 1, 2, 3]);
+        }
+        assert_eq!(won(), before);
+        caller.round(0).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn five_hundred_megabytes_of_slots_survive_a_leave_at_100_megabits() {
+    check(0..1, |world| async move {
+        let boot = |node: Node| async move {
+            let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
+            leases.spread("large", 512)
+        };
+        let (nodes, all) = world.cluster_of(3, boot).await;
+        let state = Raw::from(vec![7; 1_000_000]);
+        for (host, node) in (0..).zip(&nodes) {
+            let (slots, state) = (all.take(host).expect("it runs"), state.clone());
+            node.spawn(async move {
+                while let Some(lease) = slots.next().await {
+                    let state = state.clone();
+                    NodeRuntime::current().spawn(async move {
+                        lease.ending().await;
+                        _ = lease.hand_over(&state).await;
+                    });
+                }
+            });
+        }
+        world.run_for(secs(7)).await;
+        let count =
+            |host: usize, name| nodes[host].stats().extension(&format!("chinwag_leases_{name}"));
+        let held = count(2, "held");
+        assert!(held > Some(150) && count(2, "handed_over_total") == Some(0), "{held:?}");
+        world.now_goes_wrong().links(Quality { bandwidth: Some(12_500_000), ..Quality::default() });
+        nodes[2].leave().await.expect("it runs");
+        assert_eq!(count(2, "handed_over_total"), held);
+        assert_eq!([0, 1, 2].map(|host| count(host, "hand_overs_failed_total")), [Some(0); 3]);
+    });
+}
+
+/// A hands the slot to B by the votes of voters 1 and 2, and the reply is lost. Voter 2 restarts,
+/// and voter 3 has never heard of B. A goes on to offer its state to C.
+#[test]
+#[ignore = "slow"]
+fn an_old_offer_does_not_undo_a_later_lease() {
+    check(0..1, |world| async move {
+        let (_, all) = cluster(&world, 6).await;
+        let slots: Vec<_> = all[3..].iter().map(|it| it.leader("boss").expect("added")).collect();
+        world.run_for(secs(3)).await;
+        let of = |host: u32| &slots[host as usize - 3];
+        let a = host(slots[0].holder(0).expect("all compete"));
+        let first = of(a).next().await.expect("it competes");
+        of(a).withdraw();
+        let b = host(first.ending().await.expect("two are left"));
+        let c = 3 + 4 + 5 - a - b;
+        world.now_goes_wrong().delay(millis(20), millis(0));
+        world.now_goes_wrong().partition([b], [2]);
+        let story = async {
+            let mut second = of(b).next().await.expect("it competes");
+            assert!(second.inherit::<u64>().expect("a u64").is_some());
+            world.now_goes_wrong().partition([b], (0..6).filter(|host| *host != b));
+            world.now_goes_wrong().partition([a, c], [0]);
+            world.restart(1).await;
+            let mut third = of(c).next().await.expect("it competes");
+            let state = third.inherit::<u64>().expect("a u64").map(|it| it.to_native());
+            assert_eq!((state, third.predecessor()), (None, None), "an heir has stale state");
+            assert!(third.token() > second.token());
+        };
+        let (handed_over, ()) = zip(first.hand_over(&1_u64), story).await;
+        assert!(handed_over.is_err(), "the reply of B was to be lost");
+    });
+}

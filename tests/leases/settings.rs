@@ -1,0 +1,143 @@
+//! Changes of the settings lose nothing, and wrong settings are reported.
+
+use chinwag::Code;
+use chinwag_leases::Leases;
+use chinwag_sim::{World, check, millis, secs, step, step_back};
+
+use crate::caller::Caller;
+use crate::log::{self, Warnings};
+
+/// Returns the gauges of the listed, the answering and the ready voters, and of the lists.
+fn gauges(world: &World, host: u32) -> [u64; 4] {
+    let stats = world.node(host).expect("it runs").stats();
+    let gauge = |name| stats.extension(&format!("chinwag_leases_{name}")).expect("a gauge");
+    ["voters", "voters_answering", "voters_ready", "voter_lists"].map(gauge)
+}
+
+fn readiness(world: &World, host: u32) -> String {
+    world.node(host).expect("it runs").readiness().to_string()
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rolling_update_to_four_or_five_voters_and_back_loses_nothing() {
+    log::install();
+    check(0..2, |world| async move {
+        let (warnings, mut caller) = (Warnings::of_this_thread(), Caller::new(&world, 5).await);
+        for count in [4 + world.seed() % 2, 3] {
+            caller.configure(Leases::voters(1..=count));
+            for host in (0..5).rev() {
+                caller.stop(host).await;
+                caller.round((host + 1) % 5).await;
+                caller.start(host).await;
+                caller.round(host).await;
+            }
+            world.run_for(secs(12)).await;
+            caller.assert_holders(&[0, 1, 2, 3, 4]);
+            assert_eq!(gauges(&world, 4), [count, count, count, 1]);
+        }
+        assert!(!warnings.of(5, "the nodes have different voters").is_empty());
+        assert!((1..=5).all(|id| warnings.of(id, "lease settings differ").is_empty()));
+    });
+}
+
+/// Nodes 3, 4 and 5 are a majority of the new voters, and nodes 1 and 2 of the old ones.
+#[test]
+#[ignore = "slow"]
+fn a_partition_in_an_update_to_five_voters_gives_no_second_holder() {
+    check(0..1, |world| async move {
+        let caller = Caller::new(&world, 5).await;
+        caller.configure(Leases::voters(1..=5));
+        for host in [4, 3, 2] {
+            caller.stop(host).await;
+            caller.start(host).await;
+        }
+        world.now_goes_wrong().partition([0, 1], [2, 3, 4]);
+        for _ in 0..30 {
+            world.run_for(millis(500)).await;
+            for key in (0..64).map(|key| key.to_string()) {
+                let holders = (0..5).filter(|host| caller.slots(*host).check(&key).is_ok());
+                assert!(holders.count() <= 1, "the slot of {key} is held twice");
+            }
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rolling_update_to_another_term_stops_at_its_first_node() {
+    log::install();
+    check(0..1, |world| async move {
+        let (warnings, mut caller) = (Warnings::of_this_thread(), Caller::new(&world, 3).await);
+        caller.configure(Leases::voters([1, 2, 3]).term(secs(1)));
+        caller.stop(2).await;
+        world.start(2).await;
+        caller.run(0, secs(8)).await;
+        caller.assert_holders(&[0, 1]);
+        let status = caller.leases(2).ready().await.expect_err("its term differs");
+        assert!(
+            status.code == Code::AppError && status.message.contains("the term 4s"),
+            "{status}"
+        );
+        assert!(readiness(&world, 2).contains("lease settings differ"));
+        assert_eq!(readiness(&world, 0), "ready");
+        assert_eq!(warnings.of(3, "refuses this node: ").len(), 2);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_lists_only_itself_takes_no_slot_and_says_why() {
+    log::install();
+    check(0..1, |world| async move {
+        world.spare_hosts(1);
+        let (warnings, mut caller) = (Warnings::of_this_thread(), Caller::new(&world, 3).await);
+        caller.configure(Leases::voters([4]));
+        world.start(3).await;
+        for _ in 0..20 {
+            world.run_for(millis(500)).await;
+            caller.assert_holders(&[0, 1, 2]);
+        }
+        caller.round(0).await;
+        let cause = "competes for \"counters\" with the voters [[1, 2, 3]]";
+        let status = caller.leases(3).ready().await.expect_err("its voters differ");
+        assert!(status.code == Code::AppError && status.message.contains(cause), "{status}");
+        assert!(readiness(&world, 3).contains(cause));
+        assert_eq!((warnings.of(4, cause).len(), &*readiness(&world, 0)), (1, "ready"));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_voter_that_started_with_its_clock_ahead_says_so() {
+    log::install();
+    check(0..1, |world| async move {
+        let (warnings, caller) = (Warnings::of_this_thread(), Caller::new(&world, 3).await);
+        caller.stop(2).await;
+        world.now_goes_wrong().clock(2, step(secs(200)));
+        world.start(2).await;
+        world.run_for(secs(1)).await;
+        world.now_goes_wrong().clock(2, step_back(secs(200)));
+        world.run_for(secs(7)).await;
+        let cause = "voter 3 has started with its wall clock ahead";
+        let status = caller.leases(2).ready().await.expect_err("it is of no use");
+        assert!(status.message.contains(cause) && readiness(&world, 2).contains(cause), "{status}");
+        assert_eq!((warnings.of(3, cause).len(), gauges(&world, 0)), (1, [3, 3, 2, 1]));
+    });
+}
+
+/// The ids are one lower than the list assumes, as with voters 1, 2 and 3 on pods 0, 1 and 2.
+#[test]
+#[ignore = "slow"]
+fn a_listed_voter_that_never_runs_gets_a_warning_and_shows_in_the_gauges() {
+    log::install();
+    check(0..1, |world| async move {
+        let warnings = Warnings::of_this_thread();
+        let _caller = Caller::with(&world, 3, Leases::voters([2, 3, 4])).await;
+        world.run_for(secs(30)).await;
+        for host in 0..3 {
+            let lines = warnings.of((host + 1).into(), "voter 4 has been silent for three terms");
+            assert_eq!((lines.len(), gauges(&world, host)), (1, [3, 2, 2, 1]));
+        }
+    });
+}
