@@ -1,0 +1,90 @@
+# A program with leases: three voters in a StatefulSet, and any number of workers in a Deployment,
+# whose pods cannot vote because their ids change. Name your image twice below. Its program reads
+# NODE_ID (a worker has none, and takes its host's name), VOTERS and SEEDS, and answers /ready by
+# `Node::readiness`. docs/sharding.md explains it. kubernetes.yaml shows how to add the secret.
+apiVersion: v1
+kind: Service
+metadata:
+  name: voters
+spec:
+  # The name has a record for each voter, also before it is ready, so it serves as the seed.
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: { app: voters }
+  ports:
+    - { name: node-tcp, port: 7001, protocol: TCP, appProtocol: tcp }
+    - { name: node-udp, port: 7001, protocol: UDP, appProtocol: udp }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: voters
+spec:
+  serviceName: voters
+  replicas: 3
+  # The pods are numbered 1, 2 and 3 (Kubernetes 1.28). Without this line they begin at 0.
+  ordinals: { start: 1 }
+  # A voter is ready only once a majority runs, so none may wait for another one.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: { app: voters }
+  template:
+    metadata:
+      labels: { app: voters }
+    spec:
+      # leave_timeout and drain_timeout, with some seconds to spare.
+      terminationGracePeriodSeconds: 45
+      # One host must not take two voters with it.
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: voters }
+      containers:
+        - name: node
+          image: your-program:latest
+          env:
+            - name: NODE_ID
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
+            - { name: VOTERS, value: "1,2,3" }
+            - { name: SEEDS, value: "voters:7001" }
+          # An update stops the next voter only after this one grants leases again.
+          readinessProbe:
+            httpGet: { path: /ready, port: 8001 }
+            periodSeconds: 2
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: voters
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app: voters }
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: workers
+spec:
+  replicas: 3
+  # A new worker joins before an old one leaves.
+  strategy:
+    rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
+  selector:
+    matchLabels: { app: workers }
+  template:
+    metadata:
+      labels: { app: workers }
+    spec:
+      terminationGracePeriodSeconds: 45
+      containers:
+        - name: node
+          image: your-program:latest
+          env:
+            - { name: VOTERS, value: "1,2,3" }
+            - { name: SEEDS, value: "voters:7001" }
+          readinessProbe:
+            httpGet: { path: /ready, port: 8001 }
+            periodSeconds: 2
