@@ -19,6 +19,13 @@ impl Disks {
         self.0.lock().expect("whole").entry(id).or_default().clone()
     }
 
+    /// Gives the disk of the node `from` to the node `to`.
+    pub(crate) fn hand_on(&self, from: NodeId, to: NodeId) {
+        let disk = self.of(from);
+        self.lose(from);
+        self.0.lock().expect("whole").insert(to, disk);
+    }
+
     /// The host comes back with an empty one.
     pub(crate) fn lose(&self, id: NodeId) {
         self.0.lock().expect("whole").remove(&id);

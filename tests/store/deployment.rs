@@ -124,6 +124,11 @@ impl Deployment {
         join_all(hosts.into_iter().map(stop)).await;
     }
 
+    /// Moves the disk of a stopped host to another one, whose node has another id.
+    pub(crate) fn move_disk(&self, from: u32, to: u32) {
+        self.disks.hand_on(id(from as usize), id(to as usize));
+    }
+
     /// Cuts these hosts off from all others for a time.
     pub(crate) fn split(&self, apart: &[u32], time: Duration) {
         let others = (0..self.hosts).filter(|host| !apart.contains(host));

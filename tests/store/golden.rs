@@ -39,9 +39,13 @@ fn golden(release: &str, file: &str) -> PathBuf {
 
 /// Opens a copy of the release's file.
 async fn open(release: &str) -> (TempDir, Arc<RedbStorage>) {
+    open_file(release, "store.redb").await
+}
+
+async fn open_file(release: &str, file: &str) -> (TempDir, Arc<RedbStorage>) {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("store.redb");
-    fs::copy(golden(release, "store.redb"), &path).expect("copied");
+    fs::copy(golden(release, file), &path).expect("copied");
     (folder, Arc::new(RedbStorage::open(path).await.expect("it opens")))
 }
 
@@ -146,6 +150,38 @@ async fn the_agreed_roster_of_b9e977b3_keeps_its_meaning() {
         &agreed[..]
     );
     assert_eq!(read, fs::read_to_string(golden("b9e977b3", "roster.txt")).expect("golden"));
+}
+
+/// Of the replicas 1, 2 and 3, the host of 3 has died. Replica 4 has replaced it, and the release
+/// has forgotten 3 after `forget_after` (docs/protocol.md §6.9.2).
+#[tokio::test]
+async fn a_host_that_f48584e1_has_forgotten_does_not_count() {
+    let (mut replicas, mut stores) = (Vec::new(), Vec::new());
+    for id in [1, 2, 4] {
+        let (folder, storage) = open_file("f48584e1", &format!("replaced/{id}.redb")).await;
+        assert!(standings(&storage).await.contains(&(3, LOST)), "replica {id}");
+        let node = start(id, replicas.first().map(|(node, _)| node)).await;
+        stores.push(node.add_extension(replica(storage)).await.expect("it opens"));
+        replicas.push((node, folder));
+    }
+    for store in &stores {
+        let has_met_all = async {
+            while !store.is_ready() || store.replicas().len() < 2 {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, has_met_all).await.expect("all three run");
+    }
+    for store in &stores {
+        let users = store.keyspace("users").expect("a name");
+        let found = users.get_many(["ada", "alan", "grace"], Consistency::All).await;
+        let expected = [Some("Ada Lovelace".into()), None, Some("Grace Hopper".into())];
+        assert_eq!(found.expect("all three run"), expected);
+        for level in [Consistency::All, Consistency::EachQuorum] {
+            users.put("edsger", "Edsger Dijkstra", level).await.expect("all three run");
+        }
+        assert_eq!(store.missing(), []);
+    }
 }
 
 async fn until_listed(storage: &RedbStorage, standing: (u64, u8)) {

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod datacake;
+mod departures;
 mod deployment;
 mod failing;
 mod fleet;

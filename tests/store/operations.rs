@@ -124,8 +124,10 @@ impl Operator<'_> {
 
     async fn forget(&self, gone: u32) {
         for &host in &self.replicas {
+            // A replica that has just started may first have to find the other members.
+            let has_others = || self.world.node(host).is_some_and(|node| node.members().live() > 1);
             let is_gone = |store: Store| !store.replicas().contains(&id_of(gone));
-            let sees_it = || self.fleet.running(host).is_some_and(is_gone);
+            let sees_it = || has_others() && self.fleet.running(host).is_some_and(is_gone);
             self.fleet.until(secs(60), "its end is seen", sees_it).await;
             if self.fleet.store(host).roster().contains_key(&id_of(gone)) {
                 self.fleet.store(host).forget(id_of(gone)).await.expect("it is gone");

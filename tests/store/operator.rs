@@ -6,14 +6,28 @@
 //! | a read misses a write | a `Quorum` read sees every acknowledged `Quorum` write, or fails |
 //! | two sides write | at most one side of a partition writes at `Quorum` |
 //! | a deleted key returns | no `Quorum` read finds a value from before an acknowledged delete |
-//! | a jam | after the faults, every replica is ready, reads and writes; nobody calls `forget` |
+//! | a site's read misses a write | `LocalQuorum` sees its site's writes, and `EachQuorum` all |
+//! | a site's write is lost | each `LocalQuorum` and `EachQuorum` write reaches every replica |
+//! | a site is skipped | an `EachQuorum` write reaches each site that is not abandoned |
+//! | a leave ends the majority | two replicas write at `Quorum` beside a site that is stopped |
+//! | forget returns early | while a majority is live, `forget` returns after the removal |
+//! | a jam | after the faults, every replica is ready, reads and writes, with no further `forget` |
 //!
-//! The operator keeps to the guide's limits: it empties one disk at a time while no voter is
+//! The operator keeps to the guide's limits: it loses one disk or host at a time while no voter is
 //! stopped for good, and cuts no new replicas off by themselves.
 //!
-//! A jam has one excuse: a fault came while replicas were stopped for
-//! good, and those are now half of the voters. It must end when they start again.
+//! The guide also gives the excuses:
+//!
+//! - A jam: a fault came while replicas were stopped for good, and those are now half of the
+//!   voters. It must end when they start again.
+//! - A site's read: a site has changed by several voters at once, or during a partition or power
+//!   cut, and the write has not reached every replica since.
+//! - A site's write: each replica that acknowledged it has crashed or was cut off.
 
+#[path = "operator/changes.rs"]
+mod changes;
+#[path = "operator/sites.rs"]
+mod sites;
 #[path = "operator/users.rs"]
 mod users;
 
@@ -22,38 +36,30 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use chinwag::Consistency::{EachQuorum, LocalQuorum};
 use chinwag::NodeId;
 use chinwag_sim::fault::{self, Quality};
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_store::{ReplicaState, StoreExtension};
+use chinwag_store::{ReplicaState, Store, StoreExtension};
 use chinwag_tests::seeds;
 use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
 use super::cluster::id;
 use super::deployment::{Deployment, End, Shape};
+use changes::Change;
+use sites::SiteUsers;
 use users::Users;
 
 const HOSTS: u32 = 18;
 const EPISODES: usize = 4;
 const REPLICAS_MAX: usize = 7;
-/// It stands for the week of `forget_after`, and for the hour that three voters keep a leaver.
+/// It stands for the week of `forget_after`, and for the hour in which a leaver may be restarting.
 const LONG: Duration = secs(30);
 
 fn hurried(extension: StoreExtension) -> StoreExtension {
-    let extension = extension.replicas_at_least(3).timeout(secs(2)).exchange_interval(secs(4));
+    let extension = extension.timeout(secs(2)).exchange_interval(secs(4));
     extension.purge_interval(secs(2)).purge_after(secs(6)).forget_after(LONG)
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Change {
-    Rollout,
-    ScaleOut,
-    ScaleIn,
-    Retire,
-    RestartAll,
-    EmptyDisk,
-    LongAbsence,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +73,13 @@ enum Fault {
 struct Operator {
     deployment: Deployment,
     users: Users,
+    /// The users of `LocalQuorum` and `EachQuorum`. They act only if there are several sites.
+    site_users: SiteUsers,
+    site: fn(u32) -> &'static str,
+    /// The fewest replicas that are a quorum: two with `replicas_at_least(3)`, and otherwise one.
+    fewest: usize,
+    /// Whether the episode has neither a partition nor a power cut.
+    is_calm: Cell<bool>,
     /// The hosts that are meant to run a replica.
     replicas: RefCell<Vec<u32>>,
     /// The next host that has never run.
@@ -113,137 +126,36 @@ impl Operator {
         panic!("{why}{}{}", self.history.borrow().concat(), self.deployment.describe());
     }
 
-    /// Makes one change beside up to two faults, and has the oracles judge it.
+    /// Makes one change beside up to three faults, and has the oracles judge it.
     async fn episode(&self) -> Change {
-        use Change::{EmptyDisk, LongAbsence, RestartAll, Retire, Rollout, ScaleIn, ScaleOut};
-        let (count, unused) = (self.count(), (HOSTS - self.unused.get()) as usize);
-        let mut changes = vec![RestartAll];
-        changes.extend((count >= 3).then_some(EmptyDisk));
-        changes.extend((count >= 3 && unused > 0).then_some(LongAbsence));
-        changes.extend((count >= 3 && unused >= count).then_some(Rollout));
-        changes.extend((count < REPLICAS_MAX && unused >= 4).then_some(ScaleOut));
-        changes.extend((count > 3).then_some(ScaleIn));
-        changes.extend((count > 2).then_some(Retire));
-        let change = self.draw(&changes);
-        let faults = [Fault::Split, Fault::PowerCut, Fault::Delay];
-        let faults: Vec<Fault> = faults.into_iter().filter(|_| self.draw(&[true, false])).collect();
+        let change = self.draw(&self.changes());
+        // Some oracles judge these two changes only if the episode is calm.
+        let stays_calm =
+            matches!(change, Change::Forget | Change::StopSite) && self.draw(&[true, false]);
+        let is_possible = |fault: &Fault| match (fault, change) {
+            // New replicas would find no other in time, and found a store of their own.
+            (Fault::Split | Fault::Delay, _) if self.count() == 1 => false,
+            (Fault::Delay, _) => true,
+            _ if stays_calm => false,
+            // Forgetting every voter is safe only while all disks are there.
+            (_, Change::NewIds) => false,
+            // Without `replicas_at_least`, an emptied replica that is cut off founds a store.
+            (Fault::Split, Change::EmptyDisk) => self.fewest > 1,
+            (Fault::Split | Fault::PowerCut, _) => true,
+        };
+        let faults = [Fault::Split, Fault::PowerCut, Fault::Delay].into_iter().filter(is_possible);
+        let faults: Vec<Fault> = faults.filter(|_| self.draw(&[true, false])).collect();
+        self.is_calm.set(faults.iter().all(|fault| *fault == Fault::Delay));
         self.note(&format!("{change:?} with {faults:?}, of {:?}", self.replicas.borrow()));
         zip(self.make(change), join_all(faults.iter().map(|it| self.suffer(*it, change)))).await;
         let stopped = (0..self.unused.get()).filter(|host| !self.replicas.borrow().contains(host));
-        let may_jam = faults.iter().any(|fault| *fault != Fault::Delay);
-        self.recovers(if may_jam { stopped.collect() } else { Vec::new() }).await;
+        self.recovers(if self.is_calm.get() { Vec::new() } else { stopped.collect() }).await;
         change
-    }
-
-    async fn make(&self, change: Change) {
-        let (deployment, end) = (&self.deployment, self.draw(&[End::Leave, End::Crash]));
-        self.pause(&[0, 1_000, 3_000, 3_000]).await;
-        match change {
-            Change::Rollout => self.roll(self.draw(&[(1, 0), (0, 1), (2, 0), (2, 1)])).await,
-            Change::ScaleOut => {
-                let count = self.draw(&[1, 2, 4]).min(REPLICAS_MAX - self.count());
-                self.add(count).await;
-            }
-            Change::ScaleIn => {
-                let hosts = self.some(self.draw(&[1, 2, 4]).min(self.count() - 3));
-                self.remove(&hosts).await;
-            }
-            Change::Retire => {
-                let hosts = self.some(self.draw(&[1, 2, 3]).min(self.count() - 2));
-                join_all(hosts.into_iter().map(|host| self.retire(host))).await;
-            }
-            Change::RestartAll => {
-                for hosts in self.some(REPLICAS_MAX).chunks(self.draw(&[1, 2, REPLICAS_MAX])) {
-                    self.note(&format!("{end:?} {hosts:?}"));
-                    deployment.down(hosts.iter().copied(), end).await;
-                    self.pause(&[0, 700]).await;
-                }
-                for host in self.some(REPLICAS_MAX) {
-                    self.note(&format!("start {host}"));
-                    deployment.up([host]).await;
-                    self.pause(&[0, 500, 3_000]).await;
-                }
-            }
-            Change::EmptyDisk => {
-                let host = self.some(1)[0];
-                let is_whole = || {
-                    let mut stores = (0..HOSTS).filter_map(|host| deployment.running(host));
-                    stores.all(|store| store.missing().iter().all(|it| self.is_replica(*it)))
-                };
-                deployment.within(2 * LONG, is_whole).await;
-                self.note(&format!("{end:?} and empty {host}"));
-                self.take_out(&[host]);
-                deployment.down([host], end).await;
-                deployment.disks.lose(id(host as usize));
-                self.replicas.borrow_mut().push(host);
-                deployment.up([host]).await;
-            }
-            Change::LongAbsence => {
-                let hosts = self.some(self.draw(&[1, 2]).min((self.count() - 1) / 2));
-                self.note(&format!("{end:?} {hosts:?} for long"));
-                self.take_out(&hosts);
-                deployment.down(hosts.clone(), end).await;
-                deployment.world.run_for(LONG + secs(15)).await;
-                self.add(self.draw(&[0, 1])).await;
-                self.note(&format!("start {hosts:?}"));
-                self.replicas.borrow_mut().extend(&hosts);
-                deployment.up(hosts).await;
-            }
-        }
-    }
-
-    /// Replaces every replica by one with a new id.
-    async fn roll(&self, (surge, unavailable): (usize, usize)) {
-        for old in self.some(REPLICAS_MAX).chunks(surge + unavailable) {
-            let (first, rest) = old.split_at(unavailable.min(old.len()));
-            zip(self.remove(first), self.add(old.len())).await;
-            if !self.are_ready().await {
-                return;
-            }
-            self.remove(rest).await;
-        }
-    }
-
-    async fn add(&self, count: usize) {
-        let first = self.unused.get();
-        let hosts = first..first + u32::try_from(count).expect("few");
-        self.unused.set(hosts.end);
-        self.note(&format!("add {hosts:?}"));
-        self.replicas.borrow_mut().extend(hosts.clone());
-        self.deployment.up(hosts).await;
-    }
-
-    async fn remove(&self, hosts: &[u32]) {
-        self.note(&format!("remove {hosts:?}"));
-        self.take_out(hosts);
-        self.deployment.down(hosts.iter().copied(), End::Leave).await;
-    }
-
-    /// Retires a replica. It stays if a power cut or a long wait ends the call.
-    async fn retire(&self, host: u32) {
-        let Some(store) = self.deployment.running(host) else { return };
-        let node = self.deployment.world.node(host).expect("it runs");
-        self.note(&format!("retire {host}"));
-        let given_up = node.sleep(secs(20));
-        node.spawn(async move { or(async { _ = store.retire().await }, given_up).await });
-        let (epoch, world) = (node.epoch(), &self.deployment.world);
-        drop(node);
-        self.deployment.within(secs(21), || self.deployment.running(host).is_none()).await;
-        let is_same_run = world.node(host).is_some_and(|node| node.epoch() == epoch);
-        if is_same_run && self.deployment.running(host).is_none() {
-            self.take_out(&[host]);
-            self.deployment.down([host], End::Crash).await;
-        }
-    }
-
-    fn take_out(&self, hosts: &[u32]) {
-        self.replicas.borrow_mut().retain(|host| !hosts.contains(host));
     }
 
     async fn suffer(&self, fault: Fault, change: Change) {
         let (deployment, world) = (&self.deployment, &self.deployment.world);
-        let has_empty_disks =
-            !matches!(change, Change::RestartAll | Change::ScaleIn | Change::Retire);
+        let has_empty_disks = change.has_empty_disks();
         // These are drawn first, so that they are replicas with data.
         let few = self.some(self.draw(&[1, 2, 3]).min(self.count() / 2));
         let most = if has_empty_disks { 1 } else { self.draw(&[1, 2, REPLICAS_MAX]) };
@@ -254,6 +166,7 @@ impl Operator {
         match fault {
             Fault::Split => {
                 self.note(&format!("split off {few:?} for {time:?}"));
+                self.site_users.note_cut_off(&few);
                 deployment.split(&few, time);
                 world.run_for(millis(1)).await;
                 self.users.note_split(Some(few));
@@ -262,6 +175,7 @@ impl Operator {
             }
             Fault::PowerCut => {
                 self.note(&format!("power cut of {unpowered:?} for {time:?}"));
+                self.site_users.note_cut_off(&unpowered);
                 deployment.down(unpowered.clone(), End::Crash).await;
                 world.run_for(time).await;
                 unpowered.retain(|host| self.replicas.borrow().contains(host));
@@ -299,9 +213,22 @@ impl Operator {
             self.deployment.up(stopped).await;
             works = self.works().await;
         }
-        if let Err(why) = self.users.verdict().and(works.map_err(|why| format!("a jam: {why}"))) {
+        if works.is_ok() && self.has_sites() {
+            works = self.sites_work().await;
+        }
+        if let Err(why) = self.verdict().and(works.map_err(|why| format!("a jam: {why}"))) {
             self.fail(&why);
         }
+    }
+
+    fn has_sites(&self) -> bool {
+        (self.site)(0) != (self.site)(1)
+    }
+
+    /// Returns how many results of `Users` and of `SiteUsers` were judged, or what an oracle has
+    /// found.
+    fn verdict(&self) -> Result<(u64, u64), String> {
+        Ok((self.users.verdict()?, self.site_users.verdict()?))
     }
 
     /// Returns those of `stopped` that are voters of a roster in which half of the voters are away.
@@ -316,28 +243,67 @@ impl Operator {
         stopped
     }
 
-    /// Has each replica read every key and write one. Connections that died in a partition may
-    /// fail the first tries.
+    /// Has each replica read every key and write one.
     async fn works(&self) -> Result<(), String> {
         if !self.are_ready().await {
             return Err("not all replicas are ready".into());
         }
         let replicas = self.replicas.borrow().clone();
         for host in replicas {
-            let (keyspace, until) =
-                (self.deployment.keyspace(host), self.deployment.world.now() + LONG);
-            let works = async || {
-                self.users.read(&keyspace, host, self.users.keys()).await?;
-                self.users.write(&keyspace, (u64::from(u32::MAX), host, 0), false).await
-            };
-            while let Err(why) = works().await {
-                if self.deployment.world.now() > until {
-                    return Err(why);
-                }
-                self.pause(&[1_000]).await;
-            }
+            self.retrying(LONG, async || self.uses_quorum(host).await).await?;
         }
         Ok(())
+    }
+
+    async fn uses_quorum(&self, host: u32) -> Result<(), String> {
+        let keyspace = self.deployment.keyspace(host);
+        self.users.read(&keyspace, host, self.users.keys()).await?;
+        self.users.write(&keyspace, (u64::from(u32::MAX), host, 0), false).await
+    }
+
+    /// Has each replica read and write at the levels of sites, and judges whether all earlier
+    /// writes at those levels reach every replica.
+    async fn sites_work(&self) -> Result<(), String> {
+        let (users, replicas) = (&self.site_users, self.replicas.borrow().clone());
+        let stores: Vec<Store> = replicas.iter().map(|host| self.deployment.store(*host)).collect();
+        let uses_all = async || {
+            for (host, store) in replicas.iter().zip(&stores) {
+                for level in [LocalQuorum, EachQuorum] {
+                    users.read(store, *host, level).await?;
+                    users.write(store, *host, level).await?;
+                }
+            }
+            Ok::<(), String>(())
+        };
+        // Every site counts the replicas that `replicas_at_least` misses as its own.
+        if self.fewest == 1 || replicas.len() >= 3 {
+            // A site whose last voter has stopped for good counts until `forget_after`.
+            self.retrying(3 * LONG, uses_all).await?;
+        }
+        users.note_order(&replicas);
+        let keys = users.written();
+        let has_spread = async || {
+            let lacking = SiteUsers::lacking(&keys, &stores).await;
+            if lacking.is_empty() { Ok(()) } else { Err(lacking) }
+        };
+        users.judge_spread(&keys, &self.retrying(LONG, has_spread).await.err().unwrap_or_default());
+        Ok(())
+    }
+
+    /// Repeats `attempt` each second, until it succeeds or `time` has passed. Connections that died
+    /// in a partition may fail the first tries.
+    async fn retrying<E>(
+        &self,
+        time: Duration,
+        attempt: impl AsyncFn() -> Result<(), E>,
+    ) -> Result<(), E> {
+        let until = self.deployment.world.now() + time;
+        loop {
+            match attempt().await {
+                Err(_) if self.deployment.world.now() <= until => self.pause(&[1_000]).await,
+                result => return result,
+            }
+        }
     }
 }
 
@@ -347,23 +313,41 @@ struct Met {
     changes: BTreeSet<Change>,
     episodes: usize,
     judged: u64,
+    judged_of_sites: u64,
     excuses: u64,
 }
 
 async fn run(world: &World, met: &Mutex<Met>) {
     let first = [3, 5, 4, 3, 7][(world.seed() % 5) as usize];
     let mut shape = Shape { configure: hurried, ..Shape::new(first, HOSTS) };
-    if world.seed() % 4 == 3 {
-        shape.site = |host| ["east", "west"][host as usize % 2];
+    match world.seed() % 4 {
+        1 => shape.site = |host| ["east", "west"][host as usize % 2],
+        3 => shape.site = |host| ["east", "west", "north"][host as usize % 3],
+        _ => {}
     }
-    let (users, unused, history, excuses) = Default::default();
-    let (deployment, replicas) = (Deployment::start(world, shape).await, (0..first).collect());
-    let replicas = RefCell::new(replicas);
-    let operator = Operator { deployment, users, replicas, unused, history, excuses };
-    operator.unused.set(first);
+    let fewest = if world.seed() % 3 == 2 { 1 } else { 2 };
+    if fewest > 1 {
+        shape.configure = |extension| hurried(extension).replicas_at_least(3);
+    }
+    let operator = Operator {
+        deployment: Deployment::start(world, shape).await,
+        users: Users::default(),
+        site_users: SiteUsers::new(shape.site),
+        site: shape.site,
+        fewest,
+        is_calm: Cell::new(true),
+        replicas: RefCell::new((0..first).collect()),
+        unused: Cell::new(first),
+        history: RefCell::default(),
+        excuses: Cell::new(0),
+    };
+    operator.site_users.note_order(&operator.replicas.borrow());
     let users = async {
         for round in 0.. {
             operator.users.act(&operator.deployment, round);
+            if operator.has_sites() {
+                operator.site_users.act(&operator.deployment);
+            }
             world.run_for(millis(500)).await;
         }
     };
@@ -377,7 +361,9 @@ async fn run(world: &World, met: &Mutex<Met>) {
     or(episodes, users).await;
     let mut met = met.lock().expect("whole");
     met.episodes += EPISODES;
-    met.judged += operator.users.verdict().unwrap_or_else(|why| operator.fail(&why));
+    let (judged, judged_of_sites) = operator.verdict().unwrap_or_else(|why| operator.fail(&why));
+    met.judged += judged;
+    met.judged_of_sites += judged_of_sites;
     met.excuses += operator.excuses.get();
 }
 
@@ -393,6 +379,7 @@ fn quorum_holds_whatever_an_operator_does() {
     println!("{met:?}");
     assert!(met.judged > 0, "{met:?}");
     // A few seeds may miss a kind.
-    assert!(met.episodes < 90 || met.changes.len() == 7, "{met:?}");
+    assert!(met.episodes < 90 || met.changes.len() == Change::KINDS, "{met:?}");
+    assert!(met.episodes < 90 || met.judged_of_sites > 0, "{met:?}");
     assert!(met.episodes < 90 || met.excuses * 10 < met.episodes as u64, "{met:?}");
 }

@@ -42,7 +42,8 @@ async fn reads_and_writes(deployment: &Deployment, hosts: impl IntoIterator<Item
 #[ignore = "slow"]
 fn a_replica_that_returns_after_hours_brings_no_deleted_key_back() {
     check(0..1, |world| async move {
-        let deployment = Deployment::start(&world, Shape::new(3, 4)).await;
+        let shape = Shape { configure: |it| it.forget_after(secs(3_600)), ..Shape::new(3, 4) };
+        let deployment = Deployment::start(&world, shape).await;
         deployment.keyspace(0).put_many([(1, "deleted"), (2, "kept")], All).await.expect("all");
         deployment.down([2], End::Leave).await;
         deployment.keyspace(0).delete(1, Quorum).await.expect("two of three");

@@ -244,14 +244,15 @@ fn nobody_is_forgotten_while_most_restart() {
 /// docs/protocol.md §6.8.6: a store that has shrunk to two replicas purges again after a while.
 #[test]
 #[ignore = "slow"]
-fn a_leaver_among_three_holds_back_purges_for_an_hour() {
+fn a_leaver_among_three_holds_back_purges_until_forget_after() {
     check(0..1, |world| async move {
         let disks = Disks::default();
         let open = move |node: &chinwag::Node| Disk::new(disks.of(node.id()), node);
-        let store = Stores::start(&world, 3, open, quick).await.at(0).expect("started");
+        let configure = |extension| quick(extension).forget_after(secs(3_800));
+        let store = Stores::start(&world, 3, open, configure).await.at(0).expect("started");
         store.keyspace("k").expect("a name").delete(1, All).await.expect("all are there");
         world.now_goes_wrong().leave(2);
-        for (time, purged) in [(3_500, 0), (200, 1)] {
+        for (time, purged) in [(1_850, 0), (1_850, 0), (200, 1)] {
             world.run_for(secs(time)).await;
             assert_eq!(store.stats().purged, purged);
         }

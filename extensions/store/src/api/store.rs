@@ -70,20 +70,22 @@ impl Store {
     /// Removes a replica that is gone for good, so that it no longer counts for consistency levels
     /// or blocks purges. If that replica returns after all, it joins again.
     ///
-    /// If a majority of the voters (the replicas that count for quorums) is live, one call is
-    /// enough. It waits up to the [`timeout`](crate::StoreExtension::timeout) for the removal.
-    /// Otherwise this replica saves `id` as forgotten, and the removal follows once every missing
-    /// voter has been forgotten on this replica.
+    /// If a majority of the voters (the replicas that count for quorums) is live, it waits for the
+    /// removal. That has no deadline, because the remaining voters first copy the writes that they
+    /// lack. The removal goes on if the future is dropped.
+    ///
+    /// Otherwise this replica saves `id` as forgotten, and returns at once. The removal follows
+    /// once a majority is live, or every missing voter has been forgotten on this replica.
     ///
     /// Forgetting half of the voters or more can lose `Quorum` writes, and splits the store if they
     /// still run. So never forget a replica that may be running.
     ///
     /// # Errors
-    /// [`ForgetError`] if the replica is live or unknown, or the storage fails.
+    /// [`ForgetError`] if the replica is live or unknown, the majority ends before the removal, or
+    /// the storage fails.
     pub async fn forget(&self, id: impl Into<NodeId>) -> Result<(), ForgetError> {
         drop(self.shared.replica.node_for_user().await?);
-        // Run in a task, because the work holds a lock and the user may stop polling this future.
-        self.shared.replica.to_the_end(departure::forget(self.shared.clone(), id.into())).await?
+        self.shared.replica.while_wanted(departure::forget(self.shared.clone(), id.into())).await?
     }
 
     /// Removes this replica for good, and [closes](Self::close) the store. It first sends its

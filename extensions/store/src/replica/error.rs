@@ -203,7 +203,7 @@ fn too_few(error: &SelectError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ForgetError {
-    /// The replica with this id is live, or it is the local one. Nothing has changed.
+    /// The replica with this id is live, or it is the local one. It is not removed.
     #[error(
         "replica {0} is live: stop it before it is forgotten, or try again once its death is seen"
     )]
@@ -211,6 +211,13 @@ pub enum ForgetError {
     /// No replica with this id is known. Nothing has changed.
     #[error("no replica with the id {0} is known here")]
     Unknown(NodeId),
+    /// Too many voters stopped before the replica with this id was removed. It stays forgotten
+    /// here, and is removed once enough voters are live again.
+    #[error(
+        "replica {0} is not removed yet, because too few voters are live now: start those that \
+         `Store::missing` names, and try again"
+    )]
+    Interrupted(NodeId),
     /// The local storage failed, and it is not known whether the removal was saved.
     #[error("{0}")]
     Storage(#[source] StorageError),

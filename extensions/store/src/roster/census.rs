@@ -285,6 +285,9 @@ impl<'a> Census<'a> {
         outside
             .filter(|id| !roster.voters().contains_key(id))
             .for_each(|id| state.ledger.remove(id));
+        if let Some(id) = self.predecessor() {
+            state.ledger.note_lost(id);
+        }
         if state.is_seated() {
             state.ledger.own.merge(self.own_absence());
             if !state.ledger.is_cleansed() {
@@ -292,5 +295,16 @@ impl<'a> Census<'a> {
             }
         }
         state
+    }
+
+    /// Returns the absent voter that was the last of the local data centre until this joining
+    /// replica was added (docs/protocol.md §6.8.5).
+    fn predecessor(&self) -> Option<NodeId> {
+        if !self.state.join.is_joining || !self.state.is_seated() {
+            return None;
+        }
+        let mut others =
+            self.roster().voters_in(self.data_center).filter(|id| *id != self.state.me);
+        others.next().filter(|id| !self.is_live(*id) && others.next().is_none())
     }
 }

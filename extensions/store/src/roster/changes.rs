@@ -2,22 +2,13 @@
 //! (docs/protocol.md §6.8.3 to §6.8.7).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use chinwag::NodeId;
-use chinwag::protocol::time::{WallTime, nanos};
+use chinwag::protocol::time::WallTime;
 
 use super::census::{Census, Peer};
 use super::{Change, Lineage, Roster, Voter};
 use crate::model::limits::ROSTER_MAX;
-
-/// The roster size at which a voter that leaves stays in the roster, because two voters could not
-/// tolerate another failure.
-const KEEPS_LEAVERS: usize = 3;
-
-/// How long a roster of three keeps a voter that has left, in case it is restarting. A shorter
-/// `forget_after` takes precedence.
-const RESTART_MAX: Duration = Duration::from_secs(3_600);
 
 /// Whether the local replica plans to stay a voter, or which step of departure it has reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -132,54 +123,18 @@ impl Census<'_> {
         if !self.may_change() {
             return None;
         }
+        if let Some(id) = self.obstacle(intent, wall) {
+            return Some(Change::Remove(id));
+        }
         let is_voting = self.state.is_voting();
+        let due_removal = || self.overdue(wall).map(Change::Remove);
         match intent {
             _ if self.may_go(intent) => Some(Change::Remove(self.state.me)),
-            Intent::Retire if is_voting => self.due_removal(wall),
-            Intent::Stay if is_voting => self.due_removal(wall).or_else(|| self.due_seat()),
+            Intent::Retire if is_voting => due_removal(),
+            Intent::Stay if is_voting => due_removal().or_else(|| self.due_seat()),
             Intent::Stay if has_copied && !self.state.is_seated() => self.join(),
             _ => None,
         }
-    }
-
-    /// Returns whether the local replica should propose its own removal now: it is retiring, or
-    /// leaving a roster whose size is not three, and a majority of the other voters is live.
-    fn may_go(&self, intent: Intent) -> bool {
-        let others = self.roster().voters().len().saturating_sub(1);
-        self.wants_to_go(intent) && 2 * self.voting_peers().count() > others
-    }
-
-    fn wants_to_go(&self, intent: Intent) -> bool {
-        let is_kept = self.roster().voters().len() == KEEPS_LEAVERS;
-        self.state.is_seated() && (intent == Intent::Retire || intent == Intent::Leave && !is_kept)
-    }
-
-    /// Returns whether a leaving replica can still expect to remove itself from the roster. Live
-    /// voters that are still joining are counted, because they will vote shortly.
-    pub(crate) fn may_yet_leave(&self) -> bool {
-        let voters = self.roster().voters();
-        let is_there = |id: &&NodeId| self.peer(**id).is_some() && !self.is_gone(**id);
-        let there: BTreeSet<NodeId> = voters.keys().filter(is_there).copied().collect();
-        let mut acceptors = self.with_me(&there);
-        acceptors.retain(|id| self.peer(*id).is_none_or(|peer| !peer.is_old));
-        self.wants_to_go(Intent::Leave)
-            && 2 * there.len() >= voters.len()
-            && self.decide(&acceptors)
-    }
-
-    fn due_removal(&self, wall: WallTime) -> Option<Change> {
-        let (voters, forget_after) = (self.roster().voters(), self.config.forget_after);
-        let kept = if voters.len() == KEEPS_LEAVERS { RESTART_MAX } else { Duration::ZERO };
-        let is_overdue = |id: NodeId| {
-            let patience = if self.has_left(id) { kept.min(forget_after) } else { forget_after };
-            let away = self.state.agreement.away.get(&id).filter(|_| !self.is_live(id));
-            away.is_some_and(|it| {
-                wall.as_nanos().saturating_sub(it.since.as_nanos()) >= nanos(patience)
-            })
-        };
-        let ids = || voters.keys().copied();
-        let due = ids().find(|id| self.is_gone(*id)).or_else(|| ids().find(|id| is_overdue(*id)));
-        due.map(Change::Remove)
     }
 
     /// Returns the change that corrects the local replica's data centre, if needed. Otherwise
@@ -213,14 +168,16 @@ impl Census<'_> {
 
     /// Returns the next roster change for a joining replica that has copied the data. First it
     /// removes voters that are gone, have left, or are absent from its data centre. Then it adds
-    /// itself, unless the roster is full.
+    /// itself, unless the roster is full. A data centre's last voter stays unless it is gone, so
+    /// that the data centre counts all the time.
     fn join(&self) -> Option<Change> {
         let voters = self.roster().voters();
         let is_near =
             |it: &Voter| it.data_center.as_deref().is_none_or(|it| it == self.data_center);
         let gone = voters.keys().find(|id| self.is_gone(**id));
-        let is_replaced =
-            |id: NodeId, it: &Voter| self.has_left(id) || !self.is_live(id) && is_near(it);
+        let is_replaced = |id: NodeId, it: &Voter| {
+            (self.has_left(id) || !self.is_live(id) && is_near(it)) && !self.is_last_of_site(id)
+        };
         let absent = || voters.iter().find(|(id, it)| is_replaced(**id, it));
         match gone.or_else(|| absent().map(|(id, _)| id)) {
             Some(id) => Some(Change::Remove(*id)),
@@ -236,17 +193,21 @@ impl Census<'_> {
     }
 
     /// Returns a new roster if the local replica should create one now without a ballot. That
-    /// requires the lowest id among the replicas of this release, a report from every live replica,
-    /// no existing voter that could still vote, and a majority of the configured minimum. The
-    /// origin (the id of the chain of rosters) is `drawn`. A store that an earlier release created
-    /// gets the result of `upgrade` instead.
+    /// requires a report from every live replica, no existing voter that could still vote, and a
+    /// majority of the configured minimum. The origin (the id of the chain of rosters) is `drawn`.
+    /// A store that an earlier release created gets the result of `upgrade` instead.
+    ///
+    /// The replica must have the lowest id among those of this release, unless it has forgotten a
+    /// voter: the others do not know of that.
     pub(crate) fn founding(&self, drawn: Lineage) -> Option<Roster> {
         let (me, roster) = (self.state.me, self.roster());
         let new_peers = || self.peers.iter().filter(|peer| !peer.is_old);
         let is_heard = |peer: &Peer<'_>| {
             peer.statement().is_some() && peer.heard.is_some_and(|it| it.badge.holds(roster.id()))
         };
-        if new_peers().any(|peer| peer.id < me) || !self.peers.iter().all(is_heard) {
+        let has_forgotten = || self.gone().into_iter().any(|id| !self.is_live(id));
+        let defers = new_peers().any(|peer| peer.id < me) && !has_forgotten();
+        if defers || !self.peers.iter().all(is_heard) {
             return None;
         }
         let is_begun = !self.state.join.is_joining
@@ -275,7 +236,10 @@ impl Census<'_> {
         if voters.len() <= self.missing().len() {
             return None;
         }
-        voters.extend(self.absent_members().into_iter().map(|id| (id, Voter::default())));
+        // The earlier release stops counting a lost replica as soon as a majority is live.
+        let counts = |id: &NodeId| !self.state.ledger.standing(*id).is_lost;
+        let absent = self.absent_members().into_iter().filter(counts);
+        voters.extend(absent.map(|id| (id, Voter::default())));
         let number = voters.len() as u64;
         (voters.len() <= ROSTER_MAX).then(|| Roster::new(number, Lineage::UPGRADED, voters))
     }

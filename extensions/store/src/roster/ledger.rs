@@ -34,7 +34,8 @@ pub(crate) struct Standing {
     pub(crate) absence: Absence,
     /// Whether the node has left, and has not been heard from as a replica since.
     pub(crate) has_left: bool,
-    /// Together with `has_left`, means that the node was removed from the roster or forgotten.
+    /// Whether the node is no longer waited for, so that a live majority removes it at once.
+    /// Together with `has_left`, means that it was removed from the roster or forgotten.
     pub(crate) is_lost: bool,
 }
 
@@ -64,7 +65,7 @@ impl Absence {
 
 /// The stored flag for a node that has left.
 const LEFT: u8 = 1;
-/// The stored flag for a node that was away for too long or, with `LEFT`, is removed.
+/// The stored flag for a node that was away for too long, is replaced or, with `LEFT`, is removed.
 const LOST: u8 = 2;
 /// The stored flag, set with [`LEFT`], for a node that has left but is not yet removed. A release
 /// without removals drops this flag, and never counts a node that has left towards a quorum. So
@@ -226,9 +227,18 @@ impl Ledger {
         (standing.has_left, standing.is_lost) = (false, false);
     }
 
-    /// Marks `node` as having left, if the ledger has an entry for it.
+    /// Marks `node` as having left, if the ledger has an entry for it. A node that was only lost
+    /// must have returned in order to leave, so it does not become removed.
     pub(crate) fn note_left(&mut self, node: NodeId) {
-        self.members.entry(node).and_modify(|standing| standing.has_left = true);
+        self.members
+            .entry(node)
+            .and_modify(|it| (it.has_left, it.is_lost) = (true, it.is_removed()));
+    }
+
+    /// Marks the absent `node` as no longer waited for, unless it has left.
+    pub(crate) fn note_lost(&mut self, node: NodeId) {
+        let standing = self.entry(node);
+        standing.is_lost |= !standing.has_left;
     }
 
     /// Marks `node` as removed from the roster or forgotten. Its entry stays in the ledger.

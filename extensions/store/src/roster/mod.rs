@@ -16,6 +16,7 @@ pub(crate) mod clocks;
 pub(crate) mod count;
 pub(crate) mod join;
 pub(crate) mod ledger;
+mod removal;
 pub(crate) mod state;
 
 use std::collections::BTreeMap;
@@ -112,6 +113,12 @@ impl Roster {
 
     pub(crate) const fn voters(&self) -> &BTreeMap<NodeId, Voter> {
         &self.voters
+    }
+
+    /// Returns the voters that are known to be in `data_center`.
+    pub(crate) fn voters_in(&self, data_center: &str) -> impl Iterator<Item = NodeId> {
+        let is_there = move |voter: &Voter| voter.data_center.as_deref() == Some(data_center);
+        self.voters.iter().filter(move |(_, voter)| is_there(voter)).map(|(id, _)| *id)
     }
 
     /// Returns whether the replica with this id and storage is a voter.

@@ -21,9 +21,9 @@ fn id(number: u64) -> NodeId {
     NodeId::new(number)
 }
 
-/// Replicas from 10 on are in another data centre.
+/// Replicas from 10 on are in a second data centre, and from 20 on in a third.
 fn site(number: u64) -> &'static str {
-    if number < 10 { "near" } else { "far" }
+    ["near", "far", "farther"][usize::from(number >= 10) + usize::from(number >= 20)]
 }
 
 fn voter(number: u64) -> Voter {
@@ -61,9 +61,11 @@ enum Other {
     Left(u64),
     LeftOld(u64),
     Forgotten(u64),
+    /// It was away for `forget_after` under an earlier release.
+    Lost(u64),
 }
 
-use Other::{Emptied, Forgotten, Joins, Left, LeftOld, Old, Votes};
+use Other::{Emptied, Forgotten, Joins, Left, LeftOld, Lost, Old, Votes};
 
 /// Gives `ask` the census of `state` beside `others`. Absences begin at the time 0.
 fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Census<'_>) -> T) -> T {
@@ -78,6 +80,10 @@ fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Cens
             Old(number) => (number, Phase::Ready, None),
             Left(number) | LeftOld(number) => {
                 leavers.push((id(number), matches!(other, LeftOld(_))));
+                continue;
+            }
+            Lost(number) => {
+                state.ledger.note_lost(id(number));
                 continue;
             }
             Forgotten(number) => {
@@ -183,12 +189,37 @@ fn a_replica_proposes_one_change() {
     let seat = |number, voter| Some(Change::Seat(id(number), voter));
     let old = Voter { storage: StorageId::UPGRADED, ..voter(4) };
     type Row<'a> = (&'a [u64], &'a [Other], Intent, u32, Option<Change>);
-    let rows: [Row<'_>; 21] = [
+    let rows: [Row<'_>; 43] = [
         (&[1, 2, 3], &[Votes(2)], Stay, 167, None),
         (&[1, 2, 3], &[Votes(2)], Stay, 168, remove(3)),
         (&[1, 2, 3], &[], Stay, 168, None),
         (&[1, 2, 3], &[Votes(2), Left(3)], Stay, 0, None),
-        (&[1, 2, 3], &[Votes(2), Left(3)], Stay, 1, remove(3)),
+        (&[1, 2, 3], &[Votes(2), Left(3)], Stay, 167, None),
+        (&[1, 2, 3], &[Votes(2), Left(3)], Stay, 168, remove(3)),
+        (&[1, 2, 3], &[Votes(2), Lost(3)], Stay, 0, remove(3)),
+        (&[1, 2, 3], &[Lost(2), Lost(3)], Stay, 0, None),
+        (&[1, 2, 3], &[Votes(2), Lost(3), Left(3)], Stay, 0, None),
+        // The last voter of a data centre is kept, unless that ends the majority.
+        (&[1, 2, 3, 10], &[Votes(2), Votes(3), Left(10)], Stay, 167, None),
+        (&[1, 2, 10, 11], &[Votes(2), Votes(10), Left(11)], Stay, 0, remove(11)),
+        (&[1, 10], &[LeftOld(10)], Stay, 0, remove(10)),
+        (&[1, 10, 11, 12], &[Votes(10), Votes(11), Votes(12)], Leave, 0, None),
+        (&[1, 10, 11, 12], &[Votes(10), Votes(11), Joins(12)], Leave, 0, None),
+        (&[1, 10, 11, 12], &[Votes(10), Votes(11), Votes(12)], Retire, 0, remove(1)),
+        (&[1, 10, 11, 12], &[Votes(10), Votes(11)], Leave, 0, remove(1)),
+        (&[1, 10], &[Votes(10)], Leave, 0, remove(1)),
+        // Only a departure that would end the majority removes a kept leaver.
+        (&[1, 2, 3], &[Votes(2), Left(3)], Leave, 0, None),
+        (&[1, 2, 3], &[Votes(2), Left(3)], Leave, 1, remove(3)),
+        (&[1, 2, 3], &[Votes(2), Left(3)], Retire, 1, remove(3)),
+        (&[1, 2, 3], &[Votes(2)], Leave, 1, None),
+        (&[1, 2, 3, 10], &[Votes(2), Votes(3), Left(10)], Leave, 1, remove(1)),
+        (&[1, 2, 3, 10, 20], &[Votes(2), Votes(3), Left(10), Left(20)], Leave, 0, remove(10)),
+        (&[1, 10, 11, 20], &[Votes(10), Votes(11), Left(20)], Leave, 0, remove(20)),
+        // A joining replica removes no data centre's last voter, unless that is gone.
+        (&[2, 10, 11], &[Votes(10), Votes(11)], Stay, 0, seat(1, voter(1))),
+        (&[2, 3, 10], &[Votes(2), Votes(3), Left(10)], Stay, 0, seat(1, voter(1))),
+        (&[2, 3, 10], &[Votes(2), Votes(3), Forgotten(10)], Stay, 0, remove(10)),
         (&[1, 2, 3, 4], &[Votes(2), Votes(3), Left(4)], Stay, 0, remove(4)),
         (&[1, 2, 3], &[Votes(2), Emptied(3)], Stay, 0, remove(3)),
         (&[1, 2, 3], &[Forgotten(2)], Stay, 0, None),
@@ -213,6 +244,9 @@ fn a_replica_proposes_one_change() {
     }
     let early = |census: &Census<'_>| census.change(Stay, WallTime::from_nanos(0), false);
     assert_eq!(with(&holding(&[2]), &[Votes(2)], 1, early), None, "it has not copied");
+    let late = |census: &Census<'_>| census.change(Leave, WallTime::from_nanos(nanos(HOUR)), true);
+    let change = with(&holding(&[1, 2, 3]), &[Votes(2), Left(3)], 3, late);
+    assert_eq!(change, None, "one replica would be no quorum anyway");
 }
 
 /// docs/protocol.md §6.8.4.
@@ -248,11 +282,15 @@ fn a_store_is_founded_only_where_none_can_be() {
     assert_eq!(founded(&empty(), &[Joins(0)], 1), None, "the lowest id founds");
     assert_eq!(founded(&holding(&[2, 3]), &[Emptied(2)], 1), None);
     assert_eq!(founded(&holding(&[2, 3]), &[Emptied(2), Forgotten(3)], 1), Some((9, DRAWN, 2)));
+    assert_eq!(founded(&holding(&[2]), &[Joins(0), Forgotten(2)], 1), Some((9, DRAWN, 2)));
+    assert_eq!(founded(&holding(&[2]), &[Joins(0), Emptied(2)], 1), None, "all know of that");
     assert_eq!(founded(&empty(), &[Old(2)], 1), Some((1, Lineage::UPGRADED, 1)));
     let mut upgraded = State::open(id(1), Default::default(), StorageId(5));
     [2, 3].into_iter().for_each(|number| upgraded.ledger.meet(id(number)));
     assert_eq!(founded(&upgraded, &[Joins(4)], 1), None);
     assert_eq!(founded(&upgraded, &[Old(2)], 1), Some((3, Lineage::UPGRADED, 3)));
+    assert_eq!(founded(&upgraded, &[Old(2), Lost(3)], 1), Some((2, Lineage::UPGRADED, 2)));
+    assert_eq!(founded(&upgraded, &[Lost(2), Lost(3)], 1), None, "it may be the minority");
 }
 
 /// docs/protocol.md §6.5.5.

@@ -8,13 +8,13 @@ use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
 use chinwag::protocol::time::Instant;
 use chinwag::{NodeId, WorkGuard};
 use futures_lite::future::{or, zip};
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt as _, TryFutureExt as _};
 
 use super::exchange::{Exchange, Purpose};
 use super::shared::{Shared, UPKEEP_EVERY};
-use crate::replica::Failure;
 use crate::replica::error::{ForgetError, RetireError};
+use crate::replica::{Failure, Replica};
 use crate::roster::census::{Census, Peer};
 use crate::roster::changes::Intent;
 
@@ -71,36 +71,38 @@ async fn give_up_seat(shared: &Shared, begun: Instant) -> Result<(), Failure> {
     };
     shared.wait_for(begun + STEP_MAX, is_unneeded).await?;
     shared.set_intent(Intent::Leave);
+    let wall = shared.replica.node()?.now().wall;
     let is_done = |census: &Census<'_>| {
-        let stays = census.state.is_seated() && !census.may_yet_leave();
-        (stays || has_gone(census)).then_some(())
+        (!census.may_yet_leave(wall) && is_roster_known(census)).then_some(())
     };
     shared.wait_for(begun + 2 * STEP_MAX, is_done).await.map(drop)
 }
 
 /// Sends the local documents to all live voters concurrently. Returns `true` as soon as one voter
-/// has them all, and `false` if none succeeds.
+/// has them all, and as many of the local data centre as `Census::local_heirs` requires.
 async fn hand_over(shared: &Shared) -> Result<bool, Failure> {
-    let ids = |census: &Census<'_>| census.voting_peers().map(|peer| peer.id).collect();
-    let voters: Vec<NodeId> = shared.replica.census(ids)?;
-    let push = |peer| Exchange::run(shared, peer, Purpose::HandOver);
+    let (voters, (heirs, mut lacking)) = shared.replica.census(|census| {
+        (census.voting_peers().map(|peer| peer.id).collect::<Vec<_>>(), census.local_heirs())
+    })?;
+    let push = |peer| Exchange::run(shared, peer, Purpose::HandOver).map_ok(move |()| peer);
     let mut pushes: FuturesUnordered<_> = voters.into_iter().map(push).collect();
     while let Some(pushed) = pushes.next().await {
-        if pushed.is_ok() {
+        let Ok(peer) = pushed else { continue };
+        lacking -= usize::from(heirs.contains(&peer));
+        if lacking == 0 {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// Returns whether the local replica is out of the roster, and most live voters (if there are any)
-/// hold that roster.
-fn has_gone(census: &Census<'_>) -> bool {
+/// Returns whether most live voters, if there are any, hold the local replica's roster.
+fn is_roster_known(census: &Census<'_>) -> bool {
     let knows =
         |peer: &&Peer<'_>| peer.heard.is_some_and(|it| it.badge.holds(census.roster().id()));
     let (live, knowing) =
         (census.voting_peers().count(), census.voting_peers().filter(knows).count());
-    !census.state.is_seated() && (live == 0 || 2 * knowing > live)
+    live == 0 || 2 * knowing > live
 }
 
 /// A guard for a retirement. Dropping it makes the replica want to be a voter again, unless the
@@ -122,7 +124,7 @@ pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError>
     shared.set_intent(Intent::HandOver);
     hand_over_whole(shared).await?;
     shared.set_intent(Intent::Retire);
-    let outcome = |census: &Census<'_>| match has_gone(census) {
+    let outcome = |census: &Census<'_>| match !census.state.is_seated() && is_roster_known(census) {
         true => Some(Ok(())),
         false => is_last(census).then_some(Err(RetireError::Last)),
     };
@@ -147,19 +149,42 @@ fn is_last(census: &Census<'_>) -> bool {
     census.peers.is_empty() && census.missing().into_iter().all(|id| census.is_gone(id))
 }
 
-/// Marks the absent replica `id` as permanently lost. If enough voters are live, waits up to
-/// `timeout` for its removal from the roster. Fails if `id` is live or unknown.
+/// Marks the absent replica `id` as permanently lost. If enough voters are live, waits for its
+/// removal from the roster. That has no time limit: the remaining voters first copy the writes that
+/// they lack, and an operator who went on earlier could forget their only holder.
 pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), ForgetError> {
     let replica = &shared.replica;
-    let node = replica.node()?;
-    let until = node.now().mono + shared.config.timeout;
-    drop(node);
+    // A replica that has just started may not know yet which voters are live.
+    shared.survey.ask().await?;
+    let own = replica.clone();
+    replica.to_the_end(async move { mark_forgotten(&own, id).await }).await??;
+    if replica.census(|census| census.may_change_soon())? {
+        let outcome = |census: &Census<'_>| {
+            let gone = census.gone();
+            if census.roster().voters().contains_key(&id) && !gone.contains(&id) {
+                Some(Err(ForgetError::Live(id)))
+            } else if gone.is_empty() {
+                Some(Ok(()))
+            } else {
+                (!census.may_change_soon()).then_some(Err(ForgetError::Interrupted(id)))
+            }
+        };
+        shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(ForgetError::Closed))?;
+    }
+    shared.readiness.check();
+    Ok(())
+}
+
+/// Saves that `id` is forgotten. Fails if `id` is live or unknown.
+async fn mark_forgotten(replica: &Replica, id: NodeId) -> Result<(), ForgetError> {
     let marked = replica.amend(|state| {
         replica.census_of(&replica.node()?, state, |census| {
             let names =
                 |it: &Peer<'_>| it.statement().is_some_and(|it| it.members.contains_key(&id));
-            let is_known =
-                census.state.ledger.members.contains_key(&id) || census.peers.iter().any(names);
+            // Only the roster names the id under which this storage has run before.
+            let is_known = census.state.ledger.members.contains_key(&id)
+                || census.roster().voters().contains_key(&id)
+                || census.peers.iter().any(names);
             match (census.is_live(id), is_known) {
                 (true, _) => Err(ForgetError::Live(id)),
                 (false, false) => Err(ForgetError::Unknown(id)),
@@ -167,12 +192,7 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
             }
         })?;
         state.ledger.remove(id);
-        Ok::<(), ForgetError>(())
+        Ok(())
     });
-    marked.await??;
-    let is_done =
-        |census: &Census<'_>| (census.gone().is_empty() || !census.may_change()).then_some(());
-    shared.wait_for(until, is_done).await?;
-    shared.readiness.check();
-    Ok(())
+    marked.await?
 }

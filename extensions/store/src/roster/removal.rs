@@ -1,0 +1,125 @@
+//! Decides which voters are removed from the roster, and which leavers it keeps (docs/protocol.md
+//! §6.8.6).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chinwag::NodeId;
+use chinwag::protocol::time::{WallTime, nanos};
+
+use super::census::Census;
+use super::changes::Intent;
+
+/// The roster size at which a voter that leaves stays in the roster, because two voters could not
+/// tolerate another failure.
+const KEEPS_LEAVERS: usize = 3;
+
+/// How long a leaver among three voters may be restarting. Until then, it is not removed to let
+/// another voter depart. A shorter `forget_after` takes precedence.
+const RESTART_MAX: Duration = Duration::from_secs(3_600);
+
+impl Census<'_> {
+    /// Returns the voter that any other voter should remove now: one that is gone, has left and is
+    /// not kept, or has been absent for `forget_after`.
+    pub(super) fn overdue(&self, wall: WallTime) -> Option<NodeId> {
+        let is_overdue = |id: &NodeId| {
+            let is_dropped =
+                self.state.ledger.standing(*id).is_lost || self.has_left(*id) && !self.keeps(*id);
+            let patience = if is_dropped { Duration::ZERO } else { self.config.forget_after };
+            self.is_away_for(*id, patience, wall)
+        };
+        let ids = || self.roster().voters().keys().copied();
+        ids().find(|id| self.is_gone(*id)).or_else(|| ids().find(is_overdue))
+    }
+
+    /// Returns the absent voter that the local one should remove before it departs, because its
+    /// departure would otherwise end the majority. Only this removes a kept leaver early.
+    pub(super) fn obstacle(&self, intent: Intent, wall: WallTime) -> Option<NodeId> {
+        let (voters, others) = (self.roster().voters(), self.present_peers().len());
+        let size_after = match intent {
+            Intent::Stay | Intent::HandOver => return None,
+            // No roster would let the others reach `Quorum`, so the leavers keep their votes.
+            Intent::Leave if 2 * others <= self.config.counted_min() => return None,
+            Intent::Leave if voters.len() == KEEPS_LEAVERS => voters.len(),
+            Intent::Leave if self.is_last_of_site(self.state.me) => voters.len(),
+            Intent::Leave | Intent::Retire => voters.len().saturating_sub(1),
+        };
+        if !self.state.is_voting() || 2 * others > size_after {
+            return None;
+        }
+        let patience = if voters.len() > KEEPS_LEAVERS { Duration::ZERO } else { RESTART_MAX };
+        let is_due = |id: &NodeId| self.has_left(*id) && self.is_away_for(*id, patience, wall);
+        self.overdue(wall).or_else(|| voters.keys().copied().find(is_due))
+    }
+
+    /// Returns whether the local replica should propose its own removal now: it is retiring, or
+    /// leaving and not kept, and a majority of the other voters is live.
+    pub(super) fn may_go(&self, intent: Intent) -> bool {
+        let others = self.roster().voters().len().saturating_sub(1);
+        self.wants_to_go(intent) && 2 * self.voting_peers().count() > others
+    }
+
+    fn wants_to_go(&self, intent: Intent) -> bool {
+        self.state.is_seated()
+            && (intent == Intent::Retire || intent == Intent::Leave && !self.keeps(self.state.me))
+    }
+
+    /// Returns whether a leaving replica can still expect to remove itself or an obstacle from the
+    /// roster.
+    pub(crate) fn may_yet_leave(&self, wall: WallTime) -> bool {
+        let leaves_majority = 2 * self.present_peers().len() >= self.roster().voters().len();
+        let may_go = self.wants_to_go(Intent::Leave) && leaves_majority;
+        (may_go || self.obstacle(Intent::Leave, wall).is_some()) && self.may_change_soon()
+    }
+
+    /// Returns whether enough voters are live to agree on a roster change, once those that are
+    /// still joining vote.
+    pub(crate) fn may_change_soon(&self) -> bool {
+        let mut acceptors = self.present_peers();
+        acceptors.retain(|id| self.peer(*id).is_some_and(|peer| !peer.is_old));
+        acceptors.extend(self.state.is_seated().then_some(self.state.me));
+        // A joining voter needs another voter to catch up with.
+        !self.voting().is_empty() && self.decide(&acceptors)
+    }
+
+    /// Returns whether the voter `id` stays in the roster when it leaves: it is one of three, or it
+    /// is the last of its data centre and the other live voters are a majority.
+    fn keeps(&self, id: NodeId) -> bool {
+        let size = self.roster().voters().len();
+        let others = || self.present_peers().len() + usize::from(id != self.state.me);
+        size == KEEPS_LEAVERS || self.is_last_of_site(id) && 2 * others() > size
+    }
+
+    /// Returns whether `id` is the only voter of a known data centre.
+    pub(super) fn is_last_of_site(&self, id: NodeId) -> bool {
+        let site = self.roster().voters().get(&id).and_then(|it| it.data_center.as_deref());
+        site.is_some_and(|site| self.roster().voters_in(site).count() == 1)
+    }
+
+    /// Returns the other live voters. Those that are still joining are included, because they will
+    /// vote shortly.
+    fn present_peers(&self) -> BTreeSet<NodeId> {
+        let is_present = |id: &NodeId| self.peer(*id).is_some() && !self.is_gone(*id);
+        self.roster().voters().keys().copied().filter(is_present).collect()
+    }
+
+    fn is_away_for(&self, id: NodeId, time: Duration, wall: WallTime) -> bool {
+        let away = self.state.agreement.away.get(&id).filter(|_| !self.is_live(id));
+        away.is_some_and(|it| wall.as_nanos().saturating_sub(it.since.as_nanos()) >= nanos(time))
+    }
+
+    /// Returns the live voters to which a departing replica must send its documents, and how many
+    /// of them must take all. With several data centres, a majority of the local one's other voters
+    /// needs the `LocalQuorum` writes. Otherwise the roster change itself copies them.
+    pub(crate) fn local_heirs(&self) -> (Vec<NodeId>, usize) {
+        let site: Vec<NodeId> = self.roster().voters_in(self.data_center).collect();
+        if site.len() == self.roster().voters().len() {
+            return (Vec::new(), 0);
+        }
+        let others = site.iter().filter(|id| **id != self.state.me).count();
+        let live = self.voting_peers().map(|peer| peer.id).filter(|id| site.contains(id));
+        let live: Vec<NodeId> = live.collect();
+        let needed = live.len().min(others / 2 + 1);
+        (live, needed)
+    }
+}

@@ -1,0 +1,319 @@
+//! Replicas that leave or are forgotten, and the acknowledged writes that must outlast them
+//! (docs/protocol.md §6.8.4 to §6.8.7).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use chinwag::Consistency::{self, All, EachQuorum, LocalQuorum, Quorum};
+use chinwag::{Bytes, Node, NodeId};
+use chinwag_sim::fault::{Fault, Quality};
+use chinwag_sim::{World, check, millis, secs};
+use chinwag_store::ReplicaState::{Left, Removed};
+use chinwag_store::{ForgetError, StoreExtension, WriteError};
+use futures_lite::future::zip;
+
+use crate::cluster::{Disk, Disks, Stores, id};
+use crate::deployment::{Deployment, End, Shape};
+use crate::failing::{DiskFault, Failing};
+
+const MINUTE: Duration = secs(60);
+
+/// The first three hosts are in one data centre.
+fn two_sites(host: u32) -> &'static str {
+    if host < 3 { "near" } else { "far" }
+}
+
+/// Makes the hours in a test cheaper to simulate.
+fn seldom_comparing(extension: StoreExtension) -> StoreExtension {
+    extension.exchange_interval(MINUTE)
+}
+
+/// Writes the keys below `count`, with 1,000 bytes each.
+async fn write(deployment: &Deployment, host: u32, count: u64, level: Consistency) {
+    for keys in Vec::from_iter(0..count).chunks(500) {
+        let documents = keys.iter().map(|key| (*key, Bytes::from(vec![7; 1_000])));
+        deployment.keyspace(host).put_many(documents, level).await.expect("enough are live");
+    }
+}
+
+/// Returns how many of the keys below `count` a read finds.
+async fn found(deployment: &Deployment, host: u32, count: u64, level: Consistency) -> usize {
+    let mut found = 0;
+    for keys in Vec::from_iter(0..count).chunks(500) {
+        let values = deployment.keyspace(host).get_many(keys.iter().copied(), level).await;
+        found += values.expect("enough are live").iter().flatten().count();
+    }
+    found
+}
+
+/// Returns a link that carries `bandwidth` bytes a second.
+fn narrow(from: &[u32], to: &[u32], bandwidth: u32) -> Fault {
+    let quality = Quality { bandwidth: Some(bandwidth), ..Quality::default() };
+    Fault::Link { from: from.to_vec(), to: to.to_vec(), quality }
+}
+
+/// Has the replica on `host` leave, and waits until `witness` has seen that.
+async fn leave(deployment: &Deployment, host: u32, witness: u32) -> NodeId {
+    let leaver = id(host as usize);
+    deployment.down([host], End::Leave).await;
+    let is_seen = || !deployment.store(witness).replicas().contains(&leaver);
+    deployment.until(MINUTE, "the leave is seen", is_seen).await;
+    leaver
+}
+
+async fn wait(world: &World, minutes: u32) {
+    for _ in 0..minutes {
+        world.run_for(MINUTE).await;
+    }
+}
+
+/// Starts three replicas, of which the first has missed 3,000 writes and needs a minute for them.
+async fn three_with_one_behind(world: &World) -> Deployment {
+    let deployment = Deployment::start(world, Shape::new(3, 3)).await;
+    deployment.down([0], End::Crash).await;
+    write(&deployment, 2, 3_000, Quorum).await;
+    world.now_goes_wrong().fault(narrow(&[1, 2], &[0], 50_000));
+    deployment.up([0]).await;
+    let is_seen = || deployment.running(0).is_some_and(|store| store.replicas().len() == 2);
+    deployment.until(MINUTE, "it sees the others", is_seen).await;
+    deployment
+}
+
+#[test]
+#[ignore = "slow"]
+fn shrinking_to_one_by_leave_and_forget_loses_no_write() {
+    check(0..2, |world| async move {
+        let deployment = three_with_one_behind(&world).await;
+        // The first removal is asked of the replica that is behind, or of the other one.
+        for (host, keeper) in [(2, u32::from(world.seed() == 1)), (1, 0)] {
+            let leaver = leave(&deployment, host, keeper).await;
+            deployment.store(keeper).forget(leaver).await.expect("it has left");
+        }
+        assert_eq!(found(&deployment, 0, 3_000, Quorum).await, 3_000);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn forget_fails_if_the_majority_ends_before_the_removal() {
+    check(0..1, |world| async move {
+        let deployment = three_with_one_behind(&world).await;
+        let (leaver, store) = (leave(&deployment, 2, 0).await, deployment.store(0));
+        let crash = async {
+            world.run_for(secs(10)).await;
+            deployment.down([1], End::Crash).await;
+        };
+        let error = zip(store.forget(leaver), crash).await.0.expect_err("it is still a voter");
+        assert!(matches!(error, ForgetError::Interrupted(_)), "{error}");
+        deployment.up([1]).await;
+        let is_removed = || deployment.state(0, 2) == Some(Removed);
+        deployment.until(5 * MINUTE, "the removal goes on", is_removed).await;
+    });
+}
+
+#[test]
+fn a_leaver_repeats_a_hand_over_that_has_failed() {
+    check(0..1, |world| async move {
+        let (disks, is_full) = (Disks::default(), Arc::new(AtomicBool::new(false)));
+        let switch = is_full.clone();
+        let open = move |node: &Node| {
+            let is_full = if node.id() == id(0) { Arc::default() } else { switch.clone() };
+            let fault = Box::new(move || is_full.load(Relaxed).then_some(DiskFault::Full));
+            Failing { below: Disk::new(disks.of(node.id()), node), fault }
+        };
+        let stores = Stores::start(&world, 3, open, |it| it).await;
+        let keyspace = |host| stores.at(host).expect("started").keyspace("k").expect("a name");
+        world.run_for(secs(2)).await;
+        is_full.store(true, Relaxed);
+        keyspace(0).put(1, "only here", Consistency::None).await.expect("its own disk works");
+        world.now_goes_wrong().leave(0);
+        world.run_for(millis(250)).await;
+        is_full.store(false, Relaxed);
+        world.run_for(secs(5)).await;
+        assert!(keyspace(1).get(1, Quorum).await.expect("two of three").is_some());
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_site_that_leaves_with_a_backlog_has_it_an_hour_later() {
+    check(0..1, |world| async move {
+        let shape = Shape { site: two_sites, configure: seldom_comparing, ..Shape::new(5, 5) };
+        let deployment = Deployment::start(&world, shape).await;
+        world.now_goes_wrong().lasting(5 * MINUTE).fault(narrow(&[3, 4], &[0, 1, 2], 10_000));
+        write(&deployment, 3, 2_000, LocalQuorum).await;
+        // Purging this tombstone would make a removed replica drop its older documents.
+        deployment.keyspace(0).delete("later", LocalQuorum).await.expect("this site is whole");
+        for host in [4, 3] {
+            leave(&deployment, host, 0).await;
+        }
+        assert!(deployment.keyspace(0).len() < 1_000, "there is no backlog");
+        assert_eq!(deployment.state(0, 4), Some(Removed));
+        wait(&world, 65).await;
+        deployment.up([3, 4]).await;
+        deployment.ready([3, 4]).await;
+        assert_eq!(found(&deployment, 4, 2_000, LocalQuorum).await, 2_000);
+        wait(&world, 5).await;
+        for host in 0..5 {
+            let stats = deployment.store(host).stats();
+            assert_eq!((stats.documents, stats.tombstones), (2_000, 0), "host {host}");
+        }
+    });
+}
+
+/// The other site has all writes, so it would end a hand-over that any voter may take.
+#[test]
+#[ignore = "slow"]
+fn a_site_that_shrinks_keeps_its_writes_although_its_last_replica_is_behind() {
+    check(0..1, |world| async move {
+        let shape = Shape { site: two_sites, ..Shape::new(6, 6) };
+        let deployment = Deployment::start(&world, shape).await;
+        deployment.down([3], End::Crash).await;
+        write(&deployment, 4, 2_000, LocalQuorum).await;
+        world.run_for(secs(5)).await;
+        world.now_goes_wrong().fault(narrow(&[0, 1, 2, 4, 5], &[3], 200_000));
+        deployment.up([3]).await;
+        let is_seen = || deployment.store(5).replicas().len() == 5;
+        deployment.until(MINUTE, "it is seen", is_seen).await;
+        for host in [5, 4] {
+            leave(&deployment, host, 3).await;
+        }
+        let is_alone = || deployment.store(3).missing().is_empty();
+        deployment.until(MINUTE, "both are removed", is_alone).await;
+        assert_eq!(found(&deployment, 3, 2_000, LocalQuorum).await, 2_000);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn each_quorum_fails_while_a_site_is_stopped_by_leaves() {
+    for (replicas, at_once) in [(4, 1), (5, 1), (5, 2), (6, 3)] {
+        check(0..1, |world| async move {
+            let shape = Shape { site: two_sites, ..Shape::new(replicas, replicas) };
+            let deployment = Deployment::start(&world, shape).await;
+            for hosts in Vec::from_iter(3..replicas).chunks(at_once) {
+                deployment.down(hosts.to_vec(), End::Leave).await;
+            }
+            world.run_for(secs(10)).await;
+            let (store, keyspace) = (deployment.store(0), deployment.keyspace(0));
+            let refused = keyspace.put(1, "x", EachQuorum).await.expect_err("a site is stopped");
+            assert!(matches!(refused, WriteError::Select(_)), "{refused}");
+            keyspace.get(1, EachQuorum).await.expect_err("a site is stopped");
+            for level in [LocalQuorum, Quorum, All] {
+                keyspace.put(1, "x", level).await.expect("this site is whole");
+            }
+            let [kept] = store.missing()[..] else { panic!("{}", deployment.describe()) };
+            store.forget(kept).await.expect("it has left");
+            keyspace.put(1, "x", EachQuorum).await.expect("the site is abandoned");
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_successor_replaces_the_last_voter_of_its_site() {
+    for end in [End::Leave, End::Crash] {
+        check(0..1, |world| async move {
+            let shape = Shape { site: two_sites, ..Shape::new(4, 5) };
+            let deployment = Deployment::start(&world, shape).await;
+            deployment.down([3], end).await;
+            let is_seen = || (0..3).all(|host| deployment.store(host).missing() == [id(3)]);
+            deployment.until(MINUTE, "its end is seen", is_seen).await;
+            deployment.up([4]).await;
+            let until = world.now() + MINUTE;
+            let written = loop {
+                match deployment.keyspace(0).put(1, "x", EachQuorum).await {
+                    Ok(written) => break written,
+                    Err(error) => assert!(world.now() < until, "{error}{}", deployment.describe()),
+                }
+                world.run_for(millis(2)).await;
+            };
+            assert!(written.replicas.contains(&id(4)), "{written:?}");
+            assert_eq!(deployment.state(0, 3), Some(Removed));
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_leave_that_would_end_the_majority_has_a_stopped_site_removed() {
+    check(0..2, |world| async move {
+        let site = |host: u32| ["a", "a", "a", "b", "c"][host as usize];
+        let deployment = Deployment::start(&world, Shape { site, ..Shape::new(5, 5) }).await;
+        for host in [4, 3, 2] {
+            leave(&deployment, host, 0).await;
+            deployment.keyspace(0).put(1, "x", Quorum).await.expect("a majority is live");
+        }
+        let states = [2, 3, 4].map(|host| deployment.state(0, host));
+        assert_eq!(states, [Removed, Removed, Left].map(Some));
+    });
+}
+
+/// With `replicas_at_least(3)`, a leave gains nothing by removing the replica that was stopped.
+#[test]
+#[ignore = "slow"]
+fn two_of_three_are_a_quorum_after_one_was_stopped_for_an_hour() {
+    let at_least_three = |extension| seldom_comparing(extension).replicas_at_least(3);
+    let cases: [(End, fn(_) -> _); 2] =
+        [(End::Crash, seldom_comparing), (End::Leave, at_least_three)];
+    for (end, configure) in cases {
+        check(0..1, |world| async move {
+            let shape = Shape { configure, ..Shape::new(3, 3) };
+            let deployment = Deployment::start(&world, shape).await;
+            leave(&deployment, 2, 0).await;
+            write(&deployment, 0, 10, Quorum).await;
+            wait(&world, 61).await;
+            for host in [1, 0] {
+                deployment.down([host], end).await;
+            }
+            deployment.up([1, 2]).await;
+            deployment.ready([1, 2]).await;
+            assert_eq!(found(&deployment, 2, 10, Quorum).await, 10);
+            write(&deployment, 2, 10, Quorum).await;
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn leaves_an_hour_apart_shrink_three_replicas_to_one() {
+    check(0..1, |world| async move {
+        let shape = Shape { configure: seldom_comparing, ..Shape::new(3, 3) };
+        let deployment = Deployment::start(&world, shape).await;
+        leave(&deployment, 2, 0).await;
+        write(&deployment, 1, 10, Quorum).await;
+        wait(&world, 61).await;
+        leave(&deployment, 1, 0).await;
+        assert_eq!(found(&deployment, 0, 10, Quorum).await, 10);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn new_ids_on_old_disks_work_once_any_replica_has_forgotten_the_old_ids() {
+    for (count, keepers) in [(3, 3..4), (3, 4..5), (3, 5..6), (3, 3..6), (1, 1..2)] {
+        check(0..1, |world| {
+            let keepers = keepers.clone();
+            async move {
+                let deployment = Deployment::start(&world, Shape::new(count, 2 * count)).await;
+                write(&deployment, 0, 10, Quorum).await;
+                deployment.down(0..count, End::Crash).await;
+                (0..count).for_each(|host| deployment.move_disk(host, count + host));
+                deployment.up(count..2 * count).await;
+                world.run_for(secs(10)).await;
+                // `chinwag store forget` asks all replicas, as the last case of three does.
+                for old in 0..count {
+                    for keeper in keepers.clone() {
+                        deployment.store(keeper).forget(id(old as usize)).await.expect("absent");
+                    }
+                }
+                deployment.ready(count..2 * count).await;
+                for host in count..2 * count {
+                    assert_eq!(found(&deployment, host, 10, Quorum).await, 10);
+                    assert_eq!(deployment.store(host).missing(), []);
+                }
+            }
+        });
+    }
+}

@@ -1,0 +1,322 @@
+//! The changes that the operator makes, each as the guide describes it.
+
+use std::collections::BTreeSet;
+
+use chinwag::NodeId;
+use chinwag_sim::secs;
+use futures_lite::future::{or, zip};
+use futures_util::future::join_all;
+
+use super::super::cluster::id;
+use super::super::deployment::End;
+use super::{HOSTS, LONG, Operator, REPLICAS_MAX};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Change {
+    Rollout,
+    ScaleOut,
+    ScaleIn,
+    Retire,
+    /// Replicas are stopped and forgotten, one after the other.
+    Forget,
+    RestartAll,
+    EmptyDisk,
+    /// A host dies, and a new one is added to its site.
+    ReplaceHost,
+    /// All disks move to nodes with new ids, and the old ids are forgotten.
+    NewIds,
+    LongAbsence,
+    /// The replicas of a site leave in turn, and return after tombstones could have been purged.
+    StopSite,
+}
+
+impl Change {
+    pub(super) const KINDS: usize = 11;
+
+    /// Returns whether the change starts replicas that have no data.
+    pub(super) const fn has_empty_disks(self) -> bool {
+        use Change::{EmptyDisk, LongAbsence, ReplaceHost, Rollout, ScaleOut};
+        matches!(self, Rollout | ScaleOut | EmptyDisk | ReplaceHost | LongAbsence)
+    }
+}
+
+impl Operator {
+    /// Returns the changes that are possible now.
+    pub(super) fn changes(&self) -> Vec<Change> {
+        let (count, unused) = (self.count(), (HOSTS - self.unused.get()) as usize);
+        let sites: BTreeSet<_> = self.replicas.borrow().iter().copied().map(self.site).collect();
+        let changes = [
+            (Change::RestartAll, true),
+            (Change::EmptyDisk, count >= 3),
+            (Change::LongAbsence, count >= 3 && unused > 0),
+            (Change::ReplaceHost, count >= 3 && unused >= 3),
+            (Change::Rollout, unused >= count),
+            (Change::NewIds, unused >= count),
+            (Change::ScaleOut, count < REPLICAS_MAX && unused >= 4),
+            (Change::ScaleIn, count > 3),
+            (Change::Retire, count > self.fewest),
+            (Change::Forget, count > self.fewest),
+            // It is listed several times, because only half of the runs have several sites.
+            (Change::StopSite, sites.len() > 1),
+            (Change::StopSite, sites.len() > 1),
+            (Change::StopSite, sites.len() > 1),
+        ];
+        changes.into_iter().filter(|(_, is_possible)| *is_possible).map(|(it, _)| it).collect()
+    }
+
+    pub(super) async fn make(&self, change: Change) {
+        let end = self.draw(&[End::Leave, End::Crash]);
+        self.pause(&[0, 1_000, 3_000, 3_000]).await;
+        if !self.is_calm.get() && (change, end) != (Change::RestartAll, End::Crash) {
+            self.site_users.note_disorder();
+        }
+        let spare = self.count().saturating_sub(self.fewest);
+        match change {
+            Change::Rollout => {
+                // Only three voters or more can do without one until its successor is ready.
+                let paces = [(1, 0), (2, 0), (0, 1), (2, 1)];
+                self.roll(self.draw(&paces[..if self.count() < 3 { 2 } else { 4 }])).await;
+            }
+            Change::ScaleOut => {
+                let count = self.draw(&[1, 2, 4]).min(REPLICAS_MAX - self.count());
+                self.add(count).await;
+            }
+            Change::ScaleIn => {
+                let hosts = self.some(self.draw(&[1, 2, 4]).min(self.count() - 3));
+                self.stop(&hosts, End::Leave).await;
+            }
+            Change::Retire => {
+                let hosts = self.some(self.draw(&[1, 2, 3]).min(spare));
+                self.note_departure(&hosts);
+                join_all(hosts.into_iter().map(|host| self.retire(host))).await;
+            }
+            Change::Forget => self.shrink(self.draw(&[1, 2, REPLICAS_MAX]).min(spare), end).await,
+            Change::RestartAll => self.restart_all(end).await,
+            Change::EmptyDisk => self.empty_disk(end).await,
+            Change::ReplaceHost => self.replace_host().await,
+            Change::NewIds => self.change_ids().await,
+            Change::LongAbsence => self.stop_for_long(end).await,
+            Change::StopSite => self.stop_site().await,
+        }
+    }
+
+    /// Replaces every replica by one with a new id.
+    async fn roll(&self, (surge, unavailable): (usize, usize)) {
+        for old in self.some(REPLICAS_MAX).chunks(surge + unavailable) {
+            let (first, rest) = old.split_at(unavailable.min(old.len()));
+            let new = (self.unused.get()..).take(old.len());
+            self.note_changing(&first.iter().copied().chain(new).collect::<Vec<_>>());
+            zip(self.stop(first, End::Leave), self.add(old.len())).await;
+            if !self.are_ready().await {
+                return;
+            }
+            self.stop(rest, End::Leave).await;
+        }
+    }
+
+    /// Stops and forgets `count` replicas, each after the one before it is removed.
+    async fn shrink(&self, count: usize, end: End) {
+        let hosts = self.some(count);
+        if end == End::Crash {
+            self.note_changing(&hosts);
+        }
+        for host in hosts {
+            self.stop(&[host], end).await;
+            if !self.forget_stopped(self.some(1)[0], self.is_calm.get()).await {
+                return;
+            }
+        }
+    }
+
+    /// Forgets all stopped voters on the replica `keeper`, until they are removed. Returns whether
+    /// they are. With `has_majority`, that must be so as soon as the calls have succeeded.
+    async fn forget_stopped(&self, keeper: u32, has_majority: bool) -> bool {
+        let until = self.deployment.world.now() + 5 * LONG;
+        let stopped =
+            |ids: Vec<NodeId>| Vec::from_iter(ids.into_iter().filter(|it| !self.is_replica(*it)));
+        while self.deployment.world.now() < until {
+            let store = self.deployment.running(keeper);
+            if let Some(store) = store.filter(|store| stopped(store.replicas()).is_empty()) {
+                let (absent, mut has_succeeded) = (stopped(store.missing()), true);
+                if absent.is_empty() {
+                    return true;
+                }
+                self.note(&format!("forget {absent:?} on host {keeper}"));
+                for id in absent {
+                    has_succeeded &= store.forget(id).await.is_ok();
+                }
+                if has_majority && has_succeeded {
+                    if !stopped(store.missing()).is_empty() {
+                        self.fail("forget returns early: the voter is not removed");
+                    }
+                    return true;
+                }
+            }
+            self.pause(&[1_000]).await;
+        }
+        false
+    }
+
+    async fn restart_all(&self, end: End) {
+        let replicas = self.some(REPLICAS_MAX);
+        self.note_end(&replicas, end);
+        if end == End::Leave {
+            self.note_departure(&replicas);
+        }
+        for hosts in replicas.chunks(self.draw(&[1, 2, REPLICAS_MAX])) {
+            self.note(&format!("{end:?} {hosts:?}"));
+            self.deployment.down(hosts.iter().copied(), end).await;
+            self.pause(&[0, 700]).await;
+        }
+        for host in self.some(REPLICAS_MAX) {
+            self.note(&format!("start {host}"));
+            self.deployment.up([host]).await;
+            self.pause(&[0, 500, 3_000]).await;
+        }
+    }
+
+    async fn empty_disk(&self, end: End) {
+        let host = self.some(1)[0];
+        self.deployment.within(2 * LONG, || self.is_whole()).await;
+        self.stop(&[host], end).await;
+        self.note(&format!("empty {host}"));
+        self.deployment.disks.lose(id(host as usize));
+        self.start(&[host]).await;
+    }
+
+    async fn replace_host(&self) {
+        let host = self.some(1)[0];
+        self.deployment.within(2 * LONG, || self.is_whole()).await;
+        self.stop(&[host], End::Crash).await;
+        self.pause(&[0, 3_000, 10_000]).await;
+        while (self.site)(self.unused.get()) != (self.site)(host) {
+            self.unused.set(self.unused.get() + 1);
+        }
+        self.add(1).await;
+    }
+
+    async fn change_ids(&self) {
+        let old = self.some(REPLICAS_MAX);
+        self.stop(&old, End::Crash).await;
+        for (from, to) in old.iter().zip(self.unused.get()..) {
+            self.deployment.move_disk(*from, to);
+        }
+        self.add(old.len()).await;
+        let keeper = self.some(1)[0];
+        let sees_all = || {
+            self.deployment.running(keeper).is_some_and(|it| it.replicas().len() + 1 == old.len())
+        };
+        self.deployment.until(2 * LONG, "the new ids see each other", sees_all).await;
+        self.forget_stopped(keeper, false).await;
+    }
+
+    async fn stop_for_long(&self, end: End) {
+        let hosts = self.some(self.draw(&[1, 2]).min((self.count() - 1) / 2));
+        self.stop(&hosts, end).await;
+        self.deployment.world.run_for(LONG + secs(15)).await;
+        let count = self.draw(&[0, 1]);
+        let new = (self.unused.get()..).take(count);
+        self.note_changing(&hosts.iter().copied().chain(new).collect::<Vec<_>>());
+        self.add(count).await;
+        self.start(&hosts).await;
+    }
+
+    async fn stop_site(&self) {
+        let mut hosts = self.some(REPLICAS_MAX);
+        let site = (self.site)(hosts[0]);
+        hosts.retain(|host| (self.site)(*host) == site);
+        // The site's last voter is kept while the others are a majority beside it.
+        let is_kept = self.is_calm.get() && self.is_whole() && self.count() - hosts.len() >= 2;
+        if !is_kept {
+            self.site_users.note_abandoned(site);
+        }
+        self.note_end(&hosts, End::Leave);
+        for &host in &hosts {
+            self.note(&format!("Leave {host} of {site}"));
+            self.take_out(&[host]);
+            self.deployment.down([host], End::Leave).await;
+        }
+        self.pause(&[12_000]).await;
+        if is_kept {
+            let host = self.some(1)[0];
+            if let Err(why) = self.retrying(secs(8), async || self.uses_quorum(host).await).await {
+                self.fail(&format!("a leave ends the majority: {why}"));
+            }
+        }
+        self.start(&hosts).await;
+    }
+
+    async fn add(&self, count: usize) {
+        let hosts: Vec<u32> = (self.unused.get()..).take(count).collect();
+        self.unused.set(self.unused.get() + u32::try_from(count).expect("few"));
+        self.start(&hosts).await;
+    }
+
+    async fn start(&self, hosts: &[u32]) {
+        self.note(&format!("start {hosts:?}"));
+        self.note_changing(hosts);
+        self.replicas.borrow_mut().extend(hosts);
+        self.deployment.up(hosts.iter().copied()).await;
+    }
+
+    async fn stop(&self, hosts: &[u32], end: End) {
+        self.note(&format!("{end:?} {hosts:?}"));
+        self.note_departure(hosts);
+        self.note_end(hosts, end);
+        self.take_out(hosts);
+        self.deployment.down(hosts.iter().copied(), end).await;
+    }
+
+    /// Retires a replica. It stays if a power cut or a long wait ends the call.
+    async fn retire(&self, host: u32) {
+        let Some(store) = self.deployment.running(host) else { return };
+        let node = self.deployment.world.node(host).expect("it runs");
+        self.note(&format!("retire {host}"));
+        let given_up = node.sleep(secs(20));
+        node.spawn(async move { or(async { _ = store.retire().await }, given_up).await });
+        let (epoch, world) = (node.epoch(), &self.deployment.world);
+        drop(node);
+        self.deployment.within(secs(21), || self.deployment.running(host).is_none()).await;
+        let is_same_run = world.node(host).is_some_and(|node| node.epoch() == epoch);
+        if is_same_run && self.deployment.running(host).is_none() {
+            self.take_out(&[host]);
+            self.deployment.down([host], End::Crash).await;
+        }
+    }
+
+    fn take_out(&self, hosts: &[u32]) {
+        self.replicas.borrow_mut().retain(|host| !hosts.contains(host));
+    }
+
+    /// Returns whether no replica counts a voter that is stopped for good.
+    fn is_whole(&self) -> bool {
+        let mut stores = (0..HOSTS).filter_map(|host| self.deployment.running(host));
+        stores.all(|store| store.missing().iter().all(|it| self.is_replica(*it)))
+    }
+
+    /// Informs the oracles if two of `hosts`, which change at once, are in one site.
+    fn note_changing(&self, hosts: &[u32]) {
+        if BTreeSet::from_iter(hosts.iter().copied().map(self.site)).len() < hosts.len() {
+            self.site_users.note_disorder();
+        }
+    }
+
+    /// Informs the oracles of each site that has no ready replica once `hosts` have departed.
+    fn note_departure(&self, hosts: &[u32]) {
+        self.note_changing(hosts);
+        let mut staying = self.replicas.borrow().clone();
+        staying.retain(|host| !hosts.contains(host) && self.deployment.is_ready(*host));
+        for site in hosts.iter().copied().map(self.site) {
+            if staying.iter().all(|host| (self.site)(*host) != site) {
+                self.site_users.note_abandoned(site);
+            }
+        }
+    }
+
+    /// Informs the oracles if `hosts` may end without a hand-over.
+    fn note_end(&self, hosts: &[u32], end: End) {
+        if end == End::Crash || !self.is_calm.get() {
+            self.site_users.note_cut_off(hosts);
+        }
+    }
+}
