@@ -68,8 +68,21 @@ pub use bind::{bind_std_listener, bind_std_udp};
 /// A future that owns what it needs and can be moved to another thread.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
-/// The services that chinwag needs from an async runtime. The module documentation states the
-/// contract.
+/// The services that chinwag needs from an async runtime. The documentation of the module
+/// `chinwag::runtime` states the contract.
+///
+/// # Writing an adapter
+///
+/// 1. Implement this trait. `adapters/tokio/src/adapter.rs` in the repository is a complete
+///    example. The crate `chinwag-async-io` has sockets and timers for any executor that can use
+///    async-io.
+/// 2. Make every method work on any thread. A thread-local runtime needs a queue to its own thread
+///    for that, as in `adapters/compio/src/home.rs`.
+/// 3. Implement [`Ambient`], and export `type Node = chinwag::on::Node<YourRuntime>`, so that
+///    `Node::builder(..).start()` works.
+/// 4. Add `chinwag-conformance` as a dev-dependency, implement its trait `Host`, and write
+///    `chinwag_conformance::suite!(YourHost);`. That gives one test for each part of the contract,
+///    and tests of nodes on your runtime. `adapters/smol/tests/suite.rs` is an example.
 pub trait Runtime: Send + Sync + 'static {
     /// Returns the current time. `mono` never decreases, is the clock of [`Runtime::timer`], and
     /// may have any origin. `wall` may step in either direction.
