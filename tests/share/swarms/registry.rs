@@ -208,7 +208,7 @@ fn the_registry_keeps_its_promises() {
         let (oracle, trouble) = (Shared::default(), Trouble::of_seed(world.seed()));
         let shared = oracle.clone();
         let cluster = Cluster::running(&world, HOSTS, TopicsExtension::new(), move |it| {
-            program(&shared, it, trouble)
+            program(&shared, it, trouble);
         })
         .await;
         trouble.strike(&cluster).await;

@@ -65,7 +65,10 @@ struct CallTimes {
 struct Method {
     /// The time that a call is expected to need after its wait; `None` before the first outcome.
     needs: Option<Duration>,
-    /// Whether calls have run out of time because of their wait. No call is left out before that.
+    /// The shortest time that an answer has taken after its call's wait.
+    quickest: Option<Duration>,
+    /// Whether calls have run out of time because of their wait. Until then, a call is left out
+    /// only if it has less time than `quickest`.
     has_missed: bool,
     misses: Streak,
     /// The streak of calls that were cancelled at about `cancel_age`.
@@ -193,13 +196,13 @@ impl CallTimes {
 impl Method {
     /// Returns whether a call that has `waited` has too little of its `timeout` left.
     fn is_too_late(&self, waited: Duration, timeout: Duration) -> bool {
-        self.has_missed
-            && waited > timeout / WAIT_DIVISOR
-            && Some(timeout.saturating_sub(waited)) < self.needs
+        let needs = if self.has_missed { self.needs } else { self.quickest };
+        waited > timeout / WAIT_DIVISOR && Some(timeout.saturating_sub(waited)) < needs
     }
 
     /// Records an answer to a call that is `age` old, and that `took` this long after its wait.
     fn handle_answer(&mut self, age: Duration, took: Duration) {
+        self.quickest = Some(self.quickest.map_or(took, |quickest| quickest.min(took)));
         let sample = with_margin(took);
         let needs = self.needs.unwrap_or(sample);
         self.needs = Some(needs - needs / AVERAGED_ANSWERS + sample / AVERAGED_ANSWERS);

@@ -92,13 +92,15 @@ impl<P: Protocol> Roster<P> {
 
     /// Checks at intervals for members that have run and ended without an event. Never returns.
     async fn watch_departures(&self) {
-        while P::READS_LEAVERS {
+        if !P::READS_LEAVERS {
+            return pending().await;
+        }
+        loop {
             self.0.runtime.sleep(DEPARTURES_INTERVAL).await;
             self.0.check_departures();
             let now = self.0.runtime.now().mono;
             self.0.with(|state, effects| state.feeds.sink.handle_tick(now, effects));
         }
-        pending().await
     }
 
     /// Waits up to [`SETTLE_TIMEOUT`] until every member has a stream from this node, and none is
