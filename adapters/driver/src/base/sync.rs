@@ -26,13 +26,14 @@ pub(crate) struct Bell {
 }
 
 impl Bell {
-    pub(crate) fn begin(&self, waker: &Waker) {
+    /// Stores the task's waker and clears the flag. Returns whether the task was notified.
+    pub(crate) fn begin(&self, waker: &Waker) -> bool {
         let is_known = lock(&self.waker).as_ref().is_some_and(|known| known.will_wake(waker));
         if !is_known {
             let waker = waker.clone();
             let _replaced = { lock(&self.waker).replace(waker) };
         }
-        self.is_rung.store(false, Ordering::SeqCst);
+        self.is_rung.swap(false, Ordering::SeqCst)
     }
 
     /// Suppresses wake-ups until the next `begin`, because the task has already woken itself.

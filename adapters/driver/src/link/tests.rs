@@ -386,8 +386,6 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
     assert_eq!(dropped.load(std::sync::atomic::Ordering::SeqCst), 10);
 }
 
-/// A node that leaves waits for whoever has its hello, also if it dialled: what that peer sends
-/// before it hears of the leave is answered (docs/protocol.md §5.9.5).
 /// The leave can look from another thread, after the link's task has parsed both frames.
 #[test]
 fn a_leave_waits_for_a_message_that_arrives_together_with_the_go_away() {
@@ -402,6 +400,8 @@ fn a_leave_waits_for_a_message_that_arrives_together_with_the_go_away() {
     assert!(!leaver.links.may_bring_requests(true));
 }
 
+/// A node that leaves waits for whoever has its hello, also if it dialled: what that peer sends
+/// before it hears of the leave is answered (docs/protocol.md §5.9.5).
 #[test]
 fn a_leave_waits_for_the_hello_and_the_go_away_of_a_peer_that_was_dialled() {
     let pair = Pair::default();

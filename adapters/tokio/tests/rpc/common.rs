@@ -19,6 +19,7 @@ use chinwag_tokio::{
 pub(crate) fn on_threads(story: impl Future<Output = ()>) {
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = lock(&TURN);
+    // Unlike the watchdog of `in_time`, this one also covers the drop of the runtime.
     let _watchdog = Watchdog::start();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();

@@ -508,8 +508,7 @@ impl Future for LinkTask {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
-        let mut has_changed = this.link.bell.is_ringing();
-        this.link.bell.begin(cx.waker());
+        let mut has_changed = this.link.bell.begin(cx.waker());
         if this.turn == FlushTurn::Asked {
             this.turn = FlushTurn::Done;
         }
