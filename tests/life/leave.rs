@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
-use chinwag::{Consistency, Context, Event, Node, Status, service};
+use chinwag::{Consistency, Context, Event, Node, Status, View, message, service};
 use chinwag_share::Item;
 use chinwag_sim::{check, millis, secs};
 use futures_util::future::join;
 
 use crate::cluster::{bare, in_last_handler, time_of_leave, with_extensions};
 use crate::program::desk::{Peer, PeerClient};
+use crate::program::parts::Parts;
 use crate::program::{change_key, scan_port};
 
 /// Among three the leaver stays a voter, and among four it has given up its vote.
@@ -50,6 +51,48 @@ fn an_open_handler_publishes() {
         assert!(matches!(evictions.try_next(), Some(Item::Message { body, .. }) if *body == 7));
         assert!(evictions.try_next().is_none(), "there is no gap");
         assert!(leaver.publish("evict", &8_u64).await.is_err(), "the node has left");
+    });
+}
+
+/// Handles a one-way message long after the announcement of its node's leave.
+struct Courier(Parts);
+
+#[message(name = "parcel")]
+struct Parcel {
+    is_forwarded: bool,
+}
+
+#[service(name = "courier")]
+impl Courier {
+    async fn parcel(&self, cx: &Context, parcel: View<Parcel>) {
+        if parcel.is_forwarded {
+            self.0.documents.put("parcel", "1", Consistency::Quorum).await.expect("kept");
+            self.0.topics.publish("parcels", &7_u64).await.expect("published");
+        } else {
+            cx.leaving().await;
+            cx.runtime().sleep(secs(6)).await;
+            let own = cx.node().expect("it runs").client::<Self>(cx.runtime().id());
+            own.send(&Parcel { is_forwarded: true }).await.expect("accepted");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_accepted_message_sends_one_to_its_own_node_which_writes_and_publishes() {
+    check(0..1, |world| async move {
+        let (nodes, parts) = with_extensions(&world, 3, Duration::ZERO).await;
+        let [stayer, leaver] = [0, 2].map(|host| parts.get(host).expect("it runs"));
+        let mut parcels = stayer.topics.subscribe::<u64>("parcels").await.expect("subscribed");
+        nodes[2].add_service(Courier(leaver)).expect("added");
+        let courier = nodes[0].client::<Courier>(3);
+        courier.send(&Parcel { is_forwarded: false }).await.expect("accepted");
+        courier.flush().await.expect("its handler has begun");
+        assert!(time_of_leave(&world, &nodes[2]).await < secs(12));
+        world.shut_down(2).await;
+        assert!(matches!(parcels.try_next(), Some(Item::Message { body, .. }) if *body == 7));
+        let read = stayer.documents.get("parcel", Consistency::Quorum).await.expect("read");
+        assert_eq!(read, Some("1".into()));
     });
 }
 

@@ -95,6 +95,19 @@ fn a_subscription_that_nobody_reads_is_cancelled_although_chunks_arrive() {
 }
 
 #[test]
+fn a_subscription_to_a_silent_peer_ends_with_its_connection() {
+    check(0..1, |world| async move {
+        let (node, source) = leaver(&world).await;
+        let _ticks = source.download(1_000, 8, 100).await.expect("it opens");
+        world.run_for(secs(1)).await;
+        world.now_goes_wrong().pause(0);
+        world.run_for(millis(1)).await;
+        let took = time_of_leave(&world, &node).await;
+        assert!(took < secs(16), "{took:?}");
+    });
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_download_without_a_deadline_arrives_whole() {
     let slow_source = (8, 1_500, Duration::ZERO, None);
@@ -158,6 +171,26 @@ fn a_task_that_retries_its_calls_waits_for_the_end_of_the_leave() {
             assert_eq!(failures.load(SeqCst), 0);
         };
         join(last_call, leave).await;
+    });
+}
+
+#[test]
+fn a_call_that_waits_for_the_end_of_the_leave_ends_with_the_node() {
+    check(0..1, |world| async move {
+        let (node, source) = leaver(&world).await;
+        let (open, own) = (source.clone(), node.clone());
+        node.spawn(async move { _ = open.wait(20_000).await });
+        world.run_for(millis(10)).await;
+        node.spawn(async move { _ = own.leave().await });
+        world.run_for(secs(1)).await;
+        let start = world.now();
+        let end = async {
+            world.run_for(secs(1)).await;
+            world.shut_down(1).await;
+        };
+        let (result, ()) = join(source.wait(1), end).await;
+        assert!(result.expect_err("the node is drained").never_sent());
+        assert_eq!((world.now() - start).as_secs(), 1);
     });
 }
 
