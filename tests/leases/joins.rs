@@ -115,6 +115,42 @@ fn state_passes_through_a_node_that_never_takes_its_lease() {
     });
 }
 
+#[test]
+#[ignore = "slow"]
+fn the_only_node_of_an_election_keeps_state_that_it_takes_late() {
+    check(0..4, |world| async move {
+        let (_, all) = cluster(&world, 3).await;
+        let first = all[0].elect(NAME).expect("added");
+        let lease = first.next().await.expect("it competes");
+        let second = all[1].elect(NAME).expect("added");
+        world.run_for(secs(1)).await;
+        first.withdraw();
+        assert_eq!(lease.hand_over(&7_u64).await.map(host).ok(), Some(1));
+        world.run_for(secs(20) + millis(world.choose(500).into())).await;
+        let mut lease = second.next().await.expect("it competes");
+        assert_eq!(lease.inherit::<u64>().expect("a u64").map(|it| it.to_native()), Some(7));
+    });
+}
+
+/// Its program can then save the state.
+#[test]
+fn the_last_node_gets_its_inherited_state_also_after_it_has_withdrawn() {
+    check(0..1, |world| async move {
+        let (_, all) = cluster(&world, 3).await;
+        let first = all[0].leader(NAME).expect("added");
+        let lease = first.next().await.expect("it competes");
+        let second = all[1].leader(NAME).expect("added");
+        world.run_for(secs(1)).await;
+        first.withdraw();
+        assert_eq!(lease.hand_over(&7_u64).await.map(host).ok(), Some(1));
+        world.run_for(secs(1)).await;
+        second.withdraw();
+        world.run_for(secs(1)).await;
+        let mut lease = second.next().await.expect("the state was not dropped");
+        assert_eq!(lease.inherit::<u64>().expect("a u64").map(|it| it.to_native()), Some(7));
+    });
+}
+
 /// The holder of a slot can then rank third or lower.
 #[test]
 #[ignore = "slow"]

@@ -8,7 +8,7 @@ use futures_lite::future::zip;
 
 use crate::caller::Caller;
 use crate::oracle::continuity::{Slow, load};
-use crate::stories::{cluster, host};
+use crate::stories::{cluster, elect, host};
 
 #[test]
 #[ignore = "slow"]
@@ -26,6 +26,24 @@ fn a_stall_of_the_network_or_of_two_voters_loses_nothing() {
         world.run_for(length + secs(8)).await;
         caller.round(3).await;
         caller.assert_holders(&[0, 1, 2, 3, 4]);
+    });
+}
+
+/// The lease is overdue, so nothing but its state is left when the last handle is dropped.
+#[test]
+#[ignore = "slow"]
+fn offers_end_when_their_name_is_closed() {
+    check(0..1, |world| async move {
+        let (nodes, all) = cluster(&world, 5).await;
+        let (mut slots, leader, lease) = elect(&world, &all).await;
+        slots[leader as usize].withdraw();
+        world.run_for(secs(6)).await;
+        world.now_goes_wrong().partition([leader], (0..5).filter(|host| *host != leader));
+        lease.hand_over(&1_u64).await.expect_err("it is cut off");
+        slots.clear();
+        world.run_for(secs(10)).await;
+        let stats = nodes[leader as usize].stats();
+        assert_eq!(stats.extension("chinwag_leases_hand_overs_failed_total"), Some(1));
     });
 }
 

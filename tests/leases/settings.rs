@@ -18,6 +18,17 @@ fn readiness(world: &World, host: u32) -> String {
     world.node(host).expect("it runs").readiness().to_string()
 }
 
+/// Asserts for 15 s that no key has two holders among the first `count` hosts.
+async fn assert_one_holder(world: &World, caller: &Caller, count: u32) {
+    for _ in 0..30 {
+        world.run_for(millis(500)).await;
+        for key in (0..64).map(|key| key.to_string()) {
+            let holders = (0..count).filter(|host| caller.slots(*host).check(&key).is_ok());
+            assert!(holders.count() <= 1, "the slot of {key} is held twice");
+        }
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_rolling_update_to_four_or_five_voters_and_back_loses_nothing() {
@@ -53,13 +64,7 @@ fn a_partition_in_an_update_to_five_voters_gives_no_second_holder() {
             caller.start(host).await;
         }
         world.now_goes_wrong().partition([0, 1], [2, 3, 4]);
-        for _ in 0..30 {
-            world.run_for(millis(500)).await;
-            for key in (0..64).map(|key| key.to_string()) {
-                let holders = (0..5).filter(|host| caller.slots(*host).check(&key).is_ok());
-                assert!(holders.count() <= 1, "the slot of {key} is held twice");
-            }
-        }
+        assert_one_holder(&world, &caller, 5).await;
     });
 }
 
@@ -104,6 +109,40 @@ fn a_node_that_lists_only_itself_takes_no_slot_and_says_why() {
         assert!(status.code == Code::AppError && status.message.contains(cause), "{status}");
         assert!(readiness(&world, 3).contains(cause));
         assert_eq!((warnings.of(4, cause).len(), &*readiness(&world, 0)), (1, "ready"));
+    });
+}
+
+/// The others learn its list from its answers, and then need its grant too.
+#[test]
+#[ignore = "slow"]
+fn a_voter_that_lists_only_itself_gives_no_second_holder() {
+    log::install();
+    check(0..1, |world| async move {
+        let (warnings, mut caller) = (Warnings::of_this_thread(), Caller::new(&world, 3).await);
+        caller.configure(Leases::voters([3]));
+        caller.stop(2).await;
+        world.start(2).await;
+        assert_one_holder(&world, &caller, 3).await;
+        caller.round(0).await;
+        assert_eq!(warnings.of(1, "the nodes have different voters").len(), 1);
+    });
+}
+
+/// Nothing waits for readiness here, so the new voters are a majority while node 1 has leases.
+#[test]
+#[ignore = "slow"]
+fn a_forced_update_to_a_shorter_term_gives_no_second_holder() {
+    check(0..2, |world| async move {
+        let caller = Caller::new(&world, 3).await;
+        caller.configure(Leases::voters([1, 2, 3]).term(secs(1)));
+        for host in [2, 1] {
+            world.restart(host).await;
+        }
+        assert_one_holder(&world, &caller, 3).await;
+        for host in 0..3 {
+            let status = caller.leases(host).ready().await.expect_err("the terms differ");
+            assert!(status.message.contains("lease settings differ"), "{status}");
+        }
     });
 }
 

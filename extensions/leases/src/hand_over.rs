@@ -1,5 +1,6 @@
 //! [`Passing`]: the hand-over of a lease to the next holder.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,7 +60,14 @@ impl Passing {
         let (set, slot) = (self.set.clone(), self.transfer.ticket.slot);
         self.first = first;
         if self.state_len().is_some() {
-            set.shared.runtime.spawn(async move { _ = self.hand_over().await });
+            set.shared.runtime.spawn(async move {
+                let set = self.set.clone();
+                // No application gets this error, and `report` does not log it.
+                if let Err(error @ HandOverError::NoSuccessor) = self.hand_over().await {
+                    let (local, name) = (set.shared.runtime.id(), &set.name);
+                    warn!(target: LOG, %local, name, slot, "{error}");
+                }
+            });
         } else if first.is_some() || set.next_owner(&set.state(), slot).is_some() {
             set.shared.runtime.spawn(async move { _ = self.offer_until_deadline().await });
         }
@@ -109,16 +117,20 @@ impl Passing {
     /// a later offer may still succeed.
     async fn offer_to_each(&mut self) -> Option<End> {
         let set = self.set.clone();
-        if set.shared.runtime.has_ended() {
+        if set.is_closed() {
             return Some(Err(HandOverError::Lapsed));
         }
-        let (local, mut tried, mut has_heir) = (set.shared.runtime.id(), Vec::new(), false);
+        let (local, named, mut has_heir) = (set.shared.runtime.id(), self.first.take(), false);
+        let (mut queue, mut tried) = (VecDeque::from_iter(named), BTreeSet::new());
         loop {
-            let is_named = self.first.is_some();
-            let Some(heir) = self.first.take().or_else(|| self.next_heir(&tried)) else { break };
-            tried.push(heir);
+            if queue.is_empty() {
+                // Further nodes may have begun to compete during the last offers.
+                queue = self.heirs(&tried);
+            }
+            let Some(heir) = queue.pop_front() else { break };
+            tried.insert(heir);
             let outcome = if heir != local {
-                self.offer_to(heir, is_named).await
+                self.offer_to(heir, named == Some(heir)).await
             } else if self.state_len().is_some() {
                 let Transfer { ticket, inheritance, .. } = &self.transfer;
                 set.inherit(*ticket, inheritance.clone()).await.map(Some)
@@ -148,20 +160,19 @@ impl Passing {
         Some(Err(self.unanswered.take().map_or(HandOverError::NoSuccessor, failed)))
     }
 
-    /// Returns the highest-ranked node that may take the slot and is not in `tried`.
-    fn next_heir(&self, tried: &[NodeId]) -> Option<NodeId> {
-        let (mut heirs, is_stalled) = self.set.read(|state, _| {
-            let mut heirs = self.set.owners(state, self.transfer.ticket.slot, usize::MAX);
-            heirs.extend(state.others.reserves.iter().copied());
-            (heirs, state.holder.is_stalled())
+    /// Returns the nodes that may take the slot and are not in `tried`, the highest-ranked first.
+    fn heirs(&self, tried: &BTreeSet<NodeId>) -> VecDeque<NodeId> {
+        let (heirs, is_stalled) = self.set.read(|state, _| {
+            let owners = self.set.owners(state, self.transfer.ticket.slot, usize::MAX).into_iter();
+            let heirs = owners.chain(state.others.reserves_of(self.set.shared.runtime.id()));
+            (VecDeque::from_iter(heirs.filter(|id| !tried.contains(id))), state.holder.is_stalled())
         });
-        heirs.retain(|id| !tried.contains(id));
         if is_stalled {
             // Many heirs may be out of reach. Their timeouts must pass together, because the
             // voters' grants expire meanwhile.
             heirs.iter().for_each(|heir| _ = peers::poll(&self.set, *heir));
         }
-        heirs.first().copied()
+        heirs
     }
 
     /// Offers the slot to another node. Returns `None` if that node cannot have it now, but may

@@ -21,6 +21,9 @@ const MARK_LEN: usize = 8;
 const STALLED: &str = "stalled.";
 /// The placeholder for the second mark of an election that the node does not lead.
 const FOLLOWER: &str = "follower";
+/// The most nodes that are no candidates to which one node offers its slots. While the voters are
+/// away, all holders are such nodes, and each would otherwise keep calling all others.
+const RESERVES_MAX: usize = 8;
 
 /// The marks of one lease name, for nodes with one hash of their settings.
 pub(crate) struct Marks {
@@ -77,8 +80,8 @@ pub(crate) struct Competitors {
     /// The candidate that has won the election, if the name is one.
     pub(crate) leader: Option<NodeId>,
     /// The members that may become candidates again: suspect ones, and those that are stalled for
-    /// any name.
-    pub(crate) reserves: Vec<NodeId>,
+    /// any name. They are sorted by id.
+    reserves: Vec<NodeId>,
     /// The competitors with other settings than this node's, by the hash of those.
     pub(crate) foreign: BTreeMap<u64, Vec<NodeId>>,
 }
@@ -115,5 +118,26 @@ impl Competitors {
             }
         }
         found
+    }
+
+    /// Returns the reserves to which the node `local` offers its slots: those whose ids follow its
+    /// own, so that different nodes call different ones.
+    pub(crate) fn reserves_of(&self, local: NodeId) -> impl Iterator<Item = NodeId> {
+        let (lower, higher) =
+            self.reserves.split_at(self.reserves.partition_point(|id| *id < local));
+        higher.iter().chain(lower).copied().take(RESERVES_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_offers_its_slots_to_the_few_reserves_that_follow_it() {
+        let reserves = (1..=100).filter(|id| *id != 95).map(NodeId::new).collect();
+        let others = Competitors { reserves, ..Competitors::default() };
+        let ids: Vec<_> = others.reserves_of(NodeId::new(95)).map(NodeId::get).collect();
+        assert_eq!(ids, [96, 97, 98, 99, 100, 1, 2, 3]);
     }
 }

@@ -156,6 +156,12 @@ impl Set {
         result
     }
 
+    /// Returns whether the background task has ended, so that nothing updates the state any more.
+    pub(crate) fn is_closed(self: &Arc<Self>) -> bool {
+        self.shared.runtime.has_ended()
+            || !lock(&self.shared.sets).get(&self.name).is_some_and(|set| Arc::ptr_eq(set, self))
+    }
+
     pub(crate) fn held(&self, slot: u32) -> Option<Ticket> {
         let held = self.read(|state, now| state.holder.held(now, slot));
         held.filter(|_| !self.shared.runtime.has_ended())

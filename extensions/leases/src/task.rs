@@ -156,16 +156,22 @@ impl Task {
             Event::Ending(ticket) => {
                 let next = self.set.next_owner(state, ticket.slot);
                 effects.signals.extend(state.signals.remove(&ticket).map(|signal| (signal, next)));
-                // State that was pushed is with the application, which must get the lease for it.
-                let is_pushed = |(it, _): &(Inheritance, _)| matches!(it.cargo, Cargo::Pushed);
-                if !state.untaken.get(&ticket).is_some_and(is_pushed) {
+                let is_last = next.is_none() && state.placement.is_none() && state.users > 0;
+                let stays_queued = |(it, _): &(Inheritance, _)| match it.cargo {
+                    Cargo::Nothing => false,
+                    // The state is with the application, which must get the lease for it.
+                    Cargo::Pushed => true,
+                    // No node is left to take the state, but the application may want to save it.
+                    Cargo::State { .. } => is_last,
+                };
+                if !state.untaken.get(&ticket).is_some_and(stays_queued) {
                     effects.unused.extend(state.untaken.remove(&ticket).map(|it| (ticket, it.0)));
                 }
             }
             Event::Lapsed(ticket) => {
                 effects.lapsed.push(ticket.slot);
-                let pushed = state.untaken.remove(&ticket);
-                effects.unused.extend(pushed.map(|_| (ticket, Inheritance::NONE)));
+                let queued = state.untaken.remove(&ticket);
+                effects.unused.extend(queued.map(|_| (ticket, Inheritance::NONE)));
             }
             Event::Overdue(ticket) => {
                 effects.overdue.push(ticket.slot);

@@ -6,7 +6,7 @@ use chinwag::{Node, NodeRuntime, service};
 use chinwag_sim::{World, check, millis, secs, step};
 use chinwag_tests::seeds;
 
-use super::ledger::Farewell;
+use super::ledger::OnEnding;
 use super::{HOSTS, cluster, heal, settles};
 
 pub(crate) struct Slow;
@@ -44,7 +44,7 @@ async fn replace(world: &World, host: u32) {
 fn rolling_restarts_lose_no_state() {
     check(0..1, |world| async move {
         let ledger = cluster(&world).await;
-        ledger.book().farewell = Farewell::HandOver;
+        ledger.book().on_ending = OnEnding::HandOver;
         for _ in 0..8 {
             replace(&world, world.choose(HOSTS)).await;
             world.run_for(millis(world.choose(2_000).into())).await;
@@ -58,7 +58,7 @@ fn rolling_restarts_lose_no_state() {
 fn shared_outages_load_skew_and_changes_of_the_voters_lose_no_state() {
     check(seeds!(quick: 1, whole: 2), |world| async move {
         let ledger = cluster(&world).await;
-        ledger.book().farewell = Farewell::HandOver;
+        ledger.book().on_ending = OnEnding::HandOver;
         let some_time = |most: u32| millis(world.choose(most).into());
         // The hosts that have yet to restart with the latest voters. An added voter comes first.
         let mut rolling = Vec::new();

@@ -23,7 +23,7 @@ pub(super) struct Book {
     pub(super) key: u8,
     /// The voters that a starting node lists.
     pub(super) voters: Vec<u64>,
-    pub(super) farewell: Farewell,
+    pub(super) on_ending: OnEnding,
     /// Whether hosts are suspended with their wall clocks, which the promise does not cover.
     pub(super) clocks_stop: bool,
     /// Whether nodes beyond the first three may vote.
@@ -46,7 +46,7 @@ pub(super) struct Book {
 
 /// The way in which programs give up a lease that is ending.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Farewell {
+pub(super) enum OnEnding {
     /// They drop it, keep it for a while, or hand it over, at random.
     #[default]
     Any,
@@ -108,10 +108,10 @@ impl Ledger {
         let entry = self.enter(lease, runtime.id().get());
         or(self.write(slot, token), async { _ = ending.await }).await;
         self.access(slot, token, None); // a read that was under way
-        let farewell = self.book().farewell;
-        match (farewell, runtime.rng().below(4)) {
-            (Farewell::Any, 0) => {}
-            (Farewell::Any, 1) | (Farewell::Linger, _) => {
+        let on_ending = self.book().on_ending;
+        match (on_ending, runtime.rng().below(4)) {
+            (OnEnding::Any, 0) => {}
+            (OnEnding::Any, 1) | (OnEnding::Linger, _) => {
                 runtime.sleep(millis(runtime.rng().below_u64(7_000))).await;
             }
             _ => _ = entry.take().expect("it was entered").hand_over(&token).await,
@@ -125,7 +125,7 @@ impl Ledger {
         let before = book.tokens.get(&slot).copied();
         assert!(giver.is_none() || lease.predecessor() == giver, "{lease:?} has another's state");
         assert!(
-            giver.is_some() || book.farewell != Farewell::HandOver,
+            giver.is_some() || book.on_ending != OnEnding::HandOver,
             "{lease:?} has lost its state"
         );
         // A node can pause between winning a lease and taking it.

@@ -13,7 +13,7 @@ use chinwag_sim::{World, check, millis, secs, step};
 use chinwag_tests::seeds;
 
 use self::continuity::Slow;
-use self::ledger::{Farewell, Ledger, SLOTS};
+use self::ledger::{Ledger, OnEnding, SLOTS};
 
 const HOSTS: u32 = 5;
 
@@ -180,7 +180,7 @@ fn a_slewed_clock_and_a_suspend_give_no_second_holder() {
             world.run_for(secs(1)).await;
             fault().partition([node], (0..HOSTS).filter(|other| *other != node));
             // Its program goes on using each lease for as long as that is held.
-            ledger.book().farewell = Farewell::Linger;
+            ledger.book().on_ending = OnEnding::Linger;
         } else {
             fault().fault(Fault::Suspend { node, wall_stops: false });
             world.run_for(secs(8)).await;

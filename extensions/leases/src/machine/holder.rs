@@ -58,7 +58,7 @@ impl Holder {
     /// `is_first_owner` returns `true`. This ends no lease: see [`Holder::vacate`].
     pub fn compete(&mut self, mut is_first_owner: impl FnMut(u32) -> bool) {
         self.common.is_competing = true;
-        (0..).zip(&mut self.slots).for_each(|(at, slot)| slot.is_wanted = is_first_owner(at));
+        (0..).zip(&mut self.slots).for_each(|(at, slot)| slot.want(is_first_owner(at)));
     }
 
     /// Stops requesting slots. The next `handle_timeout` marks all held leases as ending.
@@ -91,7 +91,10 @@ impl Holder {
             (token, _) if token > before.token => return Takeover::Superseded,
             _ => {}
         }
-        if slot.heir_of.is_some() || !slot.leases.iter().all(Tenure::is_passed) {
+        // An unread event about the last offer would be mistaken for the outcome of this one.
+        let outcomes = [Event::Superseded(before.slot), Event::NotInherited(before.slot)];
+        let is_unread = self.common.events.iter().any(|event| outcomes.contains(event));
+        if is_unread || slot.heir_of.is_some() || !slot.leases.iter().all(Tenure::is_passed) {
             return Takeover::Busy;
         }
         slot.undo(now, &mut self.common);

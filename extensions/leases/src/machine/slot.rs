@@ -1,6 +1,7 @@
 //! [`Slot`]: when a holder asks for one slot, and when it gives the slot up.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::mem;
 use std::time::Duration;
 
 use chinwag::NodeId;
@@ -50,7 +51,9 @@ impl Common {
 pub(super) struct Slot {
     /// Whether this node is the slot's first owner (the highest-ranked competing node), and so
     /// should hold the slot.
-    pub(super) is_wanted: bool,
+    is_wanted: bool,
+    /// Whether the slot has become wanted since the last [`Slot::advance`].
+    is_newly_wanted: bool,
     pub(super) attempt: Option<Tenure>,
     /// This node's leases on the slot: at most one that is held, plus any being handed over.
     pub(super) leases: Vec<Tenure>,
@@ -67,6 +70,12 @@ pub(super) struct Slot {
 }
 
 impl Slot {
+    /// Records whether this node is the slot's first owner.
+    pub(super) fn want(&mut self, is_wanted: bool) {
+        self.is_newly_wanted |= is_wanted && !self.is_wanted;
+        self.is_wanted = is_wanted;
+    }
+
     /// Applies the slot's timers: ends leases, undoes a failed attempt, and starts a new one if
     /// due. `number` is the slot's number.
     pub(super) fn advance(&mut self, now: Now, number: u32, quorum: &Quorum, common: &mut Common) {
@@ -79,6 +88,11 @@ impl Slot {
         let has_failed = |attempt: &mut Tenure| !attempt.lasts(now) || attempt.is_answered();
         if !self.is_asking() || self.attempt.as_mut().is_some_and(has_failed) {
             self.undo(now.mono, common);
+        }
+        if mem::take(&mut self.is_newly_wanted) && self.heir_of.is_none() && !self.leases.is_empty()
+        {
+            // This node may still have state to offer to itself, which a plain attempt would lose.
+            self.ask_at = now.mono + common.term.window();
         }
         if !self.is_asking() {
             self.held_by = None;

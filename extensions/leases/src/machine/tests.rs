@@ -249,3 +249,20 @@ fn a_node_is_stable_after_a_term_without_a_gap() {
     hear(&mut quorum, 14_000, 3, &[&[1, 2, 3]]);
     assert!(!quorum.is_stable(at(14_002).mono), "one voter is no quorum");
 }
+
+/// The event names only the slot, so its reader would apply it to the later offer.
+#[test]
+fn a_holder_takes_no_offer_before_the_refusal_of_the_last_one_is_read() {
+    let (mut holder, mut quorum) = (Holder::new(TERM, 1, 0), Quorum::new(TERM, list(&[1])));
+    let (now, outdated, latest) = (at(9_000), ticket(1, 5_000), ticket(2, 6_000));
+    holder.compete(|_| false);
+    assert_eq!(holder.inherit(now.mono, outdated), Takeover::Begun);
+    holder.handle_timeout(now, &quorum);
+    let (voter, _) = holder.poll_request(now, &quorum).expect("it asks");
+    let (lists, verdicts) = (vec![list(&[1])], vec![Superseded]);
+    let answer = Answer { run: None, state: VoterState::Ready, lists, verdicts };
+    holder.handle_answer(now, &mut quorum, voter, Some(&answer));
+    assert_eq!(holder.inherit(now.mono, latest), Takeover::Busy);
+    assert_eq!(holder.poll_event(), Some(Event::Superseded(0)));
+    assert_eq!(holder.inherit(now.mono, latest), Takeover::Begun);
+}
