@@ -7,6 +7,7 @@ use chinwag_sim::{check, millis, secs};
 use futures_lite::future::zip;
 
 use crate::caller::Caller;
+use crate::log::{self, Warnings};
 use crate::oracle::continuity::{Slow, load};
 use crate::stories::{cluster, elect, host};
 
@@ -26,6 +27,21 @@ fn a_stall_of_the_network_or_of_two_voters_loses_nothing() {
         world.run_for(length + secs(8)).await;
         caller.round(3).await;
         caller.assert_holders(&[0, 1, 2, 3, 4]);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_was_paused_alone_warns_once_of_its_lost_states() {
+    log::install();
+    check(0..1, |world| async move {
+        let (warnings, _caller) = (Warnings::of_this_thread(), Caller::new(&world, 4).await);
+        let count = |name| world.node(3).expect("it runs").stats().extension(name);
+        let held = count("chinwag_leases_held");
+        world.now_goes_wrong().lasting(secs(7)).pause(3);
+        world.run_for(secs(12)).await;
+        assert!(held > Some(1) && count("chinwag_leases_hand_overs_failed_total") == held);
+        assert_eq!(warnings.of(4, "the state was not handed over").len(), 1);
     });
 }
 

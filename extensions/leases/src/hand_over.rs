@@ -1,19 +1,20 @@
 //! [`Passing`]: the hand-over of a lease to the next holder.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, NodeId, Status};
-use tracing::warn;
+use tracing::{debug, warn};
 
 use crate::error::HandOverError;
 use crate::legacy::Offer;
 use crate::machine::Ticket;
 use crate::peers::{self, Peer};
 use crate::service::{Candidacy, Cargo, Inheritance, Outcome, Transfer};
-use crate::set::Set;
+use crate::set::{Set, State};
 use crate::shared::LOG;
 
 /// A lease that is being handed over. It is no longer held, and is released when this value is
@@ -64,8 +65,7 @@ impl Passing {
                 let set = self.set.clone();
                 // No application gets this error, and `report` does not log it.
                 if let Err(error @ HandOverError::NoSuccessor) = self.hand_over().await {
-                    let (local, name) = (set.shared.runtime.id(), &set.name);
-                    warn!(target: LOG, %local, name, slot, "{error}");
+                    log_loss(&set, slot, &error);
                 }
             });
         } else if first.is_some() || set.next_owner(&set.state(), slot).is_some() {
@@ -246,11 +246,27 @@ impl Drop for Passing {
 
 /// Counts the `end` of the hand-over of the state of `ticket`, and logs a loss. Returns `end`.
 pub(crate) fn report(set: &Set, ticket: Ticket, end: End) -> End {
-    let (shared, name, slot) = (&set.shared, &set.name, ticket.slot);
-    end.inspect(|_| shared.handed_over.add(1)).inspect_err(|error| {
-        shared.hand_overs_failed.add(1);
+    end.inspect(|_| set.shared.handed_over.add(1)).inspect_err(|error| {
+        set.shared.hand_overs_failed.add(1);
         if !matches!(error, HandOverError::NoSuccessor) {
-            warn!(target: LOG, local = %shared.runtime.id(), name, slot, "{error}");
+            log_loss(set, ticket.slot, error);
         }
     })
+}
+
+/// Logs that the state of `slot` is lost. A node often loses all of its slots at once, so only the
+/// first loss of each kind in a term is a warning.
+fn log_loss(set: &Set, slot: u32, error: &HandOverError) {
+    let (local, name, kind) = (set.shared.runtime.id(), &set.name, mem::discriminant(error));
+    let is_first = set.read(|State { loss_warnings, .. }, now| {
+        loss_warnings.retain(|(_, at)| now.mono.since(*at) < set.shared.term.0);
+        let is_first = loss_warnings.iter().all(|(other, _)| *other != kind);
+        loss_warnings.extend(is_first.then_some((kind, now.mono)));
+        is_first
+    });
+    if is_first {
+        warn!(target: LOG, %local, name, slot, "{error} (further slots are logged at DEBUG)");
+    } else {
+        debug!(target: LOG, %local, name, slot, "{error}");
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
+use std::mem::{self, Discriminant};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
@@ -10,6 +11,7 @@ use chinwag::{Code, Node, NodeId, Picks, Rendezvous, Status, Topology};
 use tokio::sync::{Notify, oneshot};
 
 use crate::conflict::{self, Conflicts};
+use crate::error::HandOverError;
 use crate::machine::{Holder, Takeover, Ticket};
 use crate::marks::{Competitors, Marks, Role};
 use crate::peers::Peers;
@@ -69,6 +71,8 @@ pub(crate) struct State {
     /// Incoming hand-overs in progress, by slot, each with a sender for its outcome. The sender is
     /// dropped if the takeover fails.
     pub(crate) offers: BTreeMap<u32, (Inheritance, oneshot::Sender<Outcome>)>,
+    /// The kinds of failed hand-overs that were recently logged as warnings, each with its time.
+    pub(crate) loss_warnings: Vec<(Discriminant<HandOverError>, Instant)>,
 }
 
 /// A one-time notification that tells the application that its lease is ending.
@@ -132,6 +136,7 @@ impl Set {
             signals: BTreeMap::new(),
             seen_ending: BTreeSet::new(),
             offers: BTreeMap::new(),
+            loss_warnings: Vec::new(),
         });
         let (marks, peers) = (Marks::new(shared.settings, name, count), Peers::default());
         let (name, bell, arrivals) = (name.to_owned(), Notify::new(), Notify::new());
@@ -196,7 +201,7 @@ impl Set {
             let (slots, conflicts) = ((&*self.name, self.count), state.conflicts.hashes());
             let others =
                 Competitors::read(node.view().members(), slots, self.shared.settings, &conflicts);
-            let before = std::mem::replace(&mut state.others, others);
+            let before = mem::replace(&mut state.others, others);
             if (&before.candidates, before.leader)
                 != (&state.others.candidates, state.others.leader)
             {
