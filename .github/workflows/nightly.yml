@@ -80,7 +80,13 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
         run: >
-          cargo test --locked --profile whole -p chinwag-tests --test leases oracle::no_slot_is_held_twice
+          cargo test --locked --profile whole -p chinwag-tests --test leases
+          -- --include-ignored oracle::no_slot_is_held_twice oracle::continuity::
+      - name: The machines of leases, on more schedules
+        env:
+          LEASES_SEEDS: 5000
+        run: >
+          cargo test --locked --profile whole -p chinwag-fuzz --test targets leases::
           -- --include-ignored
       - name: What a failing seed has left
         if: failure()
@@ -119,6 +125,10 @@ jobs:
         run: .github/toolchains stable
       - name: The releases before the last one
         run: .ci/compat --older
+      - name: The oracle of leases beside nodes of 0.1.3, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}049
+        run: tests/leases/mixed/run
       - name: The oldest versions of dependencies that the manifests allow
         run: .ci/versions oldest
       - name: The newest versions
