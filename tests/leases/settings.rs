@@ -112,6 +112,27 @@ fn a_node_that_lists_only_itself_takes_no_slot_and_says_why() {
     });
 }
 
+/// No old voter would learn of the new list, and the new voters would forget the old one.
+#[test]
+#[ignore = "slow"]
+fn an_update_that_keeps_no_voter_is_never_ready_and_takes_no_slot() {
+    check(0..1, |world| async move {
+        let mut caller = Caller::new(&world, 6).await;
+        caller.configure(Leases::voters([4, 5, 6]));
+        for host in 3..6 {
+            caller.stop(host).await;
+            world.start(host).await;
+            world.run_for(secs(6)).await;
+            assert!(readiness(&world, host).contains("a voter in common"));
+            caller.leases(host).ready().await.expect_err("its voters are unrelated");
+        }
+        world.run_for(secs(10)).await;
+        caller.assert_holders(&[0, 1, 2]);
+        caller.round(0).await;
+        assert_eq!(readiness(&world, 0), "ready");
+    });
+}
+
 /// The others learn its list from its answers, and then need its grant too.
 #[test]
 #[ignore = "slow"]

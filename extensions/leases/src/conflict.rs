@@ -1,7 +1,8 @@
 //! [`Conflicts`]: the competitors that get the same slots from other voters than this node does.
 //!
 //! Nodes whose settings differ are safe together if one list of voters is in force for both, as in
-//! a rolling change of the voters. Otherwise each side could hold every slot.
+//! a rolling change of the voters. That lasts only if their own lists have a voter in common, which
+//! tells each side of the other's list. Otherwise each side could hold every slot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -80,16 +81,20 @@ fn compare(set: &Arc<Set>, (hash, member): (u64, NodeId), theirs: &Settings) {
     let shared = &set.shared;
     let has_contact = lock(&shared.quorum).has_contact(shared.runtime.now().mono);
     let own = shared.settings_in_force();
-    let is_shared = own.term_nanos == theirs.term_nanos
+    let is_listed = |id| shared.voters.0.contains(id);
+    let has_common_voter = theirs.lists.first().is_some_and(|list| list.0.iter().any(is_listed));
+    let is_shared = has_common_voter
+        && own.term_nanos == theirs.term_nanos
         && own.lists.iter().any(|list| theirs.lists.contains(list));
     let has_changed = if is_shared {
         set.state().conflicts.found.remove(&hash).is_some()
-    } else if has_contact && theirs.is_stable {
+    } else if (has_contact || !has_common_voter) && theirs.is_stable {
         // A node without a quorum may just not have heard of the other's list yet.
         let (name, term) = (&set.name, Duration::from_nanos(theirs.term_nanos));
         let text = format!(
             "lease settings differ: node {member} competes for {name:?} with the voters {:?} and \
-             the term {term:?}, and this node with {:?} and {:?}",
+             the term {term:?}, and this node with {:?} and {:?}; nodes need the same term, and a \
+             voter in common",
             theirs.lists, own.lists, shared.term.0
         );
         let is_new = set.state().conflicts.found.insert(hash, text.clone()).is_none();

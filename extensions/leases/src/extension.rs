@@ -19,9 +19,9 @@ use crate::task;
 
 /// The settings of leases, for [`Node::add_extension`]. They should be the same on every node.
 ///
-/// A rolling restart can change the voters: see `docs/sharding.md`. It cannot change the term,
-/// because a voter refuses nodes with another one. For that, first stop all voters for 1.2 old
-/// terms.
+/// A rolling restart can change the voters, if the new list keeps one of them: see
+/// `docs/sharding.md`. It cannot change the term, because a voter refuses nodes with another one.
+/// For that, first stop all voters for 1.2 old terms.
 #[derive(Clone, Debug)]
 #[must_use = "pass it to `Node::add_extension`"]
 pub struct LeasesExtension {

@@ -99,7 +99,7 @@ pub(crate) struct AskSettings;
 #[message]
 pub(crate) struct Settings {
     pub(crate) term_nanos: u64,
-    /// The lists of voters that are in force for the node.
+    /// The lists of voters that are in force for the node. The first is its own.
     pub(crate) lists: Vec<VoterList>,
     /// Whether the node has reached quorums for a term or longer.
     pub(crate) is_stable: bool,

@@ -1,6 +1,7 @@
 //! [`Shared`]: the settings, the voter, the metrics and the open names of one node.
 
 use std::collections::BTreeMap;
+use std::iter;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
@@ -92,9 +93,10 @@ impl Shared {
 
     pub(crate) fn settings_in_force(&self) -> Settings {
         let quorum = lock(&self.quorum);
+        let others = quorum.lists().iter().filter(|list| **list != self.voters);
         Settings {
             term_nanos: nanos(self.term.0),
-            lists: quorum.lists().iter().cloned().collect(),
+            lists: iter::once(&self.voters).chain(others).cloned().collect(),
             is_stable: quorum.is_stable(self.runtime.now().mono),
         }
     }
