@@ -7,8 +7,9 @@ use chinwag_sim::{check, millis, secs};
 use futures_lite::future::zip;
 
 use crate::caller::Caller;
+use crate::log::{self, Warnings};
 use crate::oracle::continuity::{Slow, load};
-use crate::stories::{cluster, host};
+use crate::stories::{cluster, elect, host};
 
 #[test]
 #[ignore = "slow"]
@@ -26,6 +27,39 @@ fn a_stall_of_the_network_or_of_two_voters_loses_nothing() {
         world.run_for(length + secs(8)).await;
         caller.round(3).await;
         caller.assert_holders(&[0, 1, 2, 3, 4]);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_was_paused_alone_warns_once_of_its_lost_states() {
+    log::install();
+    check(0..1, |world| async move {
+        let (warnings, _caller) = (Warnings::of_this_thread(), Caller::new(&world, 4).await);
+        let count = |name| world.node(3).expect("it runs").stats().extension(name);
+        let held = count("chinwag_leases_held");
+        world.now_goes_wrong().lasting(secs(7)).pause(3);
+        world.run_for(secs(12)).await;
+        assert!(held > Some(1) && count("chinwag_leases_hand_overs_failed_total") == held);
+        assert_eq!(warnings.of(4, "the state was not handed over").len(), 1);
+    });
+}
+
+/// The lease is overdue, so nothing but its state is left when the last handle is dropped.
+#[test]
+#[ignore = "slow"]
+fn offers_end_when_their_name_is_closed() {
+    check(0..1, |world| async move {
+        let (nodes, all) = cluster(&world, 5).await;
+        let (mut slots, leader, lease) = elect(&world, &all).await;
+        slots[leader as usize].withdraw();
+        world.run_for(secs(6)).await;
+        world.now_goes_wrong().partition([leader], (0..5).filter(|host| *host != leader));
+        lease.hand_over(&1_u64).await.expect_err("it is cut off");
+        slots.clear();
+        world.run_for(secs(10)).await;
+        let stats = nodes[leader as usize].stats();
+        assert_eq!(stats.extension("chinwag_leases_hand_overs_failed_total"), Some(1));
     });
 }
 
