@@ -20,7 +20,7 @@ impl Disks {
     }
 
     /// Gives the disk of the node `from` to the node `to`.
-    pub(crate) fn hand_on(&self, from: NodeId, to: NodeId) {
+    pub(crate) fn move_disk(&self, from: NodeId, to: NodeId) {
         let disk = self.of(from);
         self.lose(from);
         self.0.lock().expect("whole").insert(to, disk);

@@ -11,7 +11,7 @@ use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::ReplicaState::{Left, Removed};
 use chinwag_store::{ForgetError, StoreExtension, WriteError};
-use futures_lite::future::zip;
+use futures_lite::future::{or, zip};
 
 use crate::cluster::{Disk, Disks, Stores, id};
 use crate::deployment::{Deployment, End, Shape};
@@ -68,9 +68,11 @@ async fn wait(world: &World, minutes: u32) {
     }
 }
 
-/// Starts three replicas, of which the first has missed 3,000 writes and needs a minute for them.
+/// Returns three replicas, of which the first has missed 3,000 writes and needs a minute for them.
+/// A fourth has left before.
 async fn three_with_one_behind(world: &World) -> Deployment {
-    let deployment = Deployment::start(world, Shape::new(3, 3)).await;
+    let deployment = Deployment::start(world, Shape::new(4, 4)).await;
+    leave(&deployment, 3, 0).await;
     deployment.down([0], End::Crash).await;
     write(&deployment, 2, 3_000, Quorum).await;
     world.now_goes_wrong().fault(narrow(&[1, 2], &[0], 50_000));
@@ -86,9 +88,9 @@ fn shrinking_to_one_by_leave_and_forget_loses_no_write() {
     check(0..2, |world| async move {
         let deployment = three_with_one_behind(&world).await;
         // The first removal is asked of the replica that is behind, or of the other one.
-        for (host, keeper) in [(2, u32::from(world.seed() == 1)), (1, 0)] {
-            let leaver = leave(&deployment, host, keeper).await;
-            deployment.store(keeper).forget(leaver).await.expect("it has left");
+        for (host, survivor) in [(2, u32::from(world.seed() == 1)), (1, 0)] {
+            let leaver = leave(&deployment, host, survivor).await;
+            deployment.store(survivor).forget(leaver).await.expect("it has left");
         }
         assert_eq!(found(&deployment, 0, 3_000, Quorum).await, 3_000);
     });
@@ -104,11 +106,47 @@ fn forget_fails_if_the_majority_ends_before_the_removal() {
             world.run_for(secs(10)).await;
             deployment.down([1], End::Crash).await;
         };
-        let error = zip(store.forget(leaver), crash).await.0.expect_err("it is still a voter");
-        assert!(matches!(error, ForgetError::Interrupted(_)), "{error}");
+        let forget_removed = async {
+            world.run_for(secs(1)).await;
+            store.forget(id(3)).await.expect("it is no voter");
+        };
+        let (result, _) = zip(store.forget(leaver), zip(crash, forget_removed)).await;
+        assert!(matches!(result, Err(ForgetError::Interrupted(_))), "{result:?}");
         deployment.up([1]).await;
         let is_removed = || deployment.state(0, 2) == Some(Removed);
         deployment.until(5 * MINUTE, "the removal goes on", is_removed).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn forget_fails_if_the_replica_returns_before_the_removal() {
+    check(0..1, |world| async move {
+        let deployment = three_with_one_behind(&world).await;
+        let (leaver, store) = (leave(&deployment, 2, 0).await, deployment.store(0));
+        let restart = async {
+            world.run_for(secs(5)).await;
+            deployment.up([2]).await;
+        };
+        let (result, ()) = zip(store.forget(leaver), restart).await;
+        assert!(matches!(result, Err(ForgetError::Live(_))), "{result:?}");
+        wait(&world, 3).await;
+        deployment.ready(0..3).await;
+        assert_eq!(found(&deployment, 0, 3_000, All).await, 3_000);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_removal_goes_on_after_forget_is_cancelled() {
+    check(0..1, |world| async move {
+        let deployment = three_with_one_behind(&world).await;
+        let (leaver, store) = (leave(&deployment, 2, 0).await, deployment.store(0));
+        let forget = async { panic!("it has returned {:?}", store.forget(leaver).await) };
+        or(forget, world.run_for(secs(10))).await;
+        let is_removed = || deployment.state(0, 2) == Some(Removed);
+        deployment.until(5 * MINUTE, "the removal goes on", is_removed).await;
+        assert_eq!(deployment.keyspace(0).len(), 3_000);
     });
 }
 
@@ -138,7 +176,7 @@ fn a_leaver_repeats_a_hand_over_that_has_failed() {
 #[test]
 #[ignore = "slow"]
 fn a_site_that_leaves_with_a_backlog_has_it_an_hour_later() {
-    check(0..1, |world| async move {
+    check(0..2, |world| async move {
         let shape = Shape { site: two_sites, configure: seldom_comparing, ..Shape::new(5, 5) };
         let deployment = Deployment::start(&world, shape).await;
         world.now_goes_wrong().lasting(5 * MINUTE).fault(narrow(&[3, 4], &[0, 1, 2], 10_000));
@@ -151,6 +189,12 @@ fn a_site_that_leaves_with_a_backlog_has_it_an_hour_later() {
         assert!(deployment.keyspace(0).len() < 1_000, "there is no backlog");
         assert_eq!(deployment.state(0, 4), Some(Removed));
         wait(&world, 65).await;
+        // The replica that was removed may also return first, and replace the one that was kept.
+        if world.seed() == 1 {
+            deployment.up([4]).await;
+            wait(&world, 5).await;
+            assert_eq!(deployment.state(0, 3), Some(Removed));
+        }
         deployment.up([3, 4]).await;
         deployment.ready([3, 4]).await;
         assert_eq!(found(&deployment, 4, 2_000, LocalQuorum).await, 2_000);
@@ -292,9 +336,9 @@ fn leaves_an_hour_apart_shrink_three_replicas_to_one() {
 #[test]
 #[ignore = "slow"]
 fn new_ids_on_old_disks_work_once_any_replica_has_forgotten_the_old_ids() {
-    for (count, keepers) in [(3, 3..4), (3, 4..5), (3, 5..6), (3, 3..6), (1, 1..2)] {
+    for (count, survivors) in [(3, 3..4), (3, 4..5), (3, 5..6), (3, 3..6), (1, 1..2)] {
         check(0..1, |world| {
-            let keepers = keepers.clone();
+            let survivors = survivors.clone();
             async move {
                 let deployment = Deployment::start(&world, Shape::new(count, 2 * count)).await;
                 write(&deployment, 0, 10, Quorum).await;
@@ -304,8 +348,8 @@ fn new_ids_on_old_disks_work_once_any_replica_has_forgotten_the_old_ids() {
                 world.run_for(secs(10)).await;
                 // `chinwag store forget` asks all replicas, as the last case of three does.
                 for old in 0..count {
-                    for keeper in keepers.clone() {
-                        deployment.store(keeper).forget(id(old as usize)).await.expect("absent");
+                    for survivor in survivors.clone() {
+                        deployment.store(survivor).forget(id(old as usize)).await.expect("absent");
                     }
                 }
                 deployment.ready(count..2 * count).await;

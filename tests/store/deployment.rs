@@ -126,7 +126,7 @@ impl Deployment {
 
     /// Moves the disk of a stopped host to another one, whose node has another id.
     pub(crate) fn move_disk(&self, from: u32, to: u32) {
-        self.disks.hand_on(id(from as usize), id(to as usize));
+        self.disks.move_disk(id(from as usize), id(to as usize));
     }
 
     /// Cuts these hosts off from all others for a time.

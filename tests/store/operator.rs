@@ -1,7 +1,7 @@
 //! A seeded operator that makes several changes at once, while hosts lose power and the network
 //! splits.
 //!
-//! | oracle | what it holds to |
+//! | oracle | the promise that it checks |
 //! |---|---|
 //! | a read misses a write | a `Quorum` read sees every acknowledged `Quorum` write, or fails |
 //! | two sides write | at most one side of a partition writes at `Quorum` |
@@ -13,10 +13,14 @@
 //! | forget returns early | while a majority is live, `forget` returns after the removal |
 //! | a jam | after the faults, every replica is ready, reads and writes, with no further `forget` |
 //!
-//! The operator keeps to the guide's limits: it loses one disk or host at a time while no voter is
-//! stopped for good, and cuts no new replicas off by themselves.
+//! The operator does every task of the guide, and keeps to its limits:
 //!
-//! The guide also gives the excuses:
+//! - It loses one disk or host at a time, while no voter is stopped for good.
+//! - It loses a majority only when all replicas have all writes.
+//! - It cuts no empty replica off from all replicas with data, because that one would found a
+//!   second store. `roster::two_stores_that_were_founded_apart_merge_and_lose_nothing` shows that.
+//!
+//! An oracle excuses a failure in these cases, for which the guide promises nothing:
 //!
 //! - A jam: a fault came while replicas were stopped for good, and those are now half of the
 //!   voters. It must end when they start again.
@@ -80,6 +84,8 @@ struct Operator {
     fewest: usize,
     /// Whether the episode has neither a partition nor a power cut.
     is_calm: Cell<bool>,
+    /// Whether the users begin no reads and writes for now.
+    are_users_paused: Cell<bool>,
     /// The hosts that are meant to run a replica.
     replicas: RefCell<Vec<u32>>,
     /// The next host that has never run.
@@ -133,7 +139,7 @@ impl Operator {
         let stays_calm =
             matches!(change, Change::Forget | Change::StopSite) && self.draw(&[true, false]);
         let is_possible = |fault: &Fault| match (fault, change) {
-            // New replicas would find no other in time, and found a store of their own.
+            // These faults hit at most half of the replicas, so that new ones can reach the rest.
             (Fault::Split | Fault::Delay, _) if self.count() == 1 => false,
             (Fault::Delay, _) => true,
             _ if stays_calm => false,
@@ -147,7 +153,8 @@ impl Operator {
         let faults: Vec<Fault> = faults.filter(|_| self.draw(&[true, false])).collect();
         self.is_calm.set(faults.iter().all(|fault| *fault == Fault::Delay));
         self.note(&format!("{change:?} with {faults:?}, of {:?}", self.replicas.borrow()));
-        zip(self.make(change), join_all(faults.iter().map(|it| self.suffer(*it, change)))).await;
+        // The faults are polled first, so that they draw their hosts before the change adds any.
+        zip(join_all(faults.iter().map(|it| self.suffer(*it, change))), self.make(change)).await;
         let stopped = (0..self.unused.get()).filter(|host| !self.replicas.borrow().contains(host));
         self.recovers(if self.is_calm.get() { Vec::new() } else { stopped.collect() }).await;
         change
@@ -156,7 +163,6 @@ impl Operator {
     async fn suffer(&self, fault: Fault, change: Change) {
         let (deployment, world) = (&self.deployment, &self.deployment.world);
         let has_empty_disks = change.has_empty_disks();
-        // These are drawn first, so that they are replicas with data.
         let few = self.some(self.draw(&[1, 2, 3]).min(self.count() / 2));
         let most = if has_empty_disks { 1 } else { self.draw(&[1, 2, REPLICAS_MAX]) };
         // New replicas must find one with data on their side.
@@ -336,6 +342,7 @@ async fn run(world: &World, met: &Mutex<Met>) {
         site: shape.site,
         fewest,
         is_calm: Cell::new(true),
+        are_users_paused: Cell::new(false),
         replicas: RefCell::new((0..first).collect()),
         unused: Cell::new(first),
         history: RefCell::default(),
@@ -344,9 +351,11 @@ async fn run(world: &World, met: &Mutex<Met>) {
     operator.site_users.note_order(&operator.replicas.borrow());
     let users = async {
         for round in 0.. {
-            operator.users.act(&operator.deployment, round);
-            if operator.has_sites() {
-                operator.site_users.act(&operator.deployment);
+            if !operator.are_users_paused.get() {
+                operator.users.act(&operator.deployment, round);
+                if operator.has_sites() {
+                    operator.site_users.act(&operator.deployment);
+                }
             }
             world.run_for(millis(500)).await;
         }

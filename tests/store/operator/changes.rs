@@ -25,13 +25,16 @@ pub(super) enum Change {
     ReplaceHost,
     /// All disks move to nodes with new ids, and the old ids are forgotten.
     NewIds,
+    /// Half of the hosts or more die at once, and are forgotten on one replica.
+    LoseMajority,
     LongAbsence,
-    /// The replicas of a site leave in turn, and return after tombstones could have been purged.
+    /// The replicas of a site leave in turn. After tombstones could have been purged, they return
+    /// or are forgotten.
     StopSite,
 }
 
 impl Change {
-    pub(super) const KINDS: usize = 11;
+    pub(super) const KINDS: usize = 12;
 
     /// Returns whether the change starts replicas that have no data.
     pub(super) const fn has_empty_disks(self) -> bool {
@@ -56,6 +59,7 @@ impl Operator {
             (Change::ScaleIn, count > 3),
             (Change::Retire, count > self.fewest),
             (Change::Forget, count > self.fewest),
+            (Change::LoseMajority, count >= 2 * self.fewest),
             // It is listed several times, because only half of the runs have several sites.
             (Change::StopSite, sites.len() > 1),
             (Change::StopSite, sites.len() > 1),
@@ -95,6 +99,9 @@ impl Operator {
             Change::EmptyDisk => self.empty_disk(end).await,
             Change::ReplaceHost => self.replace_host().await,
             Change::NewIds => self.change_ids().await,
+            Change::LoseMajority => {
+                self.lose_majority(self.draw(&[self.count().div_ceil(2), spare])).await;
+            }
             Change::LongAbsence => self.stop_for_long(end).await,
             Change::StopSite => self.stop_site().await,
         }
@@ -128,20 +135,20 @@ impl Operator {
         }
     }
 
-    /// Forgets all stopped voters on the replica `keeper`, until they are removed. Returns whether
-    /// they are. With `has_majority`, that must be so as soon as the calls have succeeded.
-    async fn forget_stopped(&self, keeper: u32, has_majority: bool) -> bool {
+    /// Forgets all stopped voters on the host `survivor`, and returns whether they are removed
+    /// in time. With `has_majority`, they must be removed as soon as the calls have succeeded.
+    async fn forget_stopped(&self, survivor: u32, has_majority: bool) -> bool {
         let until = self.deployment.world.now() + 5 * LONG;
         let stopped =
             |ids: Vec<NodeId>| Vec::from_iter(ids.into_iter().filter(|it| !self.is_replica(*it)));
         while self.deployment.world.now() < until {
-            let store = self.deployment.running(keeper);
+            let store = self.deployment.running(survivor);
             if let Some(store) = store.filter(|store| stopped(store.replicas()).is_empty()) {
                 let (absent, mut has_succeeded) = (stopped(store.missing()), true);
                 if absent.is_empty() {
                     return true;
                 }
-                self.note(&format!("forget {absent:?} on host {keeper}"));
+                self.note(&format!("forget {absent:?} on host {survivor}"));
                 for id in absent {
                     has_succeeded &= store.forget(id).await.is_ok();
                 }
@@ -202,12 +209,29 @@ impl Operator {
             self.deployment.move_disk(*from, to);
         }
         self.add(old.len()).await;
-        let keeper = self.some(1)[0];
+        let survivor = self.some(1)[0];
         let sees_all = || {
-            self.deployment.running(keeper).is_some_and(|it| it.replicas().len() + 1 == old.len())
+            self.deployment.running(survivor).is_some_and(|it| it.replicas().len() + 1 == old.len())
         };
         self.deployment.until(2 * LONG, "the new ids see each other", sees_all).await;
-        self.forget_stopped(keeper, false).await;
+        self.forget_stopped(survivor, false).await;
+    }
+
+    /// Lets `count` hosts die once all replicas have all writes, so that none may be lost.
+    async fn lose_majority(&self, count: usize) {
+        let (deployment, replicas) = (&self.deployment, self.replicas.borrow().clone());
+        self.are_users_paused.set(true);
+        // A write waits up to one timeout for enough replicas, and another for their answers.
+        self.pause(&[4_100]).await;
+        let digests = |host: &u32| deployment.running(*host).map(|store| store.digests());
+        let are_equal = || {
+            let first = digests(&replicas[0]);
+            first.is_some() && replicas.iter().all(|host| digests(host) == first)
+        };
+        deployment.until(3 * LONG, "the replicas converge", are_equal).await;
+        self.stop(&self.some(count), End::Crash).await;
+        self.are_users_paused.set(false);
+        self.forget_stopped(self.some(1)[0], false).await;
     }
 
     async fn stop_for_long(&self, end: End) {
@@ -241,6 +265,11 @@ impl Operator {
             let host = self.some(1)[0];
             if let Err(why) = self.retrying(secs(8), async || self.uses_quorum(host).await).await {
                 self.fail(&format!("a leave ends the majority: {why}"));
+            }
+            if self.draw(&[true, false, false]) {
+                self.site_users.note_abandoned(site);
+                self.forget_stopped(host, true).await;
+                return;
             }
         }
         self.start(&hosts).await;

@@ -70,9 +70,9 @@ impl StoreExtension {
         self
     }
 
-    /// Sets how long a voter may be absent before it is removed, also a leaver that the roster
-    /// keeps. Until then it counts for quorums and blocks all purges (docs/protocol.md §6.8.6),
-    /// unless [`Store::forget`] removes it sooner. Default one week.
+    /// Sets how long a voter may be absent before it is removed. This also applies to a leaver that
+    /// stays in the roster. Until then the voter counts for quorums and blocks all purges
+    /// (docs/protocol.md §6.8.6), unless [`Store::forget`] removes it sooner. Default one week.
     #[must_use]
     pub fn forget_after(mut self, time: Duration) -> Self {
         self.config.forget_after = time;

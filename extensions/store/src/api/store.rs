@@ -72,10 +72,11 @@ impl Store {
     ///
     /// If a majority of the voters (the replicas that count for quorums) is live, it waits for the
     /// removal. That has no deadline, because the remaining voters first copy the writes that they
-    /// lack. The removal goes on if the future is dropped.
+    /// lack. Dropping the future does not undo the call, and it is safe to call again.
     ///
-    /// Otherwise this replica saves `id` as forgotten, and returns at once. The removal follows
-    /// once a majority is live, or every missing voter has been forgotten on this replica.
+    /// Otherwise this replica saves `id` as forgotten, and returns before the removal. That follows
+    /// once a majority is live, or every missing voter has been forgotten on this replica. Until
+    /// then, [`missing`](Self::missing) lists `id`.
     ///
     /// Forgetting half of the voters or more can lose `Quorum` writes, and splits the store if they
     /// still run. So never forget a replica that may be running.

@@ -203,7 +203,8 @@ fn too_few(error: &SelectError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ForgetError {
-    /// The replica with this id is live, or it is the local one. It is not removed.
+    /// The replica with this id is live or the local one, or it has returned during the wait. It is
+    /// not forgotten.
     #[error(
         "replica {0} is live: stop it before it is forgotten, or try again once its death is seen"
     )]

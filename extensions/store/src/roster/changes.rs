@@ -123,7 +123,7 @@ impl Census<'_> {
         if !self.may_change() {
             return None;
         }
-        if let Some(id) = self.obstacle(intent, wall) {
+        if let Some(id) = self.to_remove_first(intent, wall) {
             return Some(Change::Remove(id));
         }
         let is_voting = self.state.is_voting();
@@ -198,7 +198,7 @@ impl Census<'_> {
     /// A store that an earlier release created gets the result of `upgrade` instead.
     ///
     /// The replica must have the lowest id among those of this release, unless it has forgotten a
-    /// voter: the others do not know of that.
+    /// voter. That mark is local, so the replica with the lowest id may still wait for the voter.
     pub(crate) fn founding(&self, drawn: Lineage) -> Option<Roster> {
         let (me, roster) = (self.state.me, self.roster());
         let new_peers = || self.peers.iter().filter(|peer| !peer.is_old);

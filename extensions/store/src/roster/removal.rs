@@ -19,8 +19,8 @@ const KEEPS_LEAVERS: usize = 3;
 const RESTART_MAX: Duration = Duration::from_secs(3_600);
 
 impl Census<'_> {
-    /// Returns the voter that any other voter should remove now: one that is gone, has left and is
-    /// not kept, or has been absent for `forget_after`.
+    /// Returns an absent voter that should be removed now: it is gone, is marked as lost, has left
+    /// and is not kept, or has been absent for `forget_after`.
     pub(super) fn overdue(&self, wall: WallTime) -> Option<NodeId> {
         let is_overdue = |id: &NodeId| {
             let is_dropped =
@@ -33,8 +33,8 @@ impl Census<'_> {
     }
 
     /// Returns the absent voter that the local one should remove before it departs, because its
-    /// departure would otherwise end the majority. Only this removes a kept leaver early.
-    pub(super) fn obstacle(&self, intent: Intent, wall: WallTime) -> Option<NodeId> {
+    /// departure would otherwise end the majority. That voter may be a kept leaver.
+    pub(super) fn to_remove_first(&self, intent: Intent, wall: WallTime) -> Option<NodeId> {
         let (voters, others) = (self.roster().voters(), self.present_peers().len());
         let size_after = match intent {
             Intent::Stay | Intent::HandOver => return None,
@@ -64,12 +64,12 @@ impl Census<'_> {
             && (intent == Intent::Retire || intent == Intent::Leave && !self.keeps(self.state.me))
     }
 
-    /// Returns whether a leaving replica can still expect to remove itself or an obstacle from the
-    /// roster.
+    /// Returns whether a leaving replica can still expect a roster change: its own removal, or that
+    /// of the voter from [`Self::to_remove_first`].
     pub(crate) fn may_yet_leave(&self, wall: WallTime) -> bool {
-        let leaves_majority = 2 * self.present_peers().len() >= self.roster().voters().len();
-        let may_go = self.wants_to_go(Intent::Leave) && leaves_majority;
-        (may_go || self.obstacle(Intent::Leave, wall).is_some()) && self.may_change_soon()
+        let majority_remains = 2 * self.present_peers().len() >= self.roster().voters().len();
+        let may_go = self.wants_to_go(Intent::Leave) && majority_remains;
+        (may_go || self.to_remove_first(Intent::Leave, wall).is_some()) && self.may_change_soon()
     }
 
     /// Returns whether enough voters are live to agree on a roster change, once those that are
@@ -108,10 +108,10 @@ impl Census<'_> {
         away.is_some_and(|it| wall.as_nanos().saturating_sub(it.since.as_nanos()) >= nanos(time))
     }
 
-    /// Returns the live voters to which a departing replica must send its documents, and how many
-    /// of them must take all. With several data centres, a majority of the local one's other voters
-    /// needs the `LocalQuorum` writes. Otherwise the roster change itself copies them.
-    pub(crate) fn local_heirs(&self) -> (Vec<NodeId>, usize) {
+    /// Returns the other live voters of the local data centre, and how many of them must receive a
+    /// departing replica's documents. They need its `LocalQuorum` writes, because a roster change
+    /// copies only `Quorum` writes. With one data centre those are the same, so none is required.
+    pub(crate) fn local_recipients(&self) -> (Vec<NodeId>, usize) {
         let site: Vec<NodeId> = self.roster().voters_in(self.data_center).collect();
         if site.len() == self.roster().voters().len() {
             return (Vec::new(), 0);

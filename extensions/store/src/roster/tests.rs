@@ -283,7 +283,7 @@ fn a_store_is_founded_only_where_none_can_be() {
     assert_eq!(founded(&holding(&[2, 3]), &[Emptied(2)], 1), None);
     assert_eq!(founded(&holding(&[2, 3]), &[Emptied(2), Forgotten(3)], 1), Some((9, DRAWN, 2)));
     assert_eq!(founded(&holding(&[2]), &[Joins(0), Forgotten(2)], 1), Some((9, DRAWN, 2)));
-    assert_eq!(founded(&holding(&[2]), &[Joins(0), Emptied(2)], 1), None, "all know of that");
+    assert_eq!(founded(&holding(&[2]), &[Joins(0), Emptied(2)], 1), None, "nobody forgot it");
     assert_eq!(founded(&empty(), &[Old(2)], 1), Some((1, Lineage::UPGRADED, 1)));
     let mut upgraded = State::open(id(1), Default::default(), StorageId(5));
     [2, 3].into_iter().for_each(|number| upgraded.ledger.meet(id(number)));

@@ -79,16 +79,16 @@ async fn give_up_seat(shared: &Shared, begun: Instant) -> Result<(), Failure> {
 }
 
 /// Sends the local documents to all live voters concurrently. Returns `true` as soon as one voter
-/// has them all, and as many of the local data centre as `Census::local_heirs` requires.
+/// has them all, and the local data centre has the copies that [`Census::local_recipients`] names.
 async fn hand_over(shared: &Shared) -> Result<bool, Failure> {
-    let (voters, (heirs, mut lacking)) = shared.replica.census(|census| {
-        (census.voting_peers().map(|peer| peer.id).collect::<Vec<_>>(), census.local_heirs())
+    let (voters, (local, mut lacking)) = shared.replica.census(|census| {
+        (census.voting_peers().map(|peer| peer.id).collect::<Vec<_>>(), census.local_recipients())
     })?;
     let push = |peer| Exchange::run(shared, peer, Purpose::HandOver).map_ok(move |()| peer);
     let mut pushes: FuturesUnordered<_> = voters.into_iter().map(push).collect();
     while let Some(pushed) = pushes.next().await {
         let Ok(peer) = pushed else { continue };
-        lacking -= usize::from(heirs.contains(&peer));
+        lacking -= usize::from(local.contains(&peer));
         if lacking == 0 {
             return Ok(true);
         }
@@ -160,13 +160,14 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
     replica.to_the_end(async move { mark_forgotten(&own, id).await }).await??;
     if replica.census(|census| census.may_change_soon())? {
         let outcome = |census: &Census<'_>| {
-            let gone = census.gone();
-            if census.roster().voters().contains_key(&id) && !gone.contains(&id) {
+            let is_voter = census.roster().voters().contains_key(&id);
+            if is_voter && !census.is_gone(id) {
                 Some(Err(ForgetError::Live(id)))
-            } else if gone.is_empty() {
-                Some(Ok(()))
+            } else if !census.gone().is_empty() && census.may_change_soon() {
+                // Voters that were forgotten while no majority was live are awaited too.
+                None
             } else {
-                (!census.may_change_soon()).then_some(Err(ForgetError::Interrupted(id)))
+                Some(if is_voter { Err(ForgetError::Interrupted(id)) } else { Ok(()) })
             }
         };
         shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(ForgetError::Closed))?;
