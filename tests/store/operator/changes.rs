@@ -109,7 +109,7 @@ impl Operator {
 
     /// Replaces every replica by one with a new id.
     async fn roll(&self, (surge, unavailable): (usize, usize)) {
-        for old in self.some(REPLICAS_MAX).chunks(surge + unavailable) {
+        for old in self.some(self.count()).chunks(surge + unavailable) {
             let (first, rest) = old.split_at(unavailable.min(old.len()));
             let new = (self.unused.get()..).take(old.len());
             self.note_changing(&first.iter().copied().chain(new).collect::<Vec<_>>());
@@ -165,7 +165,7 @@ impl Operator {
     }
 
     async fn restart_all(&self, end: End) {
-        let replicas = self.some(REPLICAS_MAX);
+        let replicas = self.some(self.count());
         self.note_end(&replicas, end);
         if end == End::Leave {
             self.note_departure(&replicas);
@@ -175,7 +175,7 @@ impl Operator {
             self.deployment.down(hosts.iter().copied(), end).await;
             self.pause(&[0, 700]).await;
         }
-        for host in self.some(REPLICAS_MAX) {
+        for host in self.some(self.count()) {
             self.note(&format!("start {host}"));
             self.deployment.up([host]).await;
             self.pause(&[0, 500, 3_000]).await;
@@ -203,7 +203,7 @@ impl Operator {
     }
 
     async fn change_ids(&self) {
-        let old = self.some(REPLICAS_MAX);
+        let old = self.some(self.count());
         self.stop(&old, End::Crash).await;
         for (from, to) in old.iter().zip(self.unused.get()..) {
             self.deployment.move_disk(*from, to);
@@ -246,7 +246,7 @@ impl Operator {
     }
 
     async fn stop_site(&self) {
-        let mut hosts = self.some(REPLICAS_MAX);
+        let mut hosts = self.some(self.count());
         let site = (self.site)(hosts[0]);
         hosts.retain(|host| (self.site)(*host) == site);
         // The site's last voter is kept while the others are a majority beside it.
