@@ -76,6 +76,37 @@ tests:
           - { labels: '{alertname="ChinwagHandshakesRefused", instance="f"}', value: 1 }
           - { labels: '{alertname="ChinwagUnknownKey", instance="g"}', value: 1 }
 
+  # In the job "reused", a and b have addresses of dead members of other clusters, whose pings fade
+  # (docs/protocol.md §4.8.2). Its views differ for a minute, as in a rollout. Each other job gets
+  # the same datagrams, and has one further sign of a wrong secret.
+  - interval: 1m
+    input_series:
+      - series: 'chinwag_seal_plain_total{job="reused", instance="a"}'
+        values: &fading >-
+          0 240 480 720 960 1200 1400 1543 1650 1733 1800 1855 1900 1938 1971 2000 2025 2047 2067
+          2084 2100 2114 2127 2139 2150 2160 2169 2178 2186 2193 2200
+      - { series: 'chinwag_seal_unknown_key_total{job="reused", instance="b"}', values: *fading }
+      - { series: 'chinwag_view_hash{job="reused", instance="a"}', values: '7x14 8x15' }
+      - { series: 'chinwag_view_hash{job="reused", instance="b"}', values: '7x15 8x14' }
+      - { series: 'chinwag_handshakes_refused_total{job="reused", instance="a"}', values: '2x30' }
+      - { series: 'chinwag_members_with_other_key{job="reused", instance="a"}', values: '0x30' }
+      - { series: 'chinwag_seal_unknown_key_total{job="split", instance="a"}', values: *fading }
+      - { series: 'chinwag_view_hash{job="split", instance="a"}', values: '7x30' }
+      - { series: 'chinwag_view_hash{job="split", instance="b"}', values: '8x30' }
+      - { series: 'chinwag_seal_plain_total{job="no secret", instance="a"}', values: *fading }
+      - { series: 'chinwag_handshakes_refused_total{job="no secret", instance="b"}', values: '0+1x30' }
+      - { series: 'chinwag_seal_unknown_key_total{job="two keys", instance="a"}', values: *fading }
+      - { series: 'chinwag_members_with_other_key{job="two keys", instance="a"}', values: '1x30' }
+    promql_expr_test:
+      - expr: count by (job, alertname) (max_over_time(ALERTS{alertstate="firing"}[25m]))
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{job="split", alertname="ChinwagViewsDiffer"}', value: 1 }
+          - { labels: '{job="split", alertname="ChinwagUnknownKey"}', value: 1 }
+          - { labels: '{job="no secret", alertname="ChinwagHandshakesRefused"}', value: 1 }
+          - { labels: '{job="no secret", alertname="ChinwagUnencryptedRefused"}', value: 1 }
+          - { labels: '{job="two keys", alertname="ChinwagUnknownKey"}', value: 1 }
+
   # At 2,700 s: a has no certificate, b has most of its time left, c a tenth, and d none.
   - interval: 1m
     input_series:

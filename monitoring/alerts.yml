@@ -4,6 +4,15 @@
 groups:
   - name: chinwag
     rules:
+      # A cluster pings the addresses of its dead members for up to a day, and a node of another
+      # cluster may have one by then. So refused datagrams raise an alert only while the job has one
+      # of these further signs of a wrong or missing secret.
+      - record: job:chinwag:disagrees
+        expr: >-
+          count by (job) (count_values by (job) ("view", chinwag_view_hash)) > 1
+          or sum by (job) (increase(chinwag_handshakes_refused_total[5m])) > 0
+          or sum by (job) (chinwag_members_with_other_key) > 0
+
       - alert: ChinwagViewsDiffer
         expr: count by (job) (count_values by (job) ("view", chinwag_view_hash)) > 1
         for: 2m
@@ -34,11 +43,12 @@ groups:
           description: "The wall clock of a peer is more than drift_max ahead, or the one of this host is behind. Check NTP."
 
       - alert: ChinwagUnencryptedRefused
-        expr: increase(chinwag_seal_plain_total[10m]) > 0
+        expr: increase(chinwag_seal_plain_total[10m]) > 0 and on (job) job:chinwag:disagrees
+        for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refuses datagrams that are not encrypted"
-          description: "A node without the secret, or another program, sends to its port."
+          description: "A node without the secret sends to its port."
 
       - alert: ChinwagOverloaded
         expr: sum by (job, instance, service, method) (rate(chinwag_method_errors_total{code="Overloaded", role="outbound"}[5m])) > 1
@@ -96,7 +106,7 @@ groups:
           description: "A certificate has expired or is revoked, or a peer has another secret. The log names the peer and the cause."
 
       - alert: ChinwagUnknownKey
-        expr: increase(chinwag_seal_unknown_key_total[5m]) > 0
+        expr: increase(chinwag_seal_unknown_key_total[5m]) > 0 and on (job) job:chinwag:disagrees
         for: 10m
         labels: { severity: warning }
         annotations:
