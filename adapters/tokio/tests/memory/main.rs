@@ -3,6 +3,7 @@
 
 mod bodies;
 mod burst;
+mod churn;
 mod common;
 mod dialer;
 mod idle;

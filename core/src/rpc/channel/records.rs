@@ -23,9 +23,10 @@ pub struct Records<T> {
     /// records.
     idle: BTreeMap<u64, Origin>,
     idle_len: usize,
-    /// A counter that rises when a sender connects or becomes idle. It yields the tokens (ids of
-    /// records) and the keys that order `idle`.
+    /// A counter that rises when a sender becomes idle. It yields the keys that order `idle`.
     serial: u64,
+    /// The number of records removed because of `IDLE_LEN_MAX`.
+    evictions: u64,
     seed: u64,
     channels_max: usize,
 }
@@ -47,6 +48,7 @@ impl<T> Records<T> {
             idle: BTreeMap::new(),
             idle_len: 0,
             serial: 0,
+            evictions: 0,
             seed,
             channels_max: config.methods_max.into(),
         }
@@ -55,9 +57,9 @@ impl<T> Records<T> {
     /// Registers a new connection from the sender `origin`, creating its record if needed. Returns
     /// the record's token.
     pub fn connect(&mut self, origin: Origin) -> Token {
-        self.serial += 1;
+        let token = self.new_token(origin);
         let record = self.records.entry(origin).or_insert_with(|| Record {
-            token: Token(mix(self.seed.wrapping_add(self.serial))),
+            token,
             connections: 0,
             idle_since: 0,
             channels: BTreeMap::new(),
@@ -88,12 +90,18 @@ impl<T> Records<T> {
     /// Unregisters a connection from the sender `origin`. If the records of disconnected senders
     /// exceed their limit, removes the oldest, except those with a channel for which `has_waiting`
     /// is true.
+    ///
+    /// A sender without channels leaves no record, if a new record would have the same token. The
+    /// token must not change, because the sender's first messages may have been on their way.
     pub fn disconnect(&mut self, origin: Origin, has_waiting: impl Fn(&T) -> bool) {
+        let new_token = self.new_token(origin);
         let Some(record) = self.records.get_mut(&origin).filter(|it| it.connections > 0) else {
             return;
         };
         record.connections -= 1;
-        if record.connections == 0 {
+        if record.connections == 0 && record.channels.is_empty() && record.token == new_token {
+            self.records.remove(&origin);
+        } else if record.connections == 0 {
             self.serial += 1;
             record.idle_since = self.serial;
             self.idle.insert(self.serial, origin);
@@ -105,15 +113,63 @@ impl<T> Records<T> {
         {
             from = since + 1;
             if !self.records[&origin].channels.values().any(&has_waiting) {
+                self.evictions += 1;
                 self.idle.remove(&since);
                 self.idle_len -= self.records.remove(&origin).map_or(0, |record| record.len());
             }
         }
+    }
+
+    /// Returns the token for a new record of the sender `origin`. It changes with every eviction,
+    /// so a sender whose numbers were evicted never gets its earlier token.
+    fn new_token(&self, origin: Origin) -> Token {
+        let words = [origin.id.get(), origin.nonce, origin.to.get(), self.evictions];
+        Token(words.into_iter().fold(self.seed, |hash, word| mix(mix(hash) ^ word)))
     }
 }
 
 impl<T> Record<T> {
     fn len(&self) -> usize {
         RECORD_LEN + self.channels.len() * CHANNEL_LEN
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::{Epoch, NodeId};
+
+    fn origin(id: u64) -> Origin {
+        Origin { id: NodeId::new(id), nonce: 1, to: Epoch::new(1) }
+    }
+
+    /// Connects and disconnects sender `id`, and returns the token that it got.
+    fn visit(records: &mut Records<()>, id: u64, sends: bool) -> Token {
+        let token = records.connect(origin(id));
+        if sends {
+            records.channel(origin(id), MailboxId::SHARED, || ()).expect("it is connected");
+        }
+        records.disconnect(origin(id), |()| false);
+        token
+    }
+
+    #[test]
+    fn s5_6_4_a_peer_without_channels_leaves_no_record_and_keeps_its_token() {
+        let mut records = Records::new(&Config::default(), 0);
+        let token = visit(&mut records, 0, false);
+        (1..4_000).for_each(|id| _ = visit(&mut records, id, false));
+        assert_eq!((records.records.len(), records.idle.len(), records.idle_len), (0, 0, 0));
+        assert_eq!(visit(&mut records, 0, true), token);
+        assert_eq!(records.records.len(), 1, "its numbers are kept");
+    }
+
+    #[test]
+    fn s5_6_4_evictions_during_a_connection_do_not_change_its_token() {
+        let mut records = Records::new(&Config::default(), 0);
+        let token = records.connect(origin(0));
+        (1..14_000).for_each(|id| _ = visit(&mut records, id, true));
+        assert!(records.evictions > 0);
+        records.disconnect(origin(0), |()| false);
+        assert_eq!(visit(&mut records, 0, false), token);
     }
 }

@@ -54,8 +54,8 @@ pub struct Origin {
     pub(crate) to: Epoch,
 }
 
-/// The id of a receiver's record of one sender. A record that was forgotten and created again has a
-/// new token.
+/// The id of a receiver's record of one sender. It changes when the receiver has forgotten which
+/// messages it took from that sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Token(pub(crate) u64);
 
