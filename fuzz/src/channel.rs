@@ -56,7 +56,7 @@ struct Wire {
 }
 
 /// The sending side of one mailbox. A message carries its number in its body.
-struct Outbox {
+struct SendingEnd {
     channel: Channel,
     wire: Option<usize>,
     waiting: Vec<(Ticket, usize)>,
@@ -76,7 +76,7 @@ struct World {
     has_channels: bool,
     is_garbled: bool,
     wires: Vec<Wire>,
-    outboxes: [Outbox; 2],
+    sending_ends: [SendingEnd; 2],
     records: Records<Mailbox>,
     begun: [BTreeSet<u64>; 2],
     /// Whether a fault has occurred that excuses a lost message.
@@ -113,7 +113,7 @@ impl World {
             keepalive_timeout: Duration::from_secs(3_600),
             ..Config::default()
         });
-        let outbox = |mailbox| Outbox {
+        let sending = |mailbox| SendingEnd {
             channel: Channel::new(&config, mailbox, 0),
             wire: None,
             waiting: Vec::new(),
@@ -124,7 +124,7 @@ impl World {
             has_channels,
             is_garbled,
             wires: Vec::new(),
-            outboxes: MAILBOXES.map(outbox),
+            sending_ends: MAILBOXES.map(sending),
             records: Records::new(&config, 0),
             begun: Default::default(),
             may_lose: is_garbled,
@@ -163,7 +163,7 @@ impl World {
     // ---- the sender ----
 
     fn queue(&mut self, which: usize, len: usize) {
-        let channel = &mut self.outboxes[which].channel;
+        let channel = &mut self.sending_ends[which].channel;
         let message = message(which, channel.end(), len);
         if channel.may_queue(&message) {
             channel.queue(self.now.mono, message);
@@ -171,7 +171,7 @@ impl World {
     }
 
     fn join(&mut self, which: usize, len: usize) {
-        let Outbox { channel, waiting, .. } = &mut self.outboxes[which];
+        let SendingEnd { channel, waiting, .. } = &mut self.sending_ends[which];
         waiting.extend(
             channel
                 .join(self.now.mono, Group(len as u64), &message(which, 0, len))
@@ -181,7 +181,7 @@ impl World {
 
     /// Polls a waiting sender, or drops it.
     fn claim(&mut self, which: usize, choice: u8) {
-        let Outbox { channel, waiting, .. } = &mut self.outboxes[which];
+        let SendingEnd { channel, waiting, .. } = &mut self.sending_ends[which];
         let Some(at) = usize::from(choice / 4).checked_rem(waiting.len()) else { return };
         let (ticket, len) = waiting[at];
         let standing = channel.standing(ticket);
@@ -199,15 +199,15 @@ impl World {
     /// that continues the message numbers.
     fn give_up(&mut self, which: usize) {
         self.may_lose = true;
-        self.outboxes[which].channel.give_up(Loss::Gone);
+        self.sending_ends[which].channel.give_up(Loss::Gone);
         self.check(which);
-        let outbox = &mut self.outboxes[which];
-        if let Some(at) = outbox.wire {
-            outbox.channel.detach(&mut self.wires[at].sender.machine);
+        let sending = &mut self.sending_ends[which];
+        if let Some(at) = sending.wire {
+            sending.channel.detach(&mut self.wires[at].sender.machine);
         }
-        outbox.channel = Channel::new(&self.config, MAILBOXES[which], outbox.channel.end());
-        outbox.waiting.clear();
-        outbox.wire = None;
+        sending.channel = Channel::new(&self.config, MAILBOXES[which], sending.channel.end());
+        sending.waiting.clear();
+        sending.wire = None;
     }
 
     /// Does the work of each channel's task in the driver: reads receipts, moves to the newest
@@ -215,7 +215,7 @@ impl World {
     fn tend(&mut self) {
         let now = self.now;
         for which in 0..MAILBOXES.len() {
-            let Outbox { channel, wire, .. } = &mut self.outboxes[which];
+            let SendingEnd { channel, wire, .. } = &mut self.sending_ends[which];
             let mut has_ended = true;
             if let Some(at) = *wire {
                 let machine = &mut self.wires[at].sender.machine;
@@ -246,7 +246,7 @@ impl World {
     /// Checks that each message that channel `which` has settled has either begun or counts as
     /// lost.
     fn check(&mut self, which: usize) {
-        let Outbox { channel, checked, .. } = &mut self.outboxes[which];
+        let SendingEnd { channel, checked, .. } = &mut self.sending_ends[which];
         let lost: u64 = std::iter::from_fn(|| channel.poll_loss()).map(|lost| lost.count).sum();
         let settled = std::mem::replace(checked, channel.settled())..channel.settled();
         assert_eq!(channel.take_finished().len(), settled.clone().count(), "each ends once");
@@ -408,11 +408,14 @@ impl World {
             self.pass(Duration::from_millis(20));
             self.tend();
             let is_quiet = self.wires.iter().all(|wire| !wire.sender.machine.has_one_ways());
-            if is_quiet && self.outboxes.iter().all(|outbox| outbox.channel.is_idle()) {
+            if is_quiet && self.sending_ends.iter().all(|sending| sending.channel.is_idle()) {
                 return;
             }
         }
-        panic!("STUCK: {:?}", self.outboxes.each_ref().map(|it| (it.checked, it.channel.end())));
+        panic!(
+            "STUCK: {:?}",
+            self.sending_ends.each_ref().map(|it| (it.checked, it.channel.end()))
+        );
     }
 }
 

@@ -101,7 +101,7 @@
 //!                        |
 //!                      Node                        cheap to clone; its last drop is its end
 //!                        |
-//!    NodeTask ----- Shared: registry, board, links ----- LinkTask, one for each connection
+//!    NodeTask ----- Shared: registry, view, links ------ LinkTask, one for each connection
 //!        |                                                   |
 //!   Membership                                          rpc::Connection       (chinwag-core)
 //!        |                                                   |

@@ -5,10 +5,10 @@
 //!             |                                              |
 //!         handle_*                                           v
 //!             v      +------------------------------- Membership -------------------------------+
-//!             +----->| Claims { Table, Rumors, Suspicions }   Checks   Addresses   Broadcasts   |
+//!             +----->| Claims { Table, Rumors, Suspicions }   AddressChecks   Addresses         |
 //!                    | Prober   CrashDetector { Refusals }   AntiEntropy   Join   Reconnect     |
 //!                    | Leave   Fitness { LinkCheck }   Contact   Ticks   Foreigners   Pings     |
-//!                    | RollCall   Fallback                                                      |
+//!                    | RollCall   Fallback   Broadcasts                                         |
 //!                    +----------------------------------v---------------------------------------+
 //!                                                    Outbox
 //!                               v                        v                         v

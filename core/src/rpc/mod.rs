@@ -5,8 +5,8 @@
 //!                                                   |
 //!                                                 close
 //!                                                   |
-//!  bytes <-- outbox <---------------- outbound, fast_path <-- verbs (from the driver)
-//!               \---- flows <----------------------/
+//!  bytes <-- frame_buffer <---------- outbound, fast_path <-- verbs (from the driver)
+//!               \---- scheduler <------------------/
 //! ```
 //!
 //! [`Connection`] is the state machine. Its parts own their state and do not refer to it, so each
@@ -15,7 +15,7 @@
 //! | folder | contents |
 //! |---|---|
 //! | `types` | ids, requests, statuses, headers, errors and [`config`] |
-//! | `wire` | the hello, frames, names of methods, and the outbox of encoded bytes |
+//! | `wire` | the hello, frames, names of methods, and the buffer of encoded frames |
 //! | `flow` | budgets, windows, the share of each nesting depth, and capacity reports |
 //! | `send` | this side's open calls, its one-way messages, and the scheduling of long messages |
 //! | `recv` | the [`Receiver`], which reads without a lock, and the peer's open calls |
@@ -39,7 +39,7 @@ mod wire;
 pub use connection::{Connection, Side};
 pub use flow::budget::Budget;
 pub use recv::receive::Receiver;
-pub use send::mailbox::{Loss, MailboxProgress};
+pub use send::unnumbered::{Loss, MailboxProgress};
 pub use stream::Held;
 pub use stream::event::{Event, Flush};
 pub use types::body::Body;

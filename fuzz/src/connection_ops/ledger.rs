@@ -74,7 +74,7 @@ pub(super) struct Ledger {
     /// The numbers of all accepted one-way messages, by position in the send queue.
     places: BTreeMap<u64, u32>,
     /// The numbers of the peer's one-way messages, and how many of them are not settled.
-    letters: Vec<u32>,
+    one_ways_received: Vec<u32>,
     unsettled: u64,
     /// Whether a call was refused because the peer's request budget had no room.
     was_over_budget: bool,
@@ -236,10 +236,10 @@ impl Ledger {
                 let (number, beside) = (number_of(&body), attachments.len());
                 self.note(format!("heard one-way {number} {} {beside}", body.len()));
                 assert!(
-                    self.letters.last() < Some(&number),
+                    self.one_ways_received.last() < Some(&number),
                     "§5.6.1: one-way messages keep their order"
                 );
-                self.letters.push(number);
+                self.one_ways_received.push(number);
                 self.unsettled += 1;
                 self.keep(body, attachments);
             }
@@ -345,7 +345,7 @@ impl Ledger {
     /// Checks that at most `lost` of this side's one-way messages are missing at `receiver`, that
     /// no withdrawn one arrived, and that no call overran a reported budget.
     pub(super) fn mail_agrees(&self, receiver: &Self, lost: u64, has_reports: bool) {
-        let is_heard = |number: &u32| receiver.letters.binary_search(number).is_ok();
+        let is_heard = |number: &u32| receiver.one_ways_received.binary_search(number).is_ok();
         let missing = self.told.values().filter(|number| !is_heard(number)).count() as u64;
         assert!(missing <= lost, "§5.6.6: {missing} one-way messages are missing, {lost} are lost");
         assert!(!self.withdrawn.iter().any(is_heard), "§5.6.2: what is taken back does not arrive");

@@ -71,7 +71,7 @@ pub(crate) trait Simulation {
         self.run_until(began + LOOK_EVERY)?;
         while let Some(reason) = self.unconverged().or_else(|| self.still_blocked(plan)) {
             if self.now() - began > within {
-                return Err(unhealed(&reason, &self.well_views(), within));
+                return Err(convergence_violation(&reason, &self.well_views(), within));
             }
             self.run_until(self.now() + LOOK_EVERY)?;
         }
@@ -95,7 +95,7 @@ pub(crate) trait Simulation {
 
 /// Builds the violation for healthy nodes whose views are still wrong `within` nanoseconds after
 /// the last fault: `one_cluster` if they form separate groups, else `convergence`.
-fn unhealed(reason: &str, well: &[(u32, &impl HostView)], within: u64) -> Violation {
+fn convergence_violation(reason: &str, well: &[(u32, &impl HostView)], within: u64) -> Violation {
     let after = format!("{:.0} s after the last fault", seconds(within));
     let views: BTreeMap<_, _> = well.iter().copied().collect();
     let sees =

@@ -12,7 +12,7 @@ use chinwag::runtime::BoxFuture;
 
 use super::runtime::Virtual;
 use super::state::State;
-use super::tasks::{Bells, Running, Unended};
+use super::tasks::{Running, Unended, Wakeups};
 use crate::base::choices::Choices;
 use crate::base::pool::lock;
 use crate::checker::{Check, Violation};
@@ -20,7 +20,7 @@ use crate::checker::{Check, Violation};
 /// The state that the engine shares with all simulated runtimes, sockets and timers.
 pub(crate) struct Inner {
     state: Mutex<State>,
-    bells: Arc<Bells>,
+    wakeups: Arc<Wakeups>,
 }
 
 impl Inner {
@@ -29,8 +29,8 @@ impl Inner {
     }
 
     /// Wakes the engine's thread, so that it sees new work such as a spawned task.
-    pub(crate) fn ring(&self) {
-        self.bells.ring_world();
+    pub(crate) fn notify(&self) {
+        self.wakeups.wake_world();
     }
 }
 
@@ -57,9 +57,9 @@ impl Engine {
     /// Creates a world of `hosts` hosts without tasks. The seeds of processes derive from `seed`.
     /// All other random decisions come from `choices`.
     pub fn new(hosts: usize, seed: u64, choices: Box<dyn Choices>) -> Self {
-        let bells = Arc::new(Bells::default());
-        let state = Mutex::new(State::new(hosts, seed, choices, bells.clone()));
-        Self { inner: Arc::new(Inner { state, bells }) }
+        let wakeups = Arc::new(Wakeups::default());
+        let state = Mutex::new(State::new(hosts, seed, choices, wakeups.clone()));
+        Self { inner: Arc::new(Inner { state, wakeups }) }
     }
 
     /// Returns the runtime of the current process on `host`.
@@ -90,7 +90,7 @@ impl Engine {
                 return done;
             }
             if self.turn(u64::MAX) == EngineStep::Idle && !self.is_anybody_woken() {
-                self.inner.bells.wait();
+                self.inner.wakeups.wait();
             }
         }
     }
@@ -98,13 +98,13 @@ impl Engine {
     /// Pins the simulation to the calling thread: a wake-up from any other thread makes
     /// [`Engine::check_outside`] fail.
     pub(crate) fn stay_here(&self) {
-        self.inner.bells.stay_here();
+        self.inner.wakeups.stay_here();
     }
 
     /// Fails if another thread has woken a task or the test. Such a run cannot be reproduced from
     /// its seed.
     pub(crate) fn check_outside(&self) -> Check {
-        match self.inner.bells.outside() {
+        match self.inner.wakeups.outside() {
             None => Ok(()),
             Some(detail) => Err(Violation { oracle: "outside", detail: detail.into() }),
         }
@@ -137,7 +137,7 @@ impl Engine {
     /// Returns whether a task or the test is woken, or a task was spawned since the last call.
     pub(crate) fn is_anybody_woken(&self) -> bool {
         let state = &mut *self.inner.state();
-        self.inner.bells.take(&mut state.woken);
+        self.inner.wakeups.take(&mut state.woken);
         let has_grown = std::mem::take(&mut state.woken.has_grown);
         has_grown || state.woken.story || !state.woken.tasks.is_empty()
     }
@@ -145,7 +145,7 @@ impl Engine {
     /// Returns whether the test's future is woken, so that [`Engine::poll_story`] will poll it.
     pub(crate) fn is_story_woken(&self) -> bool {
         let state = &mut *self.inner.state();
-        self.inner.bells.take(&mut state.woken);
+        self.inner.wakeups.take(&mut state.woken);
         state.woken.story
     }
 
@@ -161,12 +161,12 @@ impl Engine {
     ) -> Option<T> {
         {
             let state = &mut *self.inner.state();
-            self.inner.bells.take(&mut state.woken);
+            self.inner.wakeups.take(&mut state.woken);
             if !std::mem::take(&mut state.woken.story) {
                 return None;
             }
         }
-        let waker = self.inner.bells.story();
+        let waker = self.inner.wakeups.story();
         let polled = self.enter(None, || story.poll(&mut Context::from_waker(&waker)));
         self.tidy();
         match polled {
@@ -179,7 +179,7 @@ impl Engine {
     pub(crate) fn turn(&self, until: u64) -> EngineStep {
         let picked = {
             let state = &mut *self.inner.state();
-            self.inner.bells.take(&mut state.woken);
+            self.inner.wakeups.take(&mut state.woken);
             if state.is_busy() {
                 state.creep(until);
             }

@@ -21,7 +21,7 @@ impl Engine {
     /// Ends the `fault` that was begun with this `number`.
     pub fn end_fault(&self, number: usize, fault: &Fault) {
         self.with(|state| state.end_fault(number, fault));
-        self.inner().ring();
+        self.inner().notify();
     }
 
     /// Ends the process of `host`, with all its tasks and sockets. With `sends_reset`, the host

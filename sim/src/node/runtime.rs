@@ -45,7 +45,7 @@ impl Virtual {
         if is_there(&state, self.host, self.process) {
             state.tasks.spawn(self.host, task, place, is_users);
             drop(state);
-            self.world.ring();
+            self.world.notify();
         } else {
             // Drop the task later: its destructors may take locks that the caller holds.
             state.trash.push((self.host, task));

@@ -13,7 +13,7 @@ use chinwag::runtime::BoxFuture;
 
 use super::disks::HostDisk;
 use super::moment::Moment;
-use super::tasks::{Bells, PICKED_FROM_MAX, Running, Tasks, Woken};
+use super::tasks::{PICKED_FROM_MAX, Running, Tasks, Wakeups, Woken};
 use super::tcp::{Conn, Listening};
 use super::udp::{Datagram, Udp};
 use crate::base::choices::{Choices, Key, Odds, Site};
@@ -167,7 +167,7 @@ impl State {
         hosts: usize,
         seed: u64,
         choices: Box<dyn Choices>,
-        bells: Arc<Bells>,
+        wakeups: Arc<Wakeups>,
     ) -> Self {
         Self {
             now: 0,
@@ -177,7 +177,7 @@ impl State {
             asked: BTreeMap::new(),
             network: Network::new(hosts),
             host_states: (0..hosts).map(|_| HostState::new()).collect(),
-            tasks: Tasks::new(hosts, bells),
+            tasks: Tasks::new(hosts, wakeups),
             woken: Woken::default(),
             timers: BTreeMap::new(),
             udp: BTreeMap::new(),

@@ -28,9 +28,9 @@ pub(crate) struct TaskId {
 
 /// The shared record of wake-ups that the executor has not collected yet.
 #[derive(Default)]
-pub(crate) struct Bells {
+pub(crate) struct Wakeups {
     woken: Mutex<Woken>,
-    rings: Condvar,
+    condvar: Condvar,
     /// The only thread that may call wakers. If it is unset, any thread may.
     home: OnceLock<ThreadId>,
     /// A description of the first wake-up from a thread other than `home`.
@@ -46,7 +46,7 @@ pub(crate) struct Woken {
     pub(crate) has_grown: bool,
 }
 
-impl Bells {
+impl Wakeups {
     pub(crate) fn take(&self, into: &mut Woken) {
         let mut woken = lock(&self.woken);
         into.tasks.append(&mut woken.tasks);
@@ -75,9 +75,9 @@ impl Bells {
 
     /// Wakes the executor's thread from `wait`. Skipped after `stay_here`: that thread never waits,
     /// and each notification would cost a system call.
-    fn ring(&self) {
+    fn notify(&self) {
         if self.home.get().is_none() {
-            self.rings.notify_one();
+            self.condvar.notify_one();
         }
     }
 
@@ -87,65 +87,65 @@ impl Bells {
         let woken = lock(&self.woken);
         let is_quiet =
             |woken: &mut Woken| woken.tasks.is_empty() && !woken.story && !woken.has_grown;
-        drop(self.rings.wait_while(woken, is_quiet).unwrap_or_else(PoisonError::into_inner));
+        drop(self.condvar.wait_while(woken, is_quiet).unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Returns the waker of the test's own future.
     pub(crate) fn story(self: &Arc<Self>) -> Waker {
-        Arc::new(StoryBell(self.clone())).into()
+        Arc::new(StoryWaker(self.clone())).into()
     }
 
     /// Wakes the executor because a task was spawned. It does not wake the test's future.
-    pub(crate) fn ring_world(&self) {
+    pub(crate) fn wake_world(&self) {
         lock(&self.woken).has_grown = true;
-        self.ring();
+        self.notify();
     }
 
-    pub(crate) fn ring_story(&self) {
+    pub(crate) fn wake_story(&self) {
         lock(&self.woken).story = true;
-        self.ring();
+        self.notify();
     }
 }
 
-struct StoryBell(Arc<Bells>);
+struct StoryWaker(Arc<Wakeups>);
 
-impl Wake for StoryBell {
+impl Wake for StoryWaker {
     fn wake(self: Arc<Self>) {
         self.0.check_thread(|| "the test itself".into());
-        self.0.ring_story();
+        self.0.wake_story();
     }
 }
 
-struct TaskBell {
+struct TaskWaker {
     task: TaskId,
     host: u32,
     place: &'static Location<'static>,
     /// Whether user code spawned the task, rather than the driver.
     is_users: bool,
-    is_rung: AtomicBool,
-    bells: Arc<Bells>,
+    is_notified: AtomicBool,
+    wakeups: Arc<Wakeups>,
 }
 
-impl TaskBell {
+impl TaskWaker {
     /// Returns a description of the task for error messages: its node and where it was spawned.
     fn name(&self) -> String {
         format!("a task of node {}, started at {},", self.host, self.place)
     }
 }
 
-impl Wake for TaskBell {
+impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
-        self.bells.check_thread(|| self.name());
-        if !self.is_rung.swap(true, Ordering::SeqCst) {
-            lock(&self.bells.woken).tasks.push(self.task);
-            self.bells.ring();
+        self.wakeups.check_thread(|| self.name());
+        if !self.is_notified.swap(true, Ordering::SeqCst) {
+            lock(&self.wakeups.woken).tasks.push(self.task);
+            self.wakeups.notify();
         }
     }
 }
 
 /// A weak handle of an unfinished user task, with its description. It is inspected after the whole
 /// simulation has been dropped.
-pub(crate) struct Unended(Weak<TaskBell>, String);
+pub(crate) struct Unended(Weak<TaskWaker>, String);
 
 impl Unended {
     /// Returns an error message if the task's waker is still alive. The task then waits for
@@ -161,14 +161,14 @@ pub(crate) struct Running {
     pub(crate) id: TaskId,
     pub(crate) host: u32,
     pub(crate) future: BoxFuture<()>,
-    bell: Arc<TaskBell>,
+    task_waker: Arc<TaskWaker>,
 }
 
 impl Running {
     /// Returns the waker for this poll. From now on, a wake-up queues the task again.
     pub(crate) fn begin(&self) -> Waker {
-        self.bell.is_rung.store(false, Ordering::SeqCst);
-        self.bell.clone().into()
+        self.task_waker.is_notified.store(false, Ordering::SeqCst);
+        self.task_waker.clone().into()
     }
 }
 
@@ -176,7 +176,7 @@ struct Task {
     host: u32,
     /// The task's future, or `None` while it is being polled.
     future: Option<BoxFuture<()>>,
-    bell: Arc<TaskBell>,
+    task_waker: Arc<TaskWaker>,
 }
 
 #[derive(Default)]
@@ -193,17 +193,17 @@ pub(crate) struct Tasks {
     queues: Vec<VecDeque<TaskId>>,
     /// The hosts with a non-empty queue, in the order in which they run next.
     turns: VecDeque<u32>,
-    bells: Arc<Bells>,
+    wakeups: Arc<Wakeups>,
 }
 
 impl Tasks {
-    pub(crate) fn new(hosts: usize, bells: Arc<Bells>) -> Self {
+    pub(crate) fn new(hosts: usize, wakeups: Arc<Wakeups>) -> Self {
         Self {
             slots: Vec::new(),
             free: Vec::new(),
             queues: vec![VecDeque::new(); hosts],
             turns: VecDeque::new(),
-            bells,
+            wakeups,
         }
     }
 
@@ -220,15 +220,15 @@ impl Tasks {
             self.slots.len() - 1
         });
         let id = TaskId { slot, turn: self.slots[slot].turn };
-        let bell = Arc::new(TaskBell {
+        let task_waker = Arc::new(TaskWaker {
             task: id,
             host,
             place,
             is_users,
-            is_rung: AtomicBool::new(true),
-            bells: self.bells.clone(),
+            is_notified: AtomicBool::new(true),
+            wakeups: self.wakeups.clone(),
         });
-        self.slots[slot].task = Some(Task { host, future: Some(future), bell });
+        self.slots[slot].task = Some(Task { host, future: Some(future), task_waker });
         self.enqueue(id);
     }
 
@@ -265,7 +265,7 @@ impl Tasks {
         let slot = &mut self.slots[id.slot];
         let task = slot.task.as_mut().filter(|_| slot.turn == id.turn)?;
         let future = task.future.take()?;
-        Some(Running { id, host, future, bell: task.bell.clone() })
+        Some(Running { id, host, future, task_waker: task.task_waker.clone() })
     }
 
     /// Stores a pending task again after a poll. If the task was killed meanwhile, returns its
@@ -308,14 +308,15 @@ impl Tasks {
 
     /// Returns the unfinished tasks that user code has spawned on nodes.
     pub(crate) fn of_users(&self) -> Vec<Unended> {
-        let bells = self.slots.iter().filter_map(|slot| slot.task.as_ref()).map(|task| &task.bell);
-        let of_users = bells.filter(|bell| bell.is_users);
-        of_users.map(|bell| Unended(Arc::downgrade(bell), bell.name())).collect()
+        let wakeups =
+            self.slots.iter().filter_map(|slot| slot.task.as_ref()).map(|task| &task.task_waker);
+        let of_users = wakeups.filter(|task_waker| task_waker.is_users);
+        of_users.map(|task_waker| Unended(Arc::downgrade(task_waker), task_waker.name())).collect()
     }
 
     /// Returns a description of each unfinished task on `host`.
     pub(crate) fn names_of(&self, host: u32) -> Vec<String> {
         let tasks = self.slots.iter().filter_map(|slot| slot.task.as_ref());
-        tasks.filter(|task| task.host == host).map(|task| task.bell.name()).collect()
+        tasks.filter(|task| task.host == host).map(|task| task.task_waker.name()).collect()
     }
 }

@@ -7,13 +7,13 @@ use std::sync::Mutex;
 use chinwag_core::endpoint::Report;
 
 use crate::base::limits::{INBOX_FAILURES_MAX, INBOX_FRAMES_MAX};
-use crate::base::sync::{Bell, lock};
+use crate::base::sync::{TaskWaker, lock};
 
 /// The reports and results queued for the node task (the task that runs membership), and its waker.
 #[derive(Default)]
 pub(crate) struct Inbox {
     /// Wakes the node task whenever it has new work.
-    pub(crate) bell: Bell,
+    pub(crate) task_waker: TaskWaker,
     arrivals: Mutex<Arrivals>,
 }
 
@@ -95,7 +95,7 @@ impl Inbox {
     fn post(&self, add: impl FnOnce(&mut Arrivals) -> bool) -> bool {
         let is_added = add(&mut lock(&self.arrivals));
         if is_added {
-            self.bell.ring();
+            self.task_waker.wake();
         }
         is_added
     }

@@ -8,7 +8,6 @@ pub mod limits;
 #[cfg(test)]
 pub(crate) mod logged;
 pub(crate) mod losses;
-pub(crate) mod milestone;
 pub mod node_runtime;
 pub(crate) mod owned_task;
 pub(crate) mod pipe;
@@ -30,6 +29,7 @@ pub mod text;
 pub(crate) mod unfinished;
 pub(crate) mod warned;
 pub(crate) mod watch;
+pub(crate) mod watermark;
 
 /// Implements [`Debug`](std::fmt::Debug) for an error type by calling `Display`, because a `main`
 /// that returns an error prints it with `Debug`.

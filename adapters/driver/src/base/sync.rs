@@ -1,5 +1,5 @@
-//! The driver's synchronisation primitives: short locks, a [`Bell`] that wakes one task, and lists
-//! of waiting futures.
+//! The driver's synchronisation primitives: short locks, a [`TaskWaker`] that wakes one task, and
+//! lists of waiting futures.
 
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -17,54 +17,54 @@ pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// A waker slot and a "notified" flag for one task. Notifying a task that is already notified costs
 /// one atomic swap. Wakers are user code, so they are cloned, dropped and woken with no lock held.
 ///
-/// The task calls [`Bell::begin`] at the start of each poll, and then checks all its inputs. Other
-/// tasks change an input first, and then call [`Bell::ring`]. So no change is missed.
+/// The task calls [`TaskWaker::begin`] at the start of each poll, and then checks all its inputs.
+/// Other tasks change an input first, and then call [`TaskWaker::wake`]. So no change is missed.
 #[derive(Debug, Default)]
-pub(crate) struct Bell {
-    is_rung: AtomicBool,
+pub(crate) struct TaskWaker {
+    is_notified: AtomicBool,
     waker: Mutex<Option<Waker>>,
 }
 
-impl Bell {
+impl TaskWaker {
     pub(crate) fn begin(&self, waker: &Waker) {
         let is_known = lock(&self.waker).as_ref().is_some_and(|known| known.will_wake(waker));
         if !is_known {
             let waker = waker.clone();
             let _replaced = { lock(&self.waker).replace(waker) };
         }
-        self.is_rung.store(false, Ordering::SeqCst);
+        self.is_notified.store(false, Ordering::SeqCst);
     }
 
     /// Suppresses wake-ups until the next `begin`, because the task has already woken itself.
     pub(crate) fn mute(&self) {
-        self.is_rung.store(true, Ordering::SeqCst);
+        self.is_notified.store(true, Ordering::SeqCst);
     }
 
-    /// Wakes the task for a change made under a mutex that the task locks after [`Bell::begin`].
-    /// This is cheaper than `ring`: if the task is already notified, it only reads the flag, so
-    /// cores can share the cache line.
+    /// Wakes the task for a change made under a mutex that the task locks after
+    /// [`TaskWaker::begin`]. This is cheaper than `wake`: if the task is already notified, it only
+    /// reads the flag, so cores can share the cache line.
     ///
     /// A read is enough. If the task held the mutex before the change, its `begin` is visible here.
     /// Otherwise the task will see the change.
     #[inline]
-    pub(crate) fn ring_after_unlock(&self) {
-        if !self.is_rung.load(Ordering::SeqCst) {
-            self.ring();
+    pub(crate) fn wake_after_unlock(&self) {
+        if !self.is_notified.load(Ordering::SeqCst) {
+            self.wake();
         }
     }
 
     /// Returns whether the task is already notified and will poll again. Call this under a mutex
-    /// that the task locks, as for [`Bell::ring_after_unlock`].
+    /// that the task locks, as for [`TaskWaker::wake_after_unlock`].
     #[inline]
-    pub(crate) fn is_ringing(&self) -> bool {
-        self.is_rung.load(Ordering::SeqCst)
+    pub(crate) fn is_notified(&self) -> bool {
+        self.is_notified.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn ring(&self) {
-        if self.is_rung.swap(true, Ordering::SeqCst) {
+    pub(crate) fn wake(&self) {
+        if self.is_notified.swap(true, Ordering::SeqCst) {
             return;
         }
-        // Take the waker: the task stores it again in `begin`, and rings are ignored until then.
+        // Take the waker: the task stores it again in `begin`, and wake-ups are ignored until then.
         let waker = { lock(&self.waker).take() };
         if let Some(waker) = waker {
             waker.wake();

@@ -41,7 +41,7 @@ impl fmt::Debug for Members {
 }
 
 /// The current member list. The node task publishes it, and readers take no lock.
-pub(crate) struct Board {
+pub(crate) struct SharedView {
     current: ArcSwap<Snapshot>,
     /// The members grouped for selection. It is rebuilt lazily and may lag `current`, because the
     /// view changes with every suspicion, even if nothing selects members.
@@ -64,8 +64,8 @@ struct Watches {
     is_closed: bool,
 }
 
-impl Board {
-    /// Creates a board that shows `snapshot`. `seed` determines which members are selected first.
+impl SharedView {
+    /// Creates a view that shows `snapshot`. `seed` determines which members are selected first.
     pub(crate) fn new(snapshot: Snapshot, seed: u64) -> Self {
         let (version, local) = (snapshot.version(), snapshot.local());
         let topology = Topology::new(version, local.id, local.data_center(), snapshot.members());

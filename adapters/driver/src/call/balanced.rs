@@ -373,8 +373,8 @@ impl<S: Service> Balanced<S> {
     /// Runs after one dial was slow. Others may be slow too, as for a guest (a caller that is not a
     /// member) behind a load balancer, and each would delay another call.
     fn dial_others(&self, now: Now) {
-        let Shared { links, board, .. } = &**self.target.shared;
-        let (group, everybody) = (self.group.as_ref().map(Group::topology), board.topology());
+        let Shared { links, view, .. } = &**self.target.shared;
+        let (group, everybody) = (self.group.as_ref().map(Group::topology), view.topology());
         let on = group.as_ref().unwrap_or(&everybody);
         let all = on.iter().filter_map(|member| self.destination(member));
         for to in all.filter(|to| links.reach(now, *to) == Reach::Untried).take(DIALS_AHEAD_MAX) {
@@ -386,7 +386,7 @@ impl<S: Service> Balanced<S> {
     }
 
     fn destination(&self, member: NodeId) -> Option<Destination> {
-        let addr = self.target.shared.board.members().get(member)?.addr;
+        let addr = self.target.shared.view.members().get(member)?.addr;
         Some(Destination::new(addr, Some(member)))
     }
 
@@ -399,7 +399,7 @@ impl<S: Service> Balanced<S> {
     fn choose(&self, passed: &[NodeId], mut accepts: impl FnMut(NodeId) -> bool) -> Option<NodeId> {
         let shared = &self.target.shared;
         let group = self.group.as_ref().map(Group::topology);
-        let everybody = shared.board.topology();
+        let everybody = shared.view.topology();
         let on = group.as_ref().unwrap_or(&everybody);
         let (mut picks, mut seen) = (Picks::new(), Picks::new());
         for level in [Consistency::One, Consistency::Two, Consistency::Three, Consistency::All] {

@@ -42,14 +42,14 @@ impl Group {
     /// Returns the current members of the group, by data centre. [`Topology::has_local`] says
     /// whether this node is one of them.
     pub fn topology(&self) -> Arc<Topology> {
-        let all = self.shared.board.topology();
+        let all = self.shared.view.topology();
         let latest = self.parts.topology.load_full();
         if let Some(latest) = &latest
             && latest.version() == all.version()
         {
             return latest.clone();
         }
-        let members = self.shared.board.members();
+        let members = self.shared.view.members();
         let is_in = |id| members.get(id).is_some_and(&self.parts.is_in);
         let next = Arc::new(all.part(latest.as_deref(), is_in));
         self.parts.topology.store(Some(next.clone()));

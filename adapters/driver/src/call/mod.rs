@@ -2,11 +2,10 @@
 
 mod admission;
 pub(crate) mod balanced;
+mod channel_task;
 pub(crate) mod client;
-mod courier;
 pub(crate) mod fan_out;
 pub(crate) mod group;
-mod line;
 pub(crate) mod nested;
 mod one_way;
 pub(crate) mod options;
@@ -18,6 +17,7 @@ pub(crate) mod stream_call;
 pub(crate) mod target;
 #[cfg(feature = "tower")]
 pub(crate) mod tower;
+mod waiting;
 
 #[cfg(test)]
 mod tests;

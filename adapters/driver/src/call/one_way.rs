@@ -9,12 +9,12 @@ use chinwag_core::rpc::{Code, MethodName, RequestError, Shape, Status};
 use chinwag_core::time::{Instant, Now};
 
 use super::admission::not_admitted;
-use super::courier::Courier;
-use super::line::{Offer, Post};
+use super::channel_task::ChannelTask;
 use super::sending::RemoteCall;
 use super::source::Source;
 use super::target::{OutboundRequest, Target};
-use crate::link::outbox::{Address, Outbox};
+use super::waiting::{Offer, UnacceptedMessage};
+use crate::link::shared_channel::{Address, SharedChannel};
 use crate::serve::registry::shaped;
 use crate::stats::meter::Meter;
 
@@ -75,11 +75,11 @@ impl Target {
     pub(crate) async fn flush(&self, mailbox: MailboxId) -> Result<(), Status> {
         let node = &self.shared.node;
         let patience = self.patience(node.runtime.now().mono);
-        let outboxes = self.shared.links.mail.of(self.peer, mailbox);
-        let ends: Vec<_> = outboxes.iter().map(|it| it.read(|channel| channel.end())).collect();
+        let channels = self.shared.links.channels.of(self.peer, mailbox);
+        let ends: Vec<_> = channels.iter().map(|it| it.read(|channel| channel.end())).collect();
         node.quick_calls.extend().await;
-        for (outbox, end) in outboxes.iter().zip(ends) {
-            if !patience.reach(&*node.runtime, outbox, &outbox.settled, end).await {
+        for (shared_channel, end) in channels.iter().zip(ends) {
+            if !patience.reach(&*node.runtime, shared_channel, &shared_channel.settled, end).await {
                 let (peer, trouble) = (self.peer, self.trouble());
                 let why =
                     format!("one-way messages to node {peer} still wait for handlers{trouble}");
@@ -96,18 +96,21 @@ impl Target {
         request: OutboundRequest,
         deadline: Option<Instant>,
     ) -> Result<(), Status> {
-        let mut post = self.post(request, deadline)?;
-        let outboxes = &self.shared.links.mail;
-        let mut offer = outboxes.with_latest(self.peer, mailbox, |it| post.queue(now, it, false));
+        let mut unaccepted = self.to_unaccepted(request, deadline)?;
+        let channels = &self.shared.links.channels;
+        let mut offer =
+            channels.with_latest(self.peer, mailbox, |it| unaccepted.queue(now, it, false));
         loop {
             match offer {
                 Some(Offer::Accepted) => return Ok(()),
-                Some(Offer::Unfit(error)) => return Err(self.unfit(post.into_message(), error)),
+                Some(Offer::Unfit(error)) => {
+                    return Err(self.unfit(unaccepted.into_message(), error));
+                }
                 Some(_) => return Err(self.queue_full(false)),
                 None => {}
             }
-            let outbox = self.outbox(now, mailbox, post.message())?;
-            offer = post.queue(now, &outbox, true);
+            let shared_channel = self.shared_channel(now, mailbox, unaccepted.message())?;
+            offer = unaccepted.queue(now, &shared_channel, true);
         }
     }
 
@@ -121,36 +124,42 @@ impl Target {
         request: OutboundRequest,
         deadline: Option<Instant>,
     ) -> Result<(), Status> {
-        let mut post = self.post(request, deadline)?;
+        let mut unaccepted = self.to_unaccepted(request, deadline)?;
         let must_yield = self.shared.node.quick_calls.is_due();
-        let outboxes = &self.shared.links.mail;
+        let channels = &self.shared.links.channels;
         if !must_yield
-            && outboxes
-                .with_latest(self.peer, mailbox, |it| post.pass(now, it, self.group()))
+            && channels
+                .with_latest(self.peer, mailbox, |it| unaccepted.pass(now, it, self.group()))
                 .is_some()
         {
             return Ok(());
         }
         // Boxed, so that the slow path does not enlarge the future of every send.
-        Box::pin(self.send_slowly(now, mailbox, post, must_yield)).await
+        Box::pin(self.send_slowly(now, mailbox, unaccepted, must_yield)).await
     }
 
     async fn send_slowly(
         &self,
         began: Now,
         mailbox: MailboxId,
-        mut post: Post,
+        mut unaccepted: UnacceptedMessage,
         mut must_yield: bool,
     ) -> Result<(), Status> {
         let patience = self.patience(began.mono);
         loop {
-            let outbox = self.outbox(self.shared.node.runtime.now(), mailbox, post.message())?;
-            match self.stand_in_line(&outbox, &mut post, patience, must_yield).await? {
+            let shared_channel =
+                self.shared_channel(self.shared.node.runtime.now(), mailbox, unaccepted.message())?;
+            match self
+                .wait_for_capacity(&shared_channel, &mut unaccepted, patience, must_yield)
+                .await?
+            {
                 Some(Offer::Accepted) => return Ok(()),
-                Some(Offer::Unfit(error)) => return Err(self.unfit(post.into_message(), error)),
+                Some(Offer::Unfit(error)) => {
+                    return Err(self.unfit(unaccepted.into_message(), error));
+                }
                 Some(Offer::Full) => return Err(self.queue_full(true)),
                 Some(Offer::NoMailbox) => {
-                    return self.send_as_call(began, post.into_message()).await;
+                    return self.send_as_call(began, unaccepted.into_message()).await;
                 }
                 None => must_yield = true,
             }
@@ -173,7 +182,11 @@ impl Target {
     /// Converts `request` to a one-way message. Fails if this node is closed. A message to this
     /// node itself is also checked for its size and method, as a receiver would check it.
     #[inline]
-    fn post(&self, request: OutboundRequest, deadline: Option<Instant>) -> Result<Post, Status> {
+    fn to_unaccepted(
+        &self,
+        request: OutboundRequest,
+        deadline: Option<Instant>,
+    ) -> Result<UnacceptedMessage, Status> {
         let node = &self.shared.node;
         if node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, node.life.why_closed()));
@@ -186,18 +199,18 @@ impl Target {
         }
         let OutboundRequest { headers, body, attachments, .. } = request;
         let (body, attachments) = (body.into(), attachments.into());
-        Ok(Post::new(Message { name, headers, body, attachments, deadline }))
+        Ok(UnacceptedMessage::new(Message { name, headers, body, attachments, deadline }))
     }
 
-    /// Returns the outbox (the queue of outgoing one-way messages) for `mailbox` of the peer's
-    /// current run (one process lifetime), and creates it if needed. Dials the peer if there is no
-    /// connection. Fails if `message` exceeds the peer's size limits.
-    fn outbox(
+    /// Returns the shared channel (the queue of outgoing one-way messages) for `mailbox` of the
+    /// peer's current run (one process lifetime), and creates it if needed. Dials the peer if there
+    /// is no connection. Fails if `message` exceeds the peer's size limits.
+    fn shared_channel(
         &self,
         now: Now,
         mailbox: MailboxId,
         message: &Message,
-    ) -> Result<Arc<Outbox>, Status> {
+    ) -> Result<Arc<SharedChannel>, Status> {
         let node = &self.shared.node;
         if node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, node.life.why_closed()));
@@ -206,18 +219,18 @@ impl Target {
         if let Some((link, _)) = &found {
             self.check_limits(Some(link), &request_of(message.clone()))?;
         }
-        // Messages to this node itself use a fixed epoch, so that they stay in one outbox, and in
-        // order, when the node's epoch changes.
+        // Messages to this node itself use a fixed epoch, so that they stay in one shared channel,
+        // and in order, when the node's epoch changes.
         let run = found.as_ref().map_or(Epoch::MAX, |(_, run)| *run);
         let address = Address { peer: self.peer, mailbox, run };
-        let (outbox, is_new) = self.shared.links.mail.open(node, address);
+        let (shared_channel, is_new) = self.shared.links.channels.open(node, address);
         if is_new {
-            Courier::spawn(&self.shared, &outbox);
+            ChannelTask::spawn(&self.shared, &shared_channel);
         }
         if let Some((link, _)) = &found {
-            outbox.move_to(now, link);
+            shared_channel.move_to(now, link);
         }
-        Ok(outbox)
+        Ok(shared_channel)
     }
 
     fn unfit(&self, message: Message, error: RequestError) -> Status {

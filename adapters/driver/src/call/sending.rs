@@ -200,7 +200,7 @@ impl<'a> RemoteCall<'a> {
         deadline: Option<Instant>,
         waiting: WhileWaiting<'a>,
     ) -> Self {
-        let _outstanding = target.shared.board.outstanding(target.peer);
+        let _outstanding = target.shared.view.outstanding(target.peer);
         Self { target, source, deadline, waiting, now, call: None, turned_away: 0, _outstanding }
     }
 
@@ -250,7 +250,7 @@ impl<'a> RemoteCall<'a> {
                 !status.may_have_run() && (call.link().is_leaving() || call.link().has_broken())
             }
             // The call waited for a peer process that has ended, and the peer has restarted.
-            Code::PeerGone => status.never_sent() && shared.board.members().get(*peer).is_some(),
+            Code::PeerGone => status.never_sent() && shared.view.members().get(*peer).is_some(),
             _ => false,
         };
         if self.turned_away < CALL_ATTEMPTS_MAX && is_turned_away() {

@@ -338,7 +338,7 @@ fn open_remotely<M: Streaming>(
     let now = target.shared.node.runtime.now();
     let port =
         Arc::new(if is_subscription { Port::of_subscription(now.mono) } else { Port::default() });
-    let outstanding = target.shared.board.outstanding(target.peer);
+    let outstanding = target.shared.view.outstanding(target.peer);
     let chunk_len_max = M::CHUNK_LEN_MAX;
     let streams = Streams { shape: M::SHAPE, chunk_len_max, port: Some(&port) };
     let call = target.place(now, request, deadline, streams, None)?;

@@ -31,7 +31,7 @@ use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
-use crate::serve::one_way::Parcel;
+use crate::serve::one_way::ReceivedRequest;
 use crate::serve::registry::{Endpoint, shaped};
 use crate::serve::shared::SharedRef;
 use crate::stats::counters::Role;
@@ -344,7 +344,7 @@ impl Target {
         if self.shared.node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, self.shared.node.life.why_closed()));
         }
-        let members = self.shared.board.members();
+        let members = self.shared.view.members();
         let member = members.get(self.peer).map(|it| Destination::new(it.addr, Some(self.peer)));
         // A handler may call back a peer that has left.
         let is_gone = || members.gone().iter().any(|gone| gone.member.id == self.peer);
@@ -416,7 +416,7 @@ impl Target {
         deadline: Option<Instant>,
         (shape, end): (Shape, Option<End>),
     ) -> Result<LocalHandler, Status> {
-        let (endpoint, Parcel { caller, request, body }) =
+        let (endpoint, ReceivedRequest { caller, request, body }) =
             self.arrive_locally(now, request, deadline, shape)?;
         let (meter, is_long) =
             (endpoint.about().meter.clone(), endpoint.about().is_long(body.len()));
@@ -432,7 +432,7 @@ impl Target {
         request: &OutboundRequest,
         deadline: Option<Instant>,
         shape: Shape,
-    ) -> Result<(Arc<dyn Endpoint>, Parcel), Status> {
+    ) -> Result<(Arc<dyn Endpoint>, ReceivedRequest), Status> {
         let shared = &self.shared;
         if shared.node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, shared.node.life.why_closed()));
@@ -464,6 +464,6 @@ impl Target {
             depth,
             trace: None,
         };
-        Ok((endpoint, Parcel { caller, request: inbound, body: request.body.to_bytes() }))
+        Ok((endpoint, ReceivedRequest { caller, request: inbound, body: request.body.to_bytes() }))
     }
 }

@@ -131,7 +131,7 @@ impl Call {
     /// Runs `work` as [`Call::with_state`] does, then wakes the link's task to act on the change.
     fn change<T>(&self, work: impl FnOnce(&mut State, CallId, u32) -> T) -> Option<T> {
         let (result, moved) = self.with_state(work)?;
-        moved.as_ref().unwrap_or(&self.link).bell.ring();
+        moved.as_ref().unwrap_or(&self.link).task_waker.wake();
         Some(result)
     }
 
@@ -162,7 +162,7 @@ impl Call {
         let Some((_released, moved)) = found else { return };
         self.leave_entry(moved);
         wakers.into_iter().for_each(Waker::wake);
-        self.link.bell.ring();
+        self.link.task_waker.wake();
     }
 }
 

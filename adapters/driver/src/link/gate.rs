@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use chinwag_core::time::Instant;
 
-use crate::base::sync::{Bell, lock};
+use crate::base::sync::{TaskWaker, lock};
 
 /// Back-pressure on the handlers of one link that give large answers: they do not start while the
 /// gate is closed. Queuing too many answers closes it, and the link's task opens it again. Wakers
@@ -59,8 +59,13 @@ impl Gate {
     }
 
     /// Returns `Ready` if the gate is open, and otherwise queues the handler. Pass `entrant` to
-    /// [`Gate::leave`] when the handler ends. `bell` wakes the link's task.
-    pub(crate) fn poll(&self, cx: &Context<'_>, entrant: &mut Entrant, bell: &Bell) -> Poll<()> {
+    /// [`Gate::leave`] when the handler ends. `task_waker` wakes the link's task.
+    pub(crate) fn poll(
+        &self,
+        cx: &Context<'_>,
+        entrant: &mut Entrant,
+        task_waker: &TaskWaker,
+    ) -> Poll<()> {
         if !self.is_closed() {
             return Poll::Ready(());
         }
@@ -73,7 +78,7 @@ impl Gate {
             waiting.handlers.insert(place, (entrant.deadline, waker))
         };
         if !self.is_closed() {
-            bell.ring();
+            task_waker.wake();
         }
         Poll::Pending
     }
@@ -85,11 +90,11 @@ impl Gate {
         }
     }
 
-    /// Wakes one waiting handler if the gate is open, and then the link's task through `bell`, so
-    /// that it admits the next. It rotates between the oldest, the newest and the earliest
-    /// deadline, so that a single call does not wait behind a whole burst.
+    /// Wakes one waiting handler if the gate is open, and then the link's task through
+    /// `task_waker`, so that it admits the next. It rotates between the oldest, the newest and the
+    /// earliest deadline, so that a single call does not wait behind a whole burst.
     #[inline]
-    pub(super) fn admit(&self, bell: &Bell) {
+    pub(super) fn admit(&self, task_waker: &TaskWaker) {
         if !self.has_waiting.load(SeqCst) || self.is_closed() {
             return;
         }
@@ -107,7 +112,7 @@ impl Gate {
         };
         if let Some((_, waker)) = admitted {
             waker.wake();
-            bell.ring();
+            task_waker.wake();
         }
     }
 }

@@ -25,7 +25,7 @@ use crate::base::limits::{IDLE_MAX, IDLE_RETIRED_MAX};
 use crate::base::runtime::Runtime;
 use crate::base::state::NodeState;
 use crate::base::streak::Streak;
-use crate::base::sync::{Bell, WaitList, lock};
+use crate::base::sync::{TaskWaker, WaitList, lock};
 use crate::message::answer::Answer;
 
 /// The ids of links that have stopped taking new calls since the connection table was last locked.
@@ -41,16 +41,16 @@ pub(crate) struct Link {
     /// The address and node that were dialled; `None` if the connection was accepted.
     pub(crate) target: Option<Destination>,
     retired: Retired,
-    pub(crate) bell: Bell,
+    pub(crate) task_waker: TaskWaker,
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) peer: OnceLock<PeerHello>,
     /// Whether new calls may use the link. Cleared once it is replaced, going away, or closed.
     is_usable: AtomicBool,
     pub(super) state: Guarded,
     pub(crate) gate: Gate,
-    /// The wakers of the outbox tasks (senders of one-way messages) that use this link or wait for
+    /// The wakers of the channel tasks (senders of one-way messages) that use this link or wait for
     /// it to open.
-    pub(super) outboxes: WaitList,
+    pub(super) channel_tasks: WaitList,
     /// The wakers of futures that wait until the link takes no new calls. The link's task wakes
     /// them.
     pub(super) listeners: WaitList,
@@ -78,13 +78,13 @@ impl Link {
             key,
             target,
             retired,
-            bell: Bell::default(),
+            task_waker: TaskWaker::default(),
             runtime: node.runtime.clone(),
             peer: OnceLock::new(),
             is_usable: AtomicBool::new(true),
             state: Guarded::new(State::new(machine, target, now)),
             gate: Gate::default(),
-            outboxes: WaitList::default(),
+            channel_tasks: WaitList::default(),
             listeners: WaitList::default(),
             replaced_polls: Streak::default(),
         });
@@ -136,7 +136,7 @@ impl Link {
     /// connection once it is idle.
     pub(crate) fn retire(&self) {
         self.stop_calls();
-        self.bell.ring();
+        self.task_waker.wake();
     }
 
     /// Does the same as [`Link::retire`], but does not wake the task. The connection table is told
@@ -175,7 +175,7 @@ impl Link {
                 Ok(Begun { id, entry, may_wait: state.machine.has_waiting_calls() })
             },
         )?;
-        self.bell.ring_after_unlock();
+        self.task_waker.wake_after_unlock();
         Ok(begun)
     }
 
@@ -191,7 +191,7 @@ impl Link {
             state.used_at = now.mono;
             state.is_gossip_unflushed = true;
         }
-        self.bell.ring();
+        self.task_waker.wake();
         Ok(())
     }
 
@@ -274,7 +274,7 @@ impl Link {
     }
 
     /// Queues the answer to the peer's call `id`. It is harmless if the caller has given up.
-    /// Afterwards, wake the link's task through `bell`, unless this runs in that task.
+    /// Afterwards, wake the link's task through `task_waker`, unless this runs in that task.
     #[inline]
     pub(crate) fn respond(&self, now: Now, id: InboundId, answer: &Answer) {
         let mut wakers = Vec::new();
@@ -330,7 +330,7 @@ impl Link {
     pub(super) fn refuse_calls(&self) -> bool {
         let mut state = self.state.lock();
         state.refuses_calls = true;
-        state.machine.calls_open() > 0 || state.mail.is_some()
+        state.machine.calls_open() > 0 || state.notified_status.is_some()
     }
 
     /// Undoes `refuse_calls`. Used once the member table lists the peer's run (process lifetime)

@@ -103,7 +103,7 @@ impl Link {
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
         if !idle.is_empty() {
-            self.bell.ring();
+            self.task_waker.wake();
         }
         active.into_iter().map(|(_, idle_at)| idle_at).min()
     }

@@ -17,7 +17,7 @@ use crate::base::owned_task::OwnedTask;
 use crate::base::pipe::{Arrival, Pipe, too_large};
 use crate::base::runtime::Alarm;
 use crate::base::state::NodeState;
-use crate::base::sync::{Bell, lock};
+use crate::base::sync::{TaskWaker, lock};
 use crate::link::state::Ended;
 use crate::message::answer::{HandlerFuture, Response};
 use crate::stats::meter::Meter;
@@ -32,7 +32,7 @@ pub(crate) struct LocalCall {
     chunk_len_max: usize,
     /// The maximum bytes of unread chunks in each direction before the sender has to wait.
     window: usize,
-    bell: Bell,
+    task_waker: TaskWaker,
     ending: Mutex<Ending>,
 }
 
@@ -52,7 +52,7 @@ impl LocalCall {
             to_caller: Pipe::default(),
             chunk_len_max: usize::try_from(chunk_len_max).unwrap_or(usize::MAX),
             window,
-            bell: Bell::default(),
+            task_waker: TaskWaker::default(),
             ending: Mutex::default(),
         })
     }
@@ -103,7 +103,7 @@ impl LocalCall {
     pub(crate) fn give_up(&self) {
         let at = self.node.runtime.now().mono;
         self.end((at, Status::new(Code::Cancelled, "the caller gave up").into()));
-        self.bell.ring();
+        self.task_waker.wake();
     }
 
     /// Stores the call's outcome, ends both stream directions, and wakes their waiters. Does
@@ -185,7 +185,7 @@ impl Future for LocalTask {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
-        this.call.bell.begin(cx.waker());
+        this.call.task_waker.begin(cx.waker());
         let Some(answer) = &mut this.answer else { return Poll::Ready(()) };
         if lock(&this.call.ending).is_over {
             return Poll::Ready(());

@@ -76,7 +76,7 @@ impl RemoteEnd {
         });
         sent.map(|sent| match sent {
             Ok(()) => {
-                link.bell.ring();
+                link.task_waker.wake();
                 Ok(())
             }
             Err(StreamError::TooLarge { len, len_max }) => Err(too_large(len, len_max)),
@@ -91,7 +91,7 @@ impl RemoteEnd {
         let now = self.link.runtime.now();
         let (finished, link) = self.with_state(|state, stream| state.machine.finish(now, stream));
         if finished.is_ok() {
-            link.bell.ring();
+            link.task_waker.wake();
         }
     }
 
@@ -105,7 +105,7 @@ impl RemoteEnd {
         if !held.is_nothing() {
             let now = self.link.runtime.now();
             self.port.note_read(now.mono);
-            self.with_state(|state, _| state.machine.release(now, held)).1.bell.ring();
+            self.with_state(|state, _| state.machine.release(now, held)).1.task_waker.wake();
         }
     }
 
@@ -117,7 +117,7 @@ impl RemoteEnd {
             state.cancel_stream(now, stream, status, &mut wakers);
         });
         wakers.into_iter().for_each(Waker::wake);
-        link.bell.ring();
+        link.task_waker.wake();
     }
 
     /// Locks the call's current link, and runs `work` with the stream's id on that link. Returns

@@ -22,8 +22,8 @@ use crate::base::runtime::{Alarm, Stream};
 use crate::base::state::NodeState;
 use crate::base::sync::{WaitList, lock};
 use crate::base::warned::Warned;
+use crate::link::channels::SharedChannels;
 use crate::link::handle::{Link, Retired};
-use crate::link::mail::Outboxes;
 use crate::link::serve::Serve;
 use crate::stats::counters::Counters;
 
@@ -33,7 +33,7 @@ pub(crate) struct Links {
     /// The wakers of load-balanced calls that wait for a dial. Woken when any connection is
     /// established or ends.
     dials: WaitList,
-    pub(crate) mail: Outboxes,
+    pub(crate) channels: SharedChannels,
     /// The rate limiter for log warnings about peers with another protocol version or archive
     /// format.
     pub(super) warned: Mutex<Warned>,
@@ -99,7 +99,7 @@ impl Links {
             node,
             counters: Counters::default(),
             dials: WaitList::default(),
-            mail: Outboxes::default(),
+            channels: SharedChannels::default(),
             warned: Mutex::default(),
             serve,
             spawn,
@@ -380,6 +380,6 @@ impl Links {
     /// shutdown.
     pub(crate) fn close(&self) {
         lock(&self.locked).table.close();
-        self.all().iter().for_each(|link| link.bell.ring());
+        self.all().iter().for_each(|link| link.task_waker.wake());
     }
 }

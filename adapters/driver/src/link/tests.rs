@@ -21,8 +21,8 @@ use chinwag_core::rpc::{
 use chinwag_core::time::Now;
 
 use super::call::Call;
+use super::channels::Watch;
 use super::handle::Link;
-use super::mail::Watch;
 use super::serve::{Inbound, Serve};
 use super::state::ports::{Port, Ports};
 use super::streams::RemoteEnd;
@@ -619,5 +619,5 @@ fn the_clock_is_read_again_after_handlers_have_run() {
 #[cfg(feature = "secure")]
 pub(crate) fn one_way(link: &Link, now: Now) {
     link.state.lock().machine.one_way(now, request(b"", Shape::UNARY)).expect("queued");
-    link.bell.ring();
+    link.task_waker.wake();
 }

@@ -336,7 +336,7 @@ impl<R> Builder<R> {
         let is_exposed = !(addr.ip().is_loopback() && sockets.addr.ip().is_loopback());
         let shared = self.assemble(runtime, Place::Member { addr, bound: sockets.addr })?;
         announce(&shared, is_exposed);
-        let watch = shared.board.watch();
+        let watch = shared.view.watch();
         NodeTask::spawn(&shared, sockets);
         let node = Node::new(shared);
         if let Some(file) = member_file {

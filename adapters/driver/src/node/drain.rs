@@ -118,7 +118,7 @@ pub(super) async fn finish(shared: &Shared, until: Instant) -> Option<LeaveRepor
     life.set_drained();
     let mut registration = life.leavers.registration();
     let [mut alarm, mut hello_alarm, mut idle_alarm] = [(); 3].map(|()| Alarm::new(runtime));
-    let round_trips = shared.board.members().members().iter().filter_map(|it| it.rtt).max();
+    let round_trips = shared.view.members().members().iter().filter_map(|it| it.rtt).max();
     let hello_wait = HELLO_WAIT_MIN + round_trips.unwrap_or_default() * HELLO_ROUND_TRIPS;
     poll_fn(|cx| {
         registration.register(cx.waker());

@@ -22,7 +22,7 @@ impl Node {
     /// # Errors
     /// [`SelectError`] if the cluster has fewer than `count` nodes.
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Result<Picks, SelectError> {
-        owners(&self.shared().board.topology(), key.as_ref(), count)
+        owners(&self.shared().view.topology(), key.as_ref(), count)
     }
 
     /// Returns `count` nodes to hold the copies of `key`, each in a different data centre. If there
@@ -38,13 +38,13 @@ impl Node {
         key: impl AsRef<[u8]>,
         count: usize,
     ) -> Result<Picks, SelectError> {
-        owners_across(&self.shared().board.topology(), key.as_ref(), count)
+        owners_across(&self.shared().view.topology(), key.as_ref(), count)
     }
 
     /// Returns the input of selectors: the other live members, grouped by data centre, with their
     /// round-trip times.
     pub fn topology(&self) -> Arc<Topology> {
-        Arc::clone(&self.shared().board.topology())
+        Arc::clone(&self.shared().view.topology())
     }
 
     /// Returns a group of the members that satisfy `is_in`, which follows changes of the member

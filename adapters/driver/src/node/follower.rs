@@ -35,7 +35,7 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        let view = View::new(shared.board.members().local().clone());
+        let view = View::new(shared.view.members().local().clone());
         let rng = Rng::new(shared.node.runtime.seed());
         Self { shared, view, rng, is_source_isolated: false }
     }
@@ -120,7 +120,7 @@ impl Follower {
         let lost = self.view.source();
         self.view.lose_source();
         self.shared.links.table(Table::forget_runs);
-        let mut members: Vec<NodeId> = self.shared.board.topology().iter().collect();
+        let mut members: Vec<NodeId> = self.shared.view.topology().iter().collect();
         sources::rotate(&mut self.rng, &mut members);
         // Try the previous source last: it has just failed, although it may be back.
         members.sort_by_key(|member| Some(*member) == lost);
@@ -153,8 +153,8 @@ impl Follower {
     }
 
     fn may_be_reached(&self, member: NodeId) -> bool {
-        let Shared { node, links, board, .. } = &*self.shared;
-        board.members().get(member).is_some_and(|it| {
+        let Shared { node, links, view, .. } = &*self.shared;
+        view.members().get(member).is_some_and(|it| {
             links.reach(node.runtime.now(), Destination::new(it.addr, Some(member))) < Reach::Slow
         })
     }

@@ -155,7 +155,7 @@ impl Node {
     /// # Errors
     /// [`SelectError`] if there are too few members for `level`.
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
-        self.select_on(&self.shared().board.topology(), level)
+        self.select_on(&self.shared().view.topology(), level)
     }
 
     /// Picks members with `selector` instead of the node's own, for example by rendezvous hashing
@@ -169,7 +169,7 @@ impl Node {
         level: Consistency,
     ) -> Result<Picks, SelectError> {
         let mut picks = Picks::new();
-        selector.select(&self.shared().board.topology(), level, &mut picks)?;
+        selector.select(&self.shared().view.topology(), level, &mut picks)?;
         Ok(picks)
     }
 
@@ -271,7 +271,7 @@ impl Node {
         let (membership, awareness) = counted.unwrap_or_default();
         let security = shared.node.security.as_deref();
         let key_in_use = security.map(|security| security.key_in_use());
-        let view = ViewStats::new(&shared.board.members(), awareness, key_in_use);
+        let view = ViewStats::new(&shared.view.members(), awareness, key_in_use);
         let (health, mut methods) = (self.health(), Vec::new());
         shared.meters.read(Role::Outbound, &mut methods);
         shared.registry.read(&mut methods);

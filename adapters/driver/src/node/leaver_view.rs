@@ -26,7 +26,7 @@ pub(super) async fn keep_current(shared: &Arc<Shared>) {
     }
     let (mut alarm, mut pause) = (Alarm::new(runtime), FOLLOW_AFTER);
     alarm.sleep(runtime.now().mono + pause).await;
-    let (mut view, mut rng) = (LeaverView::new(&shared.board.members()), Rng::new(runtime.seed()));
+    let (mut view, mut rng) = (LeaverView::new(&shared.view.members()), Rng::new(runtime.seed()));
     loop {
         let mut has_followed = false;
         for member in candidates(shared, &mut rng) {
@@ -43,7 +43,7 @@ pub(super) async fn keep_current(shared: &Arc<Shared>) {
 
 /// Returns a few members in random order, without those whose dials have just failed.
 fn candidates(shared: &Shared, rng: &mut Rng) -> Vec<NodeId> {
-    let (view, now) = (shared.board.members(), shared.node.runtime.now());
+    let (view, now) = (shared.view.members(), shared.node.runtime.now());
     let all = view.members().iter().map(|it| (it.id, Destination::new(it.addr, Some(it.id))));
     let mut members: Vec<_> =
         all.filter(|(_, to)| !shared.links.is_backing_off(now, *to)).map(|(id, _)| id).collect();

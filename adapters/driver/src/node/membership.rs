@@ -28,7 +28,7 @@ impl Node {
     /// Returns the latest member list (the view), without taking a lock. It also has the dead and
     /// departed members that the node still remembers.
     pub fn members(&self) -> Members {
-        self.shared().board.members()
+        self.shared().view.members()
     }
 
     /// Returns the latest member list. This is an alias of [`Node::members`].
@@ -39,7 +39,7 @@ impl Node {
     /// Subscribes to membership events from now on. The watch also has the member list that the
     /// events start from.
     pub fn watch(&self) -> Watch {
-        self.shared().board.watch()
+        self.shared().view.watch()
     }
 
     /// Waits until the member list satisfies `condition`, and returns that list.
@@ -55,10 +55,10 @@ impl Node {
         let deadline = shared.node.runtime.now().mono + timeout;
         shared.node.life.quick_results.extend().await;
         let mut alarm = Alarm::new(&*shared.node.runtime);
-        let mut watch = shared.board.watch();
+        let mut watch = shared.view.watch();
         loop {
             // The watch was created before this read, so it reports every later change.
-            let members = shared.board.members();
+            let members = shared.view.members();
             if condition(&members) {
                 return Ok(members);
             }
@@ -257,7 +257,7 @@ impl Node {
         }
         let now = self.now();
         self.shared().membership(|membership| verb(membership, now)).ok_or(has_left)??;
-        self.shared().node.inbox.bell.ring();
+        self.shared().node.inbox.task_waker.wake();
         Ok(())
     }
 

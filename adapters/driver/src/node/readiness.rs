@@ -80,7 +80,7 @@ impl Node {
         let shared = self.shared();
         shared.node.life.quick_results.extend().await;
         let deadline = self.now().mono + timeout;
-        let (mut alarm, mut watch) = (Alarm::new(&*shared.node.runtime), shared.board.watch());
+        let (mut alarm, mut watch) = (Alarm::new(&*shared.node.runtime), shared.view.watch());
         let mut registration = shared.conditions.waiters.registration();
         poll_fn(|cx| {
             loop {

@@ -72,7 +72,7 @@ pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut r
         // The runs that the source names may have been replaced.
         shared.links.table(Table::forget_runs);
         // A source that is cut off takes the others for dead, sooner or later.
-        let view = shared.board.members();
+        let view = shared.view.members();
         let dead = view.gone().iter().map(|it| &it.member).filter(|it| it.state == State::Dead);
         let others = view.members().iter().chain(dead).filter(|it| Some(it.id) != source);
         let mut addrs = Vec::from_iter(others.map(|member| member.addr));
@@ -120,7 +120,7 @@ pub(super) async fn meet(shared: &Shared, addr: SocketAddr) -> Result<NodeId, St
     let link = links.find_or_dial(node.runtime.now(), to);
     let link = link.map_err(|error| format!("there is no connection: {error:?}"))?;
     poll_fn(|cx| {
-        node.inbox.bell.begin(cx.waker());
+        node.inbox.task_waker.begin(cx.waker());
         let member = link.peer().map(|peer| peer.id);
         if let Some(member) = member.filter(|member| links.find(*member).is_some()) {
             return Poll::Ready(Ok(member));

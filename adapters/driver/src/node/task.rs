@@ -84,7 +84,7 @@ impl NodeTask {
             warned: Warned::default(),
             review_at: review(shared, shared.node.runtime.now()),
             events: Vec::new(),
-            published: shared.board.members().version(),
+            published: shared.view.members().version(),
             _ends: EndsWithRuntime(shared.clone()),
             _alive: Alive::new(&shared.node.life),
         };
@@ -126,7 +126,7 @@ impl NodeTask {
         if !endpoint(&self.shared).poll_lookup() {
             return false;
         }
-        let is_alone = self.shared.board.members().members().is_empty();
+        let is_alone = self.shared.view.members().members().is_empty();
         self.seeds.begin_round(now.mono, is_alone, self.shared.node.id);
         self.use_seeds(now);
         true
@@ -139,7 +139,7 @@ impl NodeTask {
         let has_moved = lock(&self.shared.node.seeds).set_addrs(self.seeds.by_name());
         if has_moved {
             // Wake `wait_for_seed`: the seed may have become a member before its name resolved.
-            self.shared.board.publish(None, &[]);
+            self.shared.view.publish(None, &[]);
             self.seeds.warn_if_unreachable(self.shared.node.addr(), self.shared.node.id);
         }
         endpoint(&self.shared).handle_report(now, Report::Seeds(addrs));
@@ -342,7 +342,7 @@ impl NodeTask {
     }
 
     fn poll_turns(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        self.shared.node.inbox.bell.begin(cx.waker());
+        self.shared.node.inbox.task_waker.begin(cx.waker());
         for _ in 0..TURNS_MAX {
             if self.shared.node.life.is_closed() {
                 // Unless the node ends abruptly, keep the listener open until every connection has

@@ -10,7 +10,7 @@ use chinwag_core::time::Now;
 
 use super::mailbox::{Confirm, Mailbox, Outcome};
 use super::mailbox_task::{Counts, MailboxTask};
-use super::one_way::{Parcel, start};
+use super::one_way::{ReceivedRequest, start};
 use super::registry::Endpoint;
 use super::shared::SharedRef;
 use crate::link::handle::Link;
@@ -89,7 +89,7 @@ impl Arrivals {
         now: Now,
         method_id: u16,
         short: Option<&Arc<dyn Endpoint>>,
-        parcel: Parcel,
+        received: ReceivedRequest,
     ) -> Delivery {
         if self.has_labels && self.labels.is_empty() {
             self.link.take_labels(&mut self.labels);
@@ -116,12 +116,12 @@ impl Arrivals {
         }
         visit.has_claim |= !std::mem::replace(&mut queue.is_claimed, true);
         let handlers = &visit.mailbox.handlers;
-        let is_late = parcel.request.deadline.is_some_and(|at| at <= now.mono);
+        let is_late = received.request.deadline.is_some_and(|at| at <= now.mono);
         let may_begin = visit.has_claim && queue.is_empty() && !is_late && handlers.have_room();
         if let Some(endpoint) = short.filter(|_| may_begin) {
             label.into_iter().for_each(|label| queue.intake.take(label));
             drop(queue);
-            let refusal = start(&self.shared, handlers, endpoint, parcel, None);
+            let refusal = start(&self.shared, handlers, endpoint, received, None);
             match label {
                 Some(label) => visit.last = Some((label.number, refusal)),
                 None => self.counts.add(refusal),
@@ -132,7 +132,7 @@ impl Arrivals {
             Some(label) => Confirm::Number(label.number),
             None => Confirm::Count(Arc::downgrade(&self.link)),
         };
-        if self.shared.mailboxes.push(&mut queue, method, parcel, confirm) {
+        if self.shared.mailboxes.push(&mut queue, method, received, confirm) {
             label.into_iter().for_each(|label| queue.intake.take(label));
             return Delivery::Queued;
         }

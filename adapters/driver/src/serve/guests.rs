@@ -89,7 +89,7 @@ struct GuestFeed<'a> {
 
 impl<'a> GuestFeed<'a> {
     fn new(shared: &'a Shared) -> Self {
-        let watch = shared.board.watch();
+        let watch = shared.view.watch();
         let local = watch.members().local().clone();
         Self { shared, watch, local, is_isolated: is_isolated(shared), has_left: false }
     }
@@ -118,7 +118,7 @@ impl<'a> GuestFeed<'a> {
             }
             // No event reports a change of this node itself, so compare its record. The watch wakes
             // this task for every new view.
-            let members = self.shared.board.members();
+            let members = self.shared.view.members();
             if *members.local() != self.local {
                 self.local = members.local().clone();
                 changed.push(self.local.clone());

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 
 use crate::base::limits::ONE_WAYS_MAX;
-use crate::base::milestone::Milestone;
 use crate::base::state::NodeState;
-use crate::base::sync::{Bell, WaitList, lock};
+use crate::base::sync::{TaskWaker, WaitList, lock};
 use crate::base::unfinished::Work;
+use crate::base::watermark::Watermark;
 
 /// A service name and a method name.
 type Names = (&'static str, &'static str);
@@ -40,7 +40,7 @@ pub(super) struct Handlers {
     len: AtomicUsize,
     by_method: Mutex<BTreeMap<Names, usize>>,
     /// Wakes the mailbox's task when one of its handlers ends.
-    pub(super) bell: Bell,
+    pub(super) task_waker: TaskWaker,
 }
 
 /// A ticket lock that runs the serial handlers of one service one at a time, first come first
@@ -48,7 +48,7 @@ pub(super) struct Handlers {
 #[derive(Default)]
 pub(super) struct SerialLock {
     tickets: AtomicU64,
-    pub(super) served: Milestone,
+    pub(super) served: Watermark,
 }
 
 /// A ticket for a service's `SerialLock`. Its handler may run once `lock.served` reaches `ticket`.
@@ -96,7 +96,7 @@ impl Handlers {
             count: AtomicUsize::new(0),
             len: AtomicUsize::new(0),
             by_method: Mutex::default(),
-            bell: Bell::default(),
+            task_waker: TaskWaker::default(),
         })
     }
 
@@ -140,7 +140,7 @@ impl Handlers {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let Handlers { all, count, len, by_method, bell, .. } = &*self.handlers;
+        let Handlers { all, count, len, by_method, task_waker, .. } = &*self.handlers;
         {
             let mut by_method = lock(by_method);
             if let Some(count) = by_method.remove(&self.names).filter(|&count| count > 1) {
@@ -153,7 +153,7 @@ impl Drop for Running {
         if all.count.fetch_sub(1, SeqCst) == all.count_max {
             all.room.wake_all();
         }
-        bell.ring();
+        task_waker.wake();
     }
 }
 

@@ -19,7 +19,7 @@ use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Shape, Status};
 use chinwag_core::time::Now;
 
 use super::arrivals::{Arrivals, Delivery};
-use super::one_way::Parcel;
+use super::one_way::ReceivedRequest;
 use super::tasks::{Begun, Tasks};
 use crate::base::limits::{LONG_BATCH, UNTIMED_MAX};
 use crate::link::gate::Entrant;
@@ -305,7 +305,7 @@ impl InboundCalls {
         let is_short = |it: &About| !it.is_serial && self.is_short(now, it, body.len());
         let short = endpoint.as_ref().filter(|endpoint| is_short(endpoint.about()));
         let delivery =
-            self.arrivals.deliver(now, method_id, short, Parcel { caller, request, body });
+            self.arrivals.deliver(now, method_id, short, ReceivedRequest { caller, request, body });
         self.calls_in += u64::from(delivery != Delivery::NotTaken);
         if delivery == Delivery::InPlace {
             self.note_in_place(method_id);

@@ -17,7 +17,7 @@ use chinwag_core::time::Now;
 use rkyv::util::AlignedVec;
 
 use super::handlers::{AllHandlers, Handlers};
-use super::one_way::Parcel;
+use super::one_way::ReceivedRequest;
 use crate::base::limits::{LETTER_HELD, MAILBOX_HELD, MAILBOX_LEN_MAX};
 use crate::base::state::NodeState;
 use crate::base::sync::lock;
@@ -58,7 +58,7 @@ pub(super) struct Queue {
 /// when the message starts.
 pub(super) struct Queued {
     pub(super) method: Arc<PeerMethod>,
-    pub(super) parcel: Parcel,
+    pub(super) received: ReceivedRequest,
     pub(super) confirm: Confirm,
     /// The bytes charged to the mailbox for this message, including overhead.
     len: usize,
@@ -111,14 +111,14 @@ impl Mailboxes {
         &self,
         queue: &mut Queue,
         method: &Arc<PeerMethod>,
-        mut parcel: Parcel,
+        mut received: ReceivedRequest,
         confirm: Confirm,
     ) -> bool {
         // A large body has a buffer of its own, and is charged to the request budget.
-        let is_small = parcel.len() <= COPY_LEN_MAX;
+        let is_small = received.len() <= COPY_LEN_MAX;
         let name = method.name();
         let mut len = LETTER_HELD + name.service.len() + name.method.len();
-        len += parcel.request.headers.encoded_len() + if is_small { parcel.len() } else { 0 };
+        len += received.request.headers.encoded_len() + if is_small { received.len() } else { 0 };
         if queue.entries.back().is_none_or(|last| !last.confirm.is_like(&confirm)) {
             len += MAILBOX_HELD;
         }
@@ -126,11 +126,11 @@ impl Mailboxes {
             return false;
         }
         if is_small {
-            copy_out(&mut parcel);
+            copy_out(&mut received);
         }
         self.len.fetch_add(len, Relaxed);
         queue.len += len;
-        queue.entries.push_back(Queued { method: method.clone(), parcel, confirm, len });
+        queue.entries.push_back(Queued { method: method.clone(), received, confirm, len });
         true
     }
 
@@ -189,7 +189,7 @@ impl Mailbox {
             let is_here = here.is_some_and(|here| here.key == link.key);
             link.send_receipt(now, self.id, adapt(receipt, is_here));
             if !is_here {
-                link.bell.ring();
+                link.task_waker.wake();
             }
         }
     }
@@ -222,8 +222,8 @@ impl Confirm {
 
 /// Copies the body and attachments of a small message into buffers of their own. Otherwise the
 /// queued message would keep alive the read buffer that it shares with other messages.
-fn copy_out(parcel: &mut Parcel) {
-    for part in std::iter::once(&mut parcel.body).chain(&mut *parcel.request.attachments) {
+fn copy_out(received: &mut ReceivedRequest) {
+    for part in std::iter::once(&mut received.body).chain(&mut *received.request.attachments) {
         let mut copy = AlignedVec::<16>::with_capacity(part.len().max(1));
         copy.extend_from_slice(part);
         *part = Bytes::from_owner(copy);

@@ -7,7 +7,7 @@ use chinwag_core::rpc::Code;
 use chinwag_core::time::{Instant, Now};
 
 use super::mailbox::{Confirm, Mailbox, Queued};
-use super::one_way::{Opener, Pause};
+use super::one_way::{HandlerStarter, Pause};
 use super::shared::SharedRef;
 use crate::base::limits::RECEIPT_INTERVAL;
 use crate::base::owned_task::OwnedTask;
@@ -53,17 +53,17 @@ impl MailboxTask {
     }
 
     async fn run(mut self) {
-        let mut opener = Opener::new(&self.shared, self.mailbox.handlers.clone());
+        let mut starter = HandlerStarter::new(&self.shared, self.mailbox.handlers.clone());
         let mut last = None;
         while let Some(queued) = self.shared.mailboxes.pop(&self.mailbox, last.take()) {
-            let Queued { method, parcel, confirm, .. } = queued;
-            if opener.is_tired() {
-                if opener.was_long || self.shared.node.runtime.now().mono >= self.report_at {
+            let Queued { method, received, confirm, .. } = queued;
+            if starter.is_tired() {
+                if starter.was_long || self.shared.node.runtime.now().mono >= self.report_at {
                     self.report(Pause::Begins);
                 }
-                opener.pace().await;
+                starter.pace().await;
             }
-            let refusal = opener.open(method.name(), parcel, |pause| self.report(pause)).await;
+            let refusal = starter.start(method.name(), received, |pause| self.report(pause)).await;
             match confirm {
                 Confirm::Number(number) => last = Some((number, refusal)),
                 Confirm::Count(link) => self.count(link, refusal),
@@ -92,7 +92,7 @@ impl MailboxTask {
         if let Some(link) = self.link.upgrade()
             && counts.report(&link, now)
         {
-            link.bell.ring();
+            link.task_waker.wake();
         }
     }
 }

@@ -34,7 +34,7 @@ const MOVING_INTERVAL: Duration = Duration::from_secs(1);
 const HELD_UP_MAX: Duration = Duration::from_secs(5);
 
 /// A received one-way message: its sender, metadata and body, but not its method.
-pub(crate) struct Parcel {
+pub(crate) struct ReceivedRequest {
     pub(crate) caller: Caller,
     pub(crate) request: InboundRequest,
     pub(crate) body: Bytes,
@@ -51,7 +51,7 @@ pub(crate) enum Pause {
 
 /// Starts the handlers of one mailbox's one-way messages in order, and waits for capacity when
 /// necessary.
-pub(crate) struct Opener {
+pub(crate) struct HandlerStarter {
     shared: SharedRef,
     handlers: Arc<Handlers>,
     method: LastMethod,
@@ -66,7 +66,7 @@ pub(crate) struct Opener {
     waited: Duration,
 }
 
-impl Opener {
+impl HandlerStarter {
     pub(crate) fn local(shared: &SharedRef) -> Self {
         Self::new(shared, Handlers::new(&shared.mailboxes.handlers, true))
     }
@@ -83,7 +83,8 @@ impl Opener {
         }
     }
 
-    /// Returns whether the task has run enough handlers in a row that [`Opener::pace`] will yield.
+    /// Returns whether the task has run enough handlers in a row that [`HandlerStarter::pace`] will
+    /// yield.
     pub(super) const fn is_tired(&self) -> bool {
         self.streak >= STREAK_MAX
     }
@@ -105,10 +106,10 @@ impl Opener {
     /// Waits until a one-way message may start, then polls its handler once. A pending handler
     /// continues as a task. Calls `report` before and during a wait. Returns the error code if the
     /// message was refused.
-    pub(crate) async fn open(
+    pub(crate) async fn start(
         &mut self,
         name: MethodName<'_>,
-        parcel: Parcel,
+        received: ReceivedRequest,
         mut report: impl FnMut(Pause),
     ) -> Option<Code> {
         self.streak += 1;
@@ -137,17 +138,17 @@ impl Opener {
             }
         };
         let about = endpoint.about();
-        if parcel.request.deadline.is_some_and(|at| at <= self.now()) {
+        if received.request.deadline.is_some_and(|at| at <= self.now()) {
             let late =
                 Status::never_ran(Code::DeadlineExceeded, "the deadline passed in the mailbox");
-            count(&about.meter, &parcel);
+            count(&about.meter, &received);
             return Some(failed(Some(&about.meter), &late));
         }
-        let is_long = about.is_long(parcel.body.len());
+        let is_long = about.is_long(received.body.len());
         // Two clock readings cost as much as a short handler, so short handlers are only sampled.
         let is_timed = !is_long && (!about.pace.is_short() || self.streak % UNTIMED_MAX == 1);
         let began = is_timed.then(|| self.now());
-        let refusal = start(&self.shared, &self.handlers, &endpoint, parcel, permit);
+        let refusal = start(&self.shared, &self.handlers, &endpoint, received, permit);
         if let Some(began) = began {
             about.pace.polled(self.now().since(began));
         }
@@ -187,7 +188,7 @@ impl Opener {
         let handlers = self.handlers.clone();
         let mut registration = handlers.all.room.registration();
         let room = poll_fn(|cx| {
-            handlers.bell.begin(cx.waker());
+            handlers.task_waker.begin(cx.waker());
             registration.register(cx.waker());
             if handlers.have_room() { Poll::Ready(()) } else { Poll::Pending }
         });
@@ -256,12 +257,12 @@ pub(super) fn start(
     shared: &SharedRef,
     handlers: &Arc<Handlers>,
     endpoint: &Arc<dyn Endpoint>,
-    parcel: Parcel,
+    received: ReceivedRequest,
     permit: Option<Permit>,
 ) -> Option<Code> {
     let about = endpoint.about();
-    let len = count(&about.meter, &parcel);
-    let Parcel { caller, request, body } = parcel;
+    let len = count(&about.meter, &received);
+    let ReceivedRequest { caller, request, body } = received;
     let mut future = begin(shared, endpoint.clone(), &caller, request, body, None);
     // A no-op waker is enough: a pending handler is spawned, and its task polls it again at once.
     let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
@@ -282,8 +283,8 @@ pub(super) fn start(
 
 /// Counts a received one-way message in its method's `meter`. Returns the message's size in bytes.
 #[inline]
-fn count(meter: &Meter, parcel: &Parcel) -> usize {
-    let len = parcel.len();
+fn count(meter: &Meter, received: &ReceivedRequest) -> usize {
+    let len = received.len();
     meter.received(len);
     meter.one_way();
     len
@@ -308,7 +309,7 @@ fn failed(meter: Option<&Meter>, status: &Status) -> Code {
     status.code
 }
 
-impl Parcel {
+impl ReceivedRequest {
     /// Returns the total bytes of the body and the attachments.
     #[inline]
     pub(super) fn len(&self) -> usize {

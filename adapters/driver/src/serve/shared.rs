@@ -18,7 +18,7 @@ use crate::base::secure::{Cipher, Security};
 use crate::base::sharded::{Apart, Numbers, Sharded};
 use crate::base::state::{NodeParts, NodeState};
 use crate::base::sync::lock;
-use crate::base::watch::Board;
+use crate::base::watch::SharedView;
 use crate::link::table::{Links, SharedTable};
 use crate::link::task::LinkTask;
 use crate::serve::guests::Guests;
@@ -50,14 +50,14 @@ impl Access<Seal<Cipher>> for SharedSeal {
 /// The node task and user-facing methods lock `endpoint`. Calls and connection tasks never do, so
 /// they do not wait for membership. Every lock is held for a few statements, never across an
 /// `await`. Locks nest only in this order: the endpoint; the seal, the table of links, or the table
-/// of outboxes; an outbox; a link's state; a pipe of its streams, the node's losses, or the list of
-/// retired links.
+/// of shared channels; a shared channel; a link's state; a pipe of its streams, the node's losses,
+/// or the list of retired links.
 pub(crate) struct Shared {
     pub(crate) node: Arc<NodeState>,
     pub(crate) links: Arc<Links>,
     /// The state machine that runs membership; `None` on a guest, which is not a member.
     endpoint: Option<Mutex<Endpoint>>,
-    pub(crate) board: Board,
+    pub(crate) view: SharedView,
     pub(crate) selector: ArcSwap<Box<dyn NodeSelector>>,
     pub(crate) registry: Registry,
     /// One-way messages that wait for their handlers.
@@ -160,7 +160,7 @@ impl Shared {
             Self {
                 endpoint: membership.map(|it| Mutex::new(Endpoint::with_parts(it, seal, table))),
                 links,
-                board: Board::new(view, seed),
+                view: SharedView::new(view, seed),
                 selector: ArcSwap::from_pointee(selector),
                 registry,
                 mailboxes: Mailboxes::new(&node, node.nonce),
@@ -234,7 +234,7 @@ impl Shared {
                 self.check_connections();
             }
         }
-        self.board.publish(snapshot, events);
+        self.view.publish(snapshot, events);
         if events.iter().any(|event| event.member().is_some()) {
             self.links.table(Table::handle_published);
         }
@@ -246,9 +246,9 @@ impl Shared {
         if !self.node.life.close() {
             return;
         }
-        self.node.inbox.bell.ring();
+        self.node.inbox.task_waker.wake();
         self.links.close();
-        self.board.close();
+        self.view.close();
         self.node.life.leavers.wake_all();
         self.node.life.owned.wake_all();
         self.node.life.hook.signal(Stage::Over);
@@ -272,7 +272,7 @@ impl Shared {
     /// Wakes every connection's task, so that it checks whether its peer is still trusted
     /// (docs/protocol.md §5.13.6).
     pub(crate) fn check_connections(&self) {
-        self.links.all().iter().for_each(|link| link.bell.ring());
+        self.links.all().iter().for_each(|link| link.task_waker.wake());
     }
 
     /// Starts leaving the cluster: announces the leave to the members, and starts a graceful close
@@ -281,7 +281,7 @@ impl Shared {
         if self.node.life.set_announced() {
             let now = self.node.runtime.now();
             self.membership(|membership| membership.leave(now));
-            self.node.inbox.bell.ring();
+            self.node.inbox.task_waker.wake();
             self.links.drain(now);
             self.node.life.hook.signal(Stage::Announced);
             self.node.life.leavers.wake_all();
@@ -306,7 +306,7 @@ impl Shared {
     /// that is unresolved, or has an address other than this node's. The member file (saved
     /// addresses of earlier members) does not count as a seed here.
     pub(crate) fn is_joining(&self) -> bool {
-        if !self.board.members().members().is_empty() {
+        if !self.view.members().members().is_empty() {
             return false;
         }
         let own = [self.node.addr(), self.node.bound];

@@ -232,7 +232,7 @@ impl Home {
     fn poll_first(&self, cx: &mut Context<'_>, begun: &mut Begun) -> Poll<Answer> {
         let about = begun.endpoint.about();
         if about.pace.answers_large() {
-            ready!(self.link.gate.poll(cx, &mut begun.entrant, &self.link.bell));
+            ready!(self.link.gate.poll(cx, &mut begun.entrant, &self.link.task_waker));
         }
         begun.is_polled = true;
         let service = about.service;
@@ -317,7 +317,7 @@ impl Future for HandlerTask {
         // Rejoin the pool before answering, because the answer may trigger the next call.
         let is_kept = home.keep(Idle { seat: seat.clone(), waker: cx.waker().clone() });
         home.link.respond(now, id, &response);
-        home.link.bell.ring_after_unlock();
+        home.link.task_waker.wake_after_unlock();
         if is_kept { Poll::Pending } else { Poll::Ready(()) }
     }
 }

@@ -7,7 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::id::{Epoch, NodeId};
-use crate::membership::admission::Checks;
+use crate::membership::admission::AddressChecks;
 use crate::membership::gossip::rumors::Broadcast;
 use crate::membership::shared::context::Context;
 use crate::membership::shared::outbox::{Body, Destination, Intent, Plane};
@@ -67,7 +67,7 @@ impl Addresses {
         &mut self,
         cx: &mut Context<'_>,
         wait: Duration,
-        checks: &Checks,
+        checks: &AddressChecks,
         speaker: &Speaker,
     ) {
         if !speaker.is_proven

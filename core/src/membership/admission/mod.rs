@@ -64,13 +64,13 @@ pub(crate) enum Settled {
 /// The open address checks (claims set aside until pings are answered), and the record of recently
 /// reported conflicts.
 #[derive(Debug, Default)]
-pub(crate) struct Checks {
+pub(crate) struct AddressChecks {
     open: Vec<Check>,
     due: Option<Instant>,
     pub(crate) reports: Reports,
 }
 
-impl Checks {
+impl AddressChecks {
     pub(crate) fn due(&self) -> Option<Instant> {
         self.due
     }
@@ -212,7 +212,7 @@ impl Checks {
             asker: None,
             is_admitted: false,
             next_at: cx.now + wait / CHECK_TRIES,
-            ends: cx.now + wait,
+            deadline: cx.now + wait,
             is_waiting: false,
         });
         self.refresh();
@@ -326,7 +326,7 @@ impl Checks {
         }
         let decision = check.decide(cx.claims);
         // One ack may be read after the deadline, but before the timer has expired the other ping.
-        let may_ask = check.ends > cx.now || check.asked().any(|it| it.answer == Answer::Open);
+        let may_ask = check.deadline > cx.now || check.asked().any(|it| it.answer == Answer::Open);
         debug_assert!(
             decision != Decision::Ask || may_ask,
             "once both answers are known there is a decision"
@@ -337,7 +337,7 @@ impl Checks {
         }
         if decision == Decision::Wait {
             let is_new = !core::mem::replace(&mut check.is_waiting, true);
-            check.ends = cx.now + cx.config.probe_interval;
+            check.deadline = cx.now + cx.config.probe_interval;
             if let Some(held) = check.held.as_ref().filter(|_| !is_new) {
                 // Ping again, because another node may have taken the address meanwhile.
                 cx.out.ping_at(held.addr, held.run, held.seq, Plane::Stream);
@@ -435,7 +435,7 @@ impl Checks {
     pub(crate) fn hasten(&mut self, now: Instant, id: NodeId) {
         for check in &mut self.open {
             if check.is_waiting && check.claim.run.id == id {
-                check.ends = now;
+                check.deadline = now;
             }
         }
         self.refresh();
@@ -444,7 +444,7 @@ impl Checks {
     /// Postpones all deadlines of all checks by `by`, the time for which the local node was paused.
     pub(crate) fn extend_all(&mut self, by: Duration) {
         for check in &mut self.open {
-            check.ends = check.ends + by;
+            check.deadline = check.deadline + by;
             check.next_at = check.next_at + by;
             for asked in check.asked() {
                 asked.refused_until = asked.refused_until.map(|until| until + by);
@@ -558,7 +558,7 @@ pub(crate) struct Check {
     pub(crate) next_at: Instant,
     /// The time at which unanswered pings expire. While `is_waiting`, the time of the next attempt
     /// to decide.
-    pub(crate) ends: Instant,
+    pub(crate) deadline: Instant,
     /// Whether the claim waits for its rival in the member table, which was silent and is now
     /// suspected, to refute or die.
     pub(crate) is_waiting: bool,
@@ -629,14 +629,14 @@ impl Check {
     pub(crate) fn due(&self) -> Instant {
         let of_sides = [&self.claimed, &self.held].into_iter().flatten();
         let refused = of_sides.filter_map(|asked| asked.refused_until).min();
-        let next = if self.is_waiting { self.ends } else { self.ends.min(self.next_at) };
+        let next = if self.is_waiting { self.deadline } else { self.deadline.min(self.next_at) };
         refused.map_or(next, |refused| refused.min(next))
     }
 
     /// Marks pings as `Refused` or `Silent` if their deadlines have passed. Returns whether a
     /// result changed or the check has reached its deadline.
     pub(crate) fn pass(&mut self, now: Instant) -> bool {
-        let is_over = self.ends <= now;
+        let is_over = self.deadline <= now;
         let mut is_new = is_over;
         for asked in self.asked() {
             let is_refused = asked.refused_until.is_some_and(|until| until <= now);

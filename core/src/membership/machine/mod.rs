@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use crate::address::Address;
 use crate::clock::SharedHlc;
 use crate::id::{Fence, Incarnation, NodeId};
-use crate::membership::admission::Checks;
+use crate::membership::admission::AddressChecks;
 use crate::membership::admission::addresses::Addresses;
 use crate::membership::admission::foreign::Foreigners;
 use crate::membership::claims::{Changed, Claims};
@@ -60,7 +60,7 @@ pub struct Membership {
     pub(super) claims: Claims,
     /// A reused buffer for the result of the claim being applied; empty between claims.
     pub(super) changed: Changed,
-    pub(super) checks: Checks,
+    pub(super) checks: AddressChecks,
     pub(super) addresses: Addresses,
     pub(super) prober: Prober,
     pub(super) roll_call: RollCall,
@@ -125,7 +125,7 @@ impl Membership {
             pings: Pings::default(),
             claims,
             changed: Changed::default(),
-            checks: Checks::default(),
+            checks: AddressChecks::default(),
             addresses: Addresses::default(),
             prober: Prober::new(&config, first_probe),
             roll_call: RollCall::default(),

@@ -184,7 +184,7 @@ impl AntiEntropy {
             to,
             ends: cx.now,
             version: cx.table.version(),
-            applied: cx.out.stats.updates_applied,
+            updates_at_start: cx.out.stats.updates_applied,
             is_joining: cx.table.live_count() == 0,
             is_short,
         };
@@ -280,7 +280,7 @@ impl AntiEntropy {
             let ends = cx.now + cx.config.sync_timeout;
             return self.exchanges.push(Exchange { to, ends, is_short: false, ..ours });
         }
-        self.ending = Some(ours.applied);
+        self.ending = Some(ours.updates_at_start);
         // The local records are sent once, when the answer is complete.
         if !parts.is_empty() && !ours.is_joining {
             let to = Asker { to: speaker.reply, exchange: ours.number };
@@ -297,10 +297,10 @@ impl AntiEntropy {
     /// settles, such as a rival or a member that only one side reaches.
     #[inline]
     pub(crate) fn end(&mut self, cx: &mut Context<'_>) {
-        let Some(applied) = self.ending.take() else { return };
+        let Some(updates_at_start) = self.ending.take() else { return };
         self.completed = WHOLE_EXCHANGES.min(self.completed + 1);
         self.retry = cx.config.sync_interval_min;
-        if cx.out.stats.updates_applied > applied {
+        if cx.out.stats.updates_applied > updates_at_start {
             self.interval = cx.config.sync_interval_min;
             self.due = Some(cx.now + jitter(cx.rng, self.interval));
         } else {
@@ -424,7 +424,7 @@ pub(crate) struct Exchange {
     /// because they mostly came from the peer.
     pub(crate) version: u64,
     /// `Stats::updates_applied` when the exchange began. A rise means that the table has changed.
-    pub(crate) applied: u64,
+    pub(crate) updates_at_start: u64,
     pub(crate) is_joining: bool,
     /// Whether the request carried only a short hash of the member table, and is still unanswered
     /// (§4.7.3). If it times out, it is repeated in full.

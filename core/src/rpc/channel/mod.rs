@@ -15,16 +15,16 @@
 
 mod intake;
 mod kept;
-mod line;
 mod message;
 mod records;
 mod sender;
+mod sender_queue;
 
 pub use intake::{Arrival, Intake};
-pub use line::{Group, Standing, Ticket};
 pub use message::Message;
 pub use records::Records;
 pub use sender::{Carrier, Channel, Lost};
+pub use sender_queue::{Group, Standing, Ticket};
 
 pub use crate::rpc::wire::numbered::{Label, MailboxId, Origin, Receipt, Token};
 

@@ -5,10 +5,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::kept::{Entry, Kept};
-use super::line::{Group, Line, Standing, Ticket};
 use super::message::{Load, Message};
+use super::sender_queue::{Group, SenderQueue, Standing, Ticket};
 use crate::rpc::connection::Connection;
-use crate::rpc::send::mailbox::Loss;
+use crate::rpc::send::unnumbered::Loss;
 use crate::rpc::types::config::Config;
 use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::status::Code;
@@ -76,7 +76,7 @@ pub struct Channel {
     queue_len_max: u64,
     waiting_len_max: u64,
     kept: Kept,
-    line: Line,
+    senders: SenderQueue,
     /// The id of the record in which the receiver tracks this sender's message numbers, from the
     /// last attached connection. `heard` is the latest acknowledgement from that record.
     record: Option<Record>,
@@ -107,7 +107,7 @@ impl Channel {
             queue_len_max: config.request_budget.into(),
             waiting_len_max: config.waiting_len_max as u64,
             kept: Kept::starting_at(first_number),
-            line: Line::default(),
+            senders: SenderQueue::default(),
             record: None,
             heard: Receipt::default(),
             resend_at: None,
@@ -126,7 +126,7 @@ impl Channel {
     /// Returns whether `message` can be accepted and sent at once. Returns `false` if it would
     /// overtake a sender that waits for capacity, or an earlier sender of `group`.
     pub fn has_room(&self, group: Group, message: &Message, carrier: &mut Carrier<'_>) -> bool {
-        let Some(held) = self.line.held_if_passable(group) else { return false };
+        let Some(held) = self.senders.held_if_passable(group) else { return false };
         let load = message.load();
         self.resend_at.is_none()
             && (self.kept.load_before(self.kept.mark()) + held).has_room_for(load)
@@ -139,31 +139,31 @@ impl Channel {
         let load = message.load();
         self.may_wait(load).then(|| {
             self.wake(now);
-            self.line.join(group, load, self.kept.mark())
+            self.senders.join(group, load, self.kept.mark())
         })
     }
 
     /// Returns the state of a waiting sender: whether capacity is reserved, and whether it may use
     /// it.
     pub fn standing(&self, ticket: Ticket) -> Standing {
-        self.line.standing(ticket)
+        self.senders.standing(ticket)
     }
 
     /// Returns whether an earlier sender of the same group is still waiting.
     pub fn is_behind(&self, ticket: Ticket) -> bool {
-        self.line.is_behind(ticket)
+        self.senders.is_behind(ticket)
     }
 
     /// Asks for the ticket to be returned by [`take_promoted`](Self::take_promoted) when it is no
     /// longer [behind](Self::is_behind), when a connection is usable again, or when it becomes
     /// void.
     pub fn park(&mut self, ticket: Ticket) {
-        self.line.park(ticket);
+        self.senders.park(ticket);
     }
 
     /// Removes a sender from the queue of waiting senders, and frees the capacity reserved for it.
     pub fn leave(&mut self, ticket: Ticket) {
-        self.line.leave(ticket);
+        self.senders.leave(ticket);
     }
 
     /// Stores `message` for sending. Call it after `has_room` returned `true`, or after capacity
@@ -199,7 +199,7 @@ impl Channel {
     /// Returns whether a message of size `load` may wait to be sent without the waiting bytes
     /// exceeding `waiting_len_max`. A message of any size may if no other is waiting.
     fn may_wait(&self, load: Load) -> bool {
-        let waiting = self.kept.unsent_len() + self.line.len();
+        let waiting = self.kept.unsent_len() + self.senders.len();
         waiting == 0 || waiting + load.held_len() <= self.waiting_len_max
     }
 
@@ -291,15 +291,15 @@ impl Channel {
     pub fn pump(&mut self, now: Now, carrier: &mut Carrier<'_>) {
         self.expire(now.mono);
         self.is_finishing = matches!(carrier, Carrier::Finishing(_));
-        self.line.set_suspended(now.mono, self.is_finishing || matches!(carrier, Carrier::None));
+        self.senders.set_suspended(now.mono, self.is_finishing || matches!(carrier, Carrier::None));
         let mut has_room = self.resend_at.is_none();
         if let Carrier::Connection(connection) | Carrier::Finishing(connection) = carrier {
             has_room = has_room && self.transmit(now, connection);
             connection.set_backlog(self.mailbox, self.kept.len() > 0);
         }
-        if has_room && self.line.has_uncalled() {
-            let Self { line, kept, mailbox, .. } = self;
-            line.call(now.mono, |held, load, mark| {
+        if has_room && self.senders.has_uncalled() {
+            let Self { senders, kept, mailbox, .. } = self;
+            senders.call(now.mono, |held, load, mark| {
                 (kept.load_before(mark) + held).has_room_for(load)
                     && carrier.ask_room(*mailbox, held + load)
             });
@@ -339,14 +339,14 @@ impl Channel {
     /// Invalidates the tickets of all waiting senders. Call it when no further connection is
     /// expected.
     pub fn dismiss_line(&mut self) {
-        self.line.dismiss();
+        self.senders.dismiss();
     }
 
     /// Reports all stored messages as lost, and invalidates the tickets of all waiting senders.
     /// Call it when the sender's or the receiver's run has ended.
     pub fn give_up(&mut self, why: Loss) {
         self.lose(self.kept.len(), why);
-        self.line.dismiss();
+        self.senders.dismiss();
     }
 
     fn lose(&mut self, count: usize, why: Loss) {
@@ -374,7 +374,7 @@ impl Channel {
             self.kept.rewind();
         }
         // An unused reservation is not the receiver's fault, so its expiry counts as progress.
-        if self.line.lapse(now) {
+        if self.senders.lapse(now) {
             self.moved_at = now;
         }
         if self.rests_at().is_some_and(|at| at <= now) {
@@ -384,7 +384,7 @@ impl Channel {
 
     /// Returns the time at which to call [`handle_timeout`](Self::handle_timeout) next.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        [self.resend_at, self.line.lapses_at(), self.rests_at()].into_iter().flatten().min()
+        [self.resend_at, self.senders.lapses_at(), self.rests_at()].into_iter().flatten().min()
     }
 
     fn rests_at(&self) -> Option<Instant> {
@@ -406,7 +406,7 @@ impl Channel {
     /// Takes the [parked](Self::park) tickets whose senders must be woken to check their standing
     /// again.
     pub fn take_promoted(&mut self) -> Vec<Ticket> {
-        core::mem::take(&mut self.line.promoted)
+        core::mem::take(&mut self.senders.promoted)
     }
 
     // ---- getters ----
@@ -424,7 +424,7 @@ impl Channel {
     /// Returns the number of the first ticket that may still wait for capacity. All earlier tickets
     /// have had capacity reserved, or are void. See [`Ticket::due_at`].
     pub const fn called(&self) -> u64 {
-        self.line.called()
+        self.senders.called()
     }
 
     /// Returns when the receiver last made progress, or the channel last ceased to be idle.
@@ -447,13 +447,13 @@ impl Channel {
     /// delivers too.
     pub fn wants_carrier(&self) -> bool {
         !self.kept.is_in_flight()
-            || !self.line.is_empty()
+            || !self.senders.is_empty()
             || self.has_sent() && self.resend_at.is_some()
     }
 
     /// Returns whether the channel has no stored message and no waiting sender.
     pub fn is_idle(&self) -> bool {
-        self.kept.len() == 0 && self.line.is_empty()
+        self.kept.len() == 0 && self.senders.is_empty()
     }
 
     /// Returns whether handlers should [queue](Self::queue_stalled) their messages without waiting
@@ -464,7 +464,7 @@ impl Channel {
 
     /// Returns whether [`take_promoted`](Self::take_promoted) would return any ticket.
     pub fn has_promoted(&self) -> bool {
-        !self.line.promoted.is_empty()
+        !self.senders.promoted.is_empty()
     }
 }
 

@@ -10,11 +10,11 @@ use super::Connection;
 use crate::clock::Timestamp;
 use crate::rpc::flow::answers::ANSWERS;
 use crate::rpc::flow::budget::charged;
-use crate::rpc::flow::charges::{charge_of_message, depth_of};
+use crate::rpc::flow::receive_budgets::{charge_of_message, depth_of};
 use crate::rpc::recv::inbound::Ends;
 use crate::rpc::recv::receive::Frame;
-use crate::rpc::send::flows::Owner;
 use crate::rpc::send::overload::Outcome;
+use crate::rpc::send::scheduler::Owner;
 use crate::rpc::stream::event::Event;
 use crate::rpc::stream::{Held, HeldKind, ORDER};
 use crate::rpc::types::config::{ANSWERS_FACTOR, COPY_LEN_MAX};
@@ -53,9 +53,11 @@ impl Connection {
             let why =
                 "the called node takes no more calls of this caller at once (`in_flight_max`)";
             Some((Code::Overloaded, why))
-        } else if self.outbox.len() >= self.config.outbound_len_max.saturating_mul(ANSWERS_FACTOR) {
+        } else if self.frame_buffer.len()
+            >= self.config.outbound_len_max.saturating_mul(ANSWERS_FACTOR)
+        {
             Some((Code::Overloaded, "the caller does not read its answers (`outbound_len_max`)"))
-        } else if self.flows.inbound_count() > self.config.in_flight_max {
+        } else if self.scheduler.inbound_count() > self.config.in_flight_max {
             // A correct caller cannot cause this: it keeps a slot until it has the response or has
             // cancelled.
             Some((Code::Overloaded, "the caller does not wait for its answers (`in_flight_max`)"))
@@ -84,7 +86,7 @@ impl Connection {
             Kind::Request => {
                 self.stats.refused += 1;
                 let status = Status::never_ran(code, why);
-                self.outbox.refuse(header.call, self.stamps.next(now), &status)?;
+                self.frame_buffer.refuse(header.call, self.stamps.next(now), &status)?;
             }
             Kind::OneWay => self.drop_one_way(header),
             _ => {
@@ -97,7 +99,7 @@ impl Connection {
     }
 
     pub(crate) fn on_request(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
-        let charge = self.charges.take(frame.header);
+        let charge = self.budgets.take(frame.header);
         let Frame { header, extension, body, since } = frame;
         let Extension { stamp, timeout, headers, parts, chunk_len_max, .. } = extension;
         self.stamps.observe(now, stamp);
@@ -169,7 +171,7 @@ impl Connection {
     }
 
     pub(crate) fn on_one_way(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
-        let charge = self.charges.take(frame.header);
+        let charge = self.budgets.take(frame.header);
         let Frame { header, extension, body, since } = frame;
         self.stamps.observe(now, extension.stamp);
         let deadline = extension.timeout.map(|micros| since.after_micros(micros));
@@ -209,9 +211,9 @@ impl Connection {
         self.stamps.observe(now, frame.extension.stamp);
         let Frame { header, extension, body, .. } = frame;
         let (body, attachments) = split(body, &extension.parts).ok_or(BAD_PARTS)?;
-        let drawn = self.charges.take(header).filter(|_| header.code == 0);
-        let held = drawn.map_or(Held::NOTHING, |drawn| {
-            Held(HeldKind::Answer { charge: charge_of_message(header), _drawn: drawn })
+        let reserved = self.budgets.take(header).filter(|_| header.code == 0);
+        let held = reserved.map_or(Held::NOTHING, |reserved| {
+            Held(HeldKind::Answer { charge: charge_of_message(header), _reserved: reserved })
         });
         let result = match header.code {
             0 => Ok(body),
@@ -221,7 +223,7 @@ impl Connection {
             && let Some(call) = self.calls.find(header.call)
         {
             if status.code == Code::DeadlineExceeded {
-                self.room.handle_outcome(now.mono, call, Outcome::DeadlineMissed, &self.calls);
+                self.pending.handle_outcome(now.mono, call, Outcome::DeadlineMissed, &self.calls);
             } else if self.repeat_refused(call, status) {
                 return Ok(());
             }
@@ -246,7 +248,7 @@ impl Connection {
             self.stats.late_replies += 1;
             return;
         };
-        self.room.handle_outcome(now.mono, call, Outcome::Answered, &self.calls);
+        self.pending.handle_outcome(now.mono, call, Outcome::Answered, &self.calls);
         let Some(open) = self.calls.end(call) else { return };
         self.close_call(call, &open);
         self.events.push_back(Event::Response { call, headers, result, attachments, held });
@@ -258,7 +260,7 @@ impl Connection {
     pub(crate) fn on_cancel(&mut self, now: Now, call: u32) {
         // Do this for an answered call too: its response may still be queued, and is no longer
         // wanted.
-        self.flows.handle_given_up(now.mono, Owner::Inbound(call));
+        self.scheduler.handle_given_up(now.mono, Owner::Inbound(call));
         self.drop_queued(Owner::Inbound(call));
         if let Some((id, _)) = self.inbound.find(call) {
             self.close_inbound(id);
@@ -324,7 +326,7 @@ impl Connection {
         {
             self.begin_waiting(now);
         }
-        self.streams.discard_repeat(stream, &mut self.outbox.trash);
+        self.streams.discard_repeat(stream, &mut self.frame_buffer.trash);
         self.stats.chunks_in += 1;
         self.events.push_back(Event::Chunk { stream, body, attachments, held });
         Ok(())
@@ -337,7 +339,7 @@ impl Connection {
         let Some(header) = aborted else {
             return Ok(());
         };
-        drop(self.charges.take(header));
+        drop(self.budgets.take(header));
         match header.kind {
             Kind::Response if self.calls.find(header.call).is_some() => {
                 return Err(CloseReason::Protocol("an answer that has begun is finished"));
@@ -364,11 +366,11 @@ impl Connection {
                 if let Some(of) = self.stream_of(header).map_err(CloseReason::Protocol)? {
                     let stream = self.streams.get(of).ok_or(CloseReason::Protocol(ORDER))?;
                     stream.raise(total).map_err(CloseReason::Protocol)?;
-                    self.streams.notify(of, &self.flows, &self.outbox, &mut self.events);
+                    self.streams.notify(of, &self.scheduler, &self.frame_buffer, &mut self.events);
                 }
                 Ok(())
             }
-            ANSWERS => self.flows.grant_answers(total).map_err(CloseReason::Protocol),
+            ANSWERS => self.scheduler.grant_answers(total).map_err(CloseReason::Protocol),
             _ => Err(CloseReason::Protocol("a grant is of a stream, or of the answers")),
         }
     }

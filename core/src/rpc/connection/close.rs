@@ -4,12 +4,12 @@
 use alloc::format;
 
 use super::go_away::Closing;
-use super::room::Room;
+use super::pending_calls::PendingCalls;
 use super::{Connection, Phase};
 use crate::rpc::recv::inbound::Inbound;
 use crate::rpc::send::calls::{Calls, Open, Progress};
-use crate::rpc::send::flows::Owner;
 use crate::rpc::send::overload::Outcome;
+use crate::rpc::send::scheduler::Owner;
 use crate::rpc::stream::event::Event;
 use crate::rpc::types::distrust::Distrust;
 use crate::rpc::types::errors::CloseReason;
@@ -38,13 +38,13 @@ impl Connection {
         // here.
         let keeps_streams = self.away.is_only_replaced() && !self.unsent.is_enabled;
         let status = Status::unsent(Code::Unavailable, "the connection is going away");
-        while let Some(call) = self.room.pop(&self.calls, keeps_streams) {
+        while let Some(call) = self.pending.pop(&self.calls, keeps_streams) {
             if !self.set_aside(call, &status) {
                 self.end_call(call, status.code, &status.message);
             }
         }
         if self.away.begin(now.mono) {
-            self.stats.gossip_dropped += self.room.take_gossip().len() as u64;
+            self.stats.gossip_dropped += self.pending.take_gossip().len() as u64;
         }
         self.send_owed_go_away();
     }
@@ -54,7 +54,7 @@ impl Connection {
     /// One-way messages still queued for the peer are lost.
     pub fn shut_out(&mut self, now: Now) {
         self.away.is_shut_out = true;
-        self.mailbox.end_waiting(&mut self.outbox.trash);
+        self.unnumbered.end_waiting(&mut self.frame_buffer.trash);
         self.go_away(now);
         self.send_owed_go_away();
     }
@@ -90,10 +90,12 @@ impl Connection {
     pub(crate) fn send_owed_go_away(&mut self) {
         if self.away.is_owed
             && matches!(self.phase, Phase::Open(_))
-            && !(self.mailbox.has_waiting() || self.room.has_calls() || self.flows.has_new_calls())
+            && !(self.unnumbered.has_waiting()
+                || self.pending.has_calls()
+                || self.scheduler.has_new_calls())
             && !(self.finishes_channels() && self.reports.heard_of.has_backlog())
         {
-            self.away.send(&mut self.outbox);
+            self.away.send(&mut self.frame_buffer);
         }
     }
 
@@ -123,7 +125,7 @@ impl Connection {
                 .remove(StreamRef::Call(call), |due| due.is_open(&self.calls, &self.inbound));
         }
         if open.class.is_streaming {
-            self.streams.discard_repeat(StreamRef::Call(call), &mut self.outbox.trash);
+            self.streams.discard_repeat(StreamRef::Call(call), &mut self.frame_buffer.trash);
             self.streams.end(StreamRef::Call(call));
         }
         self.stats.calls_out_ended += 1;
@@ -139,12 +141,12 @@ impl Connection {
     /// Returns whether part of the call's request was among those messages.
     #[inline(always)]
     pub(crate) fn drop_queued(&mut self, owner: Owner) -> bool {
-        let has_request =
-            self.flows.has(owner) && self.flows.drop_call(owner, &mut self.outbox.trash);
-        self.answers.shrink(self.flows.answers_len());
+        let has_request = self.scheduler.has(owner)
+            && self.scheduler.drop_call(owner, &mut self.frame_buffer.trash);
+        self.answers.shrink(self.scheduler.answers_len());
         self.send_owed_go_away();
         // Notify blocked streams now. If nothing is left to write, no later write would do it.
-        self.streams.notify_all(&self.flows, &self.outbox, &mut self.events);
+        self.streams.notify_all(&self.scheduler, &self.frame_buffer, &mut self.events);
         has_request
     }
 
@@ -154,10 +156,11 @@ impl Connection {
         let Some(open) = self.calls.end(call) else {
             return;
         };
-        // Bytes in the outbox are still sent. If they hold the whole request, the peer may start
-        // the handler before it reads the `Cancel`. A partial request is aborted, and never runs.
+        // Bytes in the frame buffer are still sent. If they hold the whole request, the peer may
+        // start the handler before it reads the `Cancel`. A partial request is aborted, and never
+        // runs.
         let status = match open.position() {
-            Some(_) if self.flows.has_request(Owner::Call(call)) => {
+            Some(_) if self.scheduler.has_request(Owner::Call(call)) => {
                 Status::never_ran(code, message)
             }
             Some(_) => Status::new(code, message),
@@ -175,12 +178,12 @@ impl Connection {
             // The peer never gets the whole request, so there is nothing to cancel.
             _ if has_request => {}
             Progress::Begun { number, position: Some(_), .. } => {
-                self.outbox.plain(FrameHeader::new(Kind::Cancel, number), &[]);
+                self.frame_buffer.plain(FrameHeader::new(Kind::Cancel, number), &[]);
             }
             Progress::Begun { .. } => {}
             Progress::Waiting(waiting) => {
-                self.room.leave(&waiting);
-                waiting.discard(&mut self.outbox.trash);
+                self.pending.leave(&waiting);
+                waiting.discard(&mut self.frame_buffer.trash);
                 self.send_owed_go_away();
             }
         }
@@ -192,19 +195,19 @@ impl Connection {
             match due {
                 StreamRef::Call(call) => {
                     if self.peer().is_some() {
-                        self.room.handle_outcome(
+                        self.pending.handle_outcome(
                             now.mono,
                             call,
                             Outcome::DeadlineMissed,
                             &self.calls,
                         );
-                        self.flows.handle_given_up(now.mono, Owner::Call(call));
+                        self.scheduler.handle_given_up(now.mono, Owner::Call(call));
                     }
                     let waiting = self.calls.get(call).filter(|open| open.number().is_none());
-                    let why = match waiting.and_then(|open| self.room.lack_of(open.class)) {
-                        Some(lack) => &format!(
+                    let why = match waiting.and_then(|open| self.pending.blocked_by(open.class)) {
+                        Some(blocked_by) => &format!(
                             "the deadline passed while the call waited for room: {}",
-                            lack.text()
+                            blocked_by.text()
                         ),
                         None => "the deadline passed",
                     };
@@ -237,7 +240,7 @@ impl Connection {
                 if !self.pings.ask(now) {
                     return self.close(CloseReason::KeepaliveTimeout);
                 }
-                self.outbox.plain(FrameHeader::new(Kind::Ping, 0), &[]);
+                self.frame_buffer.plain(FrameHeader::new(Kind::Ping, 0), &[]);
             }
             Phase::Greeting { .. } | Phase::Open(_) => {}
         }
@@ -271,28 +274,29 @@ impl Connection {
         let mut slot = 0;
         while let Some((call, open)) = self.calls.next_open(slot) {
             slot = call.slot() + 1;
-            let has_left = open.position().is_some_and(|at| self.outbox.has_left(at));
-            let status = last_status(&reason, has_left, self.flows.has_request(Owner::Call(call)));
+            let has_left = open.position().is_some_and(|at| self.frame_buffer.has_left(at));
+            let status =
+                last_status(&reason, has_left, self.scheduler.has_request(Owner::Call(call)));
             if self.set_aside(call, &status) {
                 continue;
             }
             self.stats.calls_out_ended += 1;
-            self.streams.discard_repeat(StreamRef::Call(call), &mut self.outbox.trash);
+            self.streams.discard_repeat(StreamRef::Call(call), &mut self.frame_buffer.trash);
             if let Some(Open { progress: Progress::Waiting(waiting), .. }) = self.calls.end(call) {
-                waiting.discard(&mut self.outbox.trash);
+                waiting.discard(&mut self.frame_buffer.trash);
             }
             self.events.push_back(Event::failed(call, status));
         }
-        self.mailbox.close(&mut self.outbox.trash);
-        self.room = Room::new(&self.config, None);
+        self.unnumbered.close(&mut self.frame_buffer.trash);
+        self.pending = PendingCalls::new(&self.config, None);
         self.deadlines.clear();
         self.inbound.clear();
         self.streams.clear();
-        self.flows.clear(&self.config, &mut self.outbox.trash);
+        self.scheduler.clear(&self.config, &mut self.frame_buffer.trash);
         self.answers.shrink(0);
-        self.charges.clear();
+        self.budgets.clear();
         if matches!(self.phase, Phase::Open(_)) {
-            self.outbox.clear();
+            self.frame_buffer.clear();
         }
         self.phase = Phase::Closed;
         self.events.push_back(Event::Closed(reason));

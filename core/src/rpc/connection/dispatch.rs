@@ -2,7 +2,7 @@
 //! (`docs/protocol.md` §5.2.2 to §5.7, §5.10, §5.11).
 
 use super::{Connection, Phase};
-use crate::rpc::flow::charges::{charge_of_message, is_large};
+use crate::rpc::flow::receive_budgets::{charge_of_message, is_large};
 use crate::rpc::flow::reports::Report;
 use crate::rpc::recv::receive::{Frame, Receiver};
 use crate::rpc::stream::event::Event;
@@ -81,19 +81,19 @@ impl Connection {
     /// calls, messages and gossip that waited for the hello (§5.1.1).
     fn connected(&mut self, now: Now, peer: PeerHello, offer: Option<Offer>) {
         self.events.push_back(Event::Connected(peer.clone()));
-        self.flows.open_answers(peer.response_window);
+        self.scheduler.open_answers(peer.response_window);
         self.agree(&peer, offer);
         self.phase = Phase::Open(peer);
         self.unsent.was_established = true;
         if self.has_reports() {
-            self.charges.trust_shares(&self.config);
+            self.budgets.trust_quotas(&self.config);
         } else {
-            self.mailbox.withdraw_awaited(&mut self.outbox.trash);
+            self.unnumbered.withdraw_awaited(&mut self.frame_buffer.trash);
         }
-        self.room.take_gossip().iter().for_each(|payload| self.outbox.gossip(payload));
-        self.send_letters(now);
+        self.pending.take_gossip().iter().for_each(|payload| self.frame_buffer.gossip(payload));
+        self.send_queued_one_ways(now);
         self.begin_waiting(now);
-        self.streams.notify_all(&self.flows, &self.outbox, &mut self.events);
+        self.streams.notify_all(&self.scheduler, &self.frame_buffer, &mut self.events);
         self.send_owed_go_away();
     }
 
@@ -151,11 +151,11 @@ impl Connection {
                 // buffers.
                 self.pings.is_resting = self.open() == 0;
                 if self.pings.is_resting {
-                    self.outbox.rest();
+                    self.frame_buffer.rest();
                 }
                 if header.kind == Kind::Pong {
                     self.pings.measured(now.mono, header.call);
-                } else if !self.outbox.pong(header.call)? {
+                } else if !self.frame_buffer.pong(header.call)? {
                     self.stats.pings_merged += 1;
                 }
             }
@@ -220,12 +220,12 @@ impl Connection {
             }
             // All other checks have passed. A large message must also fit its budget whole
             // (§5.12.3).
-            _ if !is_large || self.charges.draw(header) => return Ok(Verdict::Take),
+            _ if !is_large || self.budgets.try_reserve(header) => return Ok(Verdict::Take),
             Kind::Response => {
                 self.stats.answers_dropped += 1;
                 self.reject(now, header, Code::Overloaded, UNTAKEN)?;
             }
-            _ => self.reject(now, header, Code::Overloaded, self.charges.refusal(header))?,
+            _ => self.reject(now, header, Code::Overloaded, self.budgets.refusal(header))?,
         }
         Ok(Verdict::Skip)
     }
@@ -282,7 +282,7 @@ impl Connection {
             Kind::Room => {
                 let more = self.reports.hear(body).map_err(CloseReason::Protocol)?;
                 if more.settled > 0 {
-                    self.mailbox.settle(now.mono, more).map_err(CloseReason::Protocol)?;
+                    self.unnumbered.settle(now.mono, more).map_err(CloseReason::Protocol)?;
                     self.away.prolong(now.mono);
                 }
                 self.on_receipts(now, more, &body[Report::LEN..]).map_err(CloseReason::Protocol)?;

@@ -11,10 +11,10 @@ use bytes::Bytes;
 
 use super::arrivals::InboundRequest;
 use super::{Connection, Phase};
-use crate::rpc::flow::shares::Class;
+use crate::rpc::flow::depth_quotas::Class;
 use crate::rpc::recv::plain::Plain;
 use crate::rpc::recv::receive::Receiver;
-use crate::rpc::send::flows::Owner;
+use crate::rpc::send::scheduler::Owner;
 use crate::rpc::stream::Held;
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
@@ -71,7 +71,7 @@ impl Connection {
         if timeout == 0
             || exceeds(body.len(), peer.message_len_max)
             || self.is_going_away()
-            || self.room.has_calls()
+            || self.pending.has_calls()
         {
             return None;
         }
@@ -79,11 +79,11 @@ impl Connection {
         let class =
             Class { depth, is_patient: self.config.is_patient(deadline), ..Class::default() };
         let limits = self.call_limits()?;
-        let position = Some(self.outbox.position());
+        let position = Some(self.frame_buffer.position());
         let (call, number) = self.calls.open_begun(deadline.is_some(), class, limits, position)?;
         let header = FrameHeader::new(Kind::Request, number);
         let header = FrameHeader { method, code: depth.into(), ..header };
-        self.outbox.bare_message(header, self.stamps.next(now), timeout, body);
+        self.frame_buffer.bare_message(header, self.stamps.next(now), timeout, body);
         self.share(now);
         self.stats.calls_out += 1;
         if let Some(timeout) = deadline {
@@ -97,11 +97,11 @@ impl Connection {
     /// exceeds the peer's limit.
     pub(crate) fn respond_plain(&mut self, now: Now, id: InboundId, body: &[u8]) -> bool {
         let is_taken = self.peer().is_some_and(|peer| !exceeds(body.len(), peer.message_len_max));
-        if !is_taken || self.flows.has(Owner::Inbound(id.call)) || !self.close_inbound(id) {
+        if !is_taken || self.scheduler.has(Owner::Inbound(id.call)) || !self.close_inbound(id) {
             return false;
         }
         let header = FrameHeader::new(Kind::Response, id.call);
-        self.outbox.bare_message(header, self.stamps.next(now), NO_TIMEOUT, body);
+        self.frame_buffer.bare_message(header, self.stamps.next(now), NO_TIMEOUT, body);
         self.share(now);
         self.close_if_drained();
         true

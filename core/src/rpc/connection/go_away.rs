@@ -8,7 +8,7 @@ use crate::rpc::types::config::Config;
 use crate::rpc::types::distrust::Distrust;
 use crate::rpc::types::errors::CloseReason;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
-use crate::rpc::wire::outbox::Outbox;
+use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::time::Instant;
 
 /// The `GoAway` flag that says that another connection replaces this one, so open calls continue
@@ -83,11 +83,11 @@ impl GoAway {
     }
 
     /// Queues this side's pending `GoAway` frame.
-    pub(crate) fn send(&mut self, outbox: &mut Outbox) {
+    pub(crate) fn send(&mut self, frame_buffer: &mut FrameBuffer) {
         self.is_owed = false;
         let flags = if self.is_only_replaced() { FLAG_REPLACED } else { 0 };
         let code = self.of_peer.map_or(0, Distrust::code);
-        outbox.plain(FrameHeader { flags, code, ..FrameHeader::new(Kind::GoAway, 0) }, &[]);
+        frame_buffer.plain(FrameHeader { flags, code, ..FrameHeader::new(Kind::GoAway, 0) }, &[]);
     }
 
     /// Handles a `GoAway` from the peer, and emits the event for the first one. Starts the drain

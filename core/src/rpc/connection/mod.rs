@@ -11,8 +11,8 @@ mod moving;
 mod numbered;
 mod one_way;
 mod outbound;
+mod pending_calls;
 mod pings;
-mod room;
 #[cfg(feature = "fuzzing")]
 mod search;
 mod stamps;
@@ -26,13 +26,13 @@ use core::fmt;
 use self::heartbeat::Heartbeat;
 use crate::clock::SharedHlc;
 use crate::rpc::flow::answers::Answers;
-use crate::rpc::flow::charges::Charges;
+use crate::rpc::flow::receive_budgets::ReceiveBudgets;
 use crate::rpc::flow::reports::Reports;
 use crate::rpc::recv::inbound::Inbound;
 use crate::rpc::recv::receive::Receiver;
 use crate::rpc::send::calls::Calls;
-use crate::rpc::send::flows::Flows;
-use crate::rpc::send::mailbox::Mailbox;
+use crate::rpc::send::scheduler::SendScheduler;
+use crate::rpc::send::unnumbered::UnnumberedQueue;
 use crate::rpc::send::unsent::Unsent;
 use crate::rpc::stream::Streams;
 use crate::rpc::stream::event::{Event, Flush};
@@ -43,15 +43,15 @@ use crate::rpc::types::ids::CallId;
 use crate::rpc::types::stats::Stats;
 use crate::rpc::types::status::Code;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
+use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::rpc::wire::hello::{Hello, PeerHello};
 use crate::rpc::wire::methods::{MethodName, Methods};
-use crate::rpc::wire::outbox::Outbox;
 use crate::rpc::wire::transmit::Transmit;
 use crate::time::{Instant, Now};
 use deadlines::Deadlines;
 use go_away::GoAway;
+use pending_calls::PendingCalls;
 use pings::Pings;
-use room::Room;
 use stamps::Stamps;
 
 /// Bytes of each write that are left for frame headers when it is filled with large bodies.
@@ -198,16 +198,17 @@ pub struct Connection {
     pub(crate) phase: Phase,
     pub(crate) stamps: Stamps,
     pub(crate) events: VecDeque<Event>,
-    pub(crate) outbox: Outbox,
-    /// The queues of chunks and large bodies, which must not delay the small messages in `outbox`.
-    pub(crate) flows: Flows,
-    /// The open outbound calls. Those that wait for capacity are also queued in `room`.
+    pub(crate) frame_buffer: FrameBuffer,
+    /// The queues of chunks and large bodies, which must not delay the small messages in
+    /// `frame_buffer`.
+    pub(crate) scheduler: SendScheduler,
+    /// The open outbound calls. Those that wait for capacity are also queued in `pending`.
     pub(crate) calls: Calls,
-    pub(crate) room: Room,
+    pub(crate) pending: PendingCalls,
     unsent: Unsent,
     /// This side's one-way messages that carry no sequence number on the wire, until the peer
     /// acknowledges them or they are lost.
-    pub(crate) mailbox: Mailbox,
+    pub(crate) unnumbered: UnnumberedQueue,
     pub(crate) reports: Reports,
     /// The peer's open calls.
     pub(crate) inbound: Inbound,
@@ -216,7 +217,7 @@ pub struct Connection {
     pub(crate) streams: Streams,
     pub(crate) answers: Answers,
     /// The memory budgets for large messages received from the peer.
-    pub(crate) charges: Charges,
+    pub(crate) budgets: ReceiveBudgets,
     pub(crate) pings: Pings,
     heartbeat: Heartbeat,
     pub(crate) away: GoAway,
@@ -248,27 +249,27 @@ impl Connection {
     ) -> (Self, Receiver) {
         let effective = config.modernized().clamped();
         let config = if effective == *config { config } else { Arc::new(effective) };
-        let mut outbox = Outbox::default();
-        outbox.raw(&hello.encode(&config));
+        let mut frame_buffer = FrameBuffer::default();
+        frame_buffer.raw(&hello.encode(&config));
         let receiver = Receiver::new(&config);
         let connection = Self {
             side,
             phase: Phase::Greeting { hello, since: now.mono },
             stamps: Stamps::new(clock),
             events: VecDeque::new(),
-            outbox,
-            flows: Flows::new(&config),
+            frame_buffer,
+            scheduler: SendScheduler::new(&config),
             calls: Calls::default(),
-            room: Room::new(&config, None),
+            pending: PendingCalls::new(&config, None),
             unsent: Unsent::default(),
-            mailbox: Mailbox::default(),
+            unnumbered: UnnumberedQueue::default(),
             reports: Reports::default(),
             inbound: Inbound::new(config.in_flight_max),
             deadlines: Deadlines::default(),
             methods: Methods::default(),
             streams: Streams::new(&config, None),
             answers: Answers::new(&config, None),
-            charges: Charges::new(&config, None),
+            budgets: ReceiveBudgets::new(&config, None),
             pings: Pings::new(now.mono),
             heartbeat: Heartbeat::after_sending(now.mono, 0),
             away: GoAway::default(),
@@ -299,11 +300,11 @@ impl Connection {
         } else if self.pings.is_resting {
             receiver.rest();
         } else if self.heartbeat.is_due(now.mono, self.stats.bytes_in, &self.config)
-            && self.outbox.len() == 0
+            && self.frame_buffer.len() == 0
             // An older peer may have dropped its socket already, and any byte would reset it.
             && self.has_channels()
         {
-            self.outbox.plain(FrameHeader::new(Kind::Pong, 0), &[]);
+            self.frame_buffer.plain(FrameHeader::new(Kind::Pong, 0), &[]);
         }
         self.close_if_drained();
     }
@@ -326,17 +327,20 @@ impl Connection {
             return;
         }
         self.expire_calls(now);
-        self.room.requeue(now.mono, &self.calls);
-        // Ping only if the outbox is empty, so that pings do not pile up if the peer does not read.
-        if self.reports.ask_at.take_if(|at| *at <= now.mono).is_some() && self.outbox.len() == 0 {
-            self.outbox.plain(FrameHeader::new(Kind::Ping, 0), &[]);
+        self.pending.requeue(now.mono, &self.calls);
+        // Ping only if the frame buffer is empty, so that pings do not pile up if the peer does not
+        // read.
+        if self.reports.ask_at.take_if(|at| *at <= now.mono).is_some()
+            && self.frame_buffer.len() == 0
+        {
+            self.frame_buffer.plain(FrameHeader::new(Kind::Ping, 0), &[]);
         }
         self.begin_waiting(now);
-        while let Some((call, lack)) = self.room.pop_stalled(now.mono, &self.calls) {
+        while let Some((call, blocked_by)) = self.pending.pop_stalled(now.mono, &self.calls) {
             let why = format!(
                 "{}, and no room came within `room_wait_max`: it is held by streams without a \
                  deadline, by requests that handlers keep, or by calls that may wait for this one",
-                lack.text()
+                blocked_by.text()
             );
             self.end_call(call, Code::Overloaded, &why);
             // The calls behind the failed one may need less capacity, and fit now.
@@ -356,32 +360,32 @@ impl Connection {
     /// need to report a mismatch. Bytes returned earlier must still be written: see
     /// [`poll_closing`](Self::poll_closing).
     pub fn poll_transmit(&mut self, now: Now, out: &mut Transmit) -> usize {
-        if self.room.is_freed {
-            self.room.is_freed = false;
+        if self.pending.is_freed {
+            self.pending.is_freed = false;
             self.begin_waiting(now);
         }
         if self.is_grant_due() {
             // Each write carries at most one grant per window (§5.12.8, §5.12.11).
-            self.reports.send(&self.charges.budget, &mut self.outbox);
-            self.answers.send_grant(&mut self.outbox);
-            if self.streams.send_grants(&mut self.outbox)
+            self.reports.send(&self.budgets.requests, &mut self.frame_buffer);
+            self.answers.send_grant(&mut self.frame_buffer);
+            if self.streams.send_grants(&mut self.frame_buffer)
                 && let Some(number) = self.pings.next_probe(now.mono)
             {
-                self.outbox.plain(FrameHeader::new(Kind::Ping, number), &[]);
+                self.frame_buffer.plain(FrameHeader::new(Kind::Ping, number), &[]);
             }
         }
-        if self.flows.is_ready() {
+        if self.scheduler.is_ready() {
             let len_max = self.config.transmit_len_max;
-            while let Some(left) = len_max.checked_sub(self.outbox.len() + COMPOSE_RESERVE)
+            while let Some(left) = len_max.checked_sub(self.frame_buffer.len() + COMPOSE_RESERVE)
                 && self.turn(now, left)
             {}
         }
-        let moved = self.outbox.transmit(out, self.config.transmit_len_max);
+        let moved = self.frame_buffer.transmit(out, self.config.transmit_len_max);
         if moved > 0 {
             self.heartbeat = Heartbeat::after_sending(now.mono, self.stats.bytes_in);
-            self.answers.shrink(self.flows.answers_len());
+            self.answers.shrink(self.scheduler.answers_len());
             self.begin_waiting(now);
-            self.streams.notify_all(&self.flows, &self.outbox, &mut self.events);
+            self.streams.notify_all(&self.scheduler, &self.frame_buffer, &mut self.events);
         }
         self.close_if_drained();
         moved
@@ -394,7 +398,7 @@ impl Connection {
         !self.is_closed()
             && (self.streams.is_grant_due()
                 || self.answers.is_grant_due
-                || self.reports.is_due(&self.charges.budget))
+                || self.reports.is_due(&self.budgets.requests))
     }
 
     /// Moves all pending events into `events`, oldest first. Does nothing unless `events` is empty.
@@ -418,27 +422,29 @@ impl Connection {
 
     /// Returns the time at which to call [`Connection::handle_timeout`] next; `None` once closed.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let (own, room) = match &self.phase {
+        let (own, pending) = match &self.phase {
             Phase::Closed => return None,
             Phase::Greeting { since, .. } => (*since + self.config.hello_timeout, None),
             Phase::Open(_) => {
-                (self.pings.silent_at(&self.config, self.open()), self.room.next_at())
+                (self.pings.silent_at(&self.config, self.open()), self.pending.next_at())
             }
         };
         let drain = self.away.ends_at(&self.config);
-        let others = [room, drain, self.deadlines.next(), self.reports.ask_at];
+        let others = [pending, drain, self.deadlines.next(), self.reports.ask_at];
         others.into_iter().flatten().chain([own]).min()
     }
 
     /// Returns whether to write the queued bytes now, or to yield first for a larger batch.
     pub fn flush(&self) -> Flush {
         let open = self.calls.begun_count() + self.inbound.open_count();
-        let (ready, len) = (self.flows.ready_count(), self.outbox.len());
-        if self.is_grant_due() || self.room.is_freed {
+        let (ready, len) = (self.scheduler.ready_count(), self.frame_buffer.len());
+        if self.is_grant_due() || self.pending.is_freed {
             Flush::Now
-        } else if len == 0 && !self.flows.is_ready() {
+        } else if len == 0 && !self.scheduler.is_ready() {
             Flush::Nothing
-        } else if len + self.flows.len() >= FLUSH_LEN || self.outbox.batch() + ready >= open {
+        } else if len + self.scheduler.len() >= FLUSH_LEN
+            || self.frame_buffer.batch() + ready >= open
+        {
             Flush::Now
         } else {
             Flush::AfterTurn
@@ -450,10 +456,10 @@ impl Connection {
     /// Returns the connection's counters.
     pub fn stats(&self) -> Stats {
         Stats {
-            bytes_out: self.outbox.bytes_left(),
-            frames_out: self.outbox.frames(),
+            bytes_out: self.frame_buffer.bytes_left(),
+            frames_out: self.frame_buffer.frames(),
             stamps_refused: self.stamps.refused,
-            one_way_dropped: self.stats.one_way_dropped + self.mailbox.never_sent,
+            one_way_dropped: self.stats.one_way_dropped + self.unnumbered.never_sent,
             ..self.stats
         }
     }
@@ -505,7 +511,7 @@ impl Connection {
 
     /// Returns the bytes queued for sending, including calls and messages that wait for capacity.
     pub fn queued_len(&self) -> usize {
-        self.outbox.len() + self.flows.len() + self.room.len() + self.mailbox.len()
+        self.frame_buffer.len() + self.scheduler.len() + self.pending.len() + self.unnumbered.len()
     }
 
     /// Returns the number of open calls in both directions, plus one if any one-way message is
@@ -518,7 +524,7 @@ impl Connection {
     /// driver then delays the handlers of methods with large responses, so that they do not use up
     /// the node's overflow budget (`docs/protocol.md` §5.12.7).
     pub fn are_answers_behind(&self) -> bool {
-        self.flows.answers_len() > self.config.answers_out_max
+        self.scheduler.answers_len() > self.config.answers_out_max
     }
 
     /// Returns whether both sides send [capacity reports](Self::report_room). `false` before the
@@ -529,7 +535,7 @@ impl Connection {
 
     /// Returns whether any outbound call waits for capacity, or for the peer's hello.
     pub fn has_waiting_calls(&self) -> bool {
-        self.room.has_calls()
+        self.pending.has_calls()
     }
 
     /// Returns whether either side has begun a graceful close, so that new calls need another

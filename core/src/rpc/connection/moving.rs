@@ -59,7 +59,7 @@ impl Connection {
         self.unsent.calls.extend(staying);
         moving.sort_by_key(|(id, call)| (call.request.since, id.serial));
         let moved: Vec<_> = moving.into_iter().map(|(id, call)| (id, next.adopt(call))).collect();
-        next.room.put_first(moved.iter().map(|&(_, call)| call), &next.calls);
+        next.pending.put_first(moved.iter().map(|&(_, call)| call), &next.calls);
         next.begin_waiting(now);
         moved.iter().for_each(|&(_, call)| next.charge_waiting(now, call));
         Ok(moved)
@@ -68,7 +68,7 @@ impl Connection {
     /// Fails the calls that were set aside for the next connection, and returns the status of each.
     pub fn fail_unsent(&mut self) -> Vec<(CallId, Status)> {
         let end = |(id, UnsentCall { request, status, .. })| {
-            request.discard(&mut self.outbox.trash);
+            request.discard(&mut self.frame_buffer.trash);
             (id, status)
         };
         mem::take(&mut self.unsent.calls).into_iter().map(end).collect()
@@ -145,7 +145,7 @@ impl Connection {
         let Open { class, progress, .. } = open;
         let mut request = match (progress, repeat) {
             (Progress::Waiting(request), _) => {
-                self.room.leave(&request);
+                self.pending.leave(&request);
                 request
             }
             (Progress::Begun { .. }, repeat) => repeat.expect("checked above"),
@@ -169,7 +169,7 @@ impl Connection {
     /// id. The caller must still put it into a wait queue.
     fn adopt(&mut self, UnsentCall { class, request, is_finished, .. }: UnsentCall) -> CallId {
         let WaitingCall { shape, chunk_len_max, deadline, .. } = *request;
-        let call = self.room.open(class, request, &mut self.calls);
+        let call = self.pending.open(class, request, &mut self.calls);
         self.stats.calls_out += 1;
         if class.is_streaming {
             self.streams.make(call, shape, chunk_len_max);

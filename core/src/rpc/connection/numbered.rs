@@ -4,11 +4,11 @@
 use alloc::collections::VecDeque;
 
 use super::{Connection, Phase};
-use crate::rpc::flow::charges::charge_of_request;
 use crate::rpc::flow::receipts::Need;
+use crate::rpc::flow::receive_budgets::charge_of_request;
 use crate::rpc::flow::reports::Report;
-use crate::rpc::send::flows::Owner;
-use crate::rpc::send::mailbox::part_of_window;
+use crate::rpc::send::scheduler::Owner;
+use crate::rpc::send::unnumbered::part_of_window;
 use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::request::Request;
@@ -166,7 +166,9 @@ impl Connection {
     ) -> Result<(), &'static str> {
         if !self.has_channels() {
             if more.settled > 0 {
-                self.reports.heard_of.settle_counted(self.mailbox.progress().settled, more.dropped);
+                self.reports
+                    .heard_of
+                    .settle_counted(self.unnumbered.progress().settled, more.dropped);
             }
         } else if self.reports.heard_of.hear(receipts)? {
             self.away.prolong(now.mono);
@@ -196,12 +198,12 @@ impl Connection {
     }
 
     fn fits(&self, mailbox: MailboxId, need: Need) -> bool {
-        self.flows.takes_one_way(self.owner_of(mailbox), &self.outbox)
+        self.scheduler.takes_one_way(self.owner_of(mailbox), &self.frame_buffer)
             && self.fits_peer(mailbox, need)
     }
 
     fn fits_peer(&self, mailbox: MailboxId, need: Need) -> bool {
-        let has_window = self.has_channels() || self.mailbox.has_window(need.window);
+        let has_window = self.has_channels() || self.unnumbered.has_window(need.window);
         let has_budget = || {
             let is_first = !self.reports.heard_of.is_unsettled(mailbox);
             let charge = charge_of_request(need.large);
@@ -236,7 +238,7 @@ impl Connection {
         let method = match self.admit_numbered(label.mailbox, &request, need, is_promised) {
             Ok(method) => method,
             Err(error) => {
-                self.outbox.trash.put_body(request.body);
+                self.frame_buffer.trash.put_body(request.body);
                 return Err(error);
             }
         };
@@ -267,7 +269,7 @@ impl Connection {
         if !(is_promised && self.fits_peer(mailbox, need) || self.ask_room(mailbox, need)) {
             return Err(RequestError::Full);
         }
-        self.methods.id_of(request, methods_max, &mut self.outbox)
+        self.methods.id_of(request, methods_max, &mut self.frame_buffer)
     }
 
     fn send_counted(
@@ -278,9 +280,9 @@ impl Connection {
         request: Request<'_>,
         part: usize,
     ) {
-        let number = self.mailbox.accepted;
-        self.mailbox.accepted += 1;
-        self.mailbox.begin(number, part, self.has_reports());
+        let number = self.unnumbered.accepted;
+        self.unnumbered.accepted += 1;
+        self.unnumbered.begin(number, part, self.has_reports());
         self.send_request(now, None, method, request);
         self.reports.heard_of.count(number, label);
         if !self.has_reports() {
@@ -303,22 +305,22 @@ impl Connection {
         let owner = Owner::Mailbox(label.mailbox);
         let stamp = self.stamps.next(now);
         let is_next = len <= COPY_LEN_MAX
-            && !self.flows.has(owner)
-            && self.outbox.len() < self.config.outbound_len_max;
+            && !self.scheduler.has(owner)
+            && self.frame_buffer.len() < self.config.outbound_len_max;
         if is_next && let Some(body) = body.plain(&headers, attachments) {
             let timeout = deadline.map_or(NO_TIMEOUT, micros);
-            self.outbox.numbered(header, stamp, timeout, label.number, body);
+            self.frame_buffer.numbered(header, stamp, timeout, label.number, body);
         } else {
             let message = Message {
                 header,
                 stamp,
                 deadline: deadline.map(|timeout| now.mono + timeout),
                 headers,
-                content: Content::new(body, attachments, &mut self.outbox.trash),
+                content: Content::new(body, attachments, &mut self.frame_buffer.trash),
                 chunk_len_max: 0,
                 number: label.number,
             };
-            self.flows.send_message(now.mono, &mut self.outbox, owner, message, is_next);
+            self.scheduler.send_message(now.mono, &mut self.frame_buffer, owner, message, is_next);
         }
         if is_next {
             self.share(now);

@@ -4,8 +4,8 @@
 use super::Connection;
 use super::outbound::is_expired;
 use crate::rpc::flow::reports::Reports;
-use crate::rpc::send::flows::Owner;
-use crate::rpc::send::mailbox::{Loss, MailboxProgress, part_of_window};
+use crate::rpc::send::scheduler::Owner;
+use crate::rpc::send::unnumbered::{Loss, MailboxProgress, part_of_window};
 use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::request::Request;
@@ -25,7 +25,7 @@ impl Connection {
     /// `request_budget` bytes of unawaited messages, or `waiting_len_max` bytes in all. An expired
     /// deadline is not an error: the message is dropped and counted.
     pub fn one_way(&mut self, now: Now, request: Request<'_>) -> Result<(), RequestError> {
-        self.post(now, request, false).map(drop)
+        self.accept_one_way(now, request, false).map(drop)
     }
 
     /// Like [`one_way`](Self::one_way), for a sender that waits until the message is
@@ -38,15 +38,15 @@ impl Connection {
     /// # Errors
     /// As [`one_way`](Self::one_way).
     pub fn await_one_way(&mut self, now: Now, request: Request<'_>) -> Result<u64, RequestError> {
-        self.post(now, request, true)
+        self.accept_one_way(now, request, true)
     }
 
     /// Removes the one-way message `number` from the queue. Returns `false` if it is no longer
     /// queued.
     pub fn withdraw_one_way(&mut self, now: Now, number: u64) -> bool {
-        let Some(message) = self.mailbox.take(number) else { return false };
-        message.discard(&mut self.outbox.trash);
-        self.send_letters(now);
+        let Some(message) = self.unnumbered.take(number) else { return false };
+        message.discard(&mut self.frame_buffer.trash);
+        self.send_queued_one_ways(now);
         true
     }
 
@@ -54,19 +54,19 @@ impl Connection {
     /// to [`one_way`](Self::one_way). Returns `false`, and changes nothing, if it is not queued or
     /// if `one_way` would refuse it.
     pub fn detach_one_way(&mut self, number: u64) -> bool {
-        self.mailbox.detach(number, self.config.request_budget as usize)
+        self.unnumbered.detach(number, self.config.request_budget as usize)
     }
 
     /// Holds back one-way messages until [`resume_one_ways`](Self::resume_one_ways). Use it to keep
     /// their order while another connection to the same peer still has earlier ones.
     pub fn pause_one_ways(&mut self) {
-        self.mailbox.is_paused = true;
+        self.unnumbered.is_paused = true;
     }
 
     /// Resumes sending one-way messages after [`pause_one_ways`](Self::pause_one_ways).
     pub fn resume_one_ways(&mut self, now: Now) {
-        self.mailbox.is_paused = false;
-        self.send_letters(now);
+        self.unnumbered.is_paused = false;
+        self.send_queued_one_ways(now);
     }
 
     /// Acknowledges one-way messages from the peer: `begun` whose handlers have started, and
@@ -80,77 +80,83 @@ impl Connection {
 
     /// Returns the delivery progress of this side's one-way messages.
     pub fn mailbox(&self) -> MailboxProgress {
-        self.mailbox.progress()
+        self.unnumbered.progress()
     }
 
     /// Returns whether any one-way message in either direction is still queued or unacknowledged.
     pub fn has_one_ways(&self) -> bool {
         let Reports { owed, heard_of, .. } = &self.reports;
         let is_unconfirmed = self.reports.owes() || owed.is_busy() || heard_of.is_busy();
-        !self.mailbox.is_settled() || is_unconfirmed && !self.is_closed()
+        !self.unnumbered.is_settled() || is_unconfirmed && !self.is_closed()
     }
 
-    fn post(
+    fn accept_one_way(
         &mut self,
         now: Now,
         request: Request<'_>,
         is_awaited: bool,
     ) -> Result<u64, RequestError> {
         let request = Request { shape: Shape::UNARY, ..request };
-        let number = self.mailbox.accepted;
+        let number = self.unnumbered.accepted;
         let method = match self.admit(&request) {
             Ok(method) => method,
             Err(error) => {
-                self.outbox.trash.put_body(request.body);
+                self.frame_buffer.trash.put_body(request.body);
                 return Err(error);
             }
         };
-        if self.mailbox.is_settled() {
-            self.mailbox.moved_at = Some(now.mono);
+        if self.unnumbered.is_settled() {
+            self.unnumbered.moved_at = Some(now.mono);
         }
         let len = content_len(request.body.len(), request.attachments);
         let part = part_of_window(len, &request.headers);
         if is_expired(&request) {
-            self.outbox.trash.put_body(request.body);
-            self.mailbox.lose_unsent(1, Loss::Expired);
+            self.frame_buffer.trash.put_body(request.body);
+            self.unnumbered.lose_unsent(1, Loss::Expired);
         } else if let Some(method) = method
-            && !self.mailbox.has_waiting()
-            && self.mailbox.has_room(self.call_limits(), len, part)
-            && self.flows.takes_one_way(Owner::UNNUMBERED, &self.outbox)
+            && !self.unnumbered.has_waiting()
+            && self.unnumbered.has_room(self.call_limits(), len, part)
+            && self.scheduler.takes_one_way(Owner::UNNUMBERED, &self.frame_buffer)
         {
-            self.mailbox.begin(number, part, self.has_reports());
+            self.unnumbered.begin(number, part, self.has_reports());
             self.send_request(now, None, method, request);
         } else {
             let message = WaitingCall::new(now, request);
-            if !self.mailbox.keep(message, is_awaited, &self.config, &mut self.outbox.trash) {
+            if !self.unnumbered.keep(
+                message,
+                is_awaited,
+                &self.config,
+                &mut self.frame_buffer.trash,
+            ) {
                 return Err(RequestError::Full);
             }
-            self.reports.want(now.mono, self.mailbox.lacks_budget || self.room.lacks_budget());
+            self.reports
+                .want(now.mono, self.unnumbered.lacks_budget || self.pending.lacks_budget());
         }
-        self.mailbox.accepted += 1;
+        self.unnumbered.accepted += 1;
         Ok(number)
     }
 
     /// Sends queued one-way messages, in order, while there is capacity. Counts expired and
     /// oversized ones as lost.
-    pub(crate) fn send_letters(&mut self, now: Now) {
-        self.mailbox.lacks_budget = false;
-        while let Some((number, len, part)) = self.mailbox.first() {
+    pub(crate) fn send_queued_one_ways(&mut self, now: Now) {
+        self.unnumbered.lacks_budget = false;
+        while let Some((number, len, part)) = self.unnumbered.first() {
             let is_unfit = self.peer().is_some_and(|peer| len > peer.message_len_max as usize);
             let is_next = is_unfit
-                || self.mailbox.has_room(self.call_limits(), len, part)
-                    && self.flows.takes_one_way(Owner::UNNUMBERED, &self.outbox);
+                || self.unnumbered.has_room(self.call_limits(), len, part)
+                    && self.scheduler.takes_one_way(Owner::UNNUMBERED, &self.frame_buffer);
             if !is_next {
                 break;
             }
-            let Some(message) = self.mailbox.take(number) else { break };
+            let Some(message) = self.unnumbered.take(number) else { break };
             match self.send_waiting(now, None, message) {
-                Ok(()) => self.mailbox.begin(number, part, self.has_reports()),
-                Err((Code::DeadlineExceeded, _)) => self.mailbox.lose_unsent(1, Loss::Expired),
-                Err(_) => self.mailbox.lose_unsent(1, Loss::Unfit),
+                Ok(()) => self.unnumbered.begin(number, part, self.has_reports()),
+                Err((Code::DeadlineExceeded, _)) => self.unnumbered.lose_unsent(1, Loss::Expired),
+                Err(_) => self.unnumbered.lose_unsent(1, Loss::Unfit),
             }
         }
         self.send_owed_go_away();
-        self.reports.want(now.mono, self.mailbox.lacks_budget || self.room.lacks_budget());
+        self.reports.want(now.mono, self.unnumbered.lacks_budget || self.pending.lacks_budget());
     }
 }

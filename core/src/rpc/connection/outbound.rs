@@ -6,12 +6,12 @@ use alloc::string::{String, ToString};
 
 use bytes::Bytes;
 
-use super::room::Dequeued;
+use super::pending_calls::Dequeued;
 use super::{Connection, Phase};
 use crate::clock::Timestamp;
-use crate::rpc::flow::charges::charge_of_request;
-use crate::rpc::flow::shares::{CallLimits, Reported};
-use crate::rpc::send::flows::{Outgoing, Owner};
+use crate::rpc::flow::depth_quotas::{CallLimits, Reported};
+use crate::rpc::flow::receive_budgets::charge_of_request;
+use crate::rpc::send::scheduler::{Outgoing, Owner};
 use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::body::Body;
 use crate::rpc::types::errors::RequestError;
@@ -44,8 +44,9 @@ impl Connection {
                 charge_max: charge_of(peer.message_len_max as usize),
                 reserve_max: offer.reserve_max,
             }),
-            holds_small: self.outbox.len() >= self.config.outbound_len_max,
-            holds_large: self.flows.is_socket_behind(&self.outbox) && self.flows.are_lanes_wanted(),
+            holds_small: self.frame_buffer.len() >= self.config.outbound_len_max,
+            holds_large: self.scheduler.is_socket_behind(&self.frame_buffer)
+                && self.scheduler.are_lanes_wanted(),
         })
     }
 
@@ -55,29 +56,29 @@ impl Connection {
     pub(crate) fn begin_waiting(&mut self, now: Now) {
         if self.has_waiting() {
             self.begin_by_level(now);
-            self.send_letters(now);
+            self.send_queued_one_ways(now);
         }
     }
 
     /// Returns whether any call or one-way message waits for capacity.
     #[inline(always)]
     pub(crate) fn has_waiting(&self) -> bool {
-        self.room.has_calls() || self.mailbox.has_waiting()
+        self.pending.has_calls() || self.unnumbered.has_waiting()
     }
 
     fn begin_by_level(&mut self, now: Now) {
-        for level in (0..self.room.levels()).rev() {
+        for level in (0..self.pending.levels()).rev() {
             while let Some(limits) = self.call_limits()
                 && let Some(dequeued) =
-                    self.room.next(level, now.mono, limits, &mut self.calls, &mut self.streams)
+                    self.pending.next(level, now.mono, limits, &mut self.calls, &mut self.streams)
             {
                 let (call, number, waited) = match dequeued {
                     Dequeued::Begun(call, number, waited) => (call, number, waited),
-                    Dequeued::TooLate(call, lack) => {
+                    Dequeued::TooLate(call, blocked_by) => {
                         let why = format!(
                             "{}, and the call has waited so long that it has less time left than \
                              recent calls have needed",
-                            lack.text()
+                            blocked_by.text()
                         );
                         self.end_call(call, Code::Overloaded, &why);
                         continue;
@@ -90,7 +91,7 @@ impl Connection {
                 match self.send_waiting(now, Some((call, number)), *waited) {
                     Ok(()) if is_streaming => {
                         // The peer's chunks may arrive from now on. Ours may be sent once the
-                        // request has reached the outbox.
+                        // request has reached the frame buffer.
                         self.streams.begin(StreamRef::Call(call), number, now.mono);
                         self.open_sender(now, call);
                     }
@@ -117,7 +118,7 @@ impl Connection {
                 if is_expired(request) {
                     return Ok(None);
                 }
-                self.methods.id_of(request, peer.methods_max, &mut self.outbox).map(Some)
+                self.methods.id_of(request, peer.methods_max, &mut self.frame_buffer).map(Some)
             }
         }
     }
@@ -137,7 +138,7 @@ impl Connection {
             None => (Owner::UNNUMBERED, FrameHeader::new(Kind::OneWay, 0)),
         };
         let flags = if call.is_some() { shape.flags() } else { 0 };
-        let is_next = call.is_some() || !self.flows.has(owner);
+        let is_next = call.is_some() || !self.scheduler.has(owner);
         self.reports.sent += u64::from(charge_of_request(content_len(body.len(), attachments)));
         let message = Outgoing {
             owner,
@@ -149,7 +150,7 @@ impl Connection {
             attachments,
             chunk_len_max: if flags == 0 { 0 } else { request.chunk_len_max },
         };
-        let position = self.flows.send(now.mono, &mut self.outbox, message, is_next);
+        let position = self.scheduler.send(now.mono, &mut self.frame_buffer, message, is_next);
         if let Some(position) = position {
             if let Some((call, _)) = call {
                 self.calls.set_position(call, position);
@@ -170,7 +171,7 @@ impl Connection {
         let method = match &self.phase {
             Phase::Open(peer) if !is_expired(&request) => match Limits::of(peer).check(&request) {
                 Ok(()) => {
-                    let id = self.methods.id_of(&request, peer.methods_max, &mut self.outbox);
+                    let id = self.methods.id_of(&request, peer.methods_max, &mut self.frame_buffer);
                     let why = "the peer's table of methods is full (`methods_max`)";
                     id.map_err(|_| (Code::Overloaded, why.into()))
                 }
@@ -186,11 +187,11 @@ impl Connection {
                 Ok(())
             }
             Err(unsent) => {
-                self.outbox.trash.put_body(request.body);
+                self.frame_buffer.trash.put_body(request.body);
                 Err(unsent)
             }
         };
-        self.outbox.trash.extend(waited.attachments);
+        self.frame_buffer.trash.extend(waited.attachments);
         sent
     }
 
@@ -204,7 +205,7 @@ impl Connection {
         result: Result<Body<'_>, Status>,
     ) {
         let owner = Owner::Inbound(call);
-        let (stamp, is_next) = (self.stamps.next(now), !self.flows.has(owner));
+        let (stamp, is_next) = (self.stamps.next(now), !self.scheduler.has(owner));
         let answer = Outgoing {
             owner,
             header: FrameHeader::new(Kind::Response, call),
@@ -218,12 +219,12 @@ impl Connection {
         let position = match result {
             Ok(body) => {
                 let answer = Outgoing { body, attachments, ..answer };
-                self.flows.send(now.mono, &mut self.outbox, answer, is_next)
+                self.scheduler.send(now.mono, &mut self.frame_buffer, answer, is_next)
             }
             Err(status) => {
                 let (header, message) = (failed(call, &status), status.wire_message());
                 let answer = Outgoing { header, body: message.as_bytes().into(), ..answer };
-                self.flows.send(now.mono, &mut self.outbox, answer, is_next)
+                self.scheduler.send(now.mono, &mut self.frame_buffer, answer, is_next)
             }
         };
         if position.is_some() {
@@ -242,9 +243,10 @@ impl Connection {
     ) {
         self.stats.chunks_out += 1;
         let owner = of.into();
-        // A chunk may join the small messages only while the outbox is short. Otherwise it waits
-        // for its flow's turn.
-        let is_next = self.outbox.len() < self.config.fragment_len && !self.flows.has(owner);
+        // A chunk may join the small messages only while the frame buffer is short. Otherwise it
+        // waits for its flow's turn.
+        let is_next =
+            self.frame_buffer.len() < self.config.fragment_len && !self.scheduler.has(owner);
         let chunk = Outgoing {
             owner,
             header,
@@ -255,13 +257,13 @@ impl Connection {
             attachments,
             chunk_len_max: 0,
         };
-        if self.flows.send(now.mono, &mut self.outbox, chunk, is_next).is_some() {
+        if self.scheduler.send(now.mono, &mut self.frame_buffer, chunk, is_next).is_some() {
             self.share(now);
         }
     }
 
-    /// Opens a stream's sending half, if its request has reached the outbox. Sends the end frame if
-    /// `finish` was called before, and notifies a blocked sender in either case (§5.11.3).
+    /// Opens a stream's sending half, if its request has reached the frame buffer. Sends the end
+    /// frame if `finish` was called before, and notifies a blocked sender in either case (§5.11.3).
     fn open_sender(&mut self, now: Now, call: CallId) {
         let of = StreamRef::Call(call);
         if self.calls.get(call).is_none_or(|open| open.position().is_none()) {
@@ -271,24 +273,24 @@ impl Connection {
         if let Some(end) = stream.open_sending() {
             self.send_chunk(now, of, end, Body::EMPTY, &[]);
         }
-        self.streams.notify(of, &self.flows, &self.outbox, &mut self.events);
+        self.streams.notify(of, &self.scheduler, &self.frame_buffer, &mut self.events);
     }
 
     // ---- interleaving large messages with small ones (§5.10.6) ----
 
-    /// Moves one fragment's length of queued chunks or large bodies to the outbox, if small
+    /// Moves one fragment's length of queued chunks or large bodies to the frame buffer, if small
     /// messages have delayed them for too long. Call it after queueing a small message.
     #[inline(always)]
     pub(crate) fn share(&mut self, now: Now) {
-        if self.flows.is_overdue(self.outbox.position()) {
+        if self.scheduler.is_overdue(self.frame_buffer.position()) {
             self.turn(now, self.config.fragment_len);
         }
     }
 
-    /// Moves up to `len_max` bytes of queued chunks or large bodies to the outbox, from the call or
-    /// mailbox that is next in rotation. Returns whether any could send.
+    /// Moves up to `len_max` bytes of queued chunks or large bodies to the frame buffer, from the
+    /// call or mailbox that is next in rotation. Returns whether any could send.
     pub(crate) fn turn(&mut self, now: Now, len_max: usize) -> bool {
-        let Some(turn) = self.flows.turn(now.mono, &mut self.outbox, len_max) else {
+        let Some(turn) = self.scheduler.turn(now.mono, &mut self.frame_buffer, len_max) else {
             return false;
         };
         if let Some((call, position)) = turn.began {

@@ -18,12 +18,12 @@ impl Connection {
         #[rustfmt::skip]
         let Self {
             side: _, config: _, stamps: _, stats: _, heartbeat: _, unsent: _,
-            phase, outbox, flows, streams, answers, charges, mailbox, reports,
-            events, room, calls, inbound, deadlines, methods, pings, away,
+            phase, frame_buffer, scheduler, streams, answers, budgets, unnumbered, reports,
+            events, pending, calls, inbound, deadlines, methods, pings, away,
         } = self;
         (
-            (phase, outbox, flows, streams, answers, charges, mailbox, reports),
-            (events, room, calls, inbound, deadlines, methods, pings, away),
+            (phase, frame_buffer, scheduler, streams, answers, budgets, unnumbered, reports),
+            (events, pending, calls, inbound, deadlines, methods, pings, away),
         )
     }
 }

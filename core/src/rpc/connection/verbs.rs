@@ -6,14 +6,14 @@ use alloc::sync::Arc;
 use bytes::Bytes;
 
 use super::outbound::is_expired;
-use super::room::Room;
+use super::pending_calls::PendingCalls;
 use super::{Connection, Phase};
 use crate::rpc::flow::answers::Answers;
 use crate::rpc::flow::budget::Budget;
-use crate::rpc::flow::charges::{Charges, charge_of_request};
-use crate::rpc::flow::shares::Class;
-use crate::rpc::send::flows::Owner;
+use crate::rpc::flow::depth_quotas::Class;
+use crate::rpc::flow::receive_budgets::{ReceiveBudgets, charge_of_request};
 use crate::rpc::send::overload::Outcome;
+use crate::rpc::send::scheduler::Owner;
 use crate::rpc::stream::{Held, HeldKind, Streams, reserve_of};
 use crate::rpc::types::body::Body;
 use crate::rpc::types::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, GOSSIP_OUT_LEN_MAX};
@@ -25,10 +25,10 @@ use crate::rpc::types::sizes::chunk_len_max;
 use crate::rpc::types::status::{Code, Status};
 use crate::rpc::types::trash::Trash;
 use crate::rpc::wire::content::content_len;
+use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::rpc::wire::hello::Offer;
 use crate::rpc::wire::limits::Limits;
 use crate::rpc::wire::methods::MethodName;
-use crate::rpc::wire::outbox::Outbox;
 use crate::time::Now;
 
 impl Connection {
@@ -73,7 +73,7 @@ impl Connection {
         let method = match self.admit(&request) {
             Ok(method) => method,
             Err(error) => {
-                self.outbox.trash.put_body(request.body);
+                self.frame_buffer.trash.put_body(request.body);
                 return Err(error);
             }
         };
@@ -89,7 +89,7 @@ impl Connection {
         };
         // Queue a stream, which must reserve its window first, and any call that would overtake
         // waiting calls of its class.
-        let method = method.filter(|_| !class.is_streaming && !self.room.has_calls_of(class));
+        let method = method.filter(|_| !class.is_streaming && !self.pending.has_calls_of(class));
         let begun = method.and_then(|method| {
             let limits = self.call_limits()?;
             Some((self.calls.open_begun(deadline.is_some(), class, limits, None)?, method))
@@ -100,8 +100,8 @@ impl Connection {
                 begun.0
             }
             None => {
-                let (calls, trash) = (&mut self.calls, &mut self.outbox.trash);
-                self.room.keep_call(now, class, request, calls, trash)?
+                let (calls, trash) = (&mut self.calls, &mut self.frame_buffer.trash);
+                self.pending.keep_call(now, class, request, calls, trash)?
             }
         };
         self.stats.calls_out += 1;
@@ -127,9 +127,9 @@ impl Connection {
     pub(super) fn charge_waiting(&mut self, now: Now, call: CallId) {
         let is_nested = self.calls.get(call).is_some_and(|open| open.class.depth > 0);
         let Some(waiting) = self.calls.waiting_mut(call) else { return };
-        let why = if waiting.is_detached && !self.room.charge_detached(waiting) {
+        let why = if waiting.is_detached && !self.pending.charge_detached(waiting) {
             "too many detached calls wait for the peer (16,384 calls, or 128 MiB)"
-        } else if !waiting.is_detached && is_nested && !self.room.charge_nested(waiting) {
+        } else if !waiting.is_detached && is_nested && !self.pending.charge_nested(waiting) {
             "calls of handlers that wait for room fill this node (`held_max`)"
         } else {
             return;
@@ -210,7 +210,7 @@ impl Connection {
         let limits = self.peer().map(Limits::of);
         let Some(limits) = limits.filter(|_| self.close_inbound(id)) else {
             if let Ok(body) = result {
-                self.outbox.trash.put_body(body);
+                self.frame_buffer.trash.put_body(body);
             }
             // `docs/protocol.md` §5.4.8
             return Err(RespondError::Ended);
@@ -221,7 +221,7 @@ impl Connection {
         };
         let taken = if !limits.accept(len, beside, headers) {
             Err(RespondError::TooLarge)
-        } else if len > COPY_LEN_MAX && !self.answers.queue(self.flows.answers_len() + len) {
+        } else if len > COPY_LEN_MAX && !self.answers.queue(self.scheduler.answers_len() + len) {
             // `docs/protocol.md` §5.12.7
             Err(RespondError::Full)
         } else {
@@ -231,7 +231,7 @@ impl Connection {
             Ok(()) => self.send_response(now, id.call, headers, attachments, result),
             Err(why) => {
                 if let Ok(body) = result {
-                    self.outbox.trash.put_body(body);
+                    self.frame_buffer.trash.put_body(body);
                 }
                 let status = limits.refused(why, len, headers).having_run();
                 self.send_response(now, id.call, &Headers::new(), &[], Err(status));
@@ -249,15 +249,15 @@ impl Connection {
     /// batch of calls starts none of them.
     pub fn cancel(&mut self, now: Now, call: CallId) -> bool {
         if self.peer().is_some() {
-            self.room.handle_outcome(now.mono, call, Outcome::Cancelled, &self.calls);
+            self.pending.handle_outcome(now.mono, call, Outcome::Cancelled, &self.calls);
         }
-        self.flows.handle_given_up(now.mono, Owner::Call(call));
+        self.scheduler.handle_given_up(now.mono, Owner::Call(call));
         let Some(open) = self.calls.end(call) else {
             let unsent = self.unsent.calls.remove(&call);
-            return unsent.map(|it| it.request.discard(&mut self.outbox.trash)).is_some();
+            return unsent.map(|it| it.request.discard(&mut self.frame_buffer.trash)).is_some();
         };
         self.give_up_call(call, open);
-        self.room.is_freed = self.has_waiting();
+        self.pending.is_freed = self.has_waiting();
         self.close_if_drained();
         true
     }
@@ -279,19 +279,19 @@ impl Connection {
     ) -> Result<(), StreamError> {
         let header = if stream.is_open(&self.calls, &self.inbound) {
             let len = content_len(body.len(), attachments);
-            let has_room = self.flows.takes_chunk(stream.into(), &self.outbox);
+            let has_room = self.scheduler.takes_chunk(stream.into(), &self.frame_buffer);
             self.streams.begin_sending(stream, len, attachments.len(), has_room)
         } else {
             Err(StreamError::Ended)
         };
         match header {
             Ok(header) => {
-                self.streams.discard_repeat(stream, &mut self.outbox.trash);
+                self.streams.discard_repeat(stream, &mut self.frame_buffer.trash);
                 self.send_chunk(now, stream, header, body, attachments);
                 Ok(())
             }
             Err(error) => {
-                self.outbox.trash.put_body(body);
+                self.frame_buffer.trash.put_body(body);
                 Err(error)
             }
         }
@@ -313,7 +313,7 @@ impl Connection {
         }
         if let Some(end) = self.streams.get(stream).ok_or(StreamError::Finished)?.finish()? {
             self.send_chunk(now, stream, end, Body::EMPTY, &[]);
-            self.streams.notify(stream, &self.flows, &self.outbox, &mut self.events);
+            self.streams.notify(stream, &self.scheduler, &self.frame_buffer, &mut self.events);
         }
         Ok(())
     }
@@ -332,7 +332,7 @@ impl Connection {
                 // Releasing the last chunk of an ended stream frees its window's memory, which a
                 // waiting call may need (§5.12.5).
                 drop(held);
-                self.room.is_freed = self.has_waiting();
+                self.pending.is_freed = self.has_waiting();
             }
         }
     }
@@ -351,14 +351,14 @@ impl Connection {
         match self.phase {
             Phase::Closed => return Err(GossipError::Closed),
             Phase::Open(_) => {
-                if self.outbox.gossip_len() + payload.len() > GOSSIP_OUT_LEN_MAX {
+                if self.frame_buffer.gossip_len() + payload.len() > GOSSIP_OUT_LEN_MAX {
                     return Err(GossipError::Full);
                 }
-                self.outbox.gossip(payload);
+                self.frame_buffer.gossip(payload);
                 self.share(now);
             }
             Phase::Greeting { .. } => {
-                if !self.room.keep_gossip(payload) {
+                if !self.pending.keep_gossip(payload) {
                     return Err(GossipError::Full);
                 }
             }
@@ -372,10 +372,10 @@ impl Connection {
     /// budget of the whole node (`docs/protocol.md` §5.12.9). Call it before any other method.
     pub fn draw_on(&mut self, node: &Arc<Budget>) {
         let (config, node) = (&self.config, Some(node));
-        self.charges = Charges::new(config, node);
+        self.budgets = ReceiveBudgets::new(config, node);
         self.answers = Answers::new(config, node);
         self.streams = Streams::new(config, node);
-        self.room = Room::new(config, node);
+        self.pending = PendingCalls::new(config, node);
     }
 
     /// Offers the peer reports of this side's free capacity (`docs/protocol.md` §5.12.11). If the
@@ -393,13 +393,13 @@ impl Connection {
     /// hello was accepted.
     pub(super) fn offer(&mut self, nonce: Option<u64>) {
         if let Phase::Greeting { hello, .. } = &self.phase
-            && self.outbox.bytes_left() == 0
+            && self.frame_buffer.bytes_left() == 0
         {
             let offer = Offer { reserve_max: self.config.stream_reserve_max, nonce };
-            let trash = core::mem::take(&mut self.outbox.trash);
-            self.outbox = Outbox::default();
-            self.outbox.trash = trash;
-            self.outbox.raw(&hello.encode_with(&self.config, Some(offer)));
+            let trash = core::mem::take(&mut self.frame_buffer.trash);
+            self.frame_buffer = FrameBuffer::default();
+            self.frame_buffer.trash = trash;
+            self.frame_buffer.raw(&hello.encode_with(&self.config, Some(offer)));
             self.reports.offered = Some(offer);
         }
     }
@@ -409,13 +409,13 @@ impl Connection {
     /// drops such buffers only when it is dropped itself.
     #[inline]
     pub fn take_trash(&mut self) -> Trash {
-        core::mem::take(&mut self.outbox.trash)
+        core::mem::take(&mut self.frame_buffer.trash)
     }
 
     /// Returns whether [`Connection::take_trash`] would return anything. Unlike that method it
     /// writes no memory, so cores can share the cache line.
     #[inline]
     pub fn has_trash(&self) -> bool {
-        !self.outbox.trash.is_empty()
+        !self.frame_buffer.trash.is_empty()
     }
 }

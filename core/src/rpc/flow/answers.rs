@@ -9,7 +9,7 @@ use alloc::sync::Arc;
 use super::budget::{ALL_OF_IT, Budget, Charge};
 use crate::rpc::types::config::Config;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
-use crate::rpc::wire::outbox::Outbox;
+use crate::rpc::wire::frame_buffer::FrameBuffer;
 
 /// The `code` of a `Credit` frame that grants flow-control credit for responses, not for a stream.
 pub(crate) const ANSWERS: u16 = 3;
@@ -28,7 +28,7 @@ pub(crate) struct Answers {
 
 impl Answers {
     pub(crate) fn new(config: &Config, node: Option<&Arc<Budget>>) -> Self {
-        let beyond = node.and_then(|node| node.overflow()?.draw(0, ALL_OF_IT));
+        let beyond = node.and_then(|node| node.overflow()?.try_reserve(0, ALL_OF_IT));
         Self { queued_max: config.answers_out_max, beyond, has_granted: false, is_grant_due: false }
     }
 
@@ -55,11 +55,11 @@ impl Answers {
     }
 
     /// Queues the one `Credit` frame that grants unlimited credit for responses, if it is due.
-    pub(crate) fn send_grant(&mut self, outbox: &mut Outbox) {
+    pub(crate) fn send_grant(&mut self, frame_buffer: &mut FrameBuffer) {
         if core::mem::take(&mut self.is_grant_due) {
             self.has_granted = true;
             let header = FrameHeader { code: ANSWERS, ..FrameHeader::new(Kind::Credit, 0) };
-            outbox.plain(header, &u64::MAX.to_le_bytes());
+            frame_buffer.plain(header, &u64::MAX.to_le_bytes());
         }
     }
 }

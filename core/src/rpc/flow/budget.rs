@@ -53,9 +53,9 @@ impl Allowance {
         Self { own: Budget::within(max, None), overflow }
     }
 
-    pub(crate) fn draw(&self, amount: usize) -> Option<Charge> {
-        let beyond = || self.overflow.as_ref()?.draw(amount, ALL_OF_IT);
-        self.own.draw(amount, ALL_OF_IT).or_else(beyond)
+    pub(crate) fn try_reserve(&self, amount: usize) -> Option<Charge> {
+        let beyond = || self.overflow.as_ref()?.try_reserve(amount, ALL_OF_IT);
+        self.own.try_reserve(amount, ALL_OF_IT).or_else(beyond)
     }
 
     /// Returns the bytes reserved within the connection's own limit, without those in the budget
@@ -115,7 +115,7 @@ impl Budget {
 
     /// Reserves `amount` bytes here and in every parent. Returns `None` if any would become more
     /// than `quarters` fourths full (or overfull, if it has `is_undivided` set).
-    pub(crate) fn draw(self: &Arc<Self>, amount: usize, quarters: usize) -> Option<Charge> {
+    pub(crate) fn try_reserve(self: &Arc<Self>, amount: usize, quarters: usize) -> Option<Charge> {
         self.add(amount, quarters)
             .then(|| Charge { budget: self.clone(), amount: AtomicUsize::new(amount) })
     }
@@ -135,7 +135,7 @@ impl Budget {
 
     fn give_back(&self, amount: usize) {
         let before = self.held.fetch_sub(amount, Relaxed);
-        debug_assert!(before >= amount, "what is given back was drawn");
+        debug_assert!(before >= amount, "what is given back was reserved");
         if let Some(parent) = &self.parent {
             parent.give_back(amount);
         }

@@ -3,8 +3,8 @@
 
 pub(super) mod answers;
 pub(super) mod budget;
-pub(super) mod charges;
 pub(super) mod credit;
+pub(super) mod depth_quotas;
 pub(super) mod receipts;
+pub(super) mod receive_budgets;
 pub(super) mod reports;
-pub(super) mod shares;

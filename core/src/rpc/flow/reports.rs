@@ -7,8 +7,8 @@ use super::budget::Budget;
 use super::receipts::{Heard, Owed};
 use crate::rpc::types::stats::Stats;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
+use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::rpc::wire::hello::Offer;
-use crate::rpc::wire::outbox::Outbox;
 use crate::time::Instant;
 use crate::wire::Reader;
 
@@ -125,12 +125,12 @@ impl Reports {
 
     /// Queues a `Room` frame, if there is anything new. It reports freed request bytes and
     /// acknowledges one-way messages.
-    pub(crate) fn send(&mut self, requests: &Budget, outbox: &mut Outbox) {
+    pub(crate) fn send(&mut self, requests: &Budget, frame_buffer: &mut FrameBuffer) {
         if self.is_due(requests) {
             self.told = Report { released: self.released(requests), ..self.next };
             let mut body = self.told.encode().as_flattened().to_vec();
             self.owed.encode(&mut body);
-            outbox.plain(FrameHeader::new(Kind::Room, 0), &body);
+            frame_buffer.plain(FrameHeader::new(Kind::Room, 0), &body);
         }
     }
 

@@ -2,7 +2,7 @@
 
 pub(super) mod arena;
 pub(super) mod inbound;
-pub(super) mod lanes;
 pub(super) mod plain;
 pub(super) mod pool;
+pub(super) mod reassembly;
 pub(super) mod receive;

@@ -18,9 +18,9 @@ use core::fmt;
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::arena::Arena;
-use super::lanes::Lanes;
 use super::plain::{HEAD_LEN, Plain};
 use super::pool::Pool;
+use super::reassembly::Reassembly;
 use crate::rpc::types::config::{COPY_LEN_MAX, Config};
 use crate::rpc::types::errors::CloseReason;
 use crate::rpc::types::sizes::padded;
@@ -97,7 +97,7 @@ pub struct Receiver {
     start: usize,
     end: usize,
     large: Option<Large>,
-    lanes: Lanes,
+    reassembly: Reassembly,
     /// The number of incoming bytes that are still to be discarded.
     skip: usize,
     extension_len_max: usize,
@@ -120,7 +120,7 @@ impl Receiver {
             start: 0,
             end: 0,
             large: None,
-            lanes: Lanes::default(),
+            reassembly: Reassembly::default(),
             skip: 0,
             extension_len_max,
             arena: Arena::default(),
@@ -130,11 +130,11 @@ impl Receiver {
 
     /// Returns the buffer into which to read the next bytes from the socket. It is never empty.
     pub fn buffer(&mut self) -> &mut [u8] {
-        if self.large.is_none() && !self.lanes.is_reading() {
+        if self.large.is_none() && !self.reassembly.is_reading() {
             self.make_room();
         }
         let room = self.room();
-        match (&mut self.large, self.lanes.reading()) {
+        match (&mut self.large, self.reassembly.reading()) {
             (Some(large), _) => large.room(usize::MAX),
             (None, Some((large, rest))) => large.room(rest),
             (None, None) => &mut self.slab[self.end..self.end + room],
@@ -156,12 +156,12 @@ impl Receiver {
             + self.arena.held_len()
             + self.pool.held_len()
             + large
-            + self.lanes.held_len()
+            + self.reassembly.held_len()
     }
 
     /// Returns whether a message has begun to arrive, and is not complete yet.
     pub fn has_partial_message(&self) -> bool {
-        self.start < self.end || self.large.is_some() || self.lanes.held_len() > 0
+        self.start < self.end || self.large.is_some() || self.reassembly.held_len() > 0
     }
 
     /// Lets the read buffer grow. Called once the peer's hello is accepted.
@@ -174,7 +174,7 @@ impl Receiver {
     pub(crate) fn close(&mut self) {
         (self.start, self.end, self.skip) = (0, 0, 0);
         (self.large, self.has_greeted, self.is_short) = (None, false, false);
-        self.lanes = Lanes::default();
+        self.reassembly = Reassembly::default();
         self.rest();
     }
 
@@ -221,8 +221,8 @@ impl Receiver {
             large.fill(len, &mut self.pool);
             return len;
         }
-        if self.lanes.is_reading() {
-            return self.lanes.filled(len, &mut self.pool);
+        if self.reassembly.is_reading() {
+            return self.reassembly.filled(len, &mut self.pool);
         }
         let room = self.room();
         let len = len.min(room);
@@ -252,7 +252,7 @@ impl Receiver {
     /// Returns the next frame's header without consuming it. Returns `None` if it is incomplete,
     /// while bytes are being skipped, and while a large body or a fragment is arriving.
     pub(crate) fn header(&self) -> Option<FrameHeader> {
-        if self.skip > 0 || self.large.is_some() || self.lanes.is_reading() {
+        if self.skip > 0 || self.large.is_some() || self.reassembly.is_reading() {
             return None;
         }
         self.waiting().first_chunk().map(FrameHeader::decode)
@@ -262,7 +262,7 @@ impl Receiver {
     /// plain: a small request or response without headers or attachments.
     #[inline(always)]
     pub(crate) fn plain(&self) -> Option<Plain> {
-        if self.skip > 0 || self.large.is_some() || self.lanes.is_reading() {
+        if self.skip > 0 || self.large.is_some() || self.reassembly.is_reading() {
             return None;
         }
         let (head, rest) = self.waiting().split_first_chunk()?;
@@ -324,7 +324,7 @@ impl Receiver {
         let target = header.body_padded();
         let first = target.min(self.first_len_max());
         let buffer = self.pool.take(target).unwrap_or_else(|| Pool::fresh(first));
-        self.lanes.begin(Large { header, extension, since: now, buffer, filled: 0, target });
+        self.reassembly.begin(Large { header, extension, since: now, buffer, filled: 0, target });
         Ok(())
     }
 
@@ -334,7 +334,7 @@ impl Receiver {
         let head_len = FrameHeader::LEN + header.extension_padded();
         if header.is_fragmented() {
             self.skip(head_len);
-            self.lanes.begin_skipping(header);
+            self.reassembly.begin_skipping(header);
         } else {
             self.skip(head_len + header.body_padded());
         }
@@ -347,7 +347,7 @@ impl Receiver {
             Ok(())
         } else if header.body_len == 0 {
             Err("a message in fragments has a body")
-        } else if self.lanes.is_busy(header) {
+        } else if self.reassembly.is_busy(header) {
             Err("a lane carries one message at a time")
         } else {
             Ok(())
@@ -359,21 +359,21 @@ impl Receiver {
     pub(crate) fn piece(&mut self, header: FrameHeader) -> Result<Option<Frame>, CloseReason> {
         let len = header.body_padded();
         self.is_after_large = true;
-        if !self.lanes.admit(header)? {
+        if !self.reassembly.admit(header)? {
             self.skip(FrameHeader::LEN + len);
             return Ok(None);
         }
         self.start += FrameHeader::LEN;
         let here = len.min(self.end - self.start);
         let bytes = &self.slab[self.start..self.start + here];
-        self.lanes.fill(bytes, &mut self.pool);
+        self.reassembly.fill(bytes, &mut self.pool);
         self.start += here;
         Ok(self.finished())
     }
 
     /// Returns whether no fragment is partly read, so that the read buffer may hold another frame.
     pub(crate) fn has_more(&self) -> bool {
-        !self.lanes.is_reading()
+        !self.reassembly.is_reading()
     }
 
     /// Consumes a `Fragment` frame with the abort flag, and discards the partial message. Returns
@@ -382,7 +382,7 @@ impl Receiver {
         &mut self,
         header: FrameHeader,
     ) -> Result<Option<FrameHeader>, CloseReason> {
-        let aborted = self.lanes.abort(header)?;
+        let aborted = self.reassembly.abort(header)?;
         // §5.7.3: a full pool allows large initial buffers. Without this, each header followed by
         // an abort could allocate one.
         self.pool.clear();
@@ -463,7 +463,7 @@ impl Receiver {
             self.slab[..self.end].copy_from_slice(&buffer[*target..*filled]);
         }
         let Large { header, extension, since, buffer, .. } =
-            large.or_else(|| self.lanes.finished())?;
+            large.or_else(|| self.reassembly.finished())?;
         let body = self.pool.share(buffer, header.body_len as usize);
         Some(Frame { header, extension, body, since })
     }
@@ -524,10 +524,10 @@ impl Receiver {
         #[rustfmt::skip]
         let Self {
             slab, slab_len_max: _, has_greeted, is_short, is_after_large, start, end, large,
-            lanes, skip, extension_len_max: _, arena: _, pool: _,
+            reassembly, skip, extension_len_max: _, arena: _, pool: _,
         } = self;
         let slab = (slab.len(), *start, &slab[*start..*end]);
-        (slab, has_greeted, is_short, is_after_large, large, lanes, skip)
+        (slab, has_greeted, is_short, is_after_large, large, reassembly, skip)
     }
 }
 

@@ -6,7 +6,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::waiting_call::WaitingCall;
-use crate::rpc::flow::shares::{CallLimits, Class, Shares};
+use crate::rpc::flow::depth_quotas::{CallLimits, Class, DepthQuotas};
 use crate::rpc::types::config::SLOTS_MAX;
 use crate::rpc::types::ids::CallId;
 use crate::slots::Slots;
@@ -57,7 +57,7 @@ pub(crate) struct Calls {
     /// Indexes of the unused slots for call ids on the wire, in the order in which they were freed.
     free: VecDeque<u32>,
     /// The call slots and the bytes of the peer's budgets that the calls in progress use.
-    pub(crate) shares: Shares,
+    pub(crate) quotas: DepthQuotas,
 }
 
 impl Calls {
@@ -69,7 +69,7 @@ impl Calls {
     /// Returns the number of open calls that no longer wait for capacity, and so have an id on the
     /// wire.
     pub(crate) fn begun_count(&self) -> u32 {
-        self.shares.count()
+        self.quotas.count()
     }
 
     /// Adds a call to the table and returns its new local id. Assigns no id on the wire.
@@ -91,7 +91,7 @@ impl Calls {
         limits: CallLimits,
         position: Option<u64>,
     ) -> Option<(CallId, u32)> {
-        if self.shares.lack(limits, class).is_some() {
+        if self.quotas.blocked_by(limits, class).is_some() {
             return None;
         }
         let number = self.take_slot(limits, class)?;
@@ -102,7 +102,7 @@ impl Calls {
     }
 
     /// Starts a call that waited for capacity. Returns its new id on the wire and its stored
-    /// request. Check [`Shares::lack`] first.
+    /// request. Check [`DepthQuotas::blocked_by`] first.
     pub(crate) fn begin(
         &mut self,
         call: CallId,
@@ -124,7 +124,7 @@ impl Calls {
         let slot = self.free_slot(limits.in_flight_max.min(SLOTS_MAX))?;
         let entry = &mut self.wire[slot as usize];
         entry.generation = (entry.generation + 1) % GENERATIONS;
-        self.shares.add(class);
+        self.quotas.add(class);
         Some(entry.generation << SLOT_BITS | slot)
     }
 
@@ -177,8 +177,8 @@ impl Calls {
         let Some(open) = self.get_mut(call).filter(is_charged) else { return false };
         let before = open.class;
         open.class.charge = 0;
-        self.shares.remove(before);
-        self.shares.add(Class { charge: 0, ..before });
+        self.quotas.remove(before);
+        self.quotas.add(Class { charge: 0, ..before });
         true
     }
 
@@ -206,7 +206,7 @@ impl Calls {
         if let Progress::Begun { number, .. } = entry.open.progress {
             self.wire[slot_of(number)].call = None;
             self.free.push_back(number & (SLOTS_MAX - 1));
-            self.shares.remove(entry.open.class);
+            self.quotas.remove(entry.open.class);
         }
         Some(entry.open)
     }
@@ -231,7 +231,7 @@ impl Open {
     }
 
     /// Returns the request's offset in the outgoing byte stream, or `None` if it has not reached
-    /// the outbox yet.
+    /// the frame buffer yet.
     pub(crate) fn position(&self) -> Option<u64> {
         if let Progress::Begun { position, .. } = self.progress { position } else { None }
     }

@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use super::waiting_call::WaitingCall;
 use crate::id::{fnv1a, fnv1a_from};
-use crate::rpc::flow::shares::Class;
+use crate::rpc::flow::depth_quotas::Class;
 use crate::rpc::types::ids::CallId;
 use crate::time::Instant;
 

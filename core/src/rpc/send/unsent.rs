@@ -5,7 +5,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
 use super::waiting_call::{Dials, WaitingCall};
-use crate::rpc::flow::shares::Class;
+use crate::rpc::flow::depth_quotas::Class;
 use crate::rpc::types::ids::CallId;
 use crate::rpc::types::status::Status;
 use crate::time::Instant;

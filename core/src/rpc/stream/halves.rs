@@ -85,9 +85,9 @@ impl Reader {
         });
     }
 
-    fn widen(&mut self, window: u64, draw: impl Fn(&WindowCharge, usize) -> bool) {
+    fn widen(&mut self, window: u64, try_reserve: impl Fn(&WindowCharge, usize) -> bool) {
         let more = window.saturating_sub(self.inflow.window());
-        if more > 0 && usize::try_from(more).is_ok_and(|more| draw(&self.window, more)) {
+        if more > 0 && usize::try_from(more).is_ok_and(|more| try_reserve(&self.window, more)) {
             self.inflow.widen(window);
         }
     }

@@ -33,7 +33,7 @@ pub(crate) enum HeldKind {
     Answer {
         charge: u32,
         /// The response's budget reservation, kept until the application takes the response.
-        _drawn: Charge,
+        _reserved: Charge,
     },
 }
 

@@ -11,9 +11,9 @@ use super::event::Event;
 use super::halves::{Reader, Reading, Sending, Stream, WindowCharge, reserve_of};
 use super::held::{Held, HeldKind};
 use crate::rpc::flow::budget::{ALL_OF_IT, Allowance, Budget};
-use crate::rpc::flow::charges::charge_of_message;
 use crate::rpc::flow::credit::{Inflow, Outflow, Overdrawn};
-use crate::rpc::send::flows::Flows;
+use crate::rpc::flow::receive_budgets::charge_of_message;
+use crate::rpc::send::scheduler::SendScheduler;
 use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::config::{Config, STREAM_RESERVE_DEFAULT};
 use crate::rpc::types::errors::StreamError;
@@ -22,7 +22,7 @@ use crate::rpc::types::shape::Shape;
 use crate::rpc::types::sizes::{LANES, charge_of};
 use crate::rpc::types::trash::Trash;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
-use crate::rpc::wire::outbox::Outbox;
+use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::slots::Slots;
 use crate::time::Instant;
 
@@ -145,8 +145,8 @@ impl Streams {
         if stream.reserved.is_none() {
             let amount = reserve_of(stream.chunk_len_max) as usize;
             stream.reserved = match of {
-                StreamRef::Call(_) => self.own_reserves.draw(amount),
-                StreamRef::Inbound(_) => self.reserves.draw(amount, ALL_OF_IT),
+                StreamRef::Call(_) => self.own_reserves.try_reserve(amount),
+                StreamRef::Inbound(_) => self.reserves.try_reserve(amount, ALL_OF_IT),
             };
         }
         stream.reserved.is_some()
@@ -158,10 +158,11 @@ impl Streams {
         let Some(stream) = self.table.get(of) else { return };
         stream.number = number;
         let Some(reserve) = stream.reserved.take() else { return };
-        let Some(pool) = self.pool.draw(0, ALL_OF_IT) else { return };
+        let Some(pool) = self.pool.try_reserve(0, ALL_OF_IT) else { return };
         let inflow =
             Inflow::new(stream.first_window(), charge_of(stream.chunk_len_max as usize), now);
-        let overflow = self.overflow.as_ref().and_then(|overflow| overflow.draw(0, ALL_OF_IT));
+        let overflow =
+            self.overflow.as_ref().and_then(|overflow| overflow.try_reserve(0, ALL_OF_IT));
         let window = Arc::new(WindowCharge { _reserve: reserve, pool, overflow });
         stream.reader = Some(Reader { inflow, state: Reading::Open, window, is_due: false });
     }
@@ -239,16 +240,21 @@ impl Streams {
     #[inline(always)]
     pub(crate) fn notify_all(
         &mut self,
-        flows: &Flows,
-        outbox: &Outbox,
+        scheduler: &SendScheduler,
+        frame_buffer: &FrameBuffer,
         events: &mut VecDeque<Event>,
     ) {
         if !self.blocked.is_empty() {
-            self.notify_blocked(flows, outbox, events);
+            self.notify_blocked(scheduler, frame_buffer, events);
         }
     }
 
-    fn notify_blocked(&mut self, flows: &Flows, outbox: &Outbox, events: &mut VecDeque<Event>) {
+    fn notify_blocked(
+        &mut self,
+        scheduler: &SendScheduler,
+        frame_buffer: &FrameBuffer,
+        events: &mut VecDeque<Event>,
+    ) {
         for _ in 0..self.blocked.len() {
             let Some(stream) = self.blocked.pop_front().and_then(|of| self.table.get(of)) else {
                 continue;
@@ -256,7 +262,7 @@ impl Streams {
             stream.is_listed = false;
             if stream.is_blocked && stream.is_sendable() {
                 let of = stream.of;
-                self.notify(of, flows, outbox, events);
+                self.notify(of, scheduler, frame_buffer, events);
             }
         }
     }
@@ -266,11 +272,11 @@ impl Streams {
     pub(crate) fn notify(
         &mut self,
         of: StreamRef,
-        flows: &Flows,
-        outbox: &Outbox,
+        scheduler: &SendScheduler,
+        frame_buffer: &FrameBuffer,
         events: &mut VecDeque<Event>,
     ) {
-        if !flows.takes_chunk(of.into(), outbox) {
+        if !scheduler.takes_chunk(of.into(), frame_buffer) {
             self.wait_for_socket(of);
         } else if let Some(stream) = self.table.get(of)
             && stream.is_sendable()
@@ -377,7 +383,7 @@ impl Streams {
     }
 
     /// Queues a `Credit` frame for each stream whose grant is due. Returns whether any was due.
-    pub(crate) fn send_grants(&mut self, outbox: &mut Outbox) -> bool {
+    pub(crate) fn send_grants(&mut self, frame_buffer: &mut FrameBuffer) -> bool {
         let was_due = self.is_grant_due();
         while let Some(of) = self.due.pop() {
             if let Some(stream) = self.table.get(of)
@@ -385,7 +391,7 @@ impl Streams {
             {
                 reader.is_due = false;
                 let total = reader.inflow.grant();
-                outbox.plain(stream.header(Kind::Credit), &total.to_le_bytes());
+                frame_buffer.plain(stream.header(Kind::Credit), &total.to_le_bytes());
             }
         }
         was_due

@@ -165,7 +165,7 @@ fn s5_9_1_what_crosses_a_go_away_is_handled() {
 fn s5_9_1_what_follows_the_go_away_of_its_sender_is_refused() {
     let mut pair = Pair::connected();
     pair.call(b"keeps the connection open");
-    pair.a.outbox.plain(FrameHeader::new(Kind::GoAway, 0), &[]);
+    pair.a.frame_buffer.plain(FrameHeader::new(Kind::GoAway, 0), &[]);
     pair.a.request(pair.now, request(b"late")).expect("taken");
     pair.a.one_way(pair.now, request(b"late")).expect("taken");
     pair.pump();

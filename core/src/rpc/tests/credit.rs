@@ -150,7 +150,7 @@ fn s5_12_3_a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it(
         assert_eq!(pair.a.number_of(call).is_some(), expected);
     }
     // The other waits for its end, however long that takes.
-    assert_eq!(pair.a.room.next_at(), None);
+    assert_eq!(pair.a.pending.next_at(), None);
     pair.pump();
     let id = inbound_ids(&events(&mut pair.b))[0];
     pair.b.respond(pair.now, id, Ok(Body::EMPTY)).expect("open");
@@ -228,7 +228,7 @@ fn s5_12_4_a_request_is_charged_until_the_last_view_is_dropped_also_after_the_co
     let [Event::Request { id, body, attachments, .. }] = &at_b[..] else { panic!("{at_b:?}") };
     let (body_view, attachment_view) = (body.slice(5..6), attachments[0].slice(1..2));
     pair.b.respond(pair.now, *id, Ok(Body::EMPTY)).expect("open");
-    let budget = pair.b.charges.budget.clone();
+    let budget = pair.b.budgets.requests.clone();
     drop(at_b);
     pair.b.handle_closed(pair.now);
     assert_eq!(budget.held(), charge_of(90_000) as usize);
@@ -358,7 +358,7 @@ fn s5_12_2_what_waits_for_room_is_bounded_and_given_up_at_once() {
         let call = pair.a.request(pair.now, other).expect("taken");
         pair.a.cancel(pair.now, call);
     }
-    assert!(pair.a.room.queued() < 200, "{}", pair.a.room.queued());
+    assert!(pair.a.pending.queued() < 200, "{}", pair.a.pending.queued());
     // The end of the connection ends what waits: never sent.
     pair.a.handle_closed(pair.now);
     let ended = responses(events(&mut pair.a));
@@ -837,8 +837,8 @@ fn s5_12_7_answers_of_calls_that_have_ended_count_no_more() {
     }
     pair.pump();
     assert!(pair.b.queued_len() > 0, "there is no credit for the last one");
-    assert_eq!(pair.b.flows.socket_len(), 0);
+    assert_eq!(pair.b.scheduler.socket_len(), 0);
     assert!(pair.a.cancel(pair.now, calls[2].0));
     pair.pump();
-    assert_eq!((pair.b.queued_len(), pair.b.flows.socket_len()), (0, 0));
+    assert_eq!((pair.b.queued_len(), pair.b.scheduler.socket_len()), (0, 0));
 }

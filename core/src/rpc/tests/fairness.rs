@@ -185,13 +185,13 @@ fn s5_12_2_whatever_callers_do_each_call_ends_once_and_in_the_order_of_its_calle
                 assert!(open.remove(&call).is_some(), "seed {seed}: it ends once");
                 ended += 1;
             }
-            let waiting = pair.a.room.queued();
+            let waiting = pair.a.pending.queued();
             assert!(waiting <= 12 * 64 + 2 * open.len(), "seed {seed}: {waiting} are queued");
         }
         pair.a.handle_closed(pair.now);
         ended += u32::try_from(responses(events(&mut pair.a)).len()).expect("few");
         assert_eq!(ended, numbers, "seed {seed}");
-        assert_eq!(pair.a.room.queued(), 0);
+        assert_eq!(pair.a.pending.queued(), 0);
     }
 }
 

@@ -306,7 +306,7 @@ fn s5_10_4_fragments_of_what_is_refused_are_skipped() {
         .collect();
     assert_eq!(codes, [Code::TooLarge.get(), Code::Overloaded.get()]);
     assert_eq!((connection.stats().one_way_dropped, connection.stats().late_replies), (1, 1));
-    assert_eq!((connection.requests_held(), connection.charges.untaken.held()), (0, 0));
+    assert_eq!((connection.requests_held(), connection.budgets.untaken.held()), (0, 0));
 }
 
 #[test]
@@ -419,7 +419,7 @@ fn s5_10_6_small_and_large_share() {
     pair.a.request(pair.now, request(&[1; 900_000])).expect("taken");
     // Small messages come as fast as they are written, and faster.
     let (mut small, mut large, mut out) = (0, 0, Transmit::new());
-    while pair.a.flows.len() > 0 {
+    while pair.a.scheduler.len() > 0 {
         for _ in 0..300 {
             pair.a.one_way(pair.now, request(&[2; 1_000])).expect("taken");
         }

@@ -200,7 +200,8 @@ fn s5_7_4_a_full_queue_refuses_and_changes_nothing() {
     }
 }
 
-/// Small answers fill the outbox. Large ones each keep a slot of a caller that waits for them.
+/// Small answers fill the frame buffer. Large ones each keep a slot of a caller that waits for
+/// them.
 #[test]
 fn s5_7_4_responses_are_always_taken_and_then_new_requests_refused() {
     for (len, taken) in [(8_000, 33), (100_000, 5)] {

@@ -67,7 +67,7 @@ impl End {
 
     /// Bytes of large requests and one-way messages of the peer that are held, whoever holds them.
     pub(super) fn requests_held(&self) -> usize {
-        self.charges.budget.held()
+        self.budgets.requests.held()
     }
 }
 
@@ -248,7 +248,7 @@ pub(super) fn nothing_is_held(end: &mut End) {
     assert_eq!(end.streams.reserves.held(), 0, "reserves of streams");
     assert_eq!(end.streams.own_reserves.held(), 0, "reserves of own streams");
     assert_eq!(end.streams.pool.held(), 0, "the pool of streams");
-    assert_eq!(end.charges.untaken.held(), 0, "answers");
+    assert_eq!(end.budgets.untaken.held(), 0, "answers");
     assert_eq!((end.calls_open(), end.inbound_open(), end.queued_len()), (0, 0, 0));
 }
 

@@ -140,7 +140,7 @@ fn s5_9_8_a_stream_that_is_turned_away_is_repeated_three_times_with_its_end() {
     assert_eq!(sent.last().map(|(header, ..)| header.kind), Some(Kind::Data), "its end");
     let number = sent.last().expect("its end").0.call;
     let refusal = Status::never_ran(Code::Unavailable, "no");
-    pair.b.outbox.refuse(number, Timestamp::default(), &refusal).expect("queued");
+    pair.b.frame_buffer.refuse(number, Timestamp::default(), &refusal).expect("queued");
     pair.a.give_way(pair.now);
     pair.b_to_a();
     assert_eq!((status(&mut pair.a).code, pair.a.has_unsent()), (Code::Unavailable, false));

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use hashbrown::HashTable;
 
 use super::frame::{FrameHeader, Kind};
-use super::outbox::Outbox;
+use super::frame_buffer::FrameBuffer;
 use crate::id::{fnv1a, fnv1a_from};
 use crate::rpc::types::config::NAME_LEN_MAX;
 use crate::rpc::types::errors::RequestError;
@@ -92,7 +92,7 @@ impl Methods {
         &mut self,
         request: &Request<'_>,
         max: u16,
-        outbox: &mut Outbox,
+        frame_buffer: &mut FrameBuffer,
     ) -> Result<u16, RequestError> {
         let &Request { service, method, fingerprint, .. } = request;
         if let Some(id) = self.known_id(&MethodName { service, method, fingerprint }) {
@@ -103,7 +103,7 @@ impl Methods {
         let named = Method { service: service.into(), method: method.into(), fingerprint };
         let mut body = Vec::new();
         named.encode(&mut body);
-        outbox.plain(FrameHeader { method: id, ..FrameHeader::new(Kind::Intern, 0) }, &body);
+        frame_buffer.plain(FrameHeader { method: id, ..FrameHeader::new(Kind::Intern, 0) }, &body);
         self.ours.push(named);
         let hash_of = |&id: &u16| {
             let it = &self.ours[usize::from(id)];

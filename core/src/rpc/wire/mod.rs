@@ -3,10 +3,10 @@
 pub(super) mod app_error;
 pub(super) mod content;
 pub(super) mod frame;
+pub(super) mod frame_buffer;
 pub(super) mod hello;
 pub(super) mod limits;
 pub(super) mod message;
 pub(super) mod methods;
 pub(super) mod numbered;
-pub(super) mod outbox;
 pub(super) mod transmit;

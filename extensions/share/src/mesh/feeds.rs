@@ -8,7 +8,7 @@ use chinwag::protocol::time::{Instant, Now};
 use chinwag::{Member, NodeId};
 
 use super::departures::Departures;
-use super::protocol::{Bell, Detached, Effects, Protocol, Run, Sink};
+use super::protocol::{Detached, Effects, Protocol, Run, Sink, TaskWaker};
 use super::ticket::{Ticket, Tickets};
 
 /// The protocol version. A node announces an extension by storing this value in its metadata, under
@@ -79,7 +79,7 @@ impl<P: Protocol> Feeds<P> {
                 _ => self.remove(run.id, Detached::of(member), effects),
             }
         }
-        let ticket = is_wanted.then(|| self.tickets.issue(run, Bell::default()))?;
+        let ticket = is_wanted.then(|| self.tickets.issue(run, TaskWaker::default()))?;
         self.all.insert(run.id, Feed { ticket: ticket.clone(), phase: Phase::Opening });
         Some(ticket)
     }
@@ -139,7 +139,7 @@ impl<P: Protocol> Feeds<P> {
     /// that applies updates. The caller must have checked the ticket with `has`.
     pub(super) fn handle_attached(&mut self, ticket: &Ticket) {
         self.all.entry(ticket.run.id).and_modify(|feed| feed.phase = Phase::Attached);
-        self.sink.attach(ticket.run, ticket.bell.clone());
+        self.sink.attach(ticket.run, ticket.waker.clone());
     }
 
     /// Records that the stream of `ticket` has failed or could not be opened. Tells the state
@@ -170,7 +170,7 @@ impl<P: Protocol> Feeds<P> {
 
     fn remove(&mut self, id: NodeId, how: Detached, effects: &mut Effects) {
         let Some(feed) = self.all.remove(&id) else { return };
-        effects.ring(&feed.ticket.bell);
+        effects.wake(&feed.ticket.waker);
         if feed.phase != Phase::Finished {
             self.sink.detach(feed.ticket.run, how, effects);
         }
@@ -179,7 +179,7 @@ impl<P: Protocol> Feeds<P> {
     /// Cancels all incoming streams and wakes the application's pending futures, because this node
     /// has left or ended.
     pub(super) fn close(&mut self, effects: &mut Effects) {
-        std::mem::take(&mut self.all).values().for_each(|feed| effects.ring(&feed.ticket.bell));
+        std::mem::take(&mut self.all).values().for_each(|feed| effects.wake(&feed.ticket.waker));
         self.sink.close(effects);
     }
 }

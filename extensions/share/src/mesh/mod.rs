@@ -31,7 +31,7 @@ use tokio::sync::Notify;
 
 pub(crate) use self::feeds::announces;
 use self::feeds::{Feeds, VERSION};
-use self::protocol::{Bell, Effects, Protocol, Run};
+use self::protocol::{Effects, Protocol, Run, TaskWaker};
 use self::server::Server;
 use self::sessions::Sessions;
 pub(crate) use self::wait::{Probing, Unmet};
@@ -108,7 +108,7 @@ impl<P: Protocol> Mesh<P> {
             let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
             work(&mut state, &mut effects)
         };
-        effects.bells.iter().for_each(Bell::ring);
+        effects.wakers.iter().for_each(TaskWaker::wake);
         if effects.has_progress {
             self.progress.notify_waiters();
         }
@@ -118,15 +118,15 @@ impl<P: Protocol> Mesh<P> {
         result
     }
 
-    /// Calls `work` with the locked state, now and each time `bell` wakes this task, until it
+    /// Calls `work` with the locked state, now and each time `waker` wakes this task, until it
     /// returns `Some`. Returns that value.
     pub(crate) async fn until<T>(
         &self,
-        bell: &Bell,
+        waker: &TaskWaker,
         mut work: impl FnMut(&mut State<P>, &mut Effects) -> Option<T>,
     ) -> T {
         poll_fn(|cx| {
-            bell.register(cx.waker());
+            waker.register(cx.waker());
             self.with(&mut work).map_or(Poll::Pending, Poll::Ready)
         })
         .await

@@ -46,9 +46,9 @@ pub(crate) trait Protocol: Sized + Send + Sync + 'static {
 /// `attach` and `detach` no chunk is lost in either direction, even if the stream moves to another
 /// connection.
 pub(crate) trait Source<P: Protocol>: Send {
-    /// Registers a new stream to `reader`. Waking `bell` makes the mesh call
+    /// Registers a new stream to `reader`. Waking `waker` makes the mesh call
     /// [`Source::poll_update`].
-    fn attach(&mut self, reader: Run, bell: Bell);
+    fn attach(&mut self, reader: Run, waker: TaskWaker);
 
     /// Returns whether `reader` has an open stream, and has made the requests that begin it.
     fn has_begun(&self, reader: Run) -> bool;
@@ -69,9 +69,9 @@ pub(crate) trait Source<P: Protocol>: Send {
 /// The state machine that applies the updates from all other members. It reads from one run
 /// (process lifetime) of each member at a time.
 pub(crate) trait Sink<P: Protocol>: Send {
-    /// Registers a new stream from `source`. Waking `bell` makes the mesh call
+    /// Registers a new stream from `source`. Waking `waker` makes the mesh call
     /// [`Sink::poll_request`].
-    fn attach(&mut self, source: Run, bell: Bell);
+    fn attach(&mut self, source: Run, waker: TaskWaker);
 
     fn handle_update(
         &mut self,
@@ -132,16 +132,16 @@ impl From<Refusal> for Status {
 
 /// A shared waker slot for one task. The task registers its waker, and any clone can wake it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Bell(Arc<AtomicWaker>);
+pub(crate) struct TaskWaker(Arc<AtomicWaker>);
 
-impl Bell {
+impl TaskWaker {
     /// Stores the waker to wake. Call it before locking the mesh's state, so that no change is
     /// missed.
     pub(crate) fn register(&self, waker: &Waker) {
         self.0.register(waker);
     }
 
-    pub(super) fn ring(&self) {
+    pub(super) fn wake(&self) {
         self.0.wake();
     }
 }
@@ -150,14 +150,14 @@ impl Bell {
 /// and log subscribers run user code.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
-    pub(super) bells: Vec<Bell>,
+    pub(super) wakers: Vec<TaskWaker>,
     pub(super) warnings: Vec<String>,
     pub(super) has_progress: bool,
 }
 
 impl Effects {
-    pub(crate) fn ring(&mut self, bell: &Bell) {
-        self.bells.push(bell.clone());
+    pub(crate) fn wake(&mut self, waker: &TaskWaker) {
+        self.wakers.push(waker.clone());
     }
 
     pub(crate) fn warn(&mut self, warning: String) {

@@ -34,7 +34,7 @@ const WARN_AFTER: Duration = Duration::from_secs(3);
 pub(super) async fn read<P: Protocol>(mesh: Arc<Mesh<P>>, ticket: Ticket) {
     let is_withdrawn = |state: &mut State<P>, _: &mut _| (!state.feeds.has(&ticket)).then_some(());
     let reader = Reader { mesh: &mesh, ticket: &ticket };
-    or(mesh.until(&ticket.bell, is_withdrawn), reader.run()).await;
+    or(mesh.until(&ticket.waker, is_withdrawn), reader.run()).await;
 }
 
 struct Reader<'a, P: Protocol> {
@@ -137,7 +137,8 @@ impl<P: Protocol> Reader<'_, P> {
             let feeds = &mut state.feeds;
             feeds.has(self.ticket).then(|| feeds.sink.poll_request(self.ticket.run))?.map(Some)
         };
-        while let Some(request) = or(&mut must_move, self.mesh.until(&self.ticket.bell, next)).await
+        while let Some(request) =
+            or(&mut must_move, self.mesh.until(&self.ticket.waker, next)).await
         {
             if requests.send(&request).await.is_err() {
                 return pending().await;

@@ -120,7 +120,7 @@ impl<P: Protocol> Stream<P> {
         updates.send(&P::Update::default()).await?;
         loop {
             let next = |state: &mut _, effects: &mut _| self.poll_step(state, effects);
-            match self.mesh.until(&self.ticket.bell, next).await {
+            match self.mesh.until(&self.ticket.waker, next).await {
                 Step::Send(update) => updates.send_encoded(&update).await?,
                 Step::End(ending) => return Ok(ending),
             }
@@ -146,7 +146,7 @@ impl<P: Protocol> Stream<P> {
     async fn cut(&self) -> Result<Ending, Status> {
         let has_ended =
             |state: &mut State<P>, _: &mut _| (!state.sessions.has(&self.ticket)).then(dropped);
-        Err(self.mesh.until(&self.ticket.bell, has_ended).await)
+        Err(self.mesh.until(&self.ticket.waker, has_ended).await)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::protocol::{Bell, Effects, Protocol, Run, Source};
+use super::protocol::{Effects, Protocol, Run, Source, TaskWaker};
 use super::ticket::{Ticket, Tickets};
 
 /// The serving side of an extension's streams: the state machine that produces updates, and a
@@ -29,8 +29,8 @@ impl<P: Protocol> Sessions<P> {
     /// earlier one, if any. Returns the ticket that identifies the new session's stream.
     pub(super) fn begin(&mut self, reader: Run, effects: &mut Effects) -> Ticket {
         self.end(reader, effects);
-        let ticket = self.tickets.issue(reader, Bell::default());
-        self.source.attach(reader, ticket.bell.clone());
+        let ticket = self.tickets.issue(reader, TaskWaker::default());
+        self.source.attach(reader, ticket.waker.clone());
         self.all.insert(reader, Session { ticket: ticket.clone(), is_parked: false });
         ticket
     }
@@ -47,7 +47,7 @@ impl<P: Protocol> Sessions<P> {
         if !session.is_parked || session.ticket.number != number {
             return None;
         }
-        let ticket = self.tickets.issue(reader, session.ticket.bell.clone());
+        let ticket = self.tickets.issue(reader, session.ticket.waker.clone());
         *session = Session { ticket: ticket.clone(), is_parked: false };
         effects.note_progress();
         Some(ticket)
@@ -71,7 +71,7 @@ impl<P: Protocol> Sessions<P> {
     pub(crate) fn end(&mut self, reader: Run, effects: &mut Effects) {
         if let Some(session) = self.all.remove(&reader) {
             self.source.detach(reader, effects);
-            effects.ring(&session.ticket.bell);
+            effects.wake(&session.ticket.waker);
             effects.note_progress();
         }
     }
@@ -83,6 +83,6 @@ impl<P: Protocol> Sessions<P> {
     }
 
     pub(super) fn wake_all(&self, effects: &mut Effects) {
-        self.all.values().for_each(|session| effects.ring(&session.ticket.bell));
+        self.all.values().for_each(|session| effects.wake(&session.ticket.waker));
     }
 }

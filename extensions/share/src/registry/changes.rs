@@ -12,7 +12,7 @@ use super::Entries;
 use super::entry::Change;
 use super::watchers::WatcherId;
 use crate::mesh::Mesh;
-use crate::mesh::protocol::Bell;
+use crate::mesh::protocol::TaskWaker;
 
 /// The entries under a prefix, and then their changes; see
 /// [`Registry::watch`](crate::Registry::watch). It is a [`Stream`] too.
@@ -22,14 +22,14 @@ use crate::mesh::protocol::Bell;
 pub struct Changes {
     mesh: Arc<Mesh<Entries>>,
     id: WatcherId,
-    bell: Bell,
+    waker: TaskWaker,
 }
 
 impl Changes {
     pub(super) fn new(mesh: Arc<Mesh<Entries>>, prefix: &str) -> Self {
-        let bell = Bell::default();
-        let id = mesh.with(|state, _| state.feeds.sink.table.watch(prefix, bell.clone()));
-        Self { mesh, id, bell }
+        let waker = TaskWaker::default();
+        let id = mesh.with(|state, _| state.feeds.sink.table.watch(prefix, waker.clone()));
+        Self { mesh, id, waker }
     }
 
     /// Waits for the next change. Returns `None` once the node has left or ended. Dropping the
@@ -60,7 +60,7 @@ impl Stream for Changes {
     type Item = Change;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change>> {
-        self.bell.register(cx.waker());
+        self.waker.register(cx.waker());
         let (change, is_closed) = self
             .mesh
             .with(|state, _| (state.feeds.sink.table.poll_change(&self.id), state.is_closed));

@@ -9,7 +9,7 @@ use super::Entries;
 use super::wire::{Ack, Item, Update};
 use crate::error::SetError;
 use crate::limits::ENTRY_LEN_MAX;
-use crate::mesh::protocol::{Bell, Effects, Refusal, Run, Source, encode};
+use crate::mesh::protocol::{Effects, Refusal, Run, Source, TaskWaker, encode};
 
 /// The size in bytes at which a stream chunk is full. Even if its last item has the maximum size,
 /// the chunk stays below 64 KiB.
@@ -40,7 +40,7 @@ struct Record {
 
 #[derive(Default)]
 struct Reader {
-    bell: Bell,
+    waker: TaskWaker,
     /// The journal version of the latest cut (atomic batch of changes) begun for this reader, or
     /// `None` before the first.
     cut_at: Option<u64>,
@@ -125,14 +125,14 @@ impl Journal {
     /// to date, so that they send the change.
     fn advance(&mut self, effects: &mut Effects) {
         let idle = self.readers.values().filter(|reader| reader.cut_at == Some(self.version));
-        idle.for_each(|reader| effects.ring(&reader.bell));
+        idle.for_each(|reader| effects.wake(&reader.waker));
         self.version += 1;
     }
 }
 
 impl Source<Entries> for Journal {
-    fn attach(&mut self, reader: Run, bell: Bell) {
-        self.readers.insert(reader, Reader { bell, ..Reader::default() });
+    fn attach(&mut self, reader: Run, waker: TaskWaker) {
+        self.readers.insert(reader, Reader { waker, ..Reader::default() });
     }
 
     fn has_begun(&self, reader: Run) -> bool {

@@ -9,7 +9,7 @@ use super::Entries;
 use super::table::Table;
 use super::wire::{Ack, Update};
 use crate::limits::ENTRY_LEN_MAX;
-use crate::mesh::protocol::{Bell, Detached, Effects, Refusal, Run, Sink};
+use crate::mesh::protocol::{Detached, Effects, Refusal, Run, Sink, TaskWaker};
 
 /// The receiving side of the registry. It applies other members' changes to this node's table.
 pub(crate) struct Mirrors {
@@ -31,7 +31,7 @@ struct Mirror {
 
 #[derive(Default)]
 struct Stream {
-    bell: Bell,
+    waker: TaskWaker,
     /// The changes received for the current batch, buffered until its last chunk arrives. `None` is
     /// a removal.
     staged: BTreeMap<Arc<str>, Option<Bytes>>,
@@ -64,8 +64,8 @@ impl Mirrors {
 }
 
 impl Sink<Entries> for Mirrors {
-    fn attach(&mut self, source: Run, bell: Bell) {
-        self.all.entry(source).or_default().stream = Some(Stream { bell, ..Stream::default() });
+    fn attach(&mut self, source: Run, waker: TaskWaker) {
+        self.all.entry(source).or_default().stream = Some(Stream { waker, ..Stream::default() });
     }
 
     fn handle_update(
@@ -100,7 +100,7 @@ impl Sink<Entries> for Mirrors {
         stream.staged_len = 0;
         stream.has_first_cut = true;
         stream.unsent_ack = Some(version.to_native());
-        effects.ring(&stream.bell);
+        effects.wake(&stream.waker);
         effects.note_progress();
         Ok(())
     }

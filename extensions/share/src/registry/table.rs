@@ -9,7 +9,7 @@ use chinwag::{Bytes, NodeId};
 
 use super::entry::{Change, Entry};
 use super::watchers::{Due, Watcher, WatcherId, Watchers};
-use crate::mesh::protocol::{Bell, Effects, Run};
+use crate::mesh::protocol::{Effects, Run, TaskWaker};
 
 pub(super) struct Table {
     /// Each member's value for each key, sorted by member id.
@@ -96,9 +96,9 @@ impl Table {
         })
     }
 
-    pub(super) fn watch(&mut self, prefix: &str, bell: Bell) -> WatcherId {
+    pub(super) fn watch(&mut self, prefix: &str, waker: TaskWaker) -> WatcherId {
         let present = self.list(prefix).map(|entry| (entry.key, entry.member));
-        let watcher = Watcher::new(bell, present, self.stale.iter().copied());
+        let watcher = Watcher::new(waker, present, self.stale.iter().copied());
         self.watchers.add(prefix.into(), watcher)
     }
 

@@ -4,13 +4,13 @@ use chinwag::{NodeId, body};
 use super::entry::Change;
 use super::wire::{Item, Update};
 use super::*;
-use crate::mesh::protocol::{Bell, Effects, Refusal, Sink, Source};
+use crate::mesh::protocol::{Effects, Refusal, Sink, Source, TaskWaker};
 
 const RUN: Run = Run { id: NodeId::new(2), epoch: Epoch::new(1) };
 
 fn mirrors(len_max: usize) -> Mirrors {
     let mut mirrors = Mirrors::new(Table::new(Gauges::default()), len_max);
-    mirrors.attach(RUN, Bell::default());
+    mirrors.attach(RUN, TaskWaker::default());
     mirrors
 }
 
@@ -35,7 +35,7 @@ fn the_messages_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
 #[test]
 fn a_cut_of_many_chunks_is_applied_at_once_whatever_changes_meanwhile() {
     let (mut journal, mut mirrors) = (Journal::new(1 << 20), mirrors(1 << 20));
-    journal.attach(RUN, Bell::default());
+    journal.attach(RUN, TaskWaker::default());
     (0..1_000).for_each(|key| set(&mut journal, &key.to_string(), 0));
     (0..8).for_each(|key| set(&mut journal, &format!("big {key}"), 32 * 1024 - 5));
     let mut counts = Vec::new();
@@ -51,9 +51,9 @@ fn a_cut_of_many_chunks_is_applied_at_once_whatever_changes_meanwhile() {
 fn keys_that_come_and_go_cost_a_stalled_reader_and_a_stalled_watch_nothing() {
     let (mut journal, mut table) = (Journal::new(100), Table::new(Gauges::default()));
     let effects = &mut Effects::default();
-    journal.attach(RUN, Bell::default());
+    journal.attach(RUN, TaskWaker::default());
     journal.poll_update(RUN, effects).expect("the first cut");
-    let watch = table.watch("", Bell::default());
+    let watch = table.watch("", TaskWaker::default());
     for key in (0..1_000).map(|key| key.to_string()) {
         set(&mut journal, &key, 50);
         journal.remove(&key, effects);
@@ -68,7 +68,8 @@ fn keys_that_come_and_go_cost_a_stalled_reader_and_a_stalled_watch_nothing() {
 #[test]
 fn a_busy_key_starves_no_other_and_a_prefix_may_end_within_a_character() {
     let (mut table, effects) = (Table::new(Gauges::default()), &mut Effects::default());
-    let (all, other) = (table.watch("", Bell::default()), table.watch("x", Bell::default()));
+    let (all, other) =
+        (table.watch("", TaskWaker::default()), table.watch("x", TaskWaker::default()));
     table.put("é".into(), RUN, Some(Bytes::new()), effects);
     let mut keys = Vec::new();
     for value in 0..2 {

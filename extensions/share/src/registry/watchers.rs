@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use chinwag::NodeId;
 
-use crate::mesh::protocol::{Bell, Effects};
+use crate::mesh::protocol::{Effects, TaskWaker};
 
 /// The identity of a registry entry: its key, and the member that set it.
 pub(super) type Place = (Arc<str>, NodeId);
@@ -31,7 +31,7 @@ pub(super) struct WatcherId {
 /// its size is bounded by the entries that exist plus those that the watch has reported.
 #[derive(Default)]
 pub(super) struct Watcher {
-    bell: Bell,
+    waker: TaskWaker,
     /// The entries with an unreported change. The value says whether the watch has reported the
     /// entry before, and so must report its removal.
     changed: BTreeMap<Place, bool>,
@@ -88,7 +88,7 @@ impl Watchers {
             for watcher in self.by_prefix.get_mut(prefix).into_iter().flat_map(BTreeMap::values_mut)
             {
                 if watcher.changed.is_empty() {
-                    effects.ring(&watcher.bell);
+                    effects.wake(&watcher.waker);
                 }
                 let was_reported = *watcher.changed.entry(place.clone()).or_insert(existed);
                 if !was_reported && !exists {
@@ -104,25 +104,25 @@ impl Watchers {
         for watcher in self.by_prefix.values_mut().flat_map(BTreeMap::values_mut) {
             if watcher.staleness.remove(&member).is_none() {
                 watcher.staleness.insert(member, is_stale);
-                effects.ring(&watcher.bell);
+                effects.wake(&watcher.waker);
             }
         }
     }
 
     pub(super) fn wake_all(&self, effects: &mut Effects) {
-        self.by_prefix.values().flat_map(BTreeMap::values).for_each(|it| effects.ring(&it.bell));
+        self.by_prefix.values().flat_map(BTreeMap::values).for_each(|it| effects.wake(&it.waker));
     }
 }
 
 impl Watcher {
     /// Returns a watcher whose first reports are the `stale` members and the `present` entries.
     pub(super) fn new(
-        bell: Bell,
+        waker: TaskWaker,
         present: impl Iterator<Item = Place>,
         stale: impl Iterator<Item = NodeId>,
     ) -> Self {
         let changed = present.map(|place| (place, false)).collect();
-        Self { bell, changed, cursor: None, staleness: stale.map(|id| (id, true)).collect() }
+        Self { waker, changed, cursor: None, staleness: stale.map(|id| (id, true)).collect() }
     }
 
     fn pop(&mut self) -> Option<Due> {

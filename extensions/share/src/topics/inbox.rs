@@ -8,7 +8,7 @@ use chinwag::{Bytes, NodeId};
 
 use super::item::GapReason;
 use super::wire::OVERHEAD_LEN;
-use crate::mesh::protocol::{Bell, Effects};
+use crate::mesh::protocol::{Effects, TaskWaker};
 
 /// Consecutive encoded messages with the same publisher, topic and type. `lens` has the length of
 /// each message in `bytes`.
@@ -41,7 +41,7 @@ pub(super) struct Terms {
 }
 
 pub(super) struct Inbox {
-    pub(super) bell: Bell,
+    pub(super) waker: TaskWaker,
     /// Whether `subscribe` has returned. Messages missed before then are no loss, so a publisher's
     /// late confirmation of the subscription causes no gap (notice of lost messages).
     pub(super) is_open: bool,
@@ -59,9 +59,9 @@ pub(super) struct Inbox {
 }
 
 impl Inbox {
-    pub(super) fn new(topic: Arc<str>, layout: u64, bell: Bell, terms: Arc<Terms>) -> Self {
+    pub(super) fn new(topic: Arc<str>, layout: u64, waker: TaskWaker, terms: Arc<Terms>) -> Self {
         let (queue, gapped, logged) = Default::default();
-        Self { bell, is_open: false, topic, layout, terms, queue, len: 0, gapped, logged }
+        Self { waker, is_open: false, topic, layout, terms, queue, len: 0, gapped, logged }
     }
 
     pub(super) fn push(&mut self, batch: &Arc<Batch>, effects: &mut Effects) {
@@ -97,7 +97,7 @@ impl Inbox {
 
     fn enqueue(&mut self, item: Queued, effects: &mut Effects) {
         if self.queue.is_empty() {
-            effects.ring(&self.bell);
+            effects.wake(&self.waker);
         }
         self.queue.push_back(item);
     }

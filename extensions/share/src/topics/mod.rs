@@ -30,7 +30,7 @@ use crate::limits::{
     LAG_LEN_DEFAULT, MEMBER_WAIT_MAX, MESSAGE_LEN_MAX, QUEUE_LEN_DEFAULT, TIMEOUT_DEFAULT,
     TOPIC_LEN_MAX,
 };
-use crate::mesh::protocol::{Bell, Protocol, Run, Source};
+use crate::mesh::protocol::{Protocol, Run, Source, TaskWaker};
 use crate::mesh::{Mesh, Probing, State, Unmet, announces};
 
 /// The settings of [`Topics`], for [`Node::add_extension`].
@@ -134,11 +134,11 @@ impl Topics {
         if topic.len() > TOPIC_LEN_MAX {
             return Err(SubscribeError::NameTooLong { len: topic.len() });
         }
-        let (layout, bell) = (body::fingerprint::<T>(), Bell::default());
+        let (layout, waker) = (body::fingerprint::<T>(), TaskWaker::default());
         let id = self
             .mesh
-            .with(|state, effects| state.feeds.sink.add(topic, layout, bell.clone(), effects))?;
-        let subscription = Subscription::new(self.mesh.clone(), id, bell);
+            .with(|state, effects| state.feeds.sink.add(topic, layout, waker.clone(), effects))?;
+        let subscription = Subscription::new(self.mesh.clone(), id, waker);
         let deadline = self.mesh.runtime.now().mono + MEMBER_WAIT_MAX;
         let unannounced = self.mesh.probe(Probing::WhileStarting, MEMBER_WAIT_MAX).await;
         let unsettled = |state: &State<Messages>, view: &Snapshot| {

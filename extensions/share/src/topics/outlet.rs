@@ -14,7 +14,7 @@ use super::wire::{Message, OVERHEAD_LEN};
 use super::{Messages, TopicsExtension};
 use crate::error::PublishError;
 use crate::limits::MEMBER_WAIT_MAX;
-use crate::mesh::protocol::{Bell, Effects, Run, Source};
+use crate::mesh::protocol::{Effects, Run, Source, TaskWaker};
 use crate::mesh::{Mesh, Probing, State};
 
 /// The number of bytes published after which `publish` yields to other tasks. Otherwise a
@@ -129,11 +129,11 @@ impl Outlet {
     }
 
     async fn publish_with_space(&self, message: Message<'_>) -> Result<(), PublishError> {
-        let (number, bell) = (self.waits.fetch_add(1, Ordering::Relaxed), Bell::default());
-        let mut call = WaitingCall { outlet: self, number, bell: bell.clone(), waits_for: None };
+        let (number, waker) = (self.waits.fetch_add(1, Ordering::Relaxed), TaskWaker::default());
+        let mut call = WaitingCall { outlet: self, number, waker: waker.clone(), waits_for: None };
         loop {
             let attempt =
-                self.mesh.until(&bell, |state, effects| call.poll(state, message, effects));
+                self.mesh.until(&waker, |state, effects| call.poll(state, message, effects));
             if let Ok(result) = self.mesh.runtime.timeout(self.check_interval(), attempt).await {
                 return result;
             }
@@ -176,7 +176,7 @@ struct WaitingCall<'a> {
     outlet: &'a Outlet,
     /// The call's sequence number, which is its place among a send queue's waiters.
     number: u64,
-    bell: Bell,
+    waker: TaskWaker,
     /// The member among whose waiters the call is registered.
     waits_for: Option<Run>,
 }
@@ -199,7 +199,7 @@ impl WaitingCall<'_> {
             self.waits_for = full.first().copied();
         }
         let waiters = state.sessions.source.waiters(self.waits_for?)?;
-        waiters.insert(self.number, self.bell.clone(), OVERHEAD_LEN + message.bytes.len());
+        waiters.insert(self.number, self.waker.clone(), OVERHEAD_LEN + message.bytes.len());
         None
     }
 

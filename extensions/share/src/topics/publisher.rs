@@ -11,7 +11,7 @@ use super::backlog::{Backlog, SharedRecord, WhenFull};
 use super::waiters::Waiters;
 use super::wire::{Message, Record, Request};
 use crate::limits::{BACKLOG_LEN_MAX, TOPIC_LEN_MAX, TOPICS_MAX};
-use crate::mesh::protocol::{Bell, Effects, Refusal, Run, Source};
+use crate::mesh::protocol::{Effects, Refusal, Run, Source, TaskWaker};
 
 /// The size of a member's send queue, in bytes, above which its subscription requests are refused.
 /// Confirmations are queued even if the queue is full, so they need this separate bound. The
@@ -33,7 +33,7 @@ pub(crate) struct Publisher {
 /// The publisher's state for one member that has a stream from it.
 #[derive(Default)]
 struct Reader {
-    bell: Bell,
+    waker: TaskWaker,
     topics: BTreeSet<Arc<str>>,
     has_named_all: bool,
     backlog: Backlog,
@@ -76,7 +76,7 @@ impl Publisher {
         }
         // The other streams reach the batch when they have sent their queues.
         let idle = readers().filter(|(_, reader)| reader.backlog.is_empty());
-        idle.for_each(|(_, reader)| effects.ring(&reader.bell));
+        idle.for_each(|(_, reader)| effects.wake(&reader.waker));
         self.batch = (!runs.is_empty()).then(|| (message.into(), when_full));
         self.published.insert(message.topic);
         Ok(())
@@ -109,8 +109,8 @@ impl Publisher {
 }
 
 impl Source<Messages> for Publisher {
-    fn attach(&mut self, reader: Run, bell: Bell) {
-        self.readers.insert(reader, Reader { bell, ..Reader::default() });
+    fn attach(&mut self, reader: Run, waker: TaskWaker) {
+        self.readers.insert(reader, Reader { waker, ..Reader::default() });
     }
 
     fn has_begun(&self, reader: Run) -> bool {
@@ -150,7 +150,7 @@ impl Source<Messages> for Publisher {
         reader.has_named_all |= request.is_complete;
         let confirmed = Record::Confirmed { number, published };
         reader.backlog.push(SharedRecord::new(confirmed, WhenFull::Wait));
-        effects.ring(&reader.bell);
+        effects.wake(&reader.waker);
         if !request.dropped.is_empty() {
             reader.waiters.wake(usize::MAX, effects);
         }

@@ -15,7 +15,7 @@ use super::item::GapReason;
 use super::wire::{ALIGN, Added, ArchivedRecord, Message, OVERHEAD_LEN, Request, Update};
 use crate::error::SubscribeError;
 use crate::limits::TOPICS_MAX;
-use crate::mesh::protocol::{Bell, Detached, Effects, Refusal, Run, Sink};
+use crate::mesh::protocol::{Detached, Effects, Refusal, Run, Sink, TaskWaker};
 
 /// The size in bytes at which a subscription request is full. Further topic names go into the next
 /// request.
@@ -61,7 +61,7 @@ struct Topic {
 /// confirmed.
 #[derive(Default)]
 struct Stream {
-    bell: Bell,
+    waker: TaskWaker,
     /// The highest sequence number of a topic sent to the publisher, or `None` before the first
     /// request.
     sent: Option<u64>,
@@ -96,18 +96,18 @@ impl Subscribers {
         &mut self,
         name: Arc<str>,
         layout: u64,
-        bell: Bell,
+        waker: TaskWaker,
         effects: &mut Effects,
     ) -> Result<InboxId, SubscribeError> {
         if !self.numbers.contains_key(&name) {
             if self.topics.len() >= TOPICS_MAX {
                 return Err(SubscribeError::TooManyTopics);
             }
-            self.streams.values().for_each(|stream| effects.ring(&stream.bell));
+            self.streams.values().for_each(|stream| effects.wake(&stream.waker));
         }
         self.last_number += 1;
         let topic = *self.numbers.entry(name.clone()).or_insert(self.last_number);
-        let inbox = Inbox::new(name.clone(), layout, bell, self.terms.clone());
+        let inbox = Inbox::new(name.clone(), layout, waker, self.terms.clone());
         let entry = self.topics.entry(topic).or_insert(Topic { name, inboxes: BTreeMap::new() });
         entry.inboxes.insert(self.last_number, inbox);
         self.topic_count.set(self.topics.len() as u64);
@@ -122,7 +122,7 @@ impl Subscribers {
         if topic.inboxes.is_empty() {
             for stream in self.streams.values_mut().filter(|it| it.sent >= Some(id.topic)) {
                 stream.dropped.push(topic.name.clone());
-                effects.ring(&stream.bell);
+                effects.wake(&stream.waker);
             }
             self.numbers.remove(&topic.name);
             self.topics.remove(&id.topic);
@@ -208,8 +208,8 @@ impl Topic {
 }
 
 impl Sink<Messages> for Subscribers {
-    fn attach(&mut self, source: Run, bell: Bell) {
-        self.streams.insert(source, Stream { bell, ..Stream::default() });
+    fn attach(&mut self, source: Run, waker: TaskWaker) {
+        self.streams.insert(source, Stream { waker, ..Stream::default() });
     }
 
     fn handle_update(
@@ -327,7 +327,7 @@ impl Sink<Messages> for Subscribers {
 
     fn close(&mut self, effects: &mut Effects) {
         let inboxes = self.topics.values().flat_map(|topic| topic.inboxes.values());
-        inboxes.for_each(|inbox| effects.ring(&inbox.bell));
+        inboxes.for_each(|inbox| effects.wake(&inbox.waker));
     }
 }
 

@@ -17,14 +17,14 @@ use super::item::{GapReason, Item};
 use super::subscribers::InboxId;
 use super::wire::ALIGN;
 use crate::mesh::Mesh;
-use crate::mesh::protocol::Bell;
+use crate::mesh::protocol::TaskWaker;
 
 /// The messages of one topic; see [`Topics::subscribe`](crate::Topics::subscribe). It is a
 /// [`Stream`] too. Dropping it unsubscribes.
 pub struct Subscription<T> {
     mesh: Arc<Mesh<Messages>>,
     id: InboxId,
-    bell: Bell,
+    waker: TaskWaker,
     /// The batch of messages being read. It is kept here, so that reading it needs no lock.
     reading: Option<Reading>,
     message: PhantomData<fn() -> T>,
@@ -49,8 +49,8 @@ impl Reading {
 }
 
 impl<T: Body> Subscription<T> {
-    pub(super) fn new(mesh: Arc<Mesh<Messages>>, id: InboxId, bell: Bell) -> Self {
-        Self { mesh, id, bell, reading: None, message: PhantomData }
+    pub(super) fn new(mesh: Arc<Mesh<Messages>>, id: InboxId, waker: TaskWaker) -> Self {
+        Self { mesh, id, waker, reading: None, message: PhantomData }
     }
 
     /// Waits for the next message or gap. Returns `None` once the node has left or ended, and the
@@ -67,13 +67,13 @@ impl<T: Body> Subscription<T> {
         }
     }
 
-    fn poll_item(&mut self, register: impl Fn(&Bell)) -> Poll<Option<Item<T>>> {
+    fn poll_item(&mut self, register: impl Fn(&TaskWaker)) -> Poll<Option<Item<T>>> {
         loop {
             if let Some((from, bytes)) = self.reading.as_mut().and_then(Reading::next) {
                 return Poll::Ready(Some(self.decode(from, bytes)));
             }
             self.reading = None;
-            register(&self.bell);
+            register(&self.waker);
             let queued = self.mesh.with(|state, _| {
                 match state.feeds.sink.inbox(self.id).and_then(|inbox| inbox.pop()) {
                     None if !state.is_closed => Poll::Pending,
@@ -108,7 +108,7 @@ impl<T: Body> Stream for Subscription<T> {
     type Item = Item<T>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Item<T>>> {
-        match ready!(self.poll_item(|bell| bell.register(cx.waker()))) {
+        match ready!(self.poll_item(|waker| waker.register(cx.waker()))) {
             None => self.mesh.runtime.poll_cooperate(cx).map(|()| None),
             item => Poll::Ready(item),
         }

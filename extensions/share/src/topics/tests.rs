@@ -33,13 +33,13 @@ impl Pair {
         let terms = Terms { len_max: QUEUE_LEN_DEFAULT, ..Terms::default() };
         let (mut source, mut sink) =
             (Publisher::new(LAG_LEN_DEFAULT), Subscribers::new(terms, Gauge::default()));
-        source.attach(RUN, Bell::default());
-        sink.attach(RUN, Bell::default());
+        source.attach(RUN, TaskWaker::default());
+        sink.attach(RUN, TaskWaker::default());
         Self(source, sink, Effects::default())
     }
 
     fn subscribe(&mut self, topic: &str) -> Result<subscribers::InboxId, SubscribeError> {
-        self.1.add(topic.into(), 0, Bell::default(), &mut self.2)
+        self.1.add(topic.into(), 0, TaskWaker::default(), &mut self.2)
     }
 
     fn publish(&mut self, bytes: &[u8]) {
@@ -93,7 +93,7 @@ fn a_hundred_members_share_one_copy_of_a_burst() {
     let added = vec![Added { number: 1, topic: "t".into() }];
     let request = sent(&Request { dropped: Vec::new(), added, is_complete: true });
     for run in &runs {
-        source.attach(*run, Bell::default());
+        source.attach(*run, TaskWaker::default());
         source.handle_request(*run, &request, effects).expect("accepted");
         source.poll_update(*run, effects).expect("the confirmation");
     }

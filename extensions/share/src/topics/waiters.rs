@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 
-use crate::mesh::protocol::{Bell, Effects};
+use crate::mesh::protocol::{Effects, TaskWaker};
 
 /// The calls that wait for one full send queue, and the time for which that queue has not moved.
 #[derive(Default)]
 pub(super) struct Waiters {
     /// The waker and the message size, in bytes, of each call, by the call's sequence number.
-    calls: BTreeMap<u64, (Bell, usize)>,
+    calls: BTreeMap<u64, (TaskWaker, usize)>,
     stalled_for: Duration,
     /// The time of the last `count_stall`, unless the queue has moved since.
     counted_at: Option<Instant>,
 }
 
 impl Waiters {
-    pub(super) fn insert(&mut self, number: u64, bell: Bell, len: usize) {
-        self.calls.insert(number, (bell, len));
+    pub(super) fn insert(&mut self, number: u64, waker: TaskWaker, len: usize) {
+        self.calls.insert(number, (waker, len));
     }
 
     pub(super) fn remove(&mut self, number: u64) {
@@ -29,10 +29,10 @@ impl Waiters {
     /// Wakes and removes the oldest calls, until their messages would fill `space` bytes.
     pub(super) fn wake(&mut self, mut space: usize, effects: &mut Effects) {
         while space > 0
-            && let Some((_, (bell, len))) = self.calls.pop_first()
+            && let Some((_, (waker, len))) = self.calls.pop_first()
         {
             space = space.saturating_sub(len);
-            effects.ring(&bell);
+            effects.wake(&waker);
         }
     }
 

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use crate::base::debug_as_display;
 use crate::base::life::Life;
-use crate::base::sync::{Bell, lock};
+use crate::base::sync::{TaskWaker, lock};
 
 /// A future for the result of a task from [`NodeRuntime::spawn`](super::NodeRuntime::spawn). It is
 /// ready once the task has ended and has been dropped. Dropping the handle leaves the task running.
@@ -23,15 +23,15 @@ struct Joined<T> {
     result: Mutex<Option<Result<T, JoinError>>>,
     is_finished: AtomicBool,
     is_aborted: AtomicBool,
-    task: Bell,
-    waiter: Bell,
+    task: TaskWaker,
+    waiter: TaskWaker,
 }
 
 impl<T> JoinHandle<T> {
     /// Cancels the task: it is dropped at its current `.await`. Does nothing if the task has ended.
     pub fn abort(&self) {
         self.joined.is_aborted.store(true, Ordering::SeqCst);
-        self.joined.task.ring();
+        self.joined.task.wake();
     }
 
     /// Returns whether the task has ended.
@@ -86,8 +86,8 @@ pub(super) fn joinable<F: Future>(future: F, life: Arc<Life>) -> (Task<F>, JoinH
         result: Mutex::new(None),
         is_finished: AtomicBool::new(false),
         is_aborted: AtomicBool::new(false),
-        task: Bell::default(),
-        waiter: Bell::default(),
+        task: TaskWaker::default(),
+        waiter: TaskWaker::default(),
     });
     (Task { future: Box::pin(future), finish: Finish(joined.clone()) }, JoinHandle { joined, life })
 }
@@ -130,6 +130,6 @@ impl<T> Drop for Finish<T> {
     fn drop(&mut self) {
         lock(&self.0.result).get_or_insert(Err(JoinError::NodeEnded));
         self.0.is_finished.store(true, Ordering::SeqCst);
-        self.0.waiter.ring();
+        self.0.waiter.wake();
     }
 }

@@ -91,7 +91,7 @@ impl Identities {
 
     /// Returns the first local key that is among `named`, the keys that the peer accepts. The key
     /// in use comes first.
-    fn choose<'a>(&self, named: impl Iterator<Item = &'a [u8]>) -> Option<Arc<CertifiedKey>> {
+    fn select_key<'a>(&self, named: impl Iterator<Item = &'a [u8]>) -> Option<Arc<CertifiedKey>> {
         let named: Vec<&[u8]> = named.collect();
         let mut known = self.all.iter().zip(&self.names);
         // docs/protocol.md §5.13.2
@@ -138,7 +138,7 @@ impl Verify for Identities {
 impl ResolvesServerCert for Identities {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let named = hello.certificate_authorities().unwrap_or(&[]);
-        self.choose(named.iter().map(AsRef::as_ref))
+        self.select_key(named.iter().map(AsRef::as_ref))
     }
 
     fn only_raw_public_keys(&self) -> bool {
@@ -148,7 +148,7 @@ impl ResolvesServerCert for Identities {
 
 impl ResolvesClientCert for Identities {
     fn resolve(&self, named: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.choose(named.iter().copied())
+        self.select_key(named.iter().copied())
     }
 
     fn only_raw_public_keys(&self) -> bool {

@@ -37,14 +37,14 @@ fn a_watch_is_registered_until_it_is_dropped() {
     let now = Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1 << 60) };
     let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
     let machine = Membership::new(Config::lan(), local, clock, 1, now).expect("a valid config");
-    let board = Board::new(machine.snapshot(), 0);
+    let view = SharedView::new(machine.snapshot(), 0);
     for _ in 0..10_000 {
-        drop(board.watch());
+        drop(view.watch());
     }
-    let kept = board.watch();
-    assert_eq!(lock(&board.watches).queues.len(), 1);
+    let kept = view.watch();
+    assert_eq!(lock(&view.watches).queues.len(), 1);
     drop(kept);
-    assert!(lock(&board.watches).queues.is_empty());
+    assert!(lock(&view.watches).queues.is_empty());
 }
 
 #[test]

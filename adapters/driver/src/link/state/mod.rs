@@ -4,7 +4,7 @@
 pub(super) mod calls;
 pub(super) mod forward;
 pub(super) mod guarded;
-pub(crate) mod mail;
+pub(crate) mod one_way;
 pub(crate) mod ports;
 mod trouble;
 
@@ -23,7 +23,7 @@ use chinwag_core::rpc::{
 use chinwag_core::time::{Instant, Now};
 
 use self::calls::Calls;
-use self::mail::Mail;
+use self::one_way::NotifiedStatus;
 use self::ports::Ports;
 use crate::base::pipe::Arrival;
 use crate::message::answer::{Answer, Response};
@@ -58,9 +58,9 @@ pub(super) struct State {
     /// Whether gossip was queued since the output was last fully written. If the link closes while
     /// this is set, the gossip is reported as undelivered.
     pub(super) is_gossip_unflushed: bool,
-    /// The link's status when its outboxes (senders of one-way messages) were last woken; `None`
-    /// until an outbox watches the link.
-    pub(super) mail: Option<Mail>,
+    /// The link's status when its shared channels (senders of one-way messages) were last woken;
+    /// `None` until a shared channel watches the link.
+    pub(super) notified_status: Option<NotifiedStatus>,
     /// Whether the link carries only gossip, because the peer is a different run (process lifetime)
     /// of the node than the one dialled.
     pub(super) refuses_calls: bool,
@@ -87,7 +87,7 @@ impl State {
             was_refused: false,
             has_unwritten: false,
             is_gossip_unflushed: false,
-            mail: None,
+            notified_status: None,
             refuses_calls: false,
             is_dispatching: false,
             has_partial_message: false,

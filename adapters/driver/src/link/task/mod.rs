@@ -239,7 +239,7 @@ impl LinkTask {
             return false;
         }
         let (is_moving, is_dispatching);
-        let (has_mail, has_any) = {
+        let (has_channel_news, has_any) = {
             let mut state = self.link.state.lock();
             if received > 0 {
                 state.machine.handle_received(now, &mut self.receiver, received);
@@ -255,9 +255,9 @@ impl LinkTask {
             self.link.gate.set(state.machine.are_answers_behind());
             // The calls of a failed dial move later, in `finish`, when the backoff is known.
             is_moving = state.machine.has_unsent() && state.machine.was_established();
-            (state.poll_mail(now, self.link.is_usable()), is_used || received > 0)
+            (state.poll_channel_news(now, self.link.is_usable()), is_used || received > 0)
         };
-        self.link.gate.admit(&self.link.bell);
+        self.link.gate.admit(&self.link.task_waker);
         self.wake_group();
         let mut events = take(&mut self.events);
         // Borrow the events: they are large, and few of their fields are needed here.
@@ -268,8 +268,8 @@ impl LinkTask {
             self.move_unsent(now);
             self.fail_unsent(now);
         }
-        if has_mail {
-            self.link.outboxes.wake_all();
+        if has_channel_news {
+            self.link.channel_tasks.wake_all();
         }
         if !self.link.is_usable() {
             self.link.listeners.wake_all();
@@ -303,7 +303,7 @@ impl LinkTask {
                 own.move_unsent(now, next, &place, &mut self.wakers)
             });
             if moved.is_ok() {
-                return next.bell.ring();
+                return next.task_waker.wake();
             }
             next.retire();
         }
@@ -356,7 +356,7 @@ impl LinkTask {
         }
         if self.node.is_guest {
             // A guest's task waits to learn which node has answered at the address.
-            self.node.inbox.bell.ring();
+            self.node.inbox.task_waker.wake();
         }
     }
 
@@ -385,7 +385,7 @@ impl LinkTask {
         let is_due = take(&mut self.woken) > 1 && self.turn == FlushTurn::Idle;
         if is_due || !self.wakers.is_empty() {
             self.turn = FlushTurn::Asked;
-            self.link.bell.mute();
+            self.link.task_waker.mute();
             cx.waker().wake_by_ref();
         }
     }
@@ -470,11 +470,11 @@ impl LinkTask {
             state.is_gossip_unflushed
         };
         self.links.remove(&self.link, now);
-        self.link.outboxes.wake_all();
+        self.link.channel_tasks.wake_all();
         self.link.listeners.wake_all();
         if self.node.life.is_closed() {
             // During shutdown, the node task waits for the last link to end.
-            self.node.inbox.bell.ring();
+            self.node.inbox.task_waker.wake();
         }
         if let Some(target) = self.link.target.filter(|_| self.link.peer().is_none()) {
             let reason = self.ended.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -508,8 +508,8 @@ impl Future for LinkTask {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
-        let mut has_changed = this.link.bell.is_ringing();
-        this.link.bell.begin(cx.waker());
+        let mut has_changed = this.link.task_waker.is_notified();
+        this.link.task_waker.begin(cx.waker());
         if this.turn == FlushTurn::Asked {
             this.turn = FlushTurn::Done;
         }

@@ -81,7 +81,7 @@ fn whatever_queues_bytes_wakes_the_task_of_the_link() {
         let link = pair.connect();
         let (_call, ours, _theirs) = pair.open(&link);
         let woken = Arc::<Woken>::default();
-        link.bell.begin(&Waker::from(woken.clone()));
+        link.task_waker.begin(&Waker::from(woken.clone()));
         verb(&link, &ours, pair.runtime.now());
         assert!(woken.0.load(Ordering::SeqCst), "{name}");
     }

@@ -19,7 +19,7 @@ fn questions_stay_open_for_as_long_as_the_node_slept() {
     let second = Duration::from_secs(1);
     let at = |seconds: u32| Instant::ZERO + second * seconds;
     let asked = Asked { seq: 7, run, addr, answer: Answer::Open, refused_until: Some(at(3)) };
-    let mut checks = Checks::default();
+    let mut checks = AddressChecks::default();
     checks.open.push(Check {
         claim,
         via: Via::Gossip,
@@ -28,7 +28,7 @@ fn questions_stay_open_for_as_long_as_the_node_slept() {
         asker: None,
         is_admitted: false,
         next_at: at(2),
-        ends: at(4),
+        deadline: at(4),
         is_waiting: false,
         is_dialled: false,
     });

@@ -5,8 +5,8 @@ use crate::rng::Rng;
 
 const MIB: u32 = 1 << 20;
 
-fn limits(shares: &Shares) -> CallLimits {
-    let held = shares.all.charged;
+fn limits(quotas: &DepthQuotas) -> CallLimits {
+    let held = quotas.all.charged;
     CallLimits {
         in_flight_max: 1_024,
         request_budget: 64 * MIB,
@@ -17,12 +17,12 @@ fn limits(shares: &Shares) -> CallLimits {
 }
 
 /// Begins as many calls of this class as have room, and returns their number.
-fn fill(shares: &mut Shares, class: Class) -> u32 {
-    let before = shares.count();
-    while shares.lack(limits(shares), class).is_none() {
-        shares.add(class);
+fn fill(quotas: &mut DepthQuotas, class: Class) -> u32 {
+    let before = quotas.count();
+    while quotas.blocked_by(limits(quotas), class).is_none() {
+        quotas.add(class);
     }
-    shares.count() - before
+    quotas.count() - before
 }
 
 fn at(depth: u8) -> Class {
@@ -35,50 +35,53 @@ fn s5_12_2_each_depth_leaves_slots_to_deeper_ones() {
     for (has_streams, expected) in
         [(false, [768, 128, 64, 32, 16, 8, 4, 4]), (true, [192, 32, 16, 8, 4, 2, 1, 1])]
     {
-        let mut shares = Shares::default();
+        let mut quotas = DepthQuotas::default();
         if has_streams {
-            assert_eq!(fill(&mut shares, stream), 768);
+            assert_eq!(fill(&mut quotas, stream), 768);
         }
-        assert_eq!([0, 1, 2, 3, 4, 5, 6, 7].map(|depth| fill(&mut shares, at(depth))), expected);
+        assert_eq!([0, 1, 2, 3, 4, 5, 6, 7].map(|depth| fill(&mut quotas, at(depth))), expected);
     }
 }
 
 #[test]
 fn s5_12_2_deep_calls_do_not_keep_a_shallower_depth_out() {
-    let mut shares = Shares::default();
-    assert_eq!(fill(&mut shares, at(1)), 896);
-    assert_eq!(fill(&mut shares, at(0)), 1);
+    let mut quotas = DepthQuotas::default();
+    assert_eq!(fill(&mut quotas, at(1)), 896);
+    assert_eq!(fill(&mut quotas, at(0)), 1);
 }
 
 #[test]
 fn s5_12_3_the_largest_request_of_each_depth_finds_room() {
-    let mut shares = Shares::default();
+    let mut quotas = DepthQuotas::default();
     let large = |depth| Class { charge: 16 * MIB, ..at(depth) };
-    assert_eq!([0, 1, 2, 3, 4, 5].map(|depth| fill(&mut shares, large(depth))), [2, 1, 1, 1, 1, 1]);
+    assert_eq!([0, 1, 2, 3, 4, 5].map(|depth| fill(&mut quotas, large(depth))), [2, 1, 1, 1, 1, 1]);
 }
 
 /// In whatever order calls of whatever size begin and end.
 #[test]
 fn s5_12_10_no_unary_call_above_the_last_level_can_stall() {
     for seed in 0..8 {
-        let (mut rng, mut shares, mut open) = (Rng::new(seed), Shares::default(), Vec::new());
+        let (mut rng, mut quotas, mut open) = (Rng::new(seed), DepthQuotas::default(), Vec::new());
         let mut waited = 0;
         for _ in 0..5_000 {
             let charge = [0, 0, 0, 9_000, MIB, 16 * MIB][rng.index(6)];
             let depth = u8::try_from(rng.below(7).min(rng.below(7))).expect("small");
             let class = Class { charge, ..at(depth) };
-            match shares.lack(limits(&shares), class) {
+            match quotas.blocked_by(limits(&quotas), class) {
                 None => {
-                    shares.add(class);
+                    quotas.add(class);
                     open.push(class);
                 }
-                Some(lack) => {
+                Some(blocked_by) => {
                     waited += 1;
-                    assert!(!shares.may_stall(limits(&shares), class, lack), "{seed}: {class:?}");
+                    assert!(
+                        !quotas.may_stall(limits(&quotas), class, blocked_by),
+                        "{seed}: {class:?}"
+                    );
                 }
             }
             if rng.below(4) == 0 && !open.is_empty() {
-                shares.remove(open.swap_remove(rng.index(open.len())));
+                quotas.remove(open.swap_remove(rng.index(open.len())));
             }
         }
         assert!(waited > 500, "seed {seed}: only {waited} had to wait");
@@ -88,21 +91,21 @@ fn s5_12_10_no_unary_call_above_the_last_level_can_stall() {
 #[test]
 fn s5_12_2_only_streams_with_a_deadline_are_certain_to_make_room() {
     for is_endless in [false, true] {
-        let (mut shares, class) =
-            (Shares::default(), Class { is_streaming: true, is_endless, ..at(0) });
-        fill(&mut shares, class);
-        assert_eq!(shares.lack(limits(&shares), class), Some(Lack::StreamSlot));
-        assert_eq!(shares.may_stall(limits(&shares), class, Lack::StreamSlot), is_endless);
+        let (mut quotas, class) =
+            (DepthQuotas::default(), Class { is_streaming: true, is_endless, ..at(0) });
+        fill(&mut quotas, class);
+        assert_eq!(quotas.blocked_by(limits(&quotas), class), Some(BlockedBy::StreamSlot));
+        assert_eq!(quotas.may_stall(limits(&quotas), class, BlockedBy::StreamSlot), is_endless);
     }
 }
 
 #[test]
 fn s5_12_3_a_peer_without_reports_is_sent_no_more_than_the_share_of_a_depth() {
-    let mut shares = Shares::default();
-    let limits = CallLimits { reported: None, ..limits(&shares) };
+    let mut quotas = DepthQuotas::default();
+    let limits = CallLimits { reported: None, ..limits(&quotas) };
     let class = |depth, charge| Class { charge, ..at(depth) };
-    shares.add(class(1, 34 * MIB));
-    assert_eq!(shares.lack(limits, class(0, 10_000)), Some(Lack::Budget));
-    assert!(!shares.may_stall(limits, class(0, 10_000), Lack::Budget));
-    assert_eq!(shares.lack(limits, class(2, 16 * MIB)), None);
+    quotas.add(class(1, 34 * MIB));
+    assert_eq!(quotas.blocked_by(limits, class(0, 10_000)), Some(BlockedBy::Budget));
+    assert!(!quotas.may_stall(limits, class(0, 10_000), BlockedBy::Budget));
+    assert_eq!(quotas.blocked_by(limits, class(2, 16 * MIB)), None);
 }

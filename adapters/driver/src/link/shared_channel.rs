@@ -1,8 +1,9 @@
-//! [`Outbox`]: the send queue for one-way messages to one mailbox of a peer. It holds a [`Channel`]
-//! behind a lock, the link that carries it, and the waiting futures (`docs/protocol.md` §5.6).
+//! [`SharedChannel`]: the send queue for one-way messages to one mailbox of a peer. It holds a
+//! [`Channel`] behind a lock, the link that carries it, and the waiting futures (`docs/protocol.md`
+//! §5.6).
 //!
-//! Senders pass their messages to the link themselves. The outbox's task does the rest: it reads
-//! receipts, runs the timers, and finds the next link. Lock an outbox before its link.
+//! Senders pass their messages to the link themselves. The shared channel's task does the rest: it
+//! reads receipts, runs the timers, and finds the next link. Lock a shared channel before its link.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -12,13 +13,13 @@ use chinwag_core::rpc::{Flush, Loss, Trash};
 use chinwag_core::time::{Instant, Now};
 
 use super::handle::Link;
-use crate::base::milestone::Milestone;
 use crate::base::state::NodeState;
-use crate::base::sync::{Bell, WaitList, lock};
+use crate::base::sync::{TaskWaker, WaitList, lock};
 use crate::base::unfinished::Work;
+use crate::base::watermark::Watermark;
 
-/// The destination of an outbox: one mailbox (receive queue) at one run (process lifetime) of a
-/// peer.
+/// The destination of a shared channel: one mailbox (receive queue) at one run (process lifetime)
+/// of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Address {
     pub(crate) peer: NodeId,
@@ -26,28 +27,28 @@ pub(crate) struct Address {
     pub(crate) run: Epoch,
 }
 
-pub(crate) struct Outbox {
+pub(crate) struct SharedChannel {
     pub(crate) address: Address,
     node: Arc<NodeState>,
     state: Mutex<State>,
     /// The number below which every message has started its handler or is lost
     /// ([`Channel::settled`]). A flush awaits it.
-    pub(crate) settled: Milestone,
+    pub(crate) settled: Watermark,
     /// The number of the first ticket (place in the queue of waiting senders) that may still wait
     /// for capacity ([`Channel::called`]). Waiting senders await it.
-    pub(crate) called: Milestone,
+    pub(crate) called: Watermark,
     /// The wakers of the senders that are [parked](Channel::park) until there is capacity, keyed by
     /// ticket number.
     pub(crate) parked: WaitList,
-    /// Wakes the outbox's task.
-    pub(crate) bell: Bell,
+    /// Wakes the shared channel's task.
+    pub(crate) task_waker: TaskWaker,
 }
 
 struct State {
     channel: Channel,
     /// The link that carries the channel's messages. It may have stopped taking new ones.
     link: Option<Arc<Link>>,
-    /// Whether the outbox is closed. Senders must then look up or create another one.
+    /// Whether the shared channel is closed. Senders must then look up or create another one.
     is_closed: bool,
     /// A guard held while any message is unconfirmed, so that a leaving node waits for it.
     work: Option<Work>,
@@ -57,14 +58,14 @@ struct State {
     called: u64,
 }
 
-/// The kind of code that accesses an outbox: a sender of a message, or the outbox's own task.
+/// The kind of code that accesses a shared channel: a sender of a message, or its own task.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum By {
     Sender,
     Task,
 }
 
-impl Outbox {
+impl SharedChannel {
     pub(super) fn new(node: &Arc<NodeState>, address: Address, first_number: u64) -> Self {
         let channel = Channel::new(&node.rpc, address.mailbox, first_number);
         let state =
@@ -73,16 +74,16 @@ impl Outbox {
             address,
             node: node.clone(),
             state: Mutex::new(state),
-            settled: Milestone::default(),
-            called: Milestone::default(),
+            settled: Watermark::default(),
+            called: Watermark::default(),
             parked: WaitList::default(),
-            bell: Bell::default(),
+            task_waker: TaskWaker::default(),
         }
     }
 
     /// Runs `change` on the channel, sends the messages for which there is capacity, and wakes the
-    /// affected tasks. Returns `None` if the outbox is closed. `change` runs under locks, so it
-    /// must not drop a message, which can run user code.
+    /// affected tasks. Returns `None` if the shared channel is closed. `change` runs under locks,
+    /// so it must not drop a message, which can run user code.
     #[inline]
     pub(crate) fn with<R>(
         &self,
@@ -119,23 +120,23 @@ impl Outbox {
         let is_connected = matches!(carrier, Carrier::Connection(_));
 
         let mut trash = Trash::default();
-        let mut to_ring = None;
+        let mut to_wake = None;
         if let Some((link, linked)) = &mut linked {
             let machine = &mut linked.machine;
             if machine.has_trash() {
                 trash = machine.take_trash();
             }
             let has_work = || machine.flush() != Flush::Nothing || machine.has_blocked_channels();
-            to_ring = (!link.bell.is_ringing() && has_work()).then(|| Arc::clone(link));
+            to_wake = (!link.task_waker.is_notified() && has_work()).then(|| Arc::clone(link));
         }
         drop(linked);
         let has_news = self.publish(now.mono, state);
         drop(trash);
-        if let Some(link) = to_ring {
-            link.bell.ring();
+        if let Some(link) = to_wake {
+            link.task_waker.wake();
         }
         if by == By::Sender && (has_news || !is_connected) {
-            self.bell.ring_after_unlock();
+            self.task_waker.wake_after_unlock();
         }
         Some(result)
     }
@@ -178,25 +179,27 @@ impl Outbox {
         losses.into_iter().for_each(|lost| self.node.losses.log(now, peer, mailbox, lost));
     }
 
-    /// Runs `look` on the channel under the lock, even if the outbox is closed.
+    /// Runs `look` on the channel under the lock, even if the shared channel is closed.
     pub(crate) fn read<R>(&self, look: impl FnOnce(&Channel) -> R) -> R {
         look(&lock(&self.state).channel)
     }
 
-    /// Returns the first unused message number if the outbox is closed, or `None` if it is open.
+    /// Returns the first unused message number if the shared channel is closed, or `None` if it is
+    /// open.
     pub(super) fn closed_end(&self) -> Option<u64> {
         let state = lock(&self.state);
         state.is_closed.then(|| state.channel.end())
     }
 
-    /// Returns the link that carries the outbox's messages, if one is attached.
+    /// Returns the link that carries the shared channel's messages, if one is attached.
     pub(crate) fn link(&self) -> Option<Arc<Link>> {
         lock(&self.state).link.clone()
     }
 
-    /// Switches the outbox to the link `next`, if that link reaches the addressed run (process
-    /// lifetime) of the peer and takes messages, while the current link does not. If switching
-    /// could lose messages, the current link must have closed. Returns whether it has switched.
+    /// Switches the shared channel to the link `next`, if that link reaches the addressed run
+    /// (process lifetime) of the peer and takes messages, while the current link does not. If
+    /// switching could lose messages, the current link must have closed. Returns whether it has
+    /// switched.
     pub(crate) fn move_to(&self, now: Now, next: &Arc<Link>) -> bool {
         let Address { peer, run, .. } = self.address;
         let is_right = next.peer().is_some_and(|hello| (hello.id, hello.epoch) == (peer, run));
@@ -232,18 +235,19 @@ impl Outbox {
         self.publish(now.mono, state);
         drop(trash);
         if let Some(replaced) = replaced {
-            replaced.bell.ring();
+            replaced.task_waker.wake();
         }
         if moves {
-            next.bell.ring();
-            self.bell.ring();
+            next.task_waker.wake();
+            self.task_waker.wake();
         }
         moves
     }
 
-    /// Closes the outbox unless `is_needed` returns `true`. Its unconfirmed messages are then lost,
-    /// with the reason `why`. The flag passed to `is_needed` says whether the link is open and may
-    /// still bring receipts. Returns the first unused message number if the outbox is closed.
+    /// Closes the shared channel unless `is_needed` returns `true`. Its unconfirmed messages are
+    /// then lost, with the reason `why`. The flag passed to `is_needed` says whether the link is
+    /// open and may still bring receipts. Returns the first unused message number if the shared
+    /// channel is closed.
     pub(super) fn close(
         &self,
         now: Instant,
@@ -268,7 +272,7 @@ impl Outbox {
         }
         self.publish(now, state);
         if let Some(link) = detached {
-            link.bell.ring();
+            link.task_waker.wake();
         }
         end
     }

@@ -1,5 +1,5 @@
-//! [`Charges`]: memory accounting for large messages received from the peer (`docs/protocol.md`
-//! §5.12.3, §5.12.7).
+//! [`ReceiveBudgets`]: memory accounting for large messages received from the peer
+//! (`docs/protocol.md` §5.12.3, §5.12.7).
 
 use alloc::sync::Arc;
 
@@ -11,21 +11,21 @@ use crate::rpc::wire::frame::{FrameHeader, Kind};
 /// Memory budgets for the peer's large messages, and the reservations of partly received ones: one
 /// unfragmented message, and one fragmented message per lane (reassembly slot).
 #[derive(Debug)]
-pub(crate) struct Charges {
+pub(crate) struct ReceiveBudgets {
     /// The budget for received requests and one-way messages. They count until their bytes are
     /// dropped, also while the application holds them.
-    pub(crate) budget: Arc<Budget>,
+    pub(crate) requests: Arc<Budget>,
     /// The budget for received responses that the application has not taken yet.
     pub(crate) untaken: Allowance,
     whole: Option<Charge>,
     lanes: [Option<Charge>; LANES as usize],
 }
 
-impl Charges {
+impl ReceiveBudgets {
     pub(crate) fn new(config: &Config, node: Option<&Arc<Budget>>) -> Self {
-        let budget = Budget::within(config.request_budget as usize, node.cloned());
+        let requests = Budget::within(config.request_budget as usize, node.cloned());
         let untaken = Allowance::new(config.untaken_max(), node);
-        Self { budget, untaken, whole: None, lanes: Default::default() }
+        Self { requests, untaken, whole: None, lanes: Default::default() }
     }
 
     /// Replaces the limits on requests per depth (the number of handlers that a call is nested in)
@@ -33,15 +33,15 @@ impl Charges {
     ///
     /// Used if the peer enforces the per-depth limits itself. They cannot be checked here, because
     /// its requests overtake each other.
-    pub(crate) fn trust_shares(&mut self, config: &Config) {
-        self.budget = self.budget.undivided(config.requests_held_max());
+    pub(crate) fn trust_quotas(&mut self, config: &Config) {
+        self.requests = self.requests.undivided(config.requests_held_max());
     }
 
-    /// Returns the error text for a request that `draw` refused. It names the budget that is
+    /// Returns the error text for a request that `try_reserve` refused. It names the budget that is
     /// exhausted: the node's or this connection's.
     pub(crate) fn refusal(&self, header: FrameHeader) -> &'static str {
         let charge = charge_of_message(header) as usize;
-        match self.budget.has_room(charge, quarters_of(depth_of(header))) {
+        match self.requests.has_room(charge, quarters_of(depth_of(header))) {
             true => "the called node holds as much for its callers as it may (`held_max`)",
             false => "the called node keeps no more requests of this caller (`request_budget`)",
         }
@@ -53,11 +53,11 @@ impl Charges {
 
     /// Reserves memory for the whole message that begins with `header`. Returns `false` if its
     /// budget is too full.
-    pub(crate) fn draw(&mut self, header: FrameHeader) -> bool {
+    pub(crate) fn try_reserve(&mut self, header: FrameHeader) -> bool {
         let charge = charge_of_message(header) as usize;
         let charge = match header.kind {
-            Kind::Response => self.untaken.draw(charge),
-            _ => self.budget.draw(charge, quarters_of(depth_of(header))),
+            Kind::Response => self.untaken.try_reserve(charge),
+            _ => self.requests.try_reserve(charge, quarters_of(depth_of(header))),
         };
         let has_room = charge.is_some();
         *self.of(header) = charge;

@@ -1,6 +1,6 @@
-//! Adds a one-way message to its outbox, the queue of outgoing messages for one mailbox of a peer.
-//! If the receiver has no capacity, the sender first waits in the outbox's wait queue, called the
-//! "line" (`docs/protocol.md` §5.6.1, §5.6.5).
+//! Adds a one-way message to its shared channel, the queue of outgoing messages for one mailbox of
+//! a peer. If the receiver has no capacity, the sender first waits in the channel's queue of
+//! senders (`docs/protocol.md` §5.6.1, §5.6.5).
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -14,21 +14,21 @@ use chinwag_core::time::{Instant, Now};
 use super::options::Timeout;
 use super::target::Target;
 use crate::base::limits::MAILBOX_STALL_MAX;
-use crate::base::milestone::Milestone;
 use crate::base::runtime::{Alarm, Runtime};
 use crate::base::streak::yield_now;
-use crate::link::outbox::{By, Outbox};
+use crate::base::watermark::Watermark;
+use crate::link::shared_channel::{By, SharedChannel};
 
-/// A one-way message that its sender still owns. An outbox takes the message out only when it
-/// accepts it, so a rejected message is never dropped under the outbox's lock.
-pub(super) struct Post(Option<Message>);
+/// A one-way message that its sender still owns. A shared channel takes the message out only when
+/// it accepts it, so a rejected message is never dropped under its lock.
+pub(super) struct UnacceptedMessage(Option<Message>);
 
-/// The result of offering a one-way message to an outbox.
+/// The result of offering a one-way message to a shared channel.
 pub(super) enum Offer {
     Accepted,
     /// The message exceeds one of the peer's limits, such as its maximum message size.
     Unfit(RequestError),
-    /// The message was rejected because too many bytes are already waiting in the outbox.
+    /// The message was rejected because too many bytes are already waiting in the shared channel.
     Full,
     /// The peer has no flow control for one-way messages, so the sender must make a call instead.
     NoMailbox,
@@ -44,10 +44,10 @@ pub(super) struct Patience {
     since: Instant,
 }
 
-/// A sender's entry in an outbox's queue of senders that wait for capacity. Dropping it removes the
-/// sender from the queue.
+/// A sender's entry in a shared channel's queue of senders that wait for capacity. Dropping it
+/// removes the sender from the queue.
 struct Place<'a> {
-    outbox: &'a Outbox,
+    shared_channel: &'a SharedChannel,
     runtime: &'a dyn Runtime,
     ticket: Ticket,
     has_left: bool,
@@ -67,7 +67,7 @@ enum Woken {
     Impatient,
 }
 
-impl Post {
+impl UnacceptedMessage {
     const OWNED: &str = "an accepted message is not offered again";
 
     pub(super) fn new(message: Message) -> Self {
@@ -86,12 +86,18 @@ impl Post {
         self.0.take().expect(Self::OWNED)
     }
 
-    /// Tries to queue the message in `outbox` without waiting for capacity, and returns the result.
-    /// Returns `None` if the outbox is closed, or if it has no usable connection and `is_there` is
-    /// `false`. `is_there` says that the caller has just checked that the peer still exists.
+    /// Tries to queue the message in `shared_channel` without waiting for capacity, and returns the
+    /// result. Returns `None` if the shared channel is closed, or if it has no usable connection
+    /// and `is_there` is `false`. `is_there` says that the caller has just checked that the peer
+    /// still exists.
     #[inline]
-    pub(super) fn queue(&mut self, now: Now, outbox: &Outbox, is_there: bool) -> Option<Offer> {
-        outbox.with(now, By::Sender, |channel, carrier| {
+    pub(super) fn queue(
+        &mut self,
+        now: Now,
+        shared_channel: &SharedChannel,
+        is_there: bool,
+    ) -> Option<Offer> {
+        shared_channel.with(now, By::Sender, |channel, carrier| {
             if matches!(carrier, Carrier::None | Carrier::Finishing(_)) && !is_there {
                 return None;
             }
@@ -106,21 +112,26 @@ impl Post {
         })?
     }
 
-    /// Moves the message into `outbox` if the receiver has capacity now and no waiting sender must
-    /// go first. Otherwise keeps the message and returns `None`. `group` identifies the senders
-    /// whose messages must stay in order.
+    /// Moves the message into `shared_channel` if the receiver has capacity now and no waiting
+    /// sender must go first. Otherwise keeps the message and returns `None`. `group` identifies the
+    /// senders whose messages must stay in order.
     #[inline]
-    pub(super) fn pass(&mut self, now: Now, outbox: &Outbox, group: Group) -> Option<()> {
-        outbox.with(now, By::Sender, |channel, carrier| {
+    pub(super) fn pass(
+        &mut self,
+        now: Now,
+        shared_channel: &SharedChannel,
+        group: Group,
+    ) -> Option<()> {
+        shared_channel.with(now, By::Sender, |channel, carrier| {
             let passes = self.objection(carrier).is_none()
                 && channel.has_room(group, self.message(), carrier);
             passes.then(|| channel.accept(now.mono, self.take()))
         })?
     }
 
-    /// Returns the reason why `carrier` (the outbox's connection) cannot take the message from a
-    /// sender that waits for capacity: the peer has no flow control, or the message exceeds its
-    /// limits. Returns `None` if there is no such reason.
+    /// Returns the reason why `carrier` (the shared channel's connection) cannot take the message
+    /// from a sender that waits for capacity: the peer has no flow control, or the message exceeds
+    /// its limits. Returns `None` if there is no such reason.
     #[inline]
     fn objection(&self, carrier: &mut Carrier<'_>) -> Option<Offer> {
         match carrier {
@@ -153,14 +164,14 @@ impl Target {
         Patience { deadline, still_max, since: now }
     }
 
-    /// Waits in the sender queue of `outbox` until the receiver has capacity, then offers the
-    /// message and returns the result. Returns `None` if the outbox has closed or the sender has
-    /// lost its place, so that it must look up the outbox again. If `must_yield` is set, yields
-    /// once after joining the queue, so that no later sender overtakes it.
-    pub(super) async fn stand_in_line(
+    /// Waits in the sender queue of `shared_channel` until the receiver has capacity, then offers
+    /// the message and returns the result. Returns `None` if the shared channel has closed or the
+    /// sender has lost its place, so that it must look up the shared channel again. If `must_yield`
+    /// is set, yields once after joining the queue, so that no later sender overtakes it.
+    pub(super) async fn wait_for_capacity(
         &self,
-        outbox: &Outbox,
-        post: &mut Post,
+        shared_channel: &SharedChannel,
+        unaccepted: &mut UnacceptedMessage,
         patience: Patience,
         must_yield: bool,
     ) -> Result<Option<Offer>, Status> {
@@ -168,27 +179,35 @@ impl Target {
         let now = runtime.now();
         let group = self.group();
         let join = |channel: &mut Channel, _: &mut Carrier<'_>| {
-            channel.join(now.mono, group, post.message())
+            channel.join(now.mono, group, unaccepted.message())
         };
-        let Some(ticket) = outbox.with(now, By::Sender, join) else { return Ok(None) };
+        let Some(ticket) = shared_channel.with(now, By::Sender, join) else { return Ok(None) };
         let Some(ticket) = ticket else { return Ok(Some(Offer::Full)) };
-        let mut place =
-            Place { outbox, runtime, ticket, has_left: false, has_parked: false, is_behind: false };
+        let mut place = Place {
+            shared_channel,
+            runtime,
+            ticket,
+            has_left: false,
+            has_parked: false,
+            is_behind: false,
+        };
         if must_yield {
             yield_now().await;
         }
-        if !outbox.called.has_reached(ticket.due_at()) {
-            // Wake the outbox's task, which must expire the capacity reserved for earlier senders.
-            outbox.bell.ring();
+        if !shared_channel.called.has_reached(ticket.due_at()) {
+            // Wake the shared channel's task, which must expire the capacity reserved for earlier
+            // senders.
+            shared_channel.task_waker.wake();
             if self.depth_now() > 0 {
-                if self.wait_in_handler(&mut place, post, patience).await? {
+                if self.wait_in_handler(&mut place, unaccepted, patience).await? {
                     return Ok(Some(Offer::Accepted));
                 }
             } else if !place.wait(patience).await {
                 return Err(self.no_room());
             }
         }
-        let claimed = patience.wait(runtime, outbox, |cx| place.poll_claim(cx, post)).await;
+        let claimed =
+            patience.wait(runtime, shared_channel, |cx| place.poll_claim(cx, unaccepted)).await;
         claimed.ok_or_else(|| self.no_room())
     }
 
@@ -202,16 +221,16 @@ impl Target {
     async fn wait_in_handler(
         &self,
         place: &mut Place<'_>,
-        post: &mut Post,
+        unaccepted: &mut UnacceptedMessage,
         patience: Patience,
     ) -> Result<bool, Status> {
-        let (node, outbox) = (&self.shared.node, place.outbox);
+        let (node, shared_channel) = (&self.shared.node, place.shared_channel);
         let still_max = Some(node.rpc.room_wait_max);
         let mut patience = Patience { still_max, since: Instant::ZERO, ..patience };
         let mut has_waited = false;
-        while !place.queue_stalled(post, has_waited) {
+        while !place.queue_stalled(unaccepted, has_waited) {
             let now = node.runtime.now().mono;
-            if has_waited && outbox.read(Channel::moved_at) + MAILBOX_STALL_MAX <= now {
+            if has_waited && shared_channel.read(Channel::moved_at) + MAILBOX_STALL_MAX <= now {
                 let why = format!(
                     "the one-way messages to node {} fill `request_budget` and have not moved for \
                      {MAILBOX_STALL_MAX:?}: its handlers may wait for this one",
@@ -248,14 +267,22 @@ impl Place<'_> {
     /// Waits until capacity is reserved for this sender, or its place in the queue is cancelled.
     /// Returns `false` if a time limit of `patience` expires first.
     async fn wait(&self, patience: Patience) -> bool {
-        patience.reach(self.runtime, self.outbox, &self.outbox.called, self.ticket.due_at()).await
+        patience
+            .reach(
+                self.runtime,
+                self.shared_channel,
+                &self.shared_channel.called,
+                self.ticket.due_at(),
+            )
+            .await
     }
 
     /// Waits like [`Place::wait`], but if earlier handlers were ahead in the queue, also stops once
     /// they have left it. Returns the reason for waking.
     async fn wait_as_handler(&mut self, patience: Patience) -> Woken {
-        let Self { outbox, runtime, ticket, .. } = *self;
-        let mut called = pin!(patience.reach(runtime, outbox, &outbox.called, ticket.due_at()));
+        let Self { shared_channel, runtime, ticket, .. } = *self;
+        let mut called =
+            pin!(patience.reach(runtime, shared_channel, &shared_channel.called, ticket.due_at()));
         let was_behind = std::mem::take(&mut self.is_behind);
         poll_fn(|cx| match called.as_mut().poll(cx) {
             Poll::Ready(true) => Poll::Ready(Woken::Called),
@@ -270,7 +297,7 @@ impl Place<'_> {
     /// so, the task of `cx` is woken when that changes.
     fn stays_behind(&mut self, cx: &Context<'_>) -> bool {
         self.register(cx);
-        let is_behind = self.outbox.with(self.runtime.now(), By::Sender, |channel, _| {
+        let is_behind = self.shared_channel.with(self.runtime.now(), By::Sender, |channel, _| {
             channel.park(self.ticket);
             channel.is_behind(self.ticket)
         });
@@ -279,25 +306,29 @@ impl Place<'_> {
 
     fn register(&mut self, cx: &Context<'_>) {
         self.has_parked = true;
-        self.outbox.parked.insert(Some(self.ticket.due_at()), cx.waker());
+        self.shared_channel.parked.insert(Some(self.ticket.due_at()), cx.waker());
     }
 
     /// Leaves the wait queue and offers the message, using the capacity reserved for this sender.
     /// Stays pending until the sender is the first of its ordering group and the receiver is
     /// connected or local. Returns `Ready(None)` if the reservation is no longer valid or the
-    /// outbox is closed.
-    fn poll_claim(&mut self, cx: &Context<'_>, post: &mut Post) -> Poll<Option<Offer>> {
-        let claimed = self.claim(post);
+    /// shared channel is closed.
+    fn poll_claim(
+        &mut self,
+        cx: &Context<'_>,
+        unaccepted: &mut UnacceptedMessage,
+    ) -> Poll<Option<Offer>> {
+        let claimed = self.claim(unaccepted);
         if claimed.is_ready() {
             return claimed;
         }
         self.register(cx);
-        self.claim(post)
+        self.claim(unaccepted)
     }
 
-    fn claim(&mut self, post: &mut Post) -> Poll<Option<Offer>> {
+    fn claim(&mut self, unaccepted: &mut UnacceptedMessage) -> Poll<Option<Offer>> {
         let now = self.runtime.now();
-        let claimed = self.outbox.with(now, By::Sender, |channel, carrier| {
+        let claimed = self.shared_channel.with(now, By::Sender, |channel, carrier| {
             match (channel.standing(self.ticket), &*carrier) {
                 (Standing::Void, _) => return Poll::Ready(None),
                 (Standing::First, Carrier::Local | Carrier::Connection(_)) => {}
@@ -307,8 +338,8 @@ impl Place<'_> {
                 }
             }
             channel.leave(self.ticket);
-            Poll::Ready(post.objection(carrier).or_else(|| {
-                channel.accept(now.mono, post.take());
+            Poll::Ready(unaccepted.objection(carrier).or_else(|| {
+                channel.accept(now.mono, unaccepted.take());
                 Some(Offer::Accepted)
             }))
         });
@@ -323,16 +354,16 @@ impl Place<'_> {
     /// No earlier handler may be waiting, and the message must fit the queue's byte limit. This
     /// handler must have waited for the stalled receiver (`has_waited`), unless another one
     /// recently has: only one handler waits per stall.
-    fn queue_stalled(&mut self, post: &mut Post, has_waited: bool) -> bool {
+    fn queue_stalled(&mut self, unaccepted: &mut UnacceptedMessage, has_waited: bool) -> bool {
         let now = self.runtime.now();
-        let queued = self.outbox.with(now, By::Sender, |channel, _| {
+        let queued = self.shared_channel.with(now, By::Sender, |channel, _| {
             self.is_behind = channel.is_behind(self.ticket);
             let queues = !self.is_behind
                 && (has_waited || channel.is_stalled(now.mono))
                 && channel.standing(self.ticket) == Standing::Waiting
-                && channel.may_queue(post.message());
+                && channel.may_queue(unaccepted.message());
             if queues {
-                channel.queue_stalled(now.mono, post.take());
+                channel.queue_stalled(now.mono, unaccepted.take());
             }
             queues
         });
@@ -343,38 +374,38 @@ impl Place<'_> {
 impl Drop for Place<'_> {
     fn drop(&mut self) {
         if !self.has_left {
-            self.outbox.with(self.runtime.now(), By::Sender, |it, _| it.leave(self.ticket));
+            self.shared_channel.with(self.runtime.now(), By::Sender, |it, _| it.leave(self.ticket));
         }
         if self.has_parked {
-            self.outbox.parked.remove(self.ticket.due_at());
+            self.shared_channel.parked.remove(self.ticket.due_at());
         }
     }
 }
 
 impl Patience {
-    /// Waits until `milestone`, a progress counter of `outbox`, reaches `target`. Returns `false`
-    /// if the deadline passes first, or the receiver makes no progress for too long.
+    /// Waits until `watermark`, a progress counter of `shared_channel`, reaches `target`. Returns
+    /// `false` if the deadline passes first, or the receiver makes no progress for too long.
     pub(super) async fn reach(
         self,
         runtime: &dyn Runtime,
-        outbox: &Outbox,
-        milestone: &Milestone,
+        shared_channel: &SharedChannel,
+        watermark: &Watermark,
         target: u64,
     ) -> bool {
-        let mut reach = milestone.reach(target);
-        self.wait(runtime, outbox, |cx| Pin::new(&mut reach).poll(cx)).await.is_some()
+        let mut reach = watermark.reach(target);
+        self.wait(runtime, shared_channel, |cx| Pin::new(&mut reach).poll(cx)).await.is_some()
     }
 
     /// Waits until `poll` is ready, and returns its value. Returns `None` if the deadline passes
-    /// first, or the receiver of `outbox` makes no progress for `still_max`.
+    /// first, or the receiver of `shared_channel` makes no progress for `still_max`.
     async fn wait<T>(
         self,
         runtime: &dyn Runtime,
-        outbox: &Outbox,
+        shared_channel: &SharedChannel,
         mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
     ) -> Option<T> {
         let ends_at = || {
-            let still_at = |max| outbox.read(Channel::moved_at).max(self.since) + max;
+            let still_at = |max| shared_channel.read(Channel::moved_at).max(self.since) + max;
             self.still_max.map(still_at).into_iter().chain(self.deadline).min()
         };
         let mut timer = None;

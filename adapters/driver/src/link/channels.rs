@@ -1,5 +1,5 @@
-//! [`Outboxes`]: a node's send queues for one-way messages, and the methods of [`Link`] for such
-//! messages (`docs/protocol.md` §5.6).
+//! [`SharedChannels`]: a node's send queues for one-way messages, and the methods of [`Link`] for
+//! such messages (`docs/protocol.md` §5.6).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -13,78 +13,85 @@ use chinwag_core::rpc::channel::{Channel, Label, MailboxId, Origin, Receipt, Tok
 use chinwag_core::time::{Instant, Now};
 
 use super::handle::Link;
-use super::outbox::{Address, Outbox};
+use super::shared_channel::{Address, SharedChannel};
 use crate::base::state::NodeState;
 use crate::base::sync::lock;
 
-/// All outboxes (send queues for one-way messages) of a node, by destination. Senders look them up
-/// without a lock.
+/// All shared channels (send queues for one-way messages) of a node, by destination. Senders look
+/// them up without a lock.
 #[derive(Default)]
-pub(crate) struct Outboxes {
-    by_address: ArcSwap<BTreeMap<Address, Arc<Outbox>>>,
-    /// The first message number for a new outbox, above all numbers that removed outboxes have
-    /// used. Its lock also serializes changes to `by_address`.
+pub(crate) struct SharedChannels {
+    by_address: ArcSwap<BTreeMap<Address, Arc<SharedChannel>>>,
+    /// The first message number for a new shared channel, above all numbers that removed shared
+    /// channels have used. Its lock also serializes changes to `by_address`.
     floor: Mutex<u64>,
 }
 
-impl Outboxes {
-    /// Runs `work` on the outbox for `mailbox` at the latest run (process lifetime) of `peer`.
-    /// Returns `None` if there is no such outbox.
+impl SharedChannels {
+    /// Runs `work` on the shared channel for `mailbox` at the latest run (process lifetime) of
+    /// `peer`. Returns `None` if there is no such channel.
     #[inline]
     pub(crate) fn with_latest<R>(
         &self,
         peer: NodeId,
         mailbox: MailboxId,
-        work: impl FnOnce(&Outbox) -> Option<R>,
+        work: impl FnOnce(&SharedChannel) -> Option<R>,
     ) -> Option<R> {
         // A range with one bound searches the tree once.
         let (all, runs) = (self.by_address.load(), all_runs(peer, mailbox));
         work(all.range(..=runs.end()).next_back().filter(|(at, _)| *at >= runs.start())?.1)
     }
 
-    /// Returns the outboxes for `mailbox` at all runs (process lifetimes) of `peer`.
-    pub(crate) fn of(&self, peer: NodeId, mailbox: MailboxId) -> Vec<Arc<Outbox>> {
+    /// Returns the shared channels for `mailbox` at all runs (process lifetimes) of `peer`.
+    pub(crate) fn of(&self, peer: NodeId, mailbox: MailboxId) -> Vec<Arc<SharedChannel>> {
         self.by_address.load().range(all_runs(peer, mailbox)).map(|(_, it)| it.clone()).collect()
     }
 
-    /// Returns the open outbox for `address`, creating it if necessary. The flag is `true` for a
-    /// new outbox, whose task the caller must start.
-    pub(crate) fn open(&self, node: &Arc<NodeState>, address: Address) -> (Arc<Outbox>, bool) {
+    /// Returns the open shared channel for `address`, creating it if necessary. The flag is `true`
+    /// for a new shared channel, whose task the caller must start.
+    pub(crate) fn open(
+        &self,
+        node: &Arc<NodeState>,
+        address: Address,
+    ) -> (Arc<SharedChannel>, bool) {
         let floor = lock(&self.floor);
         let before = self.by_address.load_full();
         let mut first_number = *floor;
-        if let Some(outbox) = before.get(&address) {
-            match outbox.closed_end() {
-                None => return (outbox.clone(), false),
-                // The outbox is closed, and its task is about to remove it.
+        if let Some(shared_channel) = before.get(&address) {
+            match shared_channel.closed_end() {
+                None => return (shared_channel.clone(), false),
+                // The shared channel is closed, and its task is about to remove it.
                 Some(end) => first_number = first_number.max(end),
             }
         }
-        let outbox = Arc::new(Outbox::new(node, address, first_number));
+        let shared_channel = Arc::new(SharedChannel::new(node, address, first_number));
         let mut after = BTreeMap::clone(&before);
-        after.insert(address, outbox.clone());
+        after.insert(address, shared_channel.clone());
         self.by_address.store(Arc::new(after));
         // Unlock first: `before` may be the last owner of a link, whose drop frees user buffers.
         drop(floor);
-        (outbox, true)
+        (shared_channel, true)
     }
 
-    /// Closes `outbox` as [`Outbox::close`] does, unless `is_needed` returns `true`, and removes it
-    /// from the table. Returns whether it is closed.
+    /// Closes `shared_channel` as [`SharedChannel::close`] does, unless `is_needed` returns `true`,
+    /// and removes it from the table. Returns whether it is closed.
     pub(crate) fn close(
         &self,
         now: Instant,
-        outbox: &Arc<Outbox>,
+        shared_channel: &Arc<SharedChannel>,
         why: Loss,
         is_needed: impl FnOnce(&mut Channel, bool) -> bool,
     ) -> bool {
-        let Some(end) = outbox.close(now, why, is_needed) else { return false };
+        let Some(end) = shared_channel.close(now, why, is_needed) else { return false };
         let mut floor = lock(&self.floor);
         *floor = end.max(*floor);
         let before = self.by_address.load_full();
-        if before.get(&outbox.address).is_some_and(|known| Arc::ptr_eq(known, outbox)) {
+        if before
+            .get(&shared_channel.address)
+            .is_some_and(|known| Arc::ptr_eq(known, shared_channel))
+        {
             let mut after = BTreeMap::clone(&before);
-            after.remove(&outbox.address);
+            after.remove(&shared_channel.address);
             self.by_address.store(Arc::new(after));
         }
         drop(floor);
@@ -96,8 +103,8 @@ fn all_runs(peer: NodeId, mailbox: MailboxId) -> RangeInclusive<Address> {
     Address { peer, mailbox, run: Epoch::new(0) }..=Address { peer, mailbox, run: Epoch::MAX }
 }
 
-/// The registration of an outbox's task with a link. The link wakes the task when a receipt or
-/// capacity arrives, and when the link opens, stops taking calls, or closes. Dropping it
+/// The registration of a shared channel's task with a link. The link wakes the task when a receipt
+/// or capacity arrives, and when the link opens, stops taking calls, or closes. Dropping it
 /// unregisters the task.
 pub(crate) struct Watch {
     link: Arc<Link>,
@@ -115,11 +122,11 @@ impl Watch {
     pub(crate) fn renew(watch: &mut Option<Self>, link: &Arc<Link>, waker: &Waker) {
         match watch {
             Some(watch) if watch.link.key == link.key => {
-                link.outboxes.insert(Some(watch.key), waker);
+                link.channel_tasks.insert(Some(watch.key), waker);
             }
             _ => {
-                let key = link.outboxes.insert(None, waker);
-                link.state.lock().mail.get_or_insert_default();
+                let key = link.channel_tasks.insert(None, waker);
+                link.state.lock().notified_status.get_or_insert_default();
                 *watch = Some(Self { link: link.clone(), key });
             }
         }
@@ -128,7 +135,7 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        self.link.outboxes.remove(self.key);
+        self.link.channel_tasks.remove(self.key);
     }
 }
 

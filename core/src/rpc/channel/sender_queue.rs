@@ -1,4 +1,5 @@
-//! [`Line`]: the queue of senders that wait for capacity in a channel (`docs/protocol.md` §5.6.1).
+//! [`SenderQueue`]: the queue of senders that wait for capacity in a channel (`docs/protocol.md`
+//! §5.6.1).
 //!
 //! A waiting sender keeps its message, so a cancelled wait has sent nothing. Senders are *called*
 //! in order: capacity is reserved for them until they submit their message. Called senders may
@@ -61,7 +62,7 @@ struct Waiter {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct SenderQueue {
     waiters: BTreeMap<u64, Waiter>,
     by_group: BTreeSet<(Group, u64)>,
     /// Tickets of waiting senders that the driver must wake, so that they check again whether they
@@ -81,7 +82,7 @@ pub(super) struct Line {
     len: u64,
 }
 
-impl Line {
+impl SenderQueue {
     pub(super) fn is_empty(&self) -> bool {
         self.waiters.is_empty()
     }

@@ -1,12 +1,13 @@
-//! [`Shares`]: tracks the peer's capacity that open calls use. It decides whether another call may
-//! begin, and whether a wait for capacity is certain to end (`docs/protocol.md` §5.12.2, §5.12.3).
+//! [`DepthQuotas`]: tracks the peer's capacity that open calls use. It decides whether another call
+//! may begin, and whether a wait for capacity is certain to end (`docs/protocol.md` §5.12.2,
+//! §5.12.3).
 //!
 //! A call's depth is the number of handlers that it is nested in, so a handler waits only for
 //! deeper calls. Each depth therefore leaves capacity for the deeper ones, and the first call of a
 //! depth may exceed its share. A call that waits only for calls at least as deep as itself cannot
 //! deadlock.
 
-use super::charges::share_of_budget;
+use super::receive_budgets::share_of_budget;
 use crate::rpc::types::config::{BRIEF_SLOTS, SLOTS_MAX};
 use crate::rpc::types::sizes::LEVELS;
 
@@ -55,7 +56,7 @@ pub(crate) struct Reported {
 
 /// The resource that a waiting call is blocked on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lack {
+pub(crate) enum BlockedBy {
     Slot,
     StreamSlot,
     Budget,
@@ -82,7 +83,7 @@ struct Tally {
 /// The call slots and the bytes of the peer's budgets that outbound calls in progress use, in total
 /// and per depth (the number of handlers that a call is nested in).
 #[derive(Debug, Default)]
-pub(crate) struct Shares {
+pub(crate) struct DepthQuotas {
     all: Tally,
     levels: [Tally; LEVELS],
     /// The slots and bytes used by streams without a deadline, which may never free them. They are
@@ -90,7 +91,7 @@ pub(crate) struct Shares {
     endless: [Tally; LEVELS],
 }
 
-impl Shares {
+impl DepthQuotas {
     /// Returns the number of outbound calls in progress, without those that wait for capacity.
     pub(crate) fn count(&self) -> u32 {
         self.all.calls
@@ -120,28 +121,33 @@ impl Shares {
 
     /// Returns the resource that blocks a new call of this class, or `None` if the call may begin.
     #[inline(always)]
-    pub(crate) fn lack(&self, limits: CallLimits, class: Class) -> Option<Lack> {
+    pub(crate) fn blocked_by(&self, limits: CallLimits, class: Class) -> Option<BlockedBy> {
         let own = self.levels[class.level()];
         let is_held = match class.is_charged() {
             true => limits.holds_large && own.charged > 0,
             false => limits.holds_small,
         };
-        self.all.lack(own, limits, class).or(is_held.then_some(Lack::Socket))
+        self.all.blocked_by(own, limits, class).or(is_held.then_some(BlockedBy::Socket))
     }
 
-    /// Returns whether a call blocked on `lack` could wait forever. That is so if it would not fit
-    /// even after all calls nested in at least as many handlers had ended, other than streams
-    /// without a deadline.
-    pub(crate) fn may_stall(&self, limits: CallLimits, class: Class, lack: Lack) -> bool {
+    /// Returns whether a call that waits for `blocked_by` could wait forever. That is so if it
+    /// would not fit even after all calls nested in at least as many handlers had ended, other than
+    /// streams without a deadline.
+    pub(crate) fn may_stall(
+        &self,
+        limits: CallLimits,
+        class: Class,
+        blocked_by: BlockedBy,
+    ) -> bool {
         let level = class.level();
-        if lack == Lack::Socket || level == LEVELS - 1 {
+        if blocked_by == BlockedBy::Socket || level == LEVELS - 1 {
             // The last level holds all greater depths, so its calls may wait for each other.
-            return lack != Lack::Socket;
+            return blocked_by != BlockedBy::Socket;
         }
         let of_levels = self.levels[level..].iter().zip(&self.endless[level..]);
         let ending = of_levels
             .fold(Tally::default(), |ending, (&all, &endless)| ending.plus(all.minus(endless)));
-        if lack == Lack::OwnReserve {
+        if blocked_by == BlockedBy::OwnReserve {
             return ending.streams == 0;
         }
         let rest = self.all.minus(ending);
@@ -149,7 +155,7 @@ impl Shares {
             let held = reported.held.saturating_sub(ending.charged);
             Reported { held: held.max(reported.held.min(rest.charged)), ..reported }
         });
-        rest.lack(self.endless[level], CallLimits { reported, ..limits }, class).is_some()
+        rest.blocked_by(self.endless[level], CallLimits { reported, ..limits }, class).is_some()
     }
 }
 
@@ -200,7 +206,7 @@ impl Tally {
     /// Returns the resource that a new call would lack at the peer while the calls in this tally
     /// are open. `own` counts the open calls that are nested in as many handlers as the new one.
     #[inline(always)]
-    fn lack(self, own: Self, limits: CallLimits, class: Class) -> Option<Lack> {
+    fn blocked_by(self, own: Self, limits: CallLimits, class: Class) -> Option<BlockedBy> {
         let (limit, level) = (limits.slots_of(class), class.level());
         let (calls, streams) = self.rivals(limits, class);
         let (own_calls, own_streams) = own.rivals(limits, class);
@@ -211,13 +217,13 @@ impl Tally {
         // Streams may use three quarters of the slots, rounded up.
         let has_stream_slot = streams < limit - limit / 4 || is_first && level > 0;
         if class.is_streaming && !has_stream_slot {
-            Some(Lack::StreamSlot)
+            Some(BlockedBy::StreamSlot)
         } else if limit.saturating_sub(calls) <= left {
-            Some(Lack::Slot)
+            Some(BlockedBy::Slot)
         } else if class.is_charged() && !self.fits_budget(own.charged == 0, limits, class) {
-            Some(Lack::Budget)
+            Some(BlockedBy::Budget)
         } else if class.reserve > 0 && !self.fits_reserves(is_first, limits, class) {
-            Some(Lack::PeerReserve)
+            Some(BlockedBy::PeerReserve)
         } else {
             None
         }
@@ -296,7 +302,7 @@ impl Class {
     }
 }
 
-impl Lack {
+impl BlockedBy {
     /// Returns error text that names the exhausted resource and its setting.
     pub(crate) const fn text(self) -> &'static str {
         match self {

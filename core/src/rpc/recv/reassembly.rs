@@ -1,5 +1,5 @@
-//! [`Lanes`]: reassembles up to four fragmented messages at once, one per lane (`docs/protocol.md`
-//! §5.10).
+//! [`Reassembly`]: reassembles up to four fragmented messages at once, one per lane
+//! (`docs/protocol.md` §5.10).
 
 use super::pool::Pool;
 use super::receive::Large;
@@ -20,7 +20,7 @@ enum Lane {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Lanes {
+pub(crate) struct Reassembly {
     lanes: [Lane; LANES as usize],
     /// The fragment being read: the lane (reassembly slot) of its message, and its remaining bytes.
     piece: Option<(usize, usize)>,
@@ -28,7 +28,7 @@ pub(crate) struct Lanes {
     whole: Option<usize>,
 }
 
-impl Lanes {
+impl Reassembly {
     /// Returns the bytes allocated for partly received messages.
     pub(crate) fn held_len(&self) -> usize {
         let held =

@@ -1,18 +1,19 @@
-//! [`Outgoing`]: a message to send, and the choice between the outbox and the queue of its flow.
+//! [`Outgoing`]: a message to send, and the choice between the frame buffer and the queue of its
+//! flow.
 
 use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Flows, Owner};
+use super::{Owner, SendScheduler};
 use crate::clock::Timestamp;
 use crate::rpc::types::body::Body;
 use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::headers::Headers;
 use crate::rpc::wire::content::Content;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
+use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::rpc::wire::message::Message;
-use crate::rpc::wire::outbox::Outbox;
 use crate::time::Instant;
 
 /// A message to send. Its headers and body have been checked against the peer's limits.
@@ -31,51 +32,51 @@ pub(crate) struct Outgoing<'a> {
     pub(crate) chunk_len_max: u32,
 }
 
-impl Flows {
+impl SendScheduler {
     /// Returns whether the bytes queued for the socket have reached `outbound_len_max`, so that
     /// senders should hold back (§5.7.4).
     #[inline]
-    pub(crate) fn is_socket_behind(&self, outbox: &Outbox) -> bool {
-        outbox.len() + self.socket_len() >= self.outbound_len_max
+    pub(crate) fn is_socket_behind(&self, frame_buffer: &FrameBuffer) -> bool {
+        frame_buffer.len() + self.socket_len() >= self.outbound_len_max
     }
 
     /// Returns whether the stream `owner` may queue another chunk. A stream with nothing queued
     /// always may, even if the socket is backed up (§5.7.4).
-    pub(crate) fn takes_chunk(&self, owner: Owner, outbox: &Outbox) -> bool {
-        !self.is_socket_behind(outbox) || !self.has(owner)
+    pub(crate) fn takes_chunk(&self, owner: Owner, frame_buffer: &FrameBuffer) -> bool {
+        !self.is_socket_behind(frame_buffer) || !self.has(owner)
     }
 
     /// Returns whether the mailbox `owner` may queue another one-way message. A mailbox with
-    /// nothing queued always may, unless small messages fill the outbox. So large responses cannot
-    /// block all one-way messages.
-    pub(crate) fn takes_one_way(&self, owner: Owner, outbox: &Outbox) -> bool {
-        outbox.len() < self.outbound_len_max && self.takes_chunk(owner, outbox)
+    /// nothing queued always may, unless small messages fill the frame buffer. So large responses
+    /// cannot block all one-way messages.
+    pub(crate) fn takes_one_way(&self, owner: Owner, frame_buffer: &FrameBuffer) -> bool {
+        frame_buffer.len() < self.outbound_len_max && self.takes_chunk(owner, frame_buffer)
     }
 
-    /// Writes a small message straight to `outbox` if `is_next` (nothing has to be sent before it),
-    /// and returns its offset in the outgoing byte stream. Appends any other message to the send
-    /// queue of its call or mailbox, and returns `None`.
+    /// Writes a small message straight to `frame_buffer` if `is_next` (nothing has to be sent
+    /// before it), and returns its offset in the outgoing byte stream. Appends any other message to
+    /// the send queue of its call or mailbox, and returns `None`.
     ///
     /// Always inlined, so that the parts of a small message stay in registers.
     #[inline(always)]
     pub(crate) fn send(
         &mut self,
         now: Instant,
-        outbox: &mut Outbox,
+        frame_buffer: &mut FrameBuffer,
         outgoing: Outgoing<'_>,
         is_next: bool,
     ) -> Option<u64> {
         let Outgoing { header, stamp, timeout, headers, body, attachments, .. } = outgoing;
         let is_plain = attachments.is_empty() && outgoing.chunk_len_max == 0;
         if !(is_next && is_plain && body.is_small()) {
-            return self.send_parts(now, outbox, Outgoing { body, ..outgoing }, is_next);
+            return self.send_parts(now, frame_buffer, Outgoing { body, ..outgoing }, is_next);
         }
-        let position = outbox.position();
+        let position = frame_buffer.position();
         if header.kind == Kind::Data {
-            outbox.plain(header, &body);
-            outbox.trash.put_body(body);
+            frame_buffer.plain(header, &body);
+            frame_buffer.trash.put_body(body);
         } else {
-            outbox.message(header, stamp, timeout, headers, body);
+            frame_buffer.message(header, stamp, timeout, headers, body);
         }
         Some(position)
     }
@@ -85,7 +86,7 @@ impl Flows {
     fn send_parts(
         &mut self,
         now: Instant,
-        outbox: &mut Outbox,
+        frame_buffer: &mut FrameBuffer,
         outgoing: Outgoing<'_>,
         is_next: bool,
     ) -> Option<u64> {
@@ -93,27 +94,27 @@ impl Flows {
             outgoing;
         let headers = headers.clone();
         let deadline = timeout.map(|micros| now + Duration::from_micros(micros));
-        let content = Content::new(body, attachments, &mut outbox.trash);
+        let content = Content::new(body, attachments, &mut frame_buffer.trash);
         let message =
             Message { header, stamp, deadline, headers, content, chunk_len_max, number: 0 };
-        self.send_message(now, outbox, owner, message, is_next)
+        self.send_message(now, frame_buffer, owner, message, is_next)
     }
 
-    /// Writes an owned message straight to `outbox` if it is small and `is_next` (nothing has to be
-    /// sent before it), and returns its offset in the outgoing byte stream. Otherwise appends it to
-    /// the send queue of `owner`, and returns `None`.
+    /// Writes an owned message straight to `frame_buffer` if it is small and `is_next` (nothing has
+    /// to be sent before it), and returns its offset in the outgoing byte stream. Otherwise appends
+    /// it to the send queue of `owner`, and returns `None`.
     #[inline]
     pub(crate) fn send_message(
         &mut self,
         now: Instant,
-        outbox: &mut Outbox,
+        frame_buffer: &mut FrameBuffer,
         owner: Owner,
         mut message: Message,
         is_next: bool,
     ) -> Option<u64> {
-        let position = outbox.position();
+        let position = frame_buffer.position();
         if is_next && message.content.len() <= COPY_LEN_MAX {
-            outbox.whole(now, &mut message);
+            frame_buffer.whole(now, &mut message);
             return Some(position);
         }
         self.push(now, owner, message, position);

@@ -44,7 +44,7 @@ pub(super) struct Queue {
 
 /// The bytes of messages queued for sending, counting bodies and frame headers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lens {
+pub(crate) struct QueuedBytes {
     pub(crate) all: usize,
     /// The queued bytes that belong to responses. They are included in `all`.
     pub(crate) answers: usize,
@@ -82,7 +82,7 @@ impl Queue {
     }
 }
 
-impl Lens {
+impl QueuedBytes {
     /// Counts `len` bytes of `message` as queued, and also as response bytes if it is a response.
     pub(crate) fn add(&mut self, message: &Message, len: usize) {
         self.all += len;

@@ -1,4 +1,4 @@
-//! [`Milestone`]: a counter that only rises, and futures that wait until it reaches a target.
+//! [`Watermark`]: a counter that only rises, and futures that wait until it reaches a target.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -13,7 +13,7 @@ use crate::base::sync::lock;
 ///
 /// Wakers are user code: they are cloned, dropped and woken while nothing is locked.
 #[derive(Debug, Default)]
-pub(crate) struct Milestone(Mutex<State>);
+pub(crate) struct Watermark(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -23,7 +23,7 @@ struct State {
     next_key: u64,
 }
 
-impl Milestone {
+impl Watermark {
     /// Raises the counter to `reached`, if it is lower, and wakes the futures whose target is met.
     pub(crate) fn advance(&self, reached: u64) {
         let mut woken = Vec::new();
@@ -47,13 +47,13 @@ impl Milestone {
 
     /// Returns a future that is ready once the counter is at least `target`.
     pub(crate) fn reach(&self, target: u64) -> Reach<'_> {
-        Reach { milestone: self, target, key: None }
+        Reach { watermark: self, target, key: None }
     }
 }
 
-/// The future of [`Milestone::reach`].
+/// The future of [`Watermark::reach`].
 pub(crate) struct Reach<'a> {
-    milestone: &'a Milestone,
+    watermark: &'a Watermark,
     target: u64,
     key: Option<u64>,
 }
@@ -64,7 +64,7 @@ impl Future for Reach<'_> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let (this, waker) = (self.get_mut(), cx.waker().clone());
         let _replaced = {
-            let mut state = lock(&this.milestone.0);
+            let mut state = lock(&this.watermark.0);
             if state.reached >= this.target {
                 this.key = None;
                 return Poll::Ready(());
@@ -80,7 +80,7 @@ impl Future for Reach<'_> {
 impl Drop for Reach<'_> {
     fn drop(&mut self) {
         if let Some(key) = self.key {
-            let _removed = { lock(&self.milestone.0).waiting.remove(&(self.target, key)) };
+            let _removed = { lock(&self.watermark.0).waiting.remove(&(self.target, key)) };
         }
     }
 }
@@ -91,15 +91,15 @@ mod tests {
 
     #[test]
     fn a_step_ends_the_waits_that_it_reaches_and_a_dropped_one_leaves_nothing() {
-        let (milestone, cx) = (Milestone::default(), &mut Context::from_waker(Waker::noop()));
-        let mut waits = [1, 2, 2, 3].map(|target| milestone.reach(target));
+        let (watermark, cx) = (Watermark::default(), &mut Context::from_waker(Waker::noop()));
+        let mut waits = [1, 2, 2, 3].map(|target| watermark.reach(target));
         assert_eq!(waits.each_mut().map(|wait| Pin::new(wait).poll(cx).is_ready()), [false; 4]);
-        milestone.advance(2);
-        milestone.advance(1);
-        assert_eq!(lock(&milestone.0).waiting.len(), 1);
+        watermark.advance(2);
+        watermark.advance(1);
+        assert_eq!(lock(&watermark.0).waiting.len(), 1);
         let ready = waits.each_mut().map(|wait| Pin::new(wait).poll(cx).is_ready());
         assert_eq!(ready, [true, true, true, false]);
         drop(waits);
-        assert!(lock(&milestone.0).waiting.is_empty());
+        assert!(lock(&watermark.0).waiting.is_empty());
     }
 }

@@ -1,5 +1,5 @@
-//! [`Mailbox`]: tracks this side's unnumbered one-way messages, from their acceptance until the
-//! peer has started their handlers (`docs/protocol.md` §5.6).
+//! [`UnnumberedQueue`]: tracks this side's unnumbered one-way messages, from their acceptance until
+//! the peer has started their handlers (`docs/protocol.md` §5.6).
 //!
 //! ```text
 //!   accepted --> waiting --(window, request budget, socket)--> sent --(report)--> settled
@@ -9,9 +9,9 @@ use alloc::collections::VecDeque;
 use core::fmt;
 
 use super::waiting_call::WaitingCall;
-use crate::rpc::flow::charges::charge_of_request;
+use crate::rpc::flow::depth_quotas::CallLimits;
+use crate::rpc::flow::receive_budgets::charge_of_request;
 use crate::rpc::flow::reports::{Report, TOO_MUCH};
-use crate::rpc::flow::shares::CallLimits;
 use crate::rpc::types::config::{COPY_LEN_MAX, Config, MAILBOX_WINDOW};
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::sizes::MESSAGE_CHARGE;
@@ -64,7 +64,7 @@ pub enum Loss {
 }
 
 #[derive(Debug)]
-struct Letter {
+struct QueuedMessage {
     number: u64,
     /// Whether the sender still waits for the message to be sent, and so has not been told that it
     /// is accepted.
@@ -73,8 +73,8 @@ struct Letter {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Mailbox {
-    waiting: VecDeque<Letter>,
+pub(crate) struct UnnumberedQueue {
+    waiting: VecDeque<QueuedMessage>,
     waiting_len: usize,
     /// Bytes of the queued messages that no sender waits for.
     unawaited_len: usize,
@@ -100,7 +100,7 @@ pub(crate) struct Mailbox {
     pub(crate) lacks_budget: bool,
 }
 
-impl Mailbox {
+impl UnnumberedQueue {
     /// Returns the bytes of the queued messages.
     pub(crate) fn len(&self) -> usize {
         self.waiting_len
@@ -117,7 +117,7 @@ impl Mailbox {
 
     pub(crate) fn progress(&self) -> MailboxProgress {
         let &Self { accepted, lost, loss, moved_at, .. } = self;
-        let sent = self.waiting.front().map_or(accepted, |letter| letter.number);
+        let sent = self.waiting.front().map_or(accepted, |queued| queued.number);
         let settled = self.in_flight.front().map_or(sent, |&(number, _)| number);
         let (sent, has_detached) = (self.unsent.unwrap_or(sent), settled < self.detached_until);
         MailboxProgress { accepted, sent, settled, lost, loss, has_detached, moved_at }
@@ -156,14 +156,14 @@ impl Mailbox {
             return false;
         }
         (self.waiting_len, self.unawaited_len) = (waiting_len, unawaited_len);
-        self.waiting.push_back(Letter { number: self.accepted, is_awaited, message });
+        self.waiting.push_back(QueuedMessage { number: self.accepted, is_awaited, message });
         true
     }
 
     /// Returns the first queued message's number, its content length, and the bytes of the window
     /// that it needs.
     pub(crate) fn first(&self) -> Option<(u64, usize, usize)> {
-        let Letter { number, message, .. } = self.waiting.front()?;
+        let QueuedMessage { number, message, .. } = self.waiting.front()?;
         let len = message.content_len();
         Some((*number, len, part_of_window(len, &message.headers)))
     }
@@ -172,7 +172,7 @@ impl Mailbox {
     /// is not queued, or if unawaited messages would then exceed `len_max` bytes.
     pub(crate) fn detach(&mut self, number: u64, len_max: usize) -> bool {
         let Some(at) = self.find(number) else { return false };
-        let Letter { is_awaited, message, .. } = &mut self.waiting[at];
+        let QueuedMessage { is_awaited, message, .. } = &mut self.waiting[at];
         if *is_awaited && self.unawaited_len + message.len() <= len_max {
             *is_awaited = false;
             self.unawaited_len += message.len();
@@ -182,19 +182,19 @@ impl Mailbox {
     }
 
     fn find(&self, number: u64) -> Option<usize> {
-        self.waiting.binary_search_by_key(&number, |letter| letter.number).ok()
+        self.waiting.binary_search_by_key(&number, |queued| queued.number).ok()
     }
 
     /// Removes and returns the message `number`, if it is still queued.
     pub(crate) fn take(&mut self, number: u64) -> Option<WaitingCall> {
-        let letter = self.waiting.remove(self.find(number)?)?;
-        self.waiting_len -= letter.message.len();
-        self.unawaited_len -= usize::from(!letter.is_awaited) * letter.message.len();
+        let queued = self.waiting.remove(self.find(number)?)?;
+        self.waiting_len -= queued.message.len();
+        self.unawaited_len -= usize::from(!queued.is_awaited) * queued.message.len();
         if self.waiting.is_empty() {
             // Free the queue's memory, which a burst may have grown.
             self.waiting = VecDeque::new();
         }
-        Some(letter.message)
+        Some(queued.message)
     }
 
     /// Records that the message `number` was sent, and uses `part` bytes of the flow-control
@@ -236,12 +236,12 @@ impl Mailbox {
     /// Moves the queued messages whose senders still wait to `trash`, to be dropped outside locks.
     /// They do not count as lost.
     pub(crate) fn withdraw_awaited(&mut self, trash: &mut Trash) {
-        for letter in core::mem::take(&mut self.waiting) {
-            if letter.is_awaited {
-                self.waiting_len -= letter.message.len();
-                letter.message.discard(trash);
+        for queued in core::mem::take(&mut self.waiting) {
+            if queued.is_awaited {
+                self.waiting_len -= queued.message.len();
+                queued.message.discard(trash);
             } else {
-                self.waiting.push_back(letter);
+                self.waiting.push_back(queued);
             }
         }
     }
@@ -249,7 +249,7 @@ impl Mailbox {
     /// Moves all queued messages to `trash` (dropped outside locks), because nothing more will be
     /// sent. Those that no sender waits for count as lost.
     pub(crate) fn end_waiting(&mut self, trash: &mut Trash) {
-        self.unsent = self.unsent.or(self.waiting.front().map(|letter| letter.number));
+        self.unsent = self.unsent.or(self.waiting.front().map(|queued| queued.number));
         self.withdraw_awaited(trash);
         self.lose_unsent(self.waiting.len() as u64, Loss::Closed);
         core::mem::take(&mut self.waiting).into_iter().for_each(|it| it.message.discard(trash));

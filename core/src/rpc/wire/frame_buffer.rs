@@ -1,4 +1,4 @@
-//! [`Outbox`]: the ordered queue of encoded frames that wait to be written (`docs/protocol.md`
+//! [`FrameBuffer`]: the ordered queue of encoded frames that wait to be written (`docs/protocol.md`
 //! §5.7.4, §5.7.5).
 //!
 //! Small frames are encoded back to back into one buffer, so that one write sends many. A body
@@ -23,7 +23,7 @@ use crate::rpc::types::trash::Trash;
 use crate::time::Instant;
 
 #[derive(Debug, Default)]
-pub(crate) struct Outbox {
+pub(crate) struct FrameBuffer {
     queue: Transmit,
     /// User buffers that were copied or will not be sent. The driver drops them outside its locks.
     pub(crate) trash: Trash,
@@ -32,7 +32,7 @@ pub(crate) struct Outbox {
     queued: u64,
     left: u64,
     frames: u64,
-    /// The number of frames queued since the outbox was last empty.
+    /// The number of frames queued since the frame buffer was last empty.
     batch: u32,
     /// The unsent bytes of automatic replies (refusals and pongs).
     owed: Unsent,
@@ -77,7 +77,7 @@ impl Unsent {
     }
 }
 
-impl Outbox {
+impl FrameBuffer {
     /// Queues `bytes` without a frame header. Used for the hello. The length must be a multiple
     /// of 16.
     pub(crate) fn raw(&mut self, bytes: &[u8]) {
@@ -310,7 +310,7 @@ impl Outbox {
         position < self.left
     }
 
-    /// Returns the number of frames queued since the outbox was last empty.
+    /// Returns the number of frames queued since the frame buffer was last empty.
     pub(crate) fn batch(&self) -> u32 {
         self.batch
     }

@@ -1,7 +1,7 @@
-//! [`Courier`]: the background task of an outbox, the queue of one-way messages to one mailbox of a
-//! peer. The task moves the outbox from connection to connection until the peer's run (one process
-//! lifetime) has ended. If the peer is this node, the task starts the handlers itself
-//! (`docs/protocol.md` §5.6.2).
+//! [`ChannelTask`]: the background task of a shared channel, the queue of one-way messages to one
+//! mailbox of a peer. The task moves the shared channel from connection to connection until the
+//! peer's run (one process lifetime) has ended. If the peer is this node, the task starts the
+//! handlers itself (`docs/protocol.md` §5.6.2).
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -16,62 +16,64 @@ use chinwag_core::time::{Instant, Now};
 use super::target::Target;
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
+use crate::link::channels::Watch;
 use crate::link::handle::Link;
-use crate::link::mail::Watch;
-use crate::link::outbox::{By, Outbox};
+use crate::link::shared_channel::{By, SharedChannel};
 use crate::serve::context::{Caller, InboundRequest};
-use crate::serve::one_way::{Opener, Parcel, Pause};
+use crate::serve::one_way::{HandlerStarter, Pause, ReceivedRequest};
 use crate::serve::shared::SharedRef;
 
-/// The time for which an outbox stays open while it is idle and has no usable connection.
+/// The time for which a shared channel stays open while it is idle and has no usable connection.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// The wait before an outbox tries to dial again, if the node is at its connection limit, or is
-/// leaving and its last dial failed.
+/// The wait before a shared channel tries to dial again, if the node is at its connection limit, or
+/// is leaving and its last dial failed.
 const DIAL_PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) struct Courier {
+pub(super) struct ChannelTask {
     /// The peer that the messages go to. The call options in it are not used.
     target: Target,
-    outbox: Arc<Outbox>,
+    shared_channel: Arc<SharedChannel>,
     alarm: Alarm,
-    /// The registration that wakes this task on events of the outbox's current connection.
+    /// The registration that wakes this task on events of the shared channel's current connection.
     present: Option<Watch>,
-    /// The registration that wakes this task on events of the connection that the outbox waits to
-    /// move to.
+    /// The registration that wakes this task on events of the connection that the shared channel
+    /// waits to move to.
     next: Option<Watch>,
-    /// The time since which the outbox has been idle and without a usable connection.
+    /// The time since which the shared channel has been idle and without a usable connection.
     idle_since: Option<Instant>,
 }
 
-/// The event that the task of an outbox must wait for next.
+/// The event that the task of a shared channel must wait for next.
 #[derive(PartialEq, Eq)]
 enum Want {
-    /// The outbox (the queue of one-way messages to one peer) needs no new connection. Its task
-    /// waits for an event on the current one, such as an acknowledgement, or for another message to
-    /// send.
+    /// The shared channel (the queue of one-way messages to one peer) needs no new connection. Its
+    /// task waits for an event on the current one, such as an acknowledgement, or for another
+    /// message to send.
     News,
-    /// A new connection, because the outbox has work and its current connection cannot do it.
+    /// A new connection, because the shared channel has work and its current connection cannot do
+    /// it.
     Link,
-    /// No event: the outbox is idle and has no usable connection, so it closes after `LINGER`.
+    /// No event: the shared channel is idle and has no usable connection, so it closes after
+    /// `LINGER`.
     Nothing,
 }
 
-impl Courier {
-    pub(super) fn spawn(shared: &SharedRef, outbox: &Arc<Outbox>) {
-        let (node, peer) = (&shared.node, outbox.address.peer);
-        let mut courier = Self {
+impl ChannelTask {
+    pub(super) fn spawn(shared: &SharedRef, shared_channel: &Arc<SharedChannel>) {
+        let (node, peer) = (&shared.node, shared_channel.address.peer);
+        let mut task = Self {
             target: Target::new(shared.clone(), peer, 0),
-            outbox: outbox.clone(),
+            shared_channel: shared_channel.clone(),
             alarm: Alarm::new(&*node.runtime),
             present: None,
             next: None,
             idle_since: None,
         };
         if node.is_at(peer) {
-            OwnedTask::spawn(node, Box::pin(courier.read_locally()));
+            OwnedTask::spawn(node, Box::pin(task.read_locally()));
         } else {
-            OwnedTask::spawn(node, Box::pin(poll_fn(move |cx| courier.poll(cx))));
+            OwnedTask::spawn(node, Box::pin(poll_fn(move |cx| task.poll(cx))));
         }
     }
 
@@ -79,13 +81,13 @@ impl Courier {
         self.target.shared.node.runtime.now()
     }
 
-    /// Drives the outbox of a remote peer: processes acknowledgements and timers, and finds a new
-    /// connection when one is needed. Returns `Ready` once the outbox is closed.
+    /// Drives the shared channel of a remote peer: processes acknowledgements and timers, and finds
+    /// a new connection when one is needed. Returns `Ready` once the shared channel is closed.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
-            self.outbox.bell.begin(cx.waker());
+            self.shared_channel.task_waker.begin(cx.waker());
             let now = self.now();
-            let link = self.outbox.link();
+            let link = self.shared_channel.link();
             if let Some(link) = &link {
                 Watch::renew(&mut self.present, link, cx.waker());
             }
@@ -100,7 +102,7 @@ impl Courier {
             };
             self.next.take_if(|_| want != Want::Link);
             self.idle_since.take_if(|_| want != Want::Nothing);
-            let timeout = self.outbox.read(|channel| channel.poll_timeout());
+            let timeout = self.shared_channel.read(|channel| channel.poll_timeout());
             if self.alarm.poll(cx, until.into_iter().chain(timeout).min()).is_pending() {
                 return Poll::Pending;
             }
@@ -108,9 +110,9 @@ impl Courier {
     }
 
     /// Processes the peer's receipts (acknowledgements) and expired timers, and sends queued
-    /// messages. Returns the event to wait for next, or `None` if the outbox is closed.
+    /// messages. Returns the event to wait for next, or `None` if the shared channel is closed.
     fn tend(&self, now: Now, is_link_open: bool) -> Option<Want> {
-        self.outbox.with(now, By::Task, |channel, carrier| {
+        self.shared_channel.with(now, By::Task, |channel, carrier| {
             channel.handle_timeout(now.mono);
             match carrier {
                 Carrier::Connection(_) => Want::News,
@@ -121,17 +123,18 @@ impl Courier {
         })
     }
 
-    /// Moves the outbox to a connection to the peer run (one process lifetime) that it is addressed
-    /// to, dialling if necessary. If that run cannot be reached any more, closes the outbox and
-    /// reports its messages as lost, unless an acknowledgement or another dial may still save them.
-    /// Returns the time at which to poll again, or `None` to wait for a wake-up.
+    /// Moves the shared channel to a connection to the peer run (one process lifetime) that it is
+    /// addressed to, dialling if necessary. If that run cannot be reached any more, closes the
+    /// shared channel and reports its messages as lost, unless an acknowledgement or another dial
+    /// may still save them. Returns the time at which to poll again, or `None` to wait for a
+    /// wake-up.
     fn find_link(&mut self, cx: &Context<'_>, now: Now) -> Option<Instant> {
         let why = match self.target.find_run(now) {
-            Ok((link, run)) if run == self.outbox.address.run => {
+            Ok((link, run)) if run == self.shared_channel.address.run => {
                 Watch::renew(&mut self.next, &link, cx.waker());
                 // A connection that was retired before the waker was registered will not wake this
                 // task, so poll again at once.
-                let is_due = self.outbox.move_to(now, &link) || !link.is_usable();
+                let is_due = self.shared_channel.move_to(now, &link) || !link.is_usable();
                 return is_due.then_some(now.mono);
             }
             Err(status) if status.code == Code::Overloaded => {
@@ -139,73 +142,77 @@ impl Courier {
             }
             Err(_) if self.target.shared.node.life.is_closed() => Loss::ShutDown,
             // This node is leaving, and could not connect to the peer.
-            Err(_) if self.target.shared.board.members().get(self.target.peer).is_some() => {
+            Err(_) if self.target.shared.view.members().get(self.target.peer).is_some() => {
                 Loss::Closed
             }
             Ok(_) | Err(_) => Loss::Gone,
         };
         let redials = why == Loss::Closed && self.may_redial(now.mono);
-        let outboxes = &self.target.shared.links.mail;
-        let is_closed = outboxes.close(now.mono, &self.outbox, why, |channel, is_link_open| {
-            channel.dismiss_line();
-            // Keep the outbox open for receipts: a leaving receiver still handles and confirms the
-            // accepted messages.
-            is_link_open && channel.awaits_receipt() || redials && !channel.is_idle()
-        });
+        let channels = &self.target.shared.links.channels;
+        let is_closed =
+            channels.close(now.mono, &self.shared_channel, why, |channel, is_link_open| {
+                channel.dismiss_line();
+                // Keep the shared channel open for receipts: a leaving receiver still handles and
+                // confirms the accepted messages.
+                is_link_open && channel.awaits_receipt() || redials && !channel.is_idle()
+            });
         is_closed.then_some(now.mono).or(redials.then(|| now.mono + DIAL_PAUSE))
     }
 
     /// Returns whether a leaving node with a stale view should dial the peer again. It does not
-    /// learn which members are gone. So it stops only when a dial is refused, when the outbox has
-    /// made no progress for `drain_timeout`, or when it has left (`docs/protocol.md` §5.9.5).
+    /// learn which members are gone. So it stops only when a dial is refused, when the shared
+    /// channel has made no progress for `drain_timeout`, or when it has left (`docs/protocol.md`
+    /// §5.9.5).
     fn may_redial(&self, now: Instant) -> bool {
         let node = &self.target.shared.node;
-        let until = self.outbox.read(Channel::moved_at) + node.rpc.drain_timeout;
+        let until = self.shared_channel.read(Channel::moved_at) + node.rpc.drain_timeout;
         now < until && !node.life.has_left() && !self.next.as_ref().is_some_and(Watch::was_refused)
     }
 
-    /// Closes the outbox if it has been idle for `LINGER`. Returns the time at which that period
-    /// ends.
+    /// Closes the shared channel if it has been idle for `LINGER`. Returns the time at which that
+    /// period ends.
     fn linger(&mut self, now: Instant) -> Option<Instant> {
         let until = *self.idle_since.get_or_insert(now) + LINGER;
         if until <= now {
-            let outboxes = &self.target.shared.links.mail;
-            outboxes.close(now, &self.outbox, Loss::Closed, |channel, _| !channel.is_idle());
+            let channels = &self.target.shared.links.channels;
+            channels
+                .close(now, &self.shared_channel, Loss::Closed, |channel, _| !channel.is_idle());
         }
         Some(until)
     }
 
-    /// Takes the one-way messages that this node sends to itself from the outbox, and starts their
-    /// handlers in order. Runs until the node ends.
+    /// Takes the one-way messages that this node sends to itself from the shared channel, and
+    /// starts their handlers in order. Runs until the node ends.
     async fn read_locally(mut self) {
         let shared = self.target.shared.clone();
-        let outbox = self.outbox.clone();
-        let mut opener = Opener::local(&shared);
+        let shared_channel = self.shared_channel.clone();
+        let mut starter = HandlerStarter::local(&shared);
         let mut intake = Intake::default();
         loop {
             let (number, message) = match self.take_next(intake.receipt()) {
                 Some(next) => next,
                 None => {
-                    opener.rest();
+                    starter.rest();
                     poll_fn(|cx| self.poll_next(cx, intake.receipt())).await
                 }
             };
-            opener.pace().await;
-            let (name, parcel) = (message.name, self.parcel(message));
+            starter.pace().await;
+            let (name, received) = (message.name, self.to_received(message));
             let report = |pause| {
                 if pause == Pause::Moving {
                     let (now, receipt) = (shared.node.runtime.now(), intake.receipt().moving());
-                    outbox.with(now, By::Task, |it, _| it.handle_receipt(now.mono, receipt));
+                    shared_channel
+                        .with(now, By::Task, |it, _| it.handle_receipt(now.mono, receipt));
                 }
             };
-            let refusal = opener.open(name, parcel, report).await;
+            let refusal = starter.start(name, received, report).await;
             intake.settle(number, refusal);
         }
     }
 
     fn take_next(&self, receipt: Receipt) -> Option<(u64, Message)> {
         let now = self.now();
-        self.outbox.with(now, By::Task, |channel, _| {
+        self.shared_channel.with(now, By::Task, |channel, _| {
             channel.handle_receipt(now.mono, receipt);
             channel.handle_timeout(now.mono);
             channel.read()
@@ -214,16 +221,19 @@ impl Courier {
 
     fn poll_next(&mut self, cx: &mut Context<'_>, receipt: Receipt) -> Poll<(u64, Message)> {
         loop {
-            self.outbox.bell.begin(cx.waker());
+            self.shared_channel.task_waker.begin(cx.waker());
             if let Some(next) = self.take_next(receipt) {
                 return Poll::Ready(next);
             }
-            let timeout = self.outbox.read(|channel| channel.poll_timeout());
+            let timeout = self.shared_channel.read(|channel| channel.poll_timeout());
             std::task::ready!(self.alarm.poll(cx, timeout));
         }
     }
 
-    fn parcel(&self, Message { headers, body, attachments, deadline, .. }: Message) -> Parcel {
+    fn to_received(
+        &self,
+        Message { headers, body, attachments, deadline, .. }: Message,
+    ) -> ReceivedRequest {
         let node = &self.target.shared.node;
         let caller =
             Caller { id: node.id, epoch: node.epoch(), addr: node.addr(), is_guest: false };
@@ -236,16 +246,16 @@ impl Courier {
             depth: 0,
             trace: None,
         };
-        Parcel { caller, request, body }
+        ReceivedRequest { caller, request, body }
     }
 }
 
-/// Closes the outbox and reports any remaining messages as lost to shutdown. The task is dropped
-/// with an open outbox only when its node ends.
-impl Drop for Courier {
+/// Closes the shared channel and reports any remaining messages as lost to shutdown. The task is
+/// dropped with an open shared channel only when its node ends.
+impl Drop for ChannelTask {
     fn drop(&mut self) {
-        let outboxes = &self.target.shared.links.mail;
-        outboxes.close(self.now().mono, &self.outbox, Loss::ShutDown, |_, _| false);
+        let channels = &self.target.shared.links.channels;
+        channels.close(self.now().mono, &self.shared_channel, Loss::ShutDown, |_, _| false);
     }
 }
 
@@ -258,7 +268,7 @@ impl Target {
         let run = match link.peer().filter(|_| link.is_usable()) {
             Some(hello) => hello.epoch,
             None => {
-                let members = self.shared.board.members();
+                let members = self.shared.view.members();
                 let others = members.members().len();
                 members.get(self.peer).ok_or_else(|| self.not_a_member(others))?.epoch
             }

@@ -1,8 +1,8 @@
-//! [`Flows`]: schedules stream chunks and large bodies so that they do not delay small messages
-//! (`docs/protocol.md` §5.10).
+//! [`SendScheduler`]: schedules stream chunks and large bodies so that they do not delay small
+//! messages (`docs/protocol.md` §5.10).
 //!
 //! ```text
-//!   messages --> flow of their call --> ring: turns --> outbox, when the next write is composed
+//!   messages --> flow of their call --> ring: turns --> frame buffer, at the next write
 //!                                        |  ^   ^
 //!                      no credit: parked -  |   - no lane: queued
 //! ```
@@ -28,13 +28,13 @@ use crate::rpc::types::ids::CallId;
 use crate::rpc::types::sizes::{LANES, charge_of, padded};
 use crate::rpc::types::trash::Trash;
 use crate::rpc::wire::frame::{FLAG_ABORT, FLAG_MORE, FrameHeader, Kind, lane_flags};
+use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::rpc::wire::message::Message;
-use crate::rpc::wire::outbox::Outbox;
 use crate::slots::Slots;
 use crate::time::Instant;
 use late::LateFlows;
 pub(crate) use message::Owner;
-use message::{Lens, Queue, hash};
+use message::{Queue, QueuedBytes, hash};
 pub(crate) use outgoing::Outgoing;
 
 /// The largest message, in bytes, that may take the last free lane (one of a few slots for messages
@@ -76,7 +76,7 @@ pub(crate) struct FlowStep {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Flows {
+pub(crate) struct SendScheduler {
     flows: Slots<Flow>,
     /// Indexes into `flows`, to find the send queue of a call or mailbox by its hash.
     index: HashTable<u32>,
@@ -96,7 +96,7 @@ pub(crate) struct Flows {
     lanes_max: u8,
     turn_len: usize,
     outbound_len_max: usize,
-    lens: Lens,
+    queued_bytes: QueuedBytes,
     serial: u32,
     /// The offset in the outgoing byte stream at which a flow (send queue) last sent, or became
     /// ready while no other was. It shows how long small messages have delayed the flows.
@@ -107,7 +107,7 @@ pub(crate) struct Flows {
     inbound_count: u32,
 }
 
-impl Flows {
+impl SendScheduler {
     pub(crate) fn new(config: &Config) -> Self {
         let &Config {
             fragment_len: turn_len, interleaved_max: lanes_max, outbound_len_max, ..
@@ -117,7 +117,7 @@ impl Flows {
 
     /// Returns the queued bytes of all calls and mailboxes, counting bodies and frame headers.
     pub(crate) fn len(&self) -> usize {
-        self.lens.all
+        self.queued_bytes.all
     }
 
     /// Returns whether another large message might have to wait for a lane (a slot for sending in
@@ -129,12 +129,12 @@ impl Flows {
     /// Returns the queued bytes that wait for the socket: all but the responses that wait for
     /// credit.
     pub(crate) fn socket_len(&self) -> usize {
-        self.lens.all - self.lens.parked
+        self.queued_bytes.all - self.queued_bytes.parked
     }
 
     /// Returns the queued bytes of responses.
     pub(crate) fn answers_len(&self) -> usize {
-        self.lens.answers
+        self.queued_bytes.answers
     }
 
     /// Returns the number of the peer's calls that have a response or chunk queued.
@@ -175,21 +175,21 @@ impl Flows {
     }
 
     /// Returns whether queued chunks or large bodies must be sent next, because three fragment
-    /// lengths of small messages have overtaken them (§5.10.6). `position` is the outbox's current
-    /// offset.
+    /// lengths of small messages have overtaken them (§5.10.6). `position` is the frame buffer's
+    /// current offset.
     #[inline]
     pub(crate) fn is_overdue(&self, position: u64) -> bool {
         self.is_ready() && position - self.turned_at >= 3 * self.turn_len as u64
     }
 
     /// Appends `message` to the send queue of `owner`, creating the queue if needed. `position` is
-    /// the outbox's current offset.
+    /// the frame buffer's current offset.
     fn push(&mut self, now: Instant, owner: Owner, message: Message, position: u64) {
         if !self.is_ready() {
             self.turned_at = position;
         }
         let len = message.len();
-        self.lens.add(&message, len);
+        self.queued_bytes.add(&message, len);
         if let Some(at) = self.find(owner) {
             self.flow_mut(at).queue.push_back(message);
             return;
@@ -222,7 +222,7 @@ impl Flows {
                 self.ring.push_back(key);
             }
         }
-        self.lens.parked = 0;
+        self.queued_bytes.parked = 0;
         Ok(())
     }
 
@@ -234,15 +234,15 @@ impl Flows {
         self.flows.get_mut(at as usize).expect("a flow that was found")
     }
 
-    /// Moves data of the next ready flow (the send queue of one call or mailbox) to `outbox`: at
-    /// most `len_max` bytes of bodies, plus their headers. Returns `None` if no flow can send.
+    /// Moves data of the next ready flow (the send queue of one call or mailbox) to `frame_buffer`:
+    /// at most `len_max` bytes of bodies, plus their headers. Returns `None` if no flow can send.
     pub(crate) fn turn(
         &mut self,
         now: Instant,
-        outbox: &mut Outbox,
+        frame_buffer: &mut FrameBuffer,
         len_max: usize,
     ) -> Option<FlowStep> {
-        self.send_aborts(outbox);
+        self.send_aborts(frame_buffer);
         if self.late.is_refuted(now, |key| key.flow(&self.flows).is_some()) {
             self.late.reset().rev().for_each(|key| self.ring.push_front(key));
         }
@@ -262,10 +262,10 @@ impl Flows {
                 self.turn_len
             };
             let len_max = len_max.clamp(16, turn_len);
-            let Some(turn) = self.turn_of(key, now, outbox, len_max) else {
+            let Some(turn) = self.turn_of(key, now, frame_buffer, len_max) else {
                 continue;
             };
-            self.turned_at = outbox.position();
+            self.turned_at = frame_buffer.position();
             return Some(turn);
         }
         None
@@ -299,21 +299,21 @@ impl Flows {
         key.flow(&self.flows).and_then(len).is_some_and(|len| len > LAST_LANE_LEN_MAX)
     }
 
-    /// Moves about `len_max` bytes of the send queue `key` to `outbox`, then reschedules the queue
-    /// or removes it if empty. Returns `None` if it sent nothing, because it waits for credit or
-    /// for a lane (a slot for sending in fragments).
+    /// Moves about `len_max` bytes of the send queue `key` to `frame_buffer`, then reschedules the
+    /// queue or removes it if empty. Returns `None` if it sent nothing, because it waits for credit
+    /// or for a lane (a slot for sending in fragments).
     fn turn_of(
         &mut self,
         key: Key,
         now: Instant,
-        outbox: &mut Outbox,
+        frame_buffer: &mut FrameBuffer,
         len_max: usize,
     ) -> Option<FlowStep> {
         let whole_len_max = self.whole_len_max();
         let (mut left, mut turn, mut has_sent) = (len_max, FlowStep { began: None }, false);
         loop {
             if self.flow(key.at).under_way.is_some() {
-                let piece = self.continue_first(key.at, outbox, left);
+                let piece = self.continue_first(key.at, frame_buffer, left);
                 (left, has_sent) = (left - piece.min(left), has_sent || piece > 0);
                 if self.flow(key.at).under_way.is_some() {
                     self.ring.push_back(key);
@@ -321,7 +321,7 @@ impl Flows {
                 }
             }
             let Some(message) = self.flow_mut(key.at).queue.front_mut() else {
-                self.remove(key.at, &mut outbox.trash);
+                self.remove(key.at, &mut frame_buffer.trash);
                 break;
             };
             let len = message.content.len();
@@ -344,9 +344,9 @@ impl Flows {
                 self.answers.begin(charge_of(len));
             }
             if let (Kind::Request, Owner::Call(call)) = (kind, self.flow(key.at).owner) {
-                turn.began = Some((call, outbox.position()));
+                turn.began = Some((call, frame_buffer.position()));
             }
-            self.begin_first(key.at, now, outbox, is_long);
+            self.begin_first(key.at, now, frame_buffer, is_long);
             (left, has_sent) = (left.saturating_sub(if is_long { 0 } else { need }), true);
         }
         has_sent.then_some(turn)
@@ -357,7 +357,7 @@ impl Flows {
         let flow = self.flow_mut(key.at);
         flow.is_parked = true;
         let len = flow.queue.front().map_or(0, Message::len);
-        self.lens.parked += len;
+        self.queued_bytes.parked += len;
         self.parked.push_back(key);
     }
 
@@ -367,9 +367,15 @@ impl Flows {
         self.turn_len + self.turn_len / 4
     }
 
-    /// Moves the first message of the send queue `at` to `outbox`. If `is_long`, only takes a lane
-    /// (fragment slot) and writes the opening frame; the fragments follow later.
-    fn begin_first(&mut self, at: u32, now: Instant, outbox: &mut Outbox, is_long: bool) {
+    /// Moves the first message of the send queue `at` to `frame_buffer`. If `is_long`, only takes a
+    /// lane (fragment slot) and writes the opening frame; the fragments follow later.
+    fn begin_first(
+        &mut self,
+        at: u32,
+        now: Instant,
+        frame_buffer: &mut FrameBuffer,
+        is_long: bool,
+    ) {
         let flow = self.flows.get_mut(at as usize).expect("a flow that was found");
         let Some(message) = flow.queue.front_mut() else { return };
         let len = message.content.len();
@@ -379,20 +385,20 @@ impl Flows {
                 .expect("a lane is free, it was asked before");
             self.lanes |= 1 << lane;
             message.header.flags |= FLAG_MORE | lane_flags(lane);
-            outbox.head(now, message);
+            frame_buffer.head(now, message);
             flow.under_way = Some((lane, len));
-            self.lens.sub(message, FrameHeader::LEN);
+            self.queued_bytes.sub(message, FrameHeader::LEN);
         } else {
-            self.lens.sub(message, message.len());
-            outbox.whole(now, message);
+            self.queued_bytes.sub(message, message.len());
+            frame_buffer.whole(now, message);
             flow.queue.pop_front();
             flow.since = None;
         }
     }
 
-    /// Moves the next fragment of the first message in the send queue `at` to `outbox`, and returns
-    /// its length: at most `len_max` bytes.
-    fn continue_first(&mut self, at: u32, outbox: &mut Outbox, len_max: usize) -> usize {
+    /// Moves the next fragment of the first message in the send queue `at` to `frame_buffer`, and
+    /// returns its length: at most `len_max` bytes.
+    fn continue_first(&mut self, at: u32, frame_buffer: &mut FrameBuffer, len_max: usize) -> usize {
         let flow = self.flows.get_mut(at as usize).expect("a flow that was found");
         let (Some((lane, rest)), Some(message)) = (flow.under_way, flow.queue.front_mut()) else {
             return 0;
@@ -401,8 +407,8 @@ impl Flows {
         if piece == 0 {
             return 0;
         }
-        outbox.fragment(lane, piece, &mut message.content);
-        self.lens.sub(message, piece);
+        frame_buffer.fragment(lane, piece, &mut message.content);
+        self.queued_bytes.sub(message, piece);
         flow.under_way = Some((lane, rest - piece));
         if piece == rest {
             (flow.under_way, flow.since) = (None, None);
@@ -435,11 +441,12 @@ impl Flows {
         *self = Self::new(config);
     }
 
-    fn send_aborts(&mut self, outbox: &mut Outbox) {
+    fn send_aborts(&mut self, frame_buffer: &mut FrameBuffer) {
         for lane in 0..LANES {
             if self.aborts & 1 << lane != 0 {
                 let flags = FLAG_ABORT | lane_flags(lane);
-                outbox.plain(FrameHeader { flags, ..FrameHeader::new(Kind::Fragment, 0) }, &[]);
+                frame_buffer
+                    .plain(FrameHeader { flags, ..FrameHeader::new(Kind::Fragment, 0) }, &[]);
                 self.aborts &= !(1 << lane);
                 self.lanes &= !(1 << lane);
             }
@@ -499,8 +506,8 @@ impl Flows {
                 Some((_, rest)) => rest,
                 None => message.len(),
             };
-            self.lens.sub(&message, left);
-            self.lens.parked -= if flow.is_parked && nth == 0 { left } else { 0 };
+            self.queued_bytes.sub(&message, left);
+            self.queued_bytes.parked -= if flow.is_parked && nth == 0 { left } else { 0 };
             message.content.discard(trash);
         }
         if self.index.is_empty() {

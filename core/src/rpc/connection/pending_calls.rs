@@ -1,5 +1,5 @@
-//! [`Room`]: queues outbound calls until there is capacity, picks the next one, and detects stalled
-//! ones (`docs/protocol.md` §5.12.2). It also holds gossip until the peer's hello (§5.1.1).
+//! [`PendingCalls`]: queues outbound calls until there is capacity, picks the next one, and detects
+//! stalled ones (`docs/protocol.md` §5.12.2). It also holds gossip until the peer's hello (§5.1.1).
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -9,7 +9,7 @@ use core::mem;
 use core::time::Duration;
 
 use crate::rpc::flow::budget::{ALL_OF_IT, Allowance, Budget};
-use crate::rpc::flow::shares::{CallLimits, Class, Lack};
+use crate::rpc::flow::depth_quotas::{BlockedBy, CallLimits, Class};
 use crate::rpc::send::calls::{Calls, Open, Progress};
 use crate::rpc::send::overload::{Outcome, Overload, Verdict};
 use crate::rpc::send::wait_queue::{WaitQueue, Waiter};
@@ -42,9 +42,9 @@ struct Usage {
 struct Queue {
     waiters: WaitQueue,
     /// The resource that blocks this queue's next call.
-    lack: Option<Lack>,
+    blocked_by: Option<BlockedBy>,
     /// The resource that has blocked the queue most recently.
-    last_lack: Option<Lack>,
+    last_blocked_by: Option<BlockedBy>,
     /// The time since which the next call has been blocked on capacity that may never be freed.
     stalled_since: Option<Instant>,
 }
@@ -53,13 +53,14 @@ struct Queue {
 pub(crate) enum Dequeued {
     /// The call has a slot. It has its id on the wire and its request.
     Begun(CallId, u32, Box<WaitingCall>),
-    /// The call can no longer finish in time, and must be failed. The queue had waited for `Lack`.
-    TooLate(CallId, Lack),
+    /// The call can no longer finish in time, and must be failed. `BlockedBy` names the resource
+    /// that its queue waited for.
+    TooLate(CallId, BlockedBy),
 }
 
 /// Calls queued until the peer has capacity, and gossip queued until its hello.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct PendingCalls {
     /// The limit on the number of waiting calls. `len_max` limits their bytes, and `stall_max`
     /// their wait for capacity that may never be freed.
     calls_max: usize,
@@ -89,7 +90,7 @@ pub(crate) struct Room {
     gossip_len: usize,
 }
 
-impl Room {
+impl PendingCalls {
     pub(crate) fn new(config: &Config, node: Option<&Arc<Budget>>) -> Self {
         Self {
             calls_max: config.waiting_calls_max,
@@ -133,14 +134,14 @@ impl Room {
 
     /// Returns the resource that blocks the queue for `class`; `None` if there is none, or before
     /// the peer's hello.
-    pub(crate) fn lack_of(&self, class: Class) -> Option<Lack> {
-        self.queues.get(index_of(class))?.lack
+    pub(crate) fn blocked_by(&self, class: Class) -> Option<BlockedBy> {
+        self.queues.get(index_of(class))?.blocked_by
     }
 
     /// Returns whether any queue of calls is blocked on the peer's memory budget for large
     /// requests.
     pub(crate) fn lacks_budget(&self) -> bool {
-        self.queues.iter().any(|queue| queue.lack == Some(Lack::Budget))
+        self.queues.iter().any(|queue| queue.blocked_by == Some(BlockedBy::Budget))
     }
 
     /// Returns whether a call of `len` bytes from `caller` fits the queue limits. For fairness, a
@@ -224,7 +225,7 @@ impl Room {
     /// Reserves memory for a waiting call that a handler made. Returns `false` if there is not
     /// enough.
     pub(crate) fn charge_nested(&self, waiting: &mut WaitingCall) -> bool {
-        waiting.charge = self.nested.draw(waiting.len());
+        waiting.charge = self.nested.try_reserve(waiting.len());
         waiting.charge.is_some()
     }
 
@@ -233,7 +234,7 @@ impl Room {
     pub(crate) fn charge_detached(&self, waiting: &mut WaitingCall) -> bool {
         let least = WAITING_ALLOWANCE / DETACHED_CALLS_MAX;
         waiting.charge = None;
-        waiting.charge = self.detached.draw(waiting.len().max(least), ALL_OF_IT);
+        waiting.charge = self.detached.try_reserve(waiting.len().max(least), ALL_OF_IT);
         waiting.charge.is_some()
     }
 
@@ -271,18 +272,18 @@ impl Room {
             self.turns[level] = u8::try_from(nth + 1).expect("there are few");
             let queue = self.queues.get_mut(level * QUEUES_OF_LEVEL + nth)?;
             let stalled_since = queue.stalled_since.take();
-            queue.lack = None;
+            queue.blocked_by = None;
             let Some((waiter, _)) = queue.waiters.next(|call| calls.is_waiting(call)) else {
                 continue;
             };
             let class = calls.get(waiter.call)?.class;
             // A stream also needs the memory for its initial receive window (§5.12.5).
-            queue.lack = calls.shares.lack(limits, class).or_else(|| {
-                (!streams.reserve(StreamRef::Call(waiter.call))).then_some(Lack::OwnReserve)
+            queue.blocked_by = calls.quotas.blocked_by(limits, class).or_else(|| {
+                (!streams.reserve(StreamRef::Call(waiter.call))).then_some(BlockedBy::OwnReserve)
             });
-            if let Some(lack) = queue.lack {
-                queue.last_lack = Some(lack);
-                let may_stall = calls.shares.may_stall(limits, class, lack);
+            if let Some(blocked_by) = queue.blocked_by {
+                queue.last_blocked_by = Some(blocked_by);
+                let may_stall = calls.quotas.may_stall(limits, class, blocked_by);
                 queue.stalled_since = may_stall.then(|| stalled_since.unwrap_or(now));
                 continue;
             }
@@ -301,8 +302,8 @@ impl Room {
                     return Some(Dequeued::Begun(waiter.call, number, waited));
                 }
                 Verdict::Refuse => {
-                    let lack = queue.last_lack.unwrap_or(Lack::Slot);
-                    return Some(Dequeued::TooLate(waiter.call, lack));
+                    let blocked_by = queue.last_blocked_by.unwrap_or(BlockedBy::Slot);
+                    return Some(Dequeued::TooLate(waiter.call, blocked_by));
                 }
                 Verdict::PassOver => queues_left = QUEUES_OF_LEVEL,
             }
@@ -343,11 +344,15 @@ impl Room {
     /// Dequeues a call that has waited `stall_max` for capacity that may never be freed, and
     /// returns it with the resource that blocks it. The most deeply nested goes first, because its
     /// failure also ends the calls that it is nested in.
-    pub(crate) fn pop_stalled(&mut self, now: Instant, calls: &Calls) -> Option<(CallId, Lack)> {
+    pub(crate) fn pop_stalled(
+        &mut self,
+        now: Instant,
+        calls: &Calls,
+    ) -> Option<(CallId, BlockedBy)> {
         self.queues.iter_mut().rev().find_map(|queue| {
             queue.waiters.next(|call| calls.is_waiting(call))?;
             queue.ends_at(self.stall_max).filter(|&at| at <= now)?;
-            Some((queue.waiters.pop_oldest()?.call, queue.lack?))
+            Some((queue.waiters.pop_oldest()?.call, queue.blocked_by?))
         })
     }
 
