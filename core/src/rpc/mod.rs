@@ -39,7 +39,7 @@ mod wire;
 pub use connection::{Connection, Side};
 pub use flow::budget::Budget;
 pub use recv::receive::Receiver;
-pub use send::unnumbered::{Loss, MailboxProgress};
+pub use send::unnumbered::MailboxProgress;
 pub use stream::Held;
 pub use stream::event::{Event, Flush};
 pub use types::body::Body;
@@ -49,6 +49,7 @@ pub use types::errors::{CloseReason, GossipError, RequestError, RespondError, St
 pub use types::fingerprint::{CallPart, Fingerprint, LayoutHashes};
 pub use types::headers::{Headers, HeadersError};
 pub use types::ids::{CallId, InboundId, StreamRef};
+pub use types::loss::Loss;
 pub use types::request::Request;
 pub use types::shape::Shape;
 pub use types::sizes::{STREAM_VERSION_MAX, STREAM_VERSION_MIN};

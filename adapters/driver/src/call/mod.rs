@@ -2,7 +2,6 @@
 
 mod admission;
 pub(crate) mod balanced;
-mod channel_task;
 pub(crate) mod client;
 pub(crate) mod fan_out;
 pub(crate) mod group;
@@ -17,7 +16,6 @@ pub(crate) mod stream_call;
 pub(crate) mod target;
 #[cfg(feature = "tower")]
 pub(crate) mod tower;
-mod waiting;
 
 #[cfg(test)]
 mod tests;

@@ -31,7 +31,7 @@ use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
-use crate::serve::one_way::ReceivedRequest;
+use crate::serve::one_way::starter::ReceivedRequest;
 use crate::serve::registry::{Endpoint, shaped};
 use crate::serve::shared::SharedRef;
 use crate::stats::counters::Role;

@@ -6,20 +6,19 @@
 //! | `state` | the data under the lock of a link |
 //! | `gate`, `handle` | the link that callers and its task share |
 //! | `replaced` | the future that is ready once a link takes no new calls |
-//! | `call`, `shared_channel`, `channels` | calls and one-way messages |
+//! | `call`, `one_way` | calls and one-way messages |
 //! | `local`, `streams`, `stream_halves` | calls to this node, and streams |
 //! | `serve`, `table` | the receiver of a peer's calls, and all links of a node |
 //! | `task` | the task that reads and writes |
 
 pub(crate) mod call;
-pub(crate) mod channels;
 pub(crate) mod gate;
 pub(crate) mod handle;
 mod leaving;
 pub(crate) mod local;
+pub(crate) mod one_way;
 pub(crate) mod replaced;
 pub(crate) mod serve;
-pub(crate) mod shared_channel;
 pub(crate) mod state;
 pub(crate) mod stream_halves;
 pub(crate) mod streams;

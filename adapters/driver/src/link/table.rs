@@ -22,8 +22,8 @@ use crate::base::runtime::{Alarm, Stream};
 use crate::base::state::NodeState;
 use crate::base::sync::{WaitList, lock};
 use crate::base::warned::Warned;
-use crate::link::channels::SharedChannels;
 use crate::link::handle::{Link, Retired};
+use crate::link::one_way::channels::SharedChannels;
 use crate::link::serve::Serve;
 use crate::stats::counters::Counters;
 

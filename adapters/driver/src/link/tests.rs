@@ -21,8 +21,8 @@ use chinwag_core::rpc::{
 use chinwag_core::time::Now;
 
 use super::call::Call;
-use super::channels::Watch;
 use super::handle::Link;
+use super::one_way::channels::Watch;
 use super::serve::{Inbound, Serve};
 use super::state::ports::{Port, Ports};
 use super::streams::RemoteEnd;

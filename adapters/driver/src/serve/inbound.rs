@@ -18,8 +18,8 @@ use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Shape, Status};
 use chinwag_core::time::Now;
 
-use super::arrivals::{Arrivals, Delivery};
-use super::one_way::ReceivedRequest;
+use super::one_way::arrivals::{Arrivals, Delivery};
+use super::one_way::starter::ReceivedRequest;
 use super::tasks::{Begun, Tasks};
 use crate::base::limits::{LONG_BATCH, UNTIMED_MAX};
 use crate::link::gate::Entrant;

@@ -1,14 +1,10 @@
 //! Services: their registry, the context of a call, and the calls that peers make.
 
-mod arrivals;
 pub(crate) mod begin;
 pub(crate) mod context;
 pub(crate) mod guests;
-mod handlers;
 pub(crate) mod inbound;
 pub(crate) mod layout_file;
-pub(crate) mod mailbox;
-mod mailbox_task;
 pub(crate) mod one_way;
 pub(crate) mod pace;
 pub(crate) mod registry;

@@ -22,7 +22,7 @@ use crate::base::watch::SharedView;
 use crate::link::table::{Links, SharedTable};
 use crate::link::task::LinkTask;
 use crate::serve::guests::Guests;
-use crate::serve::mailbox::Mailboxes;
+use crate::serve::one_way::mailbox::Mailboxes;
 use crate::serve::registry::Registry;
 use crate::stats::condition::Conditions;
 use crate::stats::counters::Role;

@@ -6,7 +6,7 @@ use core::ops::{Add, AddAssign, Sub, SubAssign};
 use bytes::Bytes;
 
 use crate::rpc::flow::receipts::Need;
-use crate::rpc::send::unnumbered::part_of_window;
+use crate::rpc::flow::receipts::part_of_window;
 use crate::rpc::types::body::Body;
 use crate::rpc::types::config::{COPY_LEN_MAX, MAILBOX_WINDOW};
 use crate::rpc::types::headers::Headers;

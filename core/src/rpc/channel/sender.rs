@@ -8,9 +8,9 @@ use super::kept::{Entry, Kept};
 use super::message::{Load, Message};
 use super::sender_queue::{Group, SenderQueue, Standing, Ticket};
 use crate::rpc::connection::Connection;
-use crate::rpc::send::unnumbered::Loss;
 use crate::rpc::types::config::Config;
 use crate::rpc::types::errors::RequestError;
+use crate::rpc::types::loss::Loss;
 use crate::rpc::types::status::Code;
 use crate::rpc::wire::content::content_len;
 use crate::rpc::wire::limits::Limits;
@@ -218,7 +218,7 @@ impl Channel {
     }
 
     fn continues_on(&self, connection: &Connection) -> bool {
-        let record = connection.reports.heard_of.record;
+        let record = connection.channels.record();
         matches!(record, Some(Record::Named(_))) && record == self.record
     }
 
@@ -229,12 +229,12 @@ impl Channel {
         if !self.continues_on(connection) {
             let is_named = matches!(self.record, Some(Record::Named(_)));
             self.lose(self.kept.sent(), if is_named { Loss::Forgotten } else { Loss::Closed });
-            self.record = connection.reports.heard_of.record;
+            self.record = connection.channels.record();
             self.heard = Receipt::default();
         }
         self.kept.rewind();
         self.resend_at = None;
-        connection.reports.heard_of.watch(self.mailbox);
+        connection.channels.watch(self.mailbox);
         self.hear(now, connection);
     }
 
@@ -247,7 +247,7 @@ impl Channel {
     /// Applies the latest receipt that the attached connection has received for this channel. This
     /// also works after the connection has ended.
     pub fn hear(&mut self, now: Instant, connection: &mut Connection) {
-        let receipt = connection.reports.heard_of.take(self.mailbox);
+        let receipt = connection.channels.take_receipt(self.mailbox);
         let is_confirmed = connection.has_reports();
         self.settle(now, receipt, if is_confirmed { Loss::Dropped } else { Loss::Unconfirmed });
     }

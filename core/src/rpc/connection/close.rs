@@ -93,7 +93,7 @@ impl Connection {
             && !(self.unnumbered.has_waiting()
                 || self.pending.has_calls()
                 || self.scheduler.has_new_calls())
-            && !(self.finishes_channels() && self.reports.heard_of.has_backlog())
+            && !(self.finishes_channels() && self.channels.has_backlog())
         {
             self.away.send(&mut self.frame_buffer);
         }

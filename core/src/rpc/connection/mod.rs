@@ -9,13 +9,13 @@ mod go_away;
 mod heartbeat;
 mod moving;
 mod numbered;
-mod one_way;
 mod outbound;
 mod pending_calls;
 mod pings;
 #[cfg(feature = "fuzzing")]
 mod search;
 mod stamps;
+mod unnumbered;
 mod verbs;
 
 use alloc::collections::VecDeque;
@@ -31,6 +31,7 @@ use crate::rpc::flow::reports::Reports;
 use crate::rpc::recv::inbound::Inbound;
 use crate::rpc::recv::receive::Receiver;
 use crate::rpc::send::calls::Calls;
+use crate::rpc::send::channels::OutboundChannels;
 use crate::rpc::send::scheduler::SendScheduler;
 use crate::rpc::send::unnumbered::UnnumberedQueue;
 use crate::rpc::send::unsent::Unsent;
@@ -209,6 +210,8 @@ pub struct Connection {
     /// This side's one-way messages that carry no sequence number on the wire, until the peer
     /// acknowledges them or they are lost.
     pub(crate) unnumbered: UnnumberedQueue,
+    /// The receipts and the blocked sends of the channels that use this connection.
+    pub(crate) channels: OutboundChannels,
     pub(crate) reports: Reports,
     /// The peer's open calls.
     pub(crate) inbound: Inbound,
@@ -263,6 +266,7 @@ impl Connection {
             pending: PendingCalls::new(&config, None),
             unsent: Unsent::default(),
             unnumbered: UnnumberedQueue::default(),
+            channels: OutboundChannels::default(),
             reports: Reports::default(),
             inbound: Inbound::new(config.in_flight_max),
             deadlines: Deadlines::default(),

@@ -4,11 +4,10 @@
 use alloc::collections::VecDeque;
 
 use super::{Connection, Phase};
-use crate::rpc::flow::receipts::Need;
+use crate::rpc::flow::receipts::{Need, part_of_window};
 use crate::rpc::flow::receive_budgets::charge_of_request;
 use crate::rpc::flow::reports::Report;
 use crate::rpc::send::scheduler::Owner;
-use crate::rpc::send::unnumbered::part_of_window;
 use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::request::Request;
@@ -45,9 +44,16 @@ impl Connection {
         let both = self.reports.offered.zip(theirs);
         let nonce = both.and_then(|(ours, theirs)| ours.nonce.and(theirs.nonce));
         self.reports.agreed = both.map(|(_, theirs)| Offer { nonce, ..theirs });
-        self.reports.heard_of.record = nonce.is_none().then_some(Record::Absent);
+        self.channels.handle_hello(nonce.is_some());
         let nonce = nonce.unwrap_or(peer.epoch.get());
         self.reports.owed.origin = Some(Origin { id: peer.id, nonce, to: hello.epoch });
+    }
+
+    /// Returns whether any one-way message in either direction is still queued or unacknowledged.
+    pub fn has_one_ways(&self) -> bool {
+        let is_unconfirmed =
+            self.reports.owes() || self.reports.owed.is_busy() || self.channels.is_busy();
+        !self.unnumbered.is_settled() || is_unconfirmed && !self.is_closed()
     }
 
     // ---- as the receiver ----
@@ -118,28 +124,28 @@ impl Connection {
     /// in each iteration of the driver's loop.
     #[inline]
     pub fn poll_channels(&mut self, now: Now) -> bool {
-        if !self.reports.heard_of.needs.is_empty() {
+        if self.channels.has_blocked() {
             self.check_needs(now);
         }
-        core::mem::take(&mut self.reports.heard_of.has_news)
+        self.channels.take_news()
     }
 
     /// Returns whether any channel waits for capacity on this connection, so that a write may
     /// unblock it.
     pub fn has_blocked_channels(&self) -> bool {
-        !self.reports.heard_of.needs.is_empty()
+        self.channels.has_blocked()
     }
 
     /// Returns whether a channel can send on this connection: the peer has sent its record's token
     /// or keeps no records, and neither side is going away.
     pub fn takes_channels(&self) -> bool {
-        self.reports.heard_of.record.is_some() && !self.is_going_away() && !self.is_closed()
+        self.channels.record().is_some() && !self.is_going_away() && !self.is_closed()
     }
 
     /// Returns whether the connection is draining because a node leaves, but still sends the
     /// messages that channels have accepted. Its `GoAway` follows once they are settled (§5.9.1).
     pub fn finishes_channels(&self) -> bool {
-        let is_named = matches!(self.reports.heard_of.record, Some(Record::Named(_)));
+        let is_named = matches!(self.channels.record(), Some(Record::Named(_)));
         is_named && self.away.is_parting() && !self.is_closed()
     }
 
@@ -151,7 +157,7 @@ impl Connection {
     /// can delay `GoAway`. Sends a pending `GoAway` if nothing delays it any more.
     #[inline]
     pub(crate) fn set_backlog(&mut self, mailbox: MailboxId, has_backlog: bool) {
-        self.reports.heard_of.set_backlog(mailbox, has_backlog);
+        self.channels.set_backlog(mailbox, has_backlog);
         self.send_owed_go_away();
     }
 
@@ -166,46 +172,45 @@ impl Connection {
     ) -> Result<(), &'static str> {
         if !self.has_channels() {
             if more.settled > 0 {
-                self.reports
-                    .heard_of
-                    .settle_counted(self.unnumbered.progress().settled, more.dropped);
+                self.channels.settle_counted(self.unnumbered.progress().settled, more.dropped);
             }
-        } else if self.reports.heard_of.hear(receipts)? {
+        } else if self.channels.hear(receipts)? {
             self.away.prolong(now.mono);
         }
         Ok(())
     }
 
     fn check_needs(&mut self, now: Now) {
-        let mut needs = core::mem::take(&mut self.reports.heard_of.needs);
-        let count = needs.len();
-        needs.retain(|&mailbox, &mut need| self.sends_messages() && !self.fits(mailbox, need));
-        if needs.values().any(|need| need.large > 0) {
+        // Taken out so that the closure can borrow the connection. It reads no channel state.
+        let sends_messages = self.sends_messages();
+        let mut channels = core::mem::take(&mut self.channels);
+        channels.retain_blocked(|mailbox, need, is_first| {
+            sends_messages && !self.fits(mailbox, need, is_first)
+        });
+        self.channels = channels;
+        if self.channels.lacks_budget() {
             self.reports.want(now.mono, true);
         }
-        self.reports.heard_of.has_news |= needs.len() < count;
-        self.reports.heard_of.needs = needs;
     }
 
     /// Returns whether the connection and the peer have capacity for `need` bytes of one-way
     /// messages to `mailbox` now. If not, `poll_channels` returns `true` once they have.
     pub(crate) fn ask_room(&mut self, mailbox: MailboxId, need: Need) -> bool {
-        let fits = self.fits(mailbox, need);
+        let fits = self.fits(mailbox, need, !self.channels.is_unsettled(mailbox));
         if !fits {
-            self.reports.heard_of.needs.insert(mailbox, need);
+            self.channels.block(mailbox, need);
         }
         fits
     }
 
-    fn fits(&self, mailbox: MailboxId, need: Need) -> bool {
+    fn fits(&self, mailbox: MailboxId, need: Need, is_first: bool) -> bool {
         self.scheduler.takes_one_way(self.owner_of(mailbox), &self.frame_buffer)
-            && self.fits_peer(mailbox, need)
+            && self.fits_peer(need, is_first)
     }
 
-    fn fits_peer(&self, mailbox: MailboxId, need: Need) -> bool {
+    fn fits_peer(&self, need: Need, is_first: bool) -> bool {
         let has_window = self.has_channels() || self.unnumbered.has_window(need.window);
         let has_budget = || {
-            let is_first = !self.reports.heard_of.is_unsettled(mailbox);
             let charge = charge_of_request(need.large);
             self.call_limits().is_some_and(|limits| limits.fits_one_way(charge, is_first))
         };
@@ -242,8 +247,8 @@ impl Connection {
                 return Err(error);
             }
         };
-        self.reports.heard_of.sent(label);
-        if self.reports.heard_of.record == Some(Record::Absent) {
+        self.channels.sent(label);
+        if self.channels.record() == Some(Record::Absent) {
             self.send_counted(now, label, method, request, need.window);
         } else {
             self.reports.sent += u64::from(charge_of_request(len));
@@ -266,28 +271,11 @@ impl Connection {
         };
         Limits::of(peer).check(request)?;
         let methods_max = peer.methods_max;
-        if !(is_promised && self.fits_peer(mailbox, need) || self.ask_room(mailbox, need)) {
+        let is_first = !self.channels.is_unsettled(mailbox);
+        if !(is_promised && self.fits_peer(need, is_first) || self.ask_room(mailbox, need)) {
             return Err(RequestError::Full);
         }
         self.methods.id_of(request, methods_max, &mut self.frame_buffer)
-    }
-
-    fn send_counted(
-        &mut self,
-        now: Now,
-        label: Label,
-        method: u16,
-        request: Request<'_>,
-        part: usize,
-    ) {
-        let number = self.unnumbered.accepted;
-        self.unnumbered.accepted += 1;
-        self.unnumbered.begin(number, part, self.has_reports());
-        self.send_request(now, None, method, request);
-        self.reports.heard_of.count(number, label);
-        if !self.has_reports() {
-            self.reports.heard_of.settle_counted(number + 1, 1);
-        }
     }
 
     fn encode_numbered(

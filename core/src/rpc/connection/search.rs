@@ -19,11 +19,11 @@ impl Connection {
         let Self {
             side: _, config: _, stamps: _, stats: _, heartbeat: _, unsent: _,
             phase, frame_buffer, scheduler, streams, answers, budgets, unnumbered, reports,
-            events, pending, calls, inbound, deadlines, methods, pings, away,
+            events, pending, calls, inbound, deadlines, methods, pings, away, channels,
         } = self;
         (
             (phase, frame_buffer, scheduler, streams, answers, budgets, unnumbered, reports),
-            (events, pending, calls, inbound, deadlines, methods, pings, away),
+            (events, pending, calls, inbound, deadlines, methods, pings, away, channels),
         )
     }
 }

@@ -1,5 +1,5 @@
-//! Receipts, which acknowledge numbered one-way messages: those [`Owed`] to the peer, and those
-//! [`Heard`] from it (`docs/protocol.md` §5.6.3).
+//! Receipts, which acknowledge numbered one-way messages: those [`Owed`] to the peer, and the state
+//! of one mailbox that both sides keep (`docs/protocol.md` §5.6.3).
 //!
 //! A connection does not store numbered messages; their channel does. The connection only stays
 //! open until the messages that it carried are acknowledged, so that a leaving node can acknowledge
@@ -9,8 +9,9 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use crate::rpc::types::config::COPY_LEN_MAX;
-use crate::rpc::wire::numbered::{Label, MailboxId, Origin, Receipt, Record, Token};
-use crate::wire::Reader;
+use crate::rpc::types::headers::Headers;
+use crate::rpc::types::sizes::MESSAGE_CHARGE;
+use crate::rpc::wire::numbered::{Label, MailboxId, Origin, Receipt, Token};
 
 /// The maximum number of receipts (acknowledgements of one-way messages) in one frame, chosen to
 /// keep its body below [`COPY_LEN_MAX`].
@@ -18,21 +19,21 @@ const RECEIPTS_OF_FRAME_MAX: usize = COPY_LEN_MAX / Receipt::LEN - 1;
 
 /// The acknowledgement state of the one-way messages that this connection carried to one mailbox.
 #[derive(Debug, Default)]
-struct Carried {
-    receipt: Receipt,
+pub(crate) struct Carried {
+    pub(crate) receipt: Receipt,
     /// One past the number of the last message carried. Reset to 0 when the receiver drops a
     /// message, because it then ignores the later ones too.
-    end: u64,
+    pub(crate) end: u64,
     /// Whether the sending channel still stores any message, sent or unsent.
-    has_backlog: bool,
+    pub(crate) has_backlog: bool,
 }
 
 impl Carried {
-    fn is_unsettled(&self) -> bool {
+    pub(crate) fn is_unsettled(&self) -> bool {
         self.receipt.settled < self.end
     }
 
-    fn merge(&mut self, receipt: Receipt) {
+    pub(crate) fn merge(&mut self, receipt: Receipt) {
         self.receipt.merge(receipt);
         if receipt.is_dropped {
             self.end = 0;
@@ -130,104 +131,8 @@ pub(crate) struct Need {
     pub(crate) window: usize,
 }
 
-/// The sender's state: the acknowledgements (receipts) received for this side's one-way messages.
-#[derive(Debug, Default)]
-pub(crate) struct Heard {
-    /// The identity of the record in which the peer tracks this node's message numbers. `None`
-    /// until the peer has sent its token, or its hello shows that it keeps no records.
-    pub(crate) record: Option<Record>,
-    pub(crate) has_news: bool,
-    pub(crate) needs: BTreeMap<MailboxId, Need>,
-    channels: BTreeMap<MailboxId, Carried>,
-    /// Unacknowledged messages to an older peer, which acknowledges only by count. Each has its
-    /// sequence number on this connection.
-    counted: VecDeque<(u64, Label)>,
-}
-
-impl Heard {
-    /// Starts tracking the peer's acknowledgements for `mailbox`. Those for untracked mailboxes are
-    /// ignored.
-    pub(crate) fn watch(&mut self, mailbox: MailboxId) {
-        self.channels.entry(mailbox).or_default();
-    }
-
-    pub(crate) fn sent(&mut self, label: Label) {
-        self.channels.entry(label.mailbox).or_default().end = label.number + 1;
-    }
-
-    pub(crate) fn set_backlog(&mut self, mailbox: MailboxId, has_backlog: bool) {
-        if let Some(carried) = self.channels.get_mut(&mailbox) {
-            carried.has_backlog = has_backlog;
-        }
-    }
-
-    /// Returns whether any channel stores a message that it may still have to send or resend.
-    pub(crate) fn has_backlog(&self) -> bool {
-        self.channels.values().any(|carried| carried.has_backlog)
-    }
-
-    /// Returns whether a message to `mailbox` was sent and is not acknowledged yet.
-    pub(crate) fn is_unsettled(&self, mailbox: MailboxId) -> bool {
-        self.channels.get(&mailbox).is_some_and(Carried::is_unsettled)
-    }
-
-    #[inline]
-    pub(crate) fn is_busy(&self) -> bool {
-        !self.channels.is_empty() && self.channels.values().any(Carried::is_unsettled)
-    }
-
-    pub(crate) fn take(&mut self, mailbox: MailboxId) -> Receipt {
-        self.channels.get_mut(&mailbox).map_or_else(Receipt::default, |it| it.receipt.take())
-    }
-
-    /// Applies the end of a capacity report (`Room` frame): the id of the peer's record of this
-    /// sender, and acknowledgements of one-way messages. Returns whether they acknowledge at least
-    /// one more message. The error names the violated protocol rule.
-    pub(crate) fn hear(&mut self, bytes: &[u8]) -> Result<bool, &'static str> {
-        let mut rest = Reader::new(bytes);
-        let Some(record) = rest.u64().map(|token| Record::Named(Token(token))) else {
-            return Ok(false);
-        };
-        if *self.record.get_or_insert(record) != record {
-            return Err("the token of a connection does not change");
-        }
-        self.has_news = true;
-        let mut has_moved = false;
-        while let Some((mailbox, receipt)) = Receipt::decode(&mut rest) {
-            if let Some(carried) = self.channels.get_mut(&mailbox) {
-                has_moved |= carried.is_unsettled() && receipt.settled > carried.receipt.settled;
-                carried.merge(receipt);
-            }
-        }
-        Ok(has_moved)
-    }
-
-    /// Records that the message `label` was sent as the connection's one-way message `number`, to
-    /// an older peer that acknowledges only by count.
-    pub(crate) fn count(&mut self, number: u64, label: Label) {
-        self.counted.push_back((number, label));
-    }
-
-    /// Converts an older peer's acknowledgement by count into one per mailbox. `settled` is the
-    /// number of all one-way messages that it has started or dropped, and `dropped` counts the new
-    /// drops.
-    ///
-    /// The peer does not say which messages it dropped. So every mailbox with newly acknowledged
-    /// messages assumes that up to `dropped` of them were.
-    pub(crate) fn settle_counted(&mut self, settled: u64, dropped: u64) {
-        let count = self.counted.partition_point(|&(number, _)| number < settled);
-        let mut blamed = BTreeMap::<MailboxId, u64>::new();
-        for (_, Label { mailbox, number, .. }) in self.counted.drain(..count) {
-            let receipt = &mut self.channels.entry(mailbox).or_default().receipt;
-            receipt.settled = number + 1;
-            if dropped > blamed.get(&mailbox).copied().unwrap_or(0) {
-                *blamed.entry(mailbox).or_default() += 1;
-                receipt.refused_end = number + 1;
-                receipt.refused_count += 1;
-            }
-        }
-        // This peer has one mailbox for all channels, so any progress counts for each of them.
-        self.channels.values_mut().for_each(|carried| carried.receipt.is_moving = true);
-        self.has_news |= !self.channels.is_empty();
-    }
+/// Returns the bytes of the one-way window that a message of `len` bytes uses. Its body counts only
+/// up to 8 KiB, because the request budget limits larger ones.
+pub(crate) fn part_of_window(len: usize, headers: &Headers) -> usize {
+    headers.encoded_len() + len.min(COPY_LEN_MAX) + MESSAGE_CHARGE
 }

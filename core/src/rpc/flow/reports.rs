@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use super::budget::Budget;
-use super::receipts::{Heard, Owed};
+use super::receipts::Owed;
 use crate::rpc::types::stats::Stats;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::frame_buffer::FrameBuffer;
@@ -57,10 +57,9 @@ pub(crate) struct Reports {
     heard: Report,
     /// The time of the next ping that prompts the peer to report its freed request memory.
     pub(crate) ask_at: Option<Instant>,
-    /// The per-mailbox acknowledgements of one-way messages that are to be sent (`owed`), and those
-    /// received (`heard_of`). They travel at the end of a `Room` frame.
+    /// The per-mailbox acknowledgements of one-way messages that are to be sent. They travel at
+    /// the end of a `Room` frame.
     pub(crate) owed: Owed,
-    pub(crate) heard_of: Heard,
 }
 
 impl Report {

@@ -4,17 +4,20 @@
 //! ```text
 //!   accepted --> waiting --(window, request budget, socket)--> sent --(report)--> settled
 //! ```
+//!
+//! The driver does not queue messages here: it uses [channels](crate::rpc::channel). The queue
+//! serves programs that call `Connection::one_way` themselves. Channels use only its window and its
+//! count of sent messages, and only for a peer that does not support numbered messages.
 
 use alloc::collections::VecDeque;
-use core::fmt;
 
 use super::waiting_call::WaitingCall;
 use crate::rpc::flow::depth_quotas::CallLimits;
+use crate::rpc::flow::receipts::part_of_window;
 use crate::rpc::flow::receive_budgets::charge_of_request;
 use crate::rpc::flow::reports::{Report, TOO_MUCH};
-use crate::rpc::types::config::{COPY_LEN_MAX, Config, MAILBOX_WINDOW};
-use crate::rpc::types::headers::Headers;
-use crate::rpc::types::sizes::MESSAGE_CHARGE;
+use crate::rpc::types::config::{Config, MAILBOX_WINDOW};
+use crate::rpc::types::loss::Loss;
 use crate::rpc::types::trash::Trash;
 use crate::time::Instant;
 
@@ -41,28 +44,7 @@ pub struct MailboxProgress {
     pub moved_at: Option<Instant>,
 }
 
-/// The reason why the handler of an accepted one-way message may never have started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Loss {
-    /// The message's deadline passed before it was sent.
-    Expired,
-    /// The message exceeds a limit in the peer's hello.
-    Unfit,
-    /// The peer dropped or refused the message.
-    Dropped,
-    /// The connection ended.
-    Closed,
-    /// The peer does not acknowledge one-way messages.
-    Unconfirmed,
-    /// The peer was declared dead, has left, or has restarted.
-    Gone,
-    /// The peer has forgotten which messages it received, so resending could deliver them twice.
-    Forgotten,
-    /// The sender has shut down.
-    ShutDown,
-}
-
+/// A one-way message that waits for capacity at the peer.
 #[derive(Debug)]
 struct QueuedMessage {
     number: u64,
@@ -72,6 +54,8 @@ struct QueuedMessage {
     message: WaitingCall,
 }
 
+/// The one-way messages without a sequence number on the wire: those queued, and those sent but not
+/// acknowledged.
 #[derive(Debug, Default)]
 pub(crate) struct UnnumberedQueue {
     waiting: VecDeque<QueuedMessage>,
@@ -262,31 +246,5 @@ impl UnnumberedQueue {
         self.lose(self.in_flight.len() as u64, Loss::Closed);
         (self.in_flight, self.in_flight_len) = Default::default();
         self.end_waiting(trash);
-    }
-}
-
-/// Returns the bytes of the one-way window that a message of `len` bytes uses. Its body counts only
-/// up to 8 KiB, because the request budget limits larger ones.
-pub(crate) fn part_of_window(len: usize, headers: &Headers) -> usize {
-    headers.encoded_len() + len.min(COPY_LEN_MAX) + MESSAGE_CHARGE
-}
-
-impl fmt::Display for Loss {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Expired => "its deadline passed while it waited",
-            Self::Unfit => {
-                "it is beyond the receiver's `message_len_max`, `headers_len_max` or `methods_max`"
-            }
-            Self::Dropped => {
-                "the receiver refused it: it was late, its method is missing or has another \
-                 layout, or an interceptor objected"
-            }
-            Self::Gone => "the receiver died, left or restarted",
-            Self::Forgotten => "the receiver forgot this sender while they had no connection",
-            Self::ShutDown => "this node shut down before a `flush` or a `leave` had finished",
-            Self::Closed => "the connection ended",
-            Self::Unconfirmed => "the receiver runs a release that confirms no one-way messages",
-        })
     }
 }

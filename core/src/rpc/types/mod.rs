@@ -7,6 +7,7 @@ pub(super) mod errors;
 pub(super) mod fingerprint;
 pub(super) mod headers;
 pub(super) mod ids;
+pub(super) mod loss;
 pub(super) mod request;
 pub(super) mod shape;
 pub(super) mod sizes;

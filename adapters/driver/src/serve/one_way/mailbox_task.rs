@@ -7,12 +7,12 @@ use chinwag_core::rpc::Code;
 use chinwag_core::time::{Instant, Now};
 
 use super::mailbox::{Confirm, Mailbox, Queued};
-use super::one_way::{HandlerStarter, Pause};
-use super::shared::SharedRef;
+use super::starter::{HandlerStarter, Pause};
 use crate::base::limits::RECEIPT_INTERVAL;
 use crate::base::owned_task::OwnedTask;
 use crate::base::unfinished::Work;
 use crate::link::handle::Link;
+use crate::serve::shared::SharedRef;
 
 /// The task that starts a mailbox's queued one-way messages in order, and ends when the mailbox is
 /// empty. No link starts messages of that mailbox meanwhile.

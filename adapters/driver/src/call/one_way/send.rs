@@ -1,5 +1,4 @@
-//! The sender's side of one-way messages: queueing, waiting for capacity, and flushing
-//! (`docs/protocol.md` §5.6).
+//! The methods of [`Target`] that send and flush one-way messages (`docs/protocol.md` §5.6).
 
 use std::sync::Arc;
 
@@ -8,13 +7,13 @@ use chinwag_core::rpc::channel::{MailboxId, Message};
 use chinwag_core::rpc::{Code, MethodName, RequestError, Shape, Status};
 use chinwag_core::time::{Instant, Now};
 
-use super::admission::not_admitted;
 use super::channel_task::ChannelTask;
-use super::sending::RemoteCall;
-use super::source::Source;
-use super::target::{OutboundRequest, Target};
 use super::waiting::{Offer, UnacceptedMessage};
-use crate::link::shared_channel::{Address, SharedChannel};
+use crate::call::admission::not_admitted;
+use crate::call::sending::RemoteCall;
+use crate::call::source::Source;
+use crate::call::target::{OutboundRequest, Target};
+use crate::link::one_way::shared_channel::{Address, SharedChannel};
 use crate::serve::registry::shaped;
 use crate::stats::meter::Meter;
 

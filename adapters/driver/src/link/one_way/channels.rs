@@ -12,10 +12,10 @@ use chinwag_core::rpc::Loss;
 use chinwag_core::rpc::channel::{Channel, Label, MailboxId, Origin, Receipt, Token};
 use chinwag_core::time::{Instant, Now};
 
-use super::handle::Link;
 use super::shared_channel::{Address, SharedChannel};
 use crate::base::state::NodeState;
 use crate::base::sync::lock;
+use crate::link::handle::Link;
 
 /// All shared channels (send queues for one-way messages) of a node, by destination. Senders look
 /// them up without a lock.

@@ -11,13 +11,13 @@ use chinwag_core::rpc::channel::{Carrier, Channel, Group, Message, Standing, Tic
 use chinwag_core::rpc::{Code, RequestError, Status};
 use chinwag_core::time::{Instant, Now};
 
-use super::options::Timeout;
-use super::target::Target;
 use crate::base::limits::MAILBOX_STALL_MAX;
 use crate::base::runtime::{Alarm, Runtime};
 use crate::base::streak::yield_now;
 use crate::base::watermark::Watermark;
-use crate::link::shared_channel::{By, SharedChannel};
+use crate::call::options::Timeout;
+use crate::call::target::Target;
+use crate::link::one_way::shared_channel::{By, SharedChannel};
 
 /// A one-way message that its sender still owns. A shared channel takes the message out only when
 /// it accepts it, so a rejected message is never dropped under its lock.

@@ -1,17 +1,23 @@
-//! Sends one-way messages that belong to no channel, and queues them while the peer has no capacity
-//! (`docs/protocol.md` §5.6).
+//! One-way messages without a sequence number on the wire (`docs/protocol.md` §5.6). There are two
+//! kinds:
+//!
+//! - Messages given to [`Connection::one_way`] belong to no channel, and wait in the connection's
+//!   own queue while the peer has no capacity. The driver does not use that queue.
+//! - A channel's messages to an older peer, which acknowledges only by count.
 
 use super::Connection;
 use super::outbound::is_expired;
-use crate::rpc::flow::reports::Reports;
+use crate::rpc::flow::receipts::part_of_window;
 use crate::rpc::send::scheduler::Owner;
-use crate::rpc::send::unnumbered::{Loss, MailboxProgress, part_of_window};
+use crate::rpc::send::unnumbered::MailboxProgress;
 use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::errors::RequestError;
+use crate::rpc::types::loss::Loss;
 use crate::rpc::types::request::Request;
 use crate::rpc::types::shape::Shape;
 use crate::rpc::types::status::Code;
 use crate::rpc::wire::content::content_len;
+use crate::rpc::wire::numbered::Label;
 use crate::time::Now;
 
 impl Connection {
@@ -83,13 +89,6 @@ impl Connection {
         self.unnumbered.progress()
     }
 
-    /// Returns whether any one-way message in either direction is still queued or unacknowledged.
-    pub fn has_one_ways(&self) -> bool {
-        let Reports { owed, heard_of, .. } = &self.reports;
-        let is_unconfirmed = self.reports.owes() || owed.is_busy() || heard_of.is_busy();
-        !self.unnumbered.is_settled() || is_unconfirmed && !self.is_closed()
-    }
-
     fn accept_one_way(
         &mut self,
         now: Now,
@@ -158,5 +157,25 @@ impl Connection {
         }
         self.send_owed_go_away();
         self.reports.want(now.mono, self.unnumbered.lacks_budget || self.pending.lacks_budget());
+    }
+
+    /// Sends a channel's message without its number, to an older peer that acknowledges only by
+    /// count. `part` is the bytes of the one-way window that the message uses.
+    pub(super) fn send_counted(
+        &mut self,
+        now: Now,
+        label: Label,
+        method: u16,
+        request: Request<'_>,
+        part: usize,
+    ) {
+        let number = self.unnumbered.accepted;
+        self.unnumbered.accepted += 1;
+        self.unnumbered.begin(number, part, self.has_reports());
+        self.send_request(now, None, method, request);
+        self.channels.count(number, label);
+        if !self.has_reports() {
+            self.channels.settle_counted(number + 1, 1);
+        }
     }
 }

@@ -13,14 +13,14 @@ use chinwag_core::rpc::channel::{Carrier, Channel, Intake, Message, Receipt};
 use chinwag_core::rpc::{Code, Loss, Status};
 use chinwag_core::time::{Instant, Now};
 
-use super::target::Target;
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
-use crate::link::channels::Watch;
+use crate::call::target::Target;
 use crate::link::handle::Link;
-use crate::link::shared_channel::{By, SharedChannel};
+use crate::link::one_way::channels::Watch;
+use crate::link::one_way::shared_channel::{By, SharedChannel};
 use crate::serve::context::{Caller, InboundRequest};
-use crate::serve::one_way::{HandlerStarter, Pause, ReceivedRequest};
+use crate::serve::one_way::starter::{HandlerStarter, Pause, ReceivedRequest};
 use crate::serve::shared::SharedRef;
 
 /// The time for which a shared channel stays open while it is idle and has no usable connection.

@@ -12,17 +12,17 @@ use bytes::Bytes;
 use chinwag_core::rpc::{Code, MethodName, Shape, Status};
 use chinwag_core::time::Instant;
 
-use super::begin::begin;
-use super::context::{Caller, InboundRequest};
 use super::handlers::{Handlers, Permit};
-use super::registry::{About, Endpoint, LastMethod, shaped};
-use super::shared::SharedRef;
 use crate::base::limits::{MAILBOX_STALL_MAX, STREAK_MAX, UNTIMED_MAX};
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
 use crate::base::streak::yield_now;
 use crate::base::sync::lock;
 use crate::message::archive::Packed;
+use crate::serve::begin::begin;
+use crate::serve::context::{Caller, InboundRequest};
+use crate::serve::registry::{About, Endpoint, LastMethod, shaped};
+use crate::serve::shared::SharedRef;
 use crate::stats::meter::Meter;
 
 /// The interval at which a sender is told that the handlers ahead of its waiting message still make

@@ -10,13 +10,13 @@ use chinwag_core::time::Now;
 
 use super::mailbox::{Confirm, Mailbox, Outcome};
 use super::mailbox_task::{Counts, MailboxTask};
-use super::one_way::{ReceivedRequest, start};
-use super::registry::Endpoint;
-use super::shared::SharedRef;
+use super::starter::{ReceivedRequest, start};
 use crate::link::handle::Link;
 use crate::link::handle::PeerMethod;
+use crate::serve::registry::Endpoint;
+use crate::serve::shared::SharedRef;
 
-pub(super) struct Arrivals {
+pub(in crate::serve) struct Arrivals {
     shared: SharedRef,
     link: Arc<Link>,
     /// The key of the record that holds the peer's mailboxes. It is set from the peer's hello until
@@ -49,7 +49,7 @@ struct Visit {
 
 /// The result of delivering a received one-way message.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Delivery {
+pub(in crate::serve) enum Delivery {
     /// The handler was polled inline, in the link's task.
     InPlace,
     Queued,
@@ -58,7 +58,7 @@ pub(super) enum Delivery {
 }
 
 impl Arrivals {
-    pub(super) fn new(shared: SharedRef, link: Arc<Link>) -> Self {
+    pub(in crate::serve) fn new(shared: SharedRef, link: Arc<Link>) -> Self {
         Self {
             shared,
             link,
@@ -75,7 +75,7 @@ impl Arrivals {
     /// Finds or creates the record of the peer's mailboxes, and sends the peer that record's id,
     /// which its one-way messages wait for. Call it once the peer's hello is accepted.
     #[cold]
-    pub(super) fn connect(&mut self) {
+    pub(in crate::serve) fn connect(&mut self) {
         let named = self.link.name_record(|origin| self.shared.mailboxes.connect(origin));
         self.origin = named.map(|(origin, _)| origin);
         self.has_labels = named.is_some_and(|(_, has_labels)| has_labels);
@@ -84,7 +84,7 @@ impl Arrivals {
     /// Starts a one-way message's handler inline, or queues the message in its mailbox. Discards a
     /// message that is a duplicate, is out of order, or does not fit. `short` is the message's
     /// method, if its handler may run in the link's task.
-    pub(super) fn deliver(
+    pub(in crate::serve) fn deliver(
         &mut self,
         now: Now,
         method_id: u16,
@@ -183,7 +183,7 @@ impl Arrivals {
     /// Queues the acknowledgements for the batch's messages. It need not wake the link's task,
     /// which writes next.
     #[inline]
-    pub(super) fn end_batch(&mut self, now: Now) {
+    pub(in crate::serve) fn end_batch(&mut self, now: Now) {
         if self.visit.is_some() {
             self.end_visit(now);
         }
@@ -191,7 +191,7 @@ impl Arrivals {
     }
 
     /// Detaches the closed link from the peer's mailboxes. Queued messages are still handled.
-    pub(super) fn finish(&mut self) {
+    pub(in crate::serve) fn finish(&mut self) {
         self.end_visit(self.shared.node.runtime.now());
         std::mem::take(&mut self.mailboxes).into_values().for_each(|it| it.detach(&self.link));
         if let Some(origin) = self.origin.take() {

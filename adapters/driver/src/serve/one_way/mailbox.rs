@@ -17,7 +17,7 @@ use chinwag_core::time::Now;
 use rkyv::util::AlignedVec;
 
 use super::handlers::{AllHandlers, Handlers};
-use super::one_way::ReceivedRequest;
+use super::starter::ReceivedRequest;
 use crate::base::limits::{LETTER_HELD, MAILBOX_HELD, MAILBOX_LEN_MAX};
 use crate::base::state::NodeState;
 use crate::base::sync::lock;
@@ -77,7 +77,7 @@ pub(super) enum Confirm {
 pub(super) type Outcome = (u64, Option<Code>);
 
 impl Mailboxes {
-    pub(super) fn new(node: &NodeState, seed: u64) -> Self {
+    pub(in crate::serve) fn new(node: &NodeState, seed: u64) -> Self {
         Self {
             records: Mutex::new(Records::new(&node.rpc, seed)),
             len: AtomicUsize::new(0),

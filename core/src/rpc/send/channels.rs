@@ -1,0 +1,129 @@
+//! [`OutboundChannels`]: one connection's state for the channels that send over it
+//! (`docs/protocol.md` §5.6).
+
+mod unnumbered;
+
+use alloc::collections::{BTreeMap, VecDeque};
+
+use crate::rpc::flow::receipts::{Carried, Need};
+use crate::rpc::wire::numbered::{Label, MailboxId, Receipt, Record, Token};
+use crate::wire::Reader;
+
+/// The acknowledgements (receipts) received for this side's channels, and the capacity that the
+/// blocked channels wait for. The messages themselves stay in their channels.
+#[derive(Debug, Default)]
+pub(crate) struct OutboundChannels {
+    /// The identity of the record in which the peer tracks this node's message numbers. `None`
+    /// until the peer has sent its token, or its hello shows that it keeps no records.
+    record: Option<Record>,
+    /// Whether a token, a receipt or capacity has arrived since the last `take_news`.
+    has_news: bool,
+    /// The capacity that each blocked channel waits for.
+    needs: BTreeMap<MailboxId, Need>,
+    channels: BTreeMap<MailboxId, Carried>,
+    /// Unacknowledged messages to an older peer, which acknowledges only by count. Each has its
+    /// sequence number on this connection.
+    counted: VecDeque<(u64, Label)>,
+}
+
+impl OutboundChannels {
+    /// Records whether the peer supports numbered messages, as its hello shows. If it does, its
+    /// record stays unknown until its token arrives.
+    pub(crate) fn handle_hello(&mut self, has_numbers: bool) {
+        self.record = (!has_numbers).then_some(Record::Absent);
+    }
+
+    /// Returns the peer's record of this node's message numbers; `None` while it is unknown.
+    pub(crate) const fn record(&self) -> Option<Record> {
+        self.record
+    }
+
+    /// Returns whether a token, a receipt or capacity has arrived since the last call.
+    #[inline]
+    pub(crate) fn take_news(&mut self) -> bool {
+        core::mem::take(&mut self.has_news)
+    }
+
+    /// Records that the channel to `mailbox` waits for the capacity `need`.
+    pub(crate) fn block(&mut self, mailbox: MailboxId, need: Need) {
+        self.needs.insert(mailbox, need);
+    }
+
+    /// Returns whether any channel waits for capacity.
+    #[inline]
+    pub(crate) fn has_blocked(&self) -> bool {
+        !self.needs.is_empty()
+    }
+
+    /// Returns whether any channel waits to send a body that needs the peer's request budget.
+    pub(crate) fn lacks_budget(&self) -> bool {
+        self.needs.values().any(|need| need.large > 0)
+    }
+
+    /// Unblocks every channel for which `must_wait` returns `false`.
+    pub(crate) fn retain_blocked(&mut self, must_wait: impl Fn(MailboxId, Need, bool) -> bool) {
+        let count = self.needs.len();
+        self.needs.retain(|mailbox, need| {
+            let is_first = !self.channels.get(mailbox).is_some_and(Carried::is_unsettled);
+            must_wait(*mailbox, *need, is_first)
+        });
+        self.has_news |= self.needs.len() < count;
+    }
+
+    /// Starts tracking the peer's acknowledgements for `mailbox`. Those for untracked mailboxes are
+    /// ignored.
+    pub(crate) fn watch(&mut self, mailbox: MailboxId) {
+        self.channels.entry(mailbox).or_default();
+    }
+
+    pub(crate) fn sent(&mut self, label: Label) {
+        self.channels.entry(label.mailbox).or_default().end = label.number + 1;
+    }
+
+    pub(crate) fn set_backlog(&mut self, mailbox: MailboxId, has_backlog: bool) {
+        if let Some(carried) = self.channels.get_mut(&mailbox) {
+            carried.has_backlog = has_backlog;
+        }
+    }
+
+    /// Returns whether any channel stores a message that it may still have to send or resend.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.channels.values().any(|carried| carried.has_backlog)
+    }
+
+    /// Returns whether a message to `mailbox` was sent and is not acknowledged yet.
+    pub(crate) fn is_unsettled(&self, mailbox: MailboxId) -> bool {
+        self.channels.get(&mailbox).is_some_and(Carried::is_unsettled)
+    }
+
+    #[inline]
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.channels.is_empty() && self.channels.values().any(Carried::is_unsettled)
+    }
+
+    pub(crate) fn take_receipt(&mut self, mailbox: MailboxId) -> Receipt {
+        self.channels.get_mut(&mailbox).map_or_else(Receipt::default, |it| it.receipt.take())
+    }
+
+    /// Applies the end of a capacity report (`Room` frame): the id of the peer's record of this
+    /// sender, and acknowledgements of one-way messages. Returns whether they acknowledge at least
+    /// one more message. The error names the violated protocol rule.
+    pub(crate) fn hear(&mut self, bytes: &[u8]) -> Result<bool, &'static str> {
+        let mut rest = Reader::new(bytes);
+        let Some(record) = rest.u64().map(|token| Record::Named(Token(token))) else {
+            return Ok(false);
+        };
+        if *self.record.get_or_insert(record) != record {
+            return Err("the token of a connection does not change");
+        }
+        self.has_news = true;
+        let mut has_moved = false;
+        while let Some((mailbox, receipt)) = Receipt::decode(&mut rest) {
+            if let Some(carried) = self.channels.get_mut(&mailbox) {
+                has_moved |= carried.is_unsettled() && receipt.settled > carried.receipt.settled;
+                carried.merge(receipt);
+            }
+        }
+        Ok(has_moved)
+    }
+}

@@ -1,0 +1,45 @@
+//! [`Loss`]: why a one-way message may be lost (`docs/protocol.md` §5.6).
+
+use core::fmt;
+
+/// The reason why the handler of an accepted one-way message may never have started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Loss {
+    /// The message's deadline passed before it was sent.
+    Expired,
+    /// The message exceeds a limit in the peer's hello.
+    Unfit,
+    /// The peer dropped or refused the message.
+    Dropped,
+    /// The connection ended.
+    Closed,
+    /// The peer does not acknowledge one-way messages.
+    Unconfirmed,
+    /// The peer was declared dead, has left, or has restarted.
+    Gone,
+    /// The peer has forgotten which messages it received, so resending could deliver them twice.
+    Forgotten,
+    /// The sender has shut down.
+    ShutDown,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Expired => "its deadline passed while it waited",
+            Self::Unfit => {
+                "it is beyond the receiver's `message_len_max`, `headers_len_max` or `methods_max`"
+            }
+            Self::Dropped => {
+                "the receiver refused it: it was late, its method is missing or has another \
+                 layout, or an interceptor objected"
+            }
+            Self::Gone => "the receiver died, left or restarted",
+            Self::Forgotten => "the receiver forgot this sender while they had no connection",
+            Self::ShutDown => "this node shut down before a `flush` or a `leave` had finished",
+            Self::Closed => "the connection ended",
+            Self::Unconfirmed => "the receiver runs a release that confirms no one-way messages",
+        })
+    }
+}
