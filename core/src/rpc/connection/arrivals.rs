@@ -88,7 +88,7 @@ impl Connection {
                 let status = Status::never_ran(code, why);
                 self.frame_buffer.refuse(header.call, self.stamps.next(now), &status)?;
             }
-            Kind::OneWay => self.drop_one_way(header),
+            Kind::OneWay => self.reports.drop_one_way(header, &self.config, &mut self.stats),
             _ => {
                 let result = Err(Status::new(code, why));
                 let (held, headers) = (Held::NOTHING, Headers::new());
@@ -179,21 +179,16 @@ impl Connection {
         let (body, attachments) =
             split(charged(body, charge), &extension.parts).ok_or(BAD_PARTS)?;
         // A late numbered message is still delivered, so that the driver refuses it in sequence.
-        let label = self.label_of(header, extension.number);
+        let label = self.reports.label_of(header, extension.number);
         let is_kept = !(is_late && label.is_none()
             || self.away.refuses()
             || self.has_events_full())
             && label.is_none_or(|label| self.reports.owed.arrive(label, self.config.methods_max));
         if !is_kept {
-            self.drop_one_way(header);
+            self.reports.drop_one_way(header, &self.config, &mut self.stats);
             return Ok(());
         }
-        if label.is_none() {
-            self.reports.deliver();
-        }
-        if self.has_channels() {
-            self.reports.owed.labels.push_back(label);
-        }
+        self.reports.deliver(label);
         let (method_id, Extension { stamp, headers, .. }) = (header.method, extension);
         self.events.push_back(Event::OneWay {
             method_id,
@@ -345,7 +340,7 @@ impl Connection {
                 return Err(CloseReason::Protocol("an answer that has begun is finished"));
             }
             Kind::Data => self.streams.abort_chunk(header.lane()),
-            Kind::OneWay => self.drop_one_way(header),
+            Kind::OneWay => self.reports.drop_one_way(header, &self.config, &mut self.stats),
             _ => {}
         }
         Ok(())

@@ -82,7 +82,10 @@ impl Connection {
     fn connected(&mut self, now: Now, peer: PeerHello, offer: Option<Offer>) {
         self.events.push_back(Event::Connected(peer.clone()));
         self.scheduler.open_answers(peer.response_window);
-        self.agree(&peer, offer);
+        if let Phase::Greeting { hello, .. } = &self.phase {
+            self.reports.agree(hello.epoch, &peer, offer);
+            self.channels.handle_hello(self.reports.has_channels());
+        }
         self.phase = Phase::Open(peer);
         self.unsent.was_established = true;
         if self.has_reports() {
@@ -216,7 +219,7 @@ impl Connection {
                 self.stats.late_replies += 1;
             }
             Kind::OneWay if is_apart && self.away.refuses() => {
-                self.drop_one_way(header);
+                self.reports.drop_one_way(header, &self.config, &mut self.stats);
             }
             // All other checks have passed. A large message must also fit its budget whole
             // (§5.12.3).
@@ -285,7 +288,11 @@ impl Connection {
                     self.unnumbered.settle(now.mono, more).map_err(CloseReason::Protocol)?;
                     self.away.prolong(now.mono);
                 }
-                self.on_receipts(now, more, &body[Report::LEN..]).map_err(CloseReason::Protocol)?;
+                let heard =
+                    self.channels.handle_report(more, &body[Report::LEN..], &self.unnumbered);
+                if heard.map_err(CloseReason::Protocol)? {
+                    self.away.prolong(now.mono);
+                }
                 self.begin_waiting(now);
                 Ok(())
             }

@@ -78,7 +78,7 @@ impl Connection {
         let method = self.methods.known_id(name)?;
         let class =
             Class { depth, is_patient: self.config.is_patient(deadline), ..Class::default() };
-        let limits = self.call_limits()?;
+        let limits = capacity!(self).call_limits()?;
         let position = Some(self.frame_buffer.position());
         let (call, number) = self.calls.open_begun(deadline.is_some(), class, limits, position)?;
         let header = FrameHeader::new(Kind::Request, number);

@@ -1,5 +1,20 @@
 //! [`Connection`]: the state machine for RPC over one byte stream (`docs/protocol.md` §5).
 
+/// Borrows a connection's [`Capacity`](crate::rpc::send::capacity::Capacity). Unlike a method, it
+/// leaves the other fields free to be changed.
+macro_rules! capacity {
+    ($connection:expr) => {
+        $crate::rpc::send::capacity::Capacity {
+            config: &$connection.config,
+            peer: $connection.phase.peer(),
+            reports: &$connection.reports,
+            scheduler: &$connection.scheduler,
+            frame_buffer: &$connection.frame_buffer,
+            unnumbered: &$connection.unnumbered,
+        }
+    };
+}
+
 mod arrivals;
 mod close;
 mod deadlines;
@@ -240,6 +255,17 @@ pub(crate) enum Phase {
     Closed,
 }
 
+impl Phase {
+    /// Returns the peer's hello, if the connection is open.
+    #[inline]
+    fn peer(&self) -> Option<&PeerHello> {
+        match self {
+            Self::Open(peer) => Some(peer),
+            _ => None,
+        }
+    }
+}
+
 impl Connection {
     /// Returns a connection for a newly opened stream, and the `Receiver` that buffers its input.
     /// This side's hello is already queued.
@@ -475,10 +501,7 @@ impl Connection {
 
     /// Returns the peer's hello; `None` before it was accepted, and once the connection has ended.
     pub fn peer(&self) -> Option<&PeerHello> {
-        match &self.phase {
-            Phase::Open(peer) => Some(peer),
-            _ => None,
-        }
+        self.phase.peer()
     }
 
     /// Returns the time at which bytes last arrived, or at which the connection was created if none

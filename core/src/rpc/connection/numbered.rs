@@ -6,14 +6,12 @@ use alloc::collections::VecDeque;
 use super::{Connection, Phase};
 use crate::rpc::flow::receipts::{Need, part_of_window};
 use crate::rpc::flow::receive_budgets::charge_of_request;
-use crate::rpc::flow::reports::Report;
 use crate::rpc::send::scheduler::Owner;
 use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::request::Request;
 use crate::rpc::wire::content::{Content, content_len};
 use crate::rpc::wire::frame::{FrameHeader, Kind, NO_TIMEOUT, micros};
-use crate::rpc::wire::hello::{Offer, PeerHello};
 use crate::rpc::wire::limits::Limits;
 use crate::rpc::wire::message::Message;
 use crate::rpc::wire::numbered::{
@@ -34,19 +32,7 @@ impl Connection {
 
     /// Returns whether both sides have offered channels. `false` before the peer's hello.
     pub fn has_channels(&self) -> bool {
-        self.reports.agreed.is_some_and(|offer| offer.nonce.is_some())
-    }
-
-    /// Records the features that both hellos offer (capacity reports, numbered one-way messages),
-    /// and the peer's identity as a sender of one-way messages. `theirs` is the peer's offer.
-    pub(super) fn agree(&mut self, peer: &PeerHello, theirs: Option<Offer>) {
-        let Phase::Greeting { hello, .. } = &self.phase else { return };
-        let both = self.reports.offered.zip(theirs);
-        let nonce = both.and_then(|(ours, theirs)| ours.nonce.and(theirs.nonce));
-        self.reports.agreed = both.map(|(_, theirs)| Offer { nonce, ..theirs });
-        self.channels.handle_hello(nonce.is_some());
-        let nonce = nonce.unwrap_or(peer.epoch.get());
-        self.reports.owed.origin = Some(Origin { id: peer.id, nonce, to: hello.epoch });
+        self.reports.has_channels()
     }
 
     /// Returns whether any one-way message in either direction is still queued or unacknowledged.
@@ -93,30 +79,6 @@ impl Connection {
         }
     }
 
-    /// Counts a received one-way message as dropped, and schedules a report of that to the sender.
-    /// The sender resends a numbered message.
-    pub(super) fn drop_one_way(&mut self, header: FrameHeader) {
-        if self.is_numbered(header) {
-            let dropped = Receipt::default().dropped();
-            self.reports.owed.add(MailboxId(header.call), dropped, self.config.methods_max);
-            self.stats.one_way_dropped += 1;
-        } else {
-            self.reports.drop_one_way(&mut self.stats);
-        }
-    }
-
-    /// Returns the label (mailbox and sequence number) of a received `OneWay` frame whose extension
-    /// holds `number`. Returns `None` if the message is not numbered.
-    pub(super) fn label_of(&self, header: FrameHeader, number: u64) -> Option<Label> {
-        let is_oldest = header.flags & FLAG_OLDEST != 0;
-        let label = Label { mailbox: MailboxId(header.call), number, is_oldest };
-        self.is_numbered(header).then_some(label)
-    }
-
-    fn is_numbered(&self, header: FrameHeader) -> bool {
-        header.flags & FLAG_NUMBERED != 0 && self.has_channels()
-    }
-
     // ---- as the sender ----
 
     /// Returns whether anything has changed for the channels on this connection since the last
@@ -125,7 +87,11 @@ impl Connection {
     #[inline]
     pub fn poll_channels(&mut self, now: Now) -> bool {
         if self.channels.has_blocked() {
-            self.check_needs(now);
+            let is_sending = self.sends_messages();
+            self.channels.unblock(capacity!(self), is_sending);
+            if self.channels.lacks_budget() {
+                self.reports.want(now.mono, true);
+            }
         }
         self.channels.take_news()
     }
@@ -161,67 +127,10 @@ impl Connection {
         self.send_owed_go_away();
     }
 
-    /// Applies the acknowledgements of one-way messages in a capacity report (`Room` frame). `more`
-    /// counts the messages that the report newly acknowledges, and `receipts` is the rest of its
-    /// body.
-    pub(super) fn on_receipts(
-        &mut self,
-        now: Now,
-        more: Report,
-        receipts: &[u8],
-    ) -> Result<(), &'static str> {
-        if !self.has_channels() {
-            if more.settled > 0 {
-                self.channels.settle_counted(self.unnumbered.progress().settled, more.dropped);
-            }
-        } else if self.channels.hear(receipts)? {
-            self.away.prolong(now.mono);
-        }
-        Ok(())
-    }
-
-    fn check_needs(&mut self, now: Now) {
-        // Taken out so that the closure can borrow the connection. It reads no channel state.
-        let sends_messages = self.sends_messages();
-        let mut channels = core::mem::take(&mut self.channels);
-        channels.retain_blocked(|mailbox, need, is_first| {
-            sends_messages && !self.fits(mailbox, need, is_first)
-        });
-        self.channels = channels;
-        if self.channels.lacks_budget() {
-            self.reports.want(now.mono, true);
-        }
-    }
-
     /// Returns whether the connection and the peer have capacity for `need` bytes of one-way
     /// messages to `mailbox` now. If not, `poll_channels` returns `true` once they have.
     pub(crate) fn ask_room(&mut self, mailbox: MailboxId, need: Need) -> bool {
-        let fits = self.fits(mailbox, need, !self.channels.is_unsettled(mailbox));
-        if !fits {
-            self.channels.block(mailbox, need);
-        }
-        fits
-    }
-
-    fn fits(&self, mailbox: MailboxId, need: Need, is_first: bool) -> bool {
-        self.scheduler.takes_one_way(self.owner_of(mailbox), &self.frame_buffer)
-            && self.fits_peer(need, is_first)
-    }
-
-    fn fits_peer(&self, need: Need, is_first: bool) -> bool {
-        let has_window = self.has_channels() || self.unnumbered.has_window(need.window);
-        let has_budget = || {
-            let charge = charge_of_request(need.large);
-            self.call_limits().is_some_and(|limits| limits.fits_one_way(charge, is_first))
-        };
-        has_window && (need.large == 0 || has_budget())
-    }
-
-    /// Returns the key of the send queue for messages to `mailbox`. If the peer does not support
-    /// numbered messages, all mailboxes share one queue, because that peer acknowledges by count
-    /// and so needs one order.
-    fn owner_of(&self, mailbox: MailboxId) -> Owner {
-        if self.has_channels() { Owner::Mailbox(mailbox) } else { Owner::UNNUMBERED }
+        self.channels.ask_room(capacity!(self), mailbox, need)
     }
 
     /// Sends a numbered one-way message, even an expired one: only the receiver may refuse it.
@@ -271,8 +180,7 @@ impl Connection {
         };
         Limits::of(peer).check(request)?;
         let methods_max = peer.methods_max;
-        let is_first = !self.channels.is_unsettled(mailbox);
-        if !(is_promised && self.fits_peer(need, is_first) || self.ask_room(mailbox, need)) {
+        if !self.channels.may_send(capacity!(self), mailbox, need, is_promised) {
             return Err(RequestError::Full);
         }
         self.methods.id_of(request, methods_max, &mut self.frame_buffer)

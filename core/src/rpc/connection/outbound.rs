@@ -9,7 +9,6 @@ use bytes::Bytes;
 use super::pending_calls::Dequeued;
 use super::{Connection, Phase};
 use crate::clock::Timestamp;
-use crate::rpc::flow::depth_quotas::{CallLimits, Reported};
 use crate::rpc::flow::receive_budgets::charge_of_request;
 use crate::rpc::send::scheduler::{Outgoing, Owner};
 use crate::rpc::send::waiting_call::WaitingCall;
@@ -18,7 +17,6 @@ use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::ids::{CallId, StreamRef};
 use crate::rpc::types::request::Request;
-use crate::rpc::types::sizes::charge_of;
 use crate::rpc::types::status::{Code, Status};
 use crate::rpc::wire::content::content_len;
 use crate::rpc::wire::frame::{FrameHeader, Kind, failed, micros};
@@ -27,28 +25,6 @@ use crate::time::Now;
 
 impl Connection {
     // ---- capacity ----
-
-    /// Returns the current limits on starting outbound calls; `None` before the peer's hello.
-    ///
-    /// Only a backlog of small messages delays a small request. A backlog delays a large request
-    /// only if it would also have to wait for a lane (one of a few slots for fragmented messages).
-    /// So one large message never blocks other calls (§5.12.2).
-    #[inline(always)]
-    pub(crate) fn call_limits(&self) -> Option<CallLimits> {
-        let peer = self.peer()?;
-        Some(CallLimits {
-            in_flight_max: self.config.in_flight_max.min(peer.in_flight_max),
-            request_budget: peer.request_budget,
-            reported: self.reports.agreed.map(|offer| Reported {
-                held: self.reports.held(),
-                charge_max: charge_of(peer.message_len_max as usize),
-                reserve_max: offer.reserve_max,
-            }),
-            holds_small: self.frame_buffer.len() >= self.config.outbound_len_max,
-            holds_large: self.scheduler.is_socket_behind(&self.frame_buffer)
-                && self.scheduler.are_lanes_wanted(),
-        })
-    }
 
     /// Sends the waiting calls that have capacity now, those nested in the most handlers first, and
     /// then the waiting one-way messages.
@@ -68,7 +44,7 @@ impl Connection {
 
     fn begin_by_level(&mut self, now: Now) {
         for level in (0..self.pending.levels()).rev() {
-            while let Some(limits) = self.call_limits()
+            while let Some(limits) = capacity!(self).call_limits()
                 && let Some(dequeued) =
                     self.pending.next(level, now.mono, limits, &mut self.calls, &mut self.streams)
             {

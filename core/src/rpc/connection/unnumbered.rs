@@ -114,7 +114,7 @@ impl Connection {
             self.unnumbered.lose_unsent(1, Loss::Expired);
         } else if let Some(method) = method
             && !self.unnumbered.has_waiting()
-            && self.unnumbered.has_room(self.call_limits(), len, part)
+            && self.unnumbered.has_room(capacity!(self).call_limits(), len, part)
             && self.scheduler.takes_one_way(Owner::UNNUMBERED, &self.frame_buffer)
         {
             self.unnumbered.begin(number, part, self.has_reports());
@@ -143,7 +143,7 @@ impl Connection {
         while let Some((number, len, part)) = self.unnumbered.first() {
             let is_unfit = self.peer().is_some_and(|peer| len > peer.message_len_max as usize);
             let is_next = is_unfit
-                || self.unnumbered.has_room(self.call_limits(), len, part)
+                || self.unnumbered.has_room(capacity!(self).call_limits(), len, part)
                     && self.scheduler.takes_one_way(Owner::UNNUMBERED, &self.frame_buffer);
             if !is_next {
                 break;

@@ -91,7 +91,7 @@ impl Connection {
         // waiting calls of its class.
         let method = method.filter(|_| !class.is_streaming && !self.pending.has_calls_of(class));
         let begun = method.and_then(|method| {
-            let limits = self.call_limits()?;
+            let limits = capacity!(self).call_limits()?;
             Some((self.calls.open_begun(deadline.is_some(), class, limits, None)?, method))
         });
         let call = match begun {

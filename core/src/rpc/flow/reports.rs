@@ -5,10 +5,13 @@ use core::time::Duration;
 
 use super::budget::Budget;
 use super::receipts::Owed;
+use crate::id::Epoch;
+use crate::rpc::types::config::Config;
 use crate::rpc::types::stats::Stats;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::frame_buffer::FrameBuffer;
-use crate::rpc::wire::hello::Offer;
+use crate::rpc::wire::hello::{Offer, PeerHello};
+use crate::rpc::wire::numbered::{FLAG_NUMBERED, FLAG_OLDEST, Label, MailboxId, Origin, Receipt};
 use crate::time::Instant;
 use crate::wire::Reader;
 
@@ -79,20 +82,64 @@ impl Report {
 }
 
 impl Reports {
+    /// Records the features that both hellos offer (capacity reports, numbered one-way messages),
+    /// and the peer's identity as a sender of one-way messages. `epoch` is this side's, and
+    /// `theirs` is the peer's offer.
+    pub(crate) fn agree(&mut self, epoch: Epoch, peer: &PeerHello, theirs: Option<Offer>) {
+        let both = self.offered.zip(theirs);
+        let nonce = both.and_then(|(ours, theirs)| ours.nonce.and(theirs.nonce));
+        self.agreed = both.map(|(_, theirs)| Offer { nonce, ..theirs });
+        let nonce = nonce.unwrap_or(peer.epoch.get());
+        self.owed.origin = Some(Origin { id: peer.id, nonce, to: epoch });
+    }
+
+    /// Returns whether both hellos have offered numbered one-way messages.
+    #[inline]
+    pub(crate) fn has_channels(&self) -> bool {
+        self.agreed.is_some_and(|offer| offer.nonce.is_some())
+    }
+
     // ---- as the receiver ----
 
-    /// Counts a one-way message that was passed to the driver, and must be acknowledged once it is
-    /// started or dropped. Does nothing unless both sides send capacity reports.
-    pub(crate) fn deliver(&mut self) {
+    /// Returns the label (mailbox and sequence number) of a received `OneWay` frame whose extension
+    /// holds `number`. Returns `None` if the message is not numbered.
+    pub(crate) fn label_of(&self, header: FrameHeader, number: u64) -> Option<Label> {
+        let is_oldest = header.flags & FLAG_OLDEST != 0;
+        let label = Label { mailbox: MailboxId(header.call), number, is_oldest };
+        self.is_numbered(header).then_some(label)
+    }
+
+    fn is_numbered(&self, header: FrameHeader) -> bool {
+        header.flags & FLAG_NUMBERED != 0 && self.has_channels()
+    }
+
+    /// Records a one-way message that is passed to the driver, and must be acknowledged once it is
+    /// started or dropped. `label` is `None` if it is not numbered.
+    #[inline]
+    pub(crate) fn deliver(&mut self, label: Option<Label>) {
+        if label.is_none() {
+            self.count_unnumbered();
+        }
+        if self.has_channels() {
+            self.owed.labels.push_back(label);
+        }
+    }
+
+    fn count_unnumbered(&mut self) {
         self.unsettled += u64::from(self.agreed.is_some());
     }
 
     /// Counts a one-way message that is dropped before the driver sees it, for `stats` and for the
-    /// next report.
-    pub(crate) fn drop_one_way(&mut self, stats: &mut Stats) {
+    /// next report. The sender resends a numbered message.
+    pub(crate) fn drop_one_way(&mut self, header: FrameHeader, config: &Config, stats: &mut Stats) {
         stats.one_way_dropped += 1;
-        self.deliver();
-        self.settle(0, 1);
+        if self.is_numbered(header) {
+            let dropped = Receipt::default().dropped();
+            self.owed.add(MailboxId(header.call), dropped, config.methods_max);
+        } else {
+            self.count_unnumbered();
+            self.settle(0, 1);
+        }
     }
 
     /// Adds one-way messages to the next report: `begun` whose handlers have started, and `dropped`

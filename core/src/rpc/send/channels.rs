@@ -5,7 +5,10 @@ mod unnumbered;
 
 use alloc::collections::{BTreeMap, VecDeque};
 
+use super::capacity::Capacity;
+use super::unnumbered::UnnumberedQueue;
 use crate::rpc::flow::receipts::{Carried, Need};
+use crate::rpc::flow::reports::Report;
 use crate::rpc::wire::numbered::{Label, MailboxId, Receipt, Record, Token};
 use crate::wire::Reader;
 
@@ -44,9 +47,46 @@ impl OutboundChannels {
         core::mem::take(&mut self.has_news)
     }
 
-    /// Records that the channel to `mailbox` waits for the capacity `need`.
-    pub(crate) fn block(&mut self, mailbox: MailboxId, need: Need) {
-        self.needs.insert(mailbox, need);
+    /// Returns whether there is the capacity `need` for messages to `mailbox` now. If not, records
+    /// that its channel is blocked.
+    #[inline]
+    pub(crate) fn ask_room(
+        &mut self,
+        capacity: Capacity<'_>,
+        mailbox: MailboxId,
+        need: Need,
+    ) -> bool {
+        let fits = capacity.fits(mailbox, need, !self.is_unsettled(mailbox));
+        if !fits {
+            self.needs.insert(mailbox, need);
+        }
+        fits
+    }
+
+    /// Like [`ask_room`](Self::ask_room), but ignores the socket's backlog if `is_promised`: the
+    /// channel has asked for capacity before it accepted the message.
+    #[inline]
+    pub(crate) fn may_send(
+        &mut self,
+        capacity: Capacity<'_>,
+        mailbox: MailboxId,
+        need: Need,
+        is_promised: bool,
+    ) -> bool {
+        is_promised && capacity.fits_peer(need, !self.is_unsettled(mailbox))
+            || self.ask_room(capacity, mailbox, need)
+    }
+
+    /// Unblocks the channels that have capacity now. Unblocks all unless `is_sending`, so that they
+    /// look for another connection.
+    pub(crate) fn unblock(&mut self, capacity: Capacity<'_>, is_sending: bool) {
+        let mut needs = core::mem::take(&mut self.needs);
+        let count = needs.len();
+        needs.retain(|&mailbox, &mut need| {
+            is_sending && !capacity.fits(mailbox, need, !self.is_unsettled(mailbox))
+        });
+        self.has_news |= needs.len() < count;
+        self.needs = needs;
     }
 
     /// Returns whether any channel waits for capacity.
@@ -58,16 +98,6 @@ impl OutboundChannels {
     /// Returns whether any channel waits to send a body that needs the peer's request budget.
     pub(crate) fn lacks_budget(&self) -> bool {
         self.needs.values().any(|need| need.large > 0)
-    }
-
-    /// Unblocks every channel for which `must_wait` returns `false`.
-    pub(crate) fn retain_blocked(&mut self, must_wait: impl Fn(MailboxId, Need, bool) -> bool) {
-        let count = self.needs.len();
-        self.needs.retain(|mailbox, need| {
-            let is_first = !self.channels.get(mailbox).is_some_and(Carried::is_unsettled);
-            must_wait(*mailbox, *need, is_first)
-        });
-        self.has_news |= self.needs.len() < count;
     }
 
     /// Starts tracking the peer's acknowledgements for `mailbox`. Those for untracked mailboxes are
@@ -92,7 +122,7 @@ impl OutboundChannels {
     }
 
     /// Returns whether a message to `mailbox` was sent and is not acknowledged yet.
-    pub(crate) fn is_unsettled(&self, mailbox: MailboxId) -> bool {
+    fn is_unsettled(&self, mailbox: MailboxId) -> bool {
         self.channels.get(&mailbox).is_some_and(Carried::is_unsettled)
     }
 
@@ -105,10 +135,28 @@ impl OutboundChannels {
         self.channels.get_mut(&mailbox).map_or_else(Receipt::default, |it| it.receipt.take())
     }
 
+    /// Applies the acknowledgements in a capacity report (`Room` frame). `more` counts the
+    /// unnumbered messages that it newly acknowledges, and `receipts` is the rest of its body.
+    /// Returns whether it acknowledges another numbered message.
+    pub(crate) fn handle_report(
+        &mut self,
+        more: Report,
+        receipts: &[u8],
+        unnumbered: &UnnumberedQueue,
+    ) -> Result<bool, &'static str> {
+        if self.record != Some(Record::Absent) {
+            return self.hear(receipts);
+        }
+        if more.settled > 0 {
+            self.settle_counted(unnumbered.progress().settled, more.dropped);
+        }
+        Ok(false)
+    }
+
     /// Applies the end of a capacity report (`Room` frame): the id of the peer's record of this
     /// sender, and acknowledgements of one-way messages. Returns whether they acknowledge at least
     /// one more message. The error names the violated protocol rule.
-    pub(crate) fn hear(&mut self, bytes: &[u8]) -> Result<bool, &'static str> {
+    fn hear(&mut self, bytes: &[u8]) -> Result<bool, &'static str> {
         let mut rest = Reader::new(bytes);
         let Some(record) = rest.u64().map(|token| Record::Named(Token(token))) else {
             return Ok(false);

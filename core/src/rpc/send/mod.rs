@@ -1,6 +1,7 @@
 //! The queues and tables that hold this side's calls and one-way messages until they are written.
 
 pub(super) mod calls;
+pub(super) mod capacity;
 pub(super) mod channels;
 pub(super) mod overload;
 pub(super) mod scheduler;
