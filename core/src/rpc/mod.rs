@@ -5,8 +5,8 @@
 //!                                                   |
 //!                                                 close
 //!                                                   |
-//!  bytes <-- outbox <---------------- outbound, fast_path <-- verbs (from the driver)
-//!               \---- flows <----------------------/
+//!  bytes <-- frame_buffer <---------- outbound, fast_path <-- verbs (from the driver)
+//!               \---- scheduler <------------------/
 //! ```
 //!
 //! [`Connection`] is the state machine. Its parts own their state and do not refer to it, so each
@@ -15,9 +15,9 @@
 //! | folder | contents |
 //! |---|---|
 //! | `types` | ids, requests, statuses, headers, errors and [`config`] |
-//! | `wire` | the hello, frames, names of methods, and the outbox of encoded bytes |
+//! | `wire` | the hello, frames, names of methods, and the buffer of encoded frames |
 //! | `flow` | budgets, windows, the share of each nesting depth, and capacity reports |
-//! | `send` | this side's open calls, its one-way messages, and the scheduling of long messages |
+//! | `send` | this side's open calls, its one-way messages, its capacity, and the scheduler |
 //! | `recv` | the [`Receiver`], which reads without a lock, and the peer's open calls |
 //! | `stream` | the halves of streams, their windows, and [`Event`] |
 //! | `connection` | the state machine, its timers, and its queues of calls that wait for capacity |
@@ -39,7 +39,7 @@ mod wire;
 pub use connection::{Connection, Side};
 pub use flow::budget::Budget;
 pub use recv::receive::Receiver;
-pub use send::mailbox::{Loss, MailboxProgress};
+pub use send::unnumbered::MailboxProgress;
 pub use stream::Held;
 pub use stream::event::{Event, Flush};
 pub use types::body::Body;
@@ -49,6 +49,7 @@ pub use types::errors::{CloseReason, GossipError, RequestError, RespondError, St
 pub use types::fingerprint::{CallPart, Fingerprint, LayoutHashes};
 pub use types::headers::{Headers, HeadersError};
 pub use types::ids::{CallId, InboundId, StreamRef};
+pub use types::loss::Loss;
 pub use types::request::Request;
 pub use types::shape::Shape;
 pub use types::sizes::{STREAM_VERSION_MAX, STREAM_VERSION_MIN};

@@ -6,7 +6,8 @@
 //! | `state` | the data under the lock of a link |
 //! | `gate`, `handle` | the link that callers and its task share |
 //! | `replaced` | the future that is ready once a link takes no new calls |
-//! | `call`, `outbox`, `mail`, `local`, `streams`, `stream_halves` | calls, messages and streams |
+//! | `call`, `one_way` | calls and one-way messages |
+//! | `local`, `streams`, `stream_halves` | calls to this node, and streams |
 //! | `serve`, `table` | the receiver of a peer's calls, and all links of a node |
 //! | `task` | the task that reads and writes |
 
@@ -15,8 +16,7 @@ pub(crate) mod gate;
 pub(crate) mod handle;
 mod leaving;
 pub(crate) mod local;
-pub(crate) mod mail;
-pub(crate) mod outbox;
+pub(crate) mod one_way;
 pub(crate) mod replaced;
 pub(crate) mod serve;
 pub(crate) mod state;

@@ -4,17 +4,14 @@
 use alloc::collections::VecDeque;
 
 use super::{Connection, Phase};
-use crate::rpc::flow::charges::charge_of_request;
-use crate::rpc::flow::receipts::Need;
-use crate::rpc::flow::reports::Report;
-use crate::rpc::send::flows::Owner;
-use crate::rpc::send::mailbox::part_of_window;
+use crate::rpc::flow::receipts::{Need, part_of_window};
+use crate::rpc::flow::receive_budgets::charge_of_request;
+use crate::rpc::send::scheduler::Owner;
 use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::request::Request;
 use crate::rpc::wire::content::{Content, content_len};
 use crate::rpc::wire::frame::{FrameHeader, Kind, NO_TIMEOUT, micros};
-use crate::rpc::wire::hello::{Offer, PeerHello};
 use crate::rpc::wire::limits::Limits;
 use crate::rpc::wire::message::Message;
 use crate::rpc::wire::numbered::{
@@ -35,19 +32,14 @@ impl Connection {
 
     /// Returns whether both sides have offered channels. `false` before the peer's hello.
     pub fn has_channels(&self) -> bool {
-        self.reports.agreed.is_some_and(|offer| offer.nonce.is_some())
+        self.reports.has_channels()
     }
 
-    /// Records the features that both hellos offer (capacity reports, numbered one-way messages),
-    /// and the peer's identity as a sender of one-way messages. `theirs` is the peer's offer.
-    pub(super) fn agree(&mut self, peer: &PeerHello, theirs: Option<Offer>) {
-        let Phase::Greeting { hello, .. } = &self.phase else { return };
-        let both = self.reports.offered.zip(theirs);
-        let nonce = both.and_then(|(ours, theirs)| ours.nonce.and(theirs.nonce));
-        self.reports.agreed = both.map(|(_, theirs)| Offer { nonce, ..theirs });
-        self.reports.heard_of.record = nonce.is_none().then_some(Record::Absent);
-        let nonce = nonce.unwrap_or(peer.epoch.get());
-        self.reports.owed.origin = Some(Origin { id: peer.id, nonce, to: hello.epoch });
+    /// Returns whether any one-way message in either direction is still queued or unacknowledged.
+    pub fn has_one_ways(&self) -> bool {
+        let is_unconfirmed =
+            self.reports.owes() || self.reports.owed.is_busy() || self.channels.is_busy();
+        !self.unnumbered.is_settled() || is_unconfirmed && !self.is_closed()
     }
 
     // ---- as the receiver ----
@@ -87,30 +79,6 @@ impl Connection {
         }
     }
 
-    /// Counts a received one-way message as dropped, and schedules a report of that to the sender.
-    /// The sender resends a numbered message.
-    pub(super) fn drop_one_way(&mut self, header: FrameHeader) {
-        if self.is_numbered(header) {
-            let dropped = Receipt::default().dropped();
-            self.reports.owed.add(MailboxId(header.call), dropped, self.config.methods_max);
-            self.stats.one_way_dropped += 1;
-        } else {
-            self.reports.drop_one_way(&mut self.stats);
-        }
-    }
-
-    /// Returns the label (mailbox and sequence number) of a received `OneWay` frame whose extension
-    /// holds `number`. Returns `None` if the message is not numbered.
-    pub(super) fn label_of(&self, header: FrameHeader, number: u64) -> Option<Label> {
-        let is_oldest = header.flags & FLAG_OLDEST != 0;
-        let label = Label { mailbox: MailboxId(header.call), number, is_oldest };
-        self.is_numbered(header).then_some(label)
-    }
-
-    fn is_numbered(&self, header: FrameHeader) -> bool {
-        header.flags & FLAG_NUMBERED != 0 && self.has_channels()
-    }
-
     // ---- as the sender ----
 
     /// Returns whether anything has changed for the channels on this connection since the last
@@ -118,28 +86,32 @@ impl Connection {
     /// in each iteration of the driver's loop.
     #[inline]
     pub fn poll_channels(&mut self, now: Now) -> bool {
-        if !self.reports.heard_of.needs.is_empty() {
-            self.check_needs(now);
+        if self.channels.has_blocked() {
+            let is_sending = self.sends_messages();
+            self.channels.unblock(capacity!(self), is_sending);
+            if self.channels.lacks_budget() {
+                self.reports.want(now.mono, true);
+            }
         }
-        core::mem::take(&mut self.reports.heard_of.has_news)
+        self.channels.take_news()
     }
 
     /// Returns whether any channel waits for capacity on this connection, so that a write may
     /// unblock it.
     pub fn has_blocked_channels(&self) -> bool {
-        !self.reports.heard_of.needs.is_empty()
+        self.channels.has_blocked()
     }
 
     /// Returns whether a channel can send on this connection: the peer has sent its record's token
     /// or keeps no records, and neither side is going away.
     pub fn takes_channels(&self) -> bool {
-        self.reports.heard_of.record.is_some() && !self.is_going_away() && !self.is_closed()
+        self.channels.record().is_some() && !self.is_going_away() && !self.is_closed()
     }
 
     /// Returns whether the connection is draining because a node leaves, but still sends the
     /// messages that channels have accepted. Its `GoAway` follows once they are settled (§5.9.1).
     pub fn finishes_channels(&self) -> bool {
-        let is_named = matches!(self.reports.heard_of.record, Some(Record::Named(_)));
+        let is_named = matches!(self.channels.record(), Some(Record::Named(_)));
         is_named && self.away.is_parting() && !self.is_closed()
     }
 
@@ -151,70 +123,14 @@ impl Connection {
     /// can delay `GoAway`. Sends a pending `GoAway` if nothing delays it any more.
     #[inline]
     pub(crate) fn set_backlog(&mut self, mailbox: MailboxId, has_backlog: bool) {
-        self.reports.heard_of.set_backlog(mailbox, has_backlog);
+        self.channels.set_backlog(mailbox, has_backlog);
         self.send_owed_go_away();
-    }
-
-    /// Applies the acknowledgements of one-way messages in a capacity report (`Room` frame). `more`
-    /// counts the messages that the report newly acknowledges, and `receipts` is the rest of its
-    /// body.
-    pub(super) fn on_receipts(
-        &mut self,
-        now: Now,
-        more: Report,
-        receipts: &[u8],
-    ) -> Result<(), &'static str> {
-        if !self.has_channels() {
-            if more.settled > 0 {
-                self.reports.heard_of.settle_counted(self.mailbox.progress().settled, more.dropped);
-            }
-        } else if self.reports.heard_of.hear(receipts)? {
-            self.away.prolong(now.mono);
-        }
-        Ok(())
-    }
-
-    fn check_needs(&mut self, now: Now) {
-        let mut needs = core::mem::take(&mut self.reports.heard_of.needs);
-        let count = needs.len();
-        needs.retain(|&mailbox, &mut need| self.sends_messages() && !self.fits(mailbox, need));
-        if needs.values().any(|need| need.large > 0) {
-            self.reports.want(now.mono, true);
-        }
-        self.reports.heard_of.has_news |= needs.len() < count;
-        self.reports.heard_of.needs = needs;
     }
 
     /// Returns whether the connection and the peer have capacity for `need` bytes of one-way
     /// messages to `mailbox` now. If not, `poll_channels` returns `true` once they have.
     pub(crate) fn ask_room(&mut self, mailbox: MailboxId, need: Need) -> bool {
-        let fits = self.fits(mailbox, need);
-        if !fits {
-            self.reports.heard_of.needs.insert(mailbox, need);
-        }
-        fits
-    }
-
-    fn fits(&self, mailbox: MailboxId, need: Need) -> bool {
-        self.flows.takes_one_way(self.owner_of(mailbox), &self.outbox)
-            && self.fits_peer(mailbox, need)
-    }
-
-    fn fits_peer(&self, mailbox: MailboxId, need: Need) -> bool {
-        let has_window = self.has_channels() || self.mailbox.has_window(need.window);
-        let has_budget = || {
-            let is_first = !self.reports.heard_of.is_unsettled(mailbox);
-            let charge = charge_of_request(need.large);
-            self.call_limits().is_some_and(|limits| limits.fits_one_way(charge, is_first))
-        };
-        has_window && (need.large == 0 || has_budget())
-    }
-
-    /// Returns the key of the send queue for messages to `mailbox`. If the peer does not support
-    /// numbered messages, all mailboxes share one queue, because that peer acknowledges by count
-    /// and so needs one order.
-    fn owner_of(&self, mailbox: MailboxId) -> Owner {
-        if self.has_channels() { Owner::Mailbox(mailbox) } else { Owner::UNNUMBERED }
+        self.channels.ask_room(capacity!(self), mailbox, need)
     }
 
     /// Sends a numbered one-way message, even an expired one: only the receiver may refuse it.
@@ -236,12 +152,12 @@ impl Connection {
         let method = match self.admit_numbered(label.mailbox, &request, need, is_promised) {
             Ok(method) => method,
             Err(error) => {
-                self.outbox.trash.put_body(request.body);
+                self.frame_buffer.trash.put_body(request.body);
                 return Err(error);
             }
         };
-        self.reports.heard_of.sent(label);
-        if self.reports.heard_of.record == Some(Record::Absent) {
+        self.channels.sent(label);
+        if self.channels.record() == Some(Record::Absent) {
             self.send_counted(now, label, method, request, need.window);
         } else {
             self.reports.sent += u64::from(charge_of_request(len));
@@ -264,28 +180,10 @@ impl Connection {
         };
         Limits::of(peer).check(request)?;
         let methods_max = peer.methods_max;
-        if !(is_promised && self.fits_peer(mailbox, need) || self.ask_room(mailbox, need)) {
+        if !self.channels.may_send(capacity!(self), mailbox, need, is_promised) {
             return Err(RequestError::Full);
         }
-        self.methods.id_of(request, methods_max, &mut self.outbox)
-    }
-
-    fn send_counted(
-        &mut self,
-        now: Now,
-        label: Label,
-        method: u16,
-        request: Request<'_>,
-        part: usize,
-    ) {
-        let number = self.mailbox.accepted;
-        self.mailbox.accepted += 1;
-        self.mailbox.begin(number, part, self.has_reports());
-        self.send_request(now, None, method, request);
-        self.reports.heard_of.count(number, label);
-        if !self.has_reports() {
-            self.reports.heard_of.settle_counted(number + 1, 1);
-        }
+        self.methods.id_of(request, methods_max, &mut self.frame_buffer)
     }
 
     fn encode_numbered(
@@ -303,22 +201,22 @@ impl Connection {
         let owner = Owner::Mailbox(label.mailbox);
         let stamp = self.stamps.next(now);
         let is_next = len <= COPY_LEN_MAX
-            && !self.flows.has(owner)
-            && self.outbox.len() < self.config.outbound_len_max;
+            && !self.scheduler.has(owner)
+            && self.frame_buffer.len() < self.config.outbound_len_max;
         if is_next && let Some(body) = body.plain(&headers, attachments) {
             let timeout = deadline.map_or(NO_TIMEOUT, micros);
-            self.outbox.numbered(header, stamp, timeout, label.number, body);
+            self.frame_buffer.numbered(header, stamp, timeout, label.number, body);
         } else {
             let message = Message {
                 header,
                 stamp,
                 deadline: deadline.map(|timeout| now.mono + timeout),
                 headers,
-                content: Content::new(body, attachments, &mut self.outbox.trash),
+                content: Content::new(body, attachments, &mut self.frame_buffer.trash),
                 chunk_len_max: 0,
                 number: label.number,
             };
-            self.flows.send_message(now.mono, &mut self.outbox, owner, message, is_next);
+            self.scheduler.send_message(now.mono, &mut self.frame_buffer, owner, message, is_next);
         }
         if is_next {
             self.share(now);
