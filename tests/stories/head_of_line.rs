@@ -1,4 +1,4 @@
-//! Who can slow whom on one connection (`docs/rpc.md`, "Who can slow whom"): each pairing,
+//! Who can slow whom on one connection (`Builder::rpc`, "Who can slow whom"): each pairing,
 //! in virtual time. What is slow belongs to one service and what is measured to another.
 
 use std::time::Duration;

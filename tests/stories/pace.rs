@@ -1,4 +1,4 @@
-//! Which handlers run in the task of their connection (`docs/rpc.md`, "Handlers that compute").
+//! Which handlers run in the task of their connection (see `Handler::IS_LONG`).
 
 use chinwag::{Bytes, Raw, View, message, service};
 use chinwag_sim::check;

@@ -48,6 +48,7 @@ struct Recipes;
 ///
 /// [messages.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
 /// [protocol.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md
+/// [service.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/service.md
 /// [simulation.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
 #[doc = include_str!("../docs/rpc.md")]
 pub mod guide {}

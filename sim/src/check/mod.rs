@@ -19,6 +19,11 @@
 //! `SIM_JOBS=N` the number of threads. `SIM_TWICE=all` runs every seed twice to check that it is
 //! deterministic. `SIM_REPLAY=TOKEN` repeats one failing run from the token that it printed.
 //! `SIM_HASHES=FILE` appends the trace hash of each seed to a file.
+//!
+//! A token is `SEED[.FAULTS[.calm-KINDS]]`. `FAULTS` is `none`, `all`, or the numbers of the faults
+//! that shrinking has kept. A story's faults are numbered in order, and a swarm's from 1000. In
+//! `0-3h2w1`, fault 3 is halved twice and has its weaker form 1. `KINDS` are the sources of
+//! randomness that are off: `network`, `tasks`, `splits`, `nodes` and `story`.
 
 mod attacker;
 mod handles;

@@ -14,6 +14,9 @@
 //!
 //! After the cluster has joined, `crashes`, `restarts` and `suspicions` limit how many of each can
 //! happen. A branch that exceeds `suspicions` is pruned and counted.
+//!
+//! The configuration is `lan`, with one-round suspicions and each rumour sent once. From the last
+//! states, the cluster must heal within 300 s.
 
 mod cluster;
 #[cfg(feature = "cli")]

@@ -235,7 +235,45 @@ impl<R> Builder<R> {
         self
     }
 
-    /// Sets the limits and timeouts of connections.
+    /// Sets the limits and timeouts of connections. [`rpc::Config`] gives the reason for each.
+    ///
+    /// # Limits
+    ///
+    /// | limit | default | beyond it |
+    /// |---|---|---|
+    /// | a message (`message_len_max`) | 16 MiB | `TooLarge` |
+    /// | headers (`headers_len_max`) | 8 KiB | `TooLarge` |
+    /// | a chunk (`Streaming::CHUNK_LEN_MAX`) | 64 KiB | `TooLarge` |
+    /// | open calls and streams to one peer (`in_flight_max`) | 16,384 | the call waits |
+    /// | requests over 8 KiB at one peer (`request_budget`) | 64 MiB | the call waits |
+    /// | chunks of the streams to one peer (`stream_reserve_max`) | 64 MiB | the call waits |
+    /// | a wait that may never end (`room_wait_max`) | 2 s | `Overloaded` |
+    /// | waiting calls of one client (`waiting_calls_max`) | half a million | `Overloaded` |
+    /// | waiting calls to one peer that nobody awaits | 16,384, or 128 MiB | `Overloaded` |
+    /// | one-way messages in flight to one mailbox | 1 MiB | `send` waits |
+    /// | their bodies over 8 KiB | 8 MiB | `send` waits |
+    /// | their running handlers | 1,024 | `send` waits |
+    /// | messages that `one_way` has queued (`request_budget`) | 64 MiB | `Overloaded` |
+    /// | requests of all peers, and their answers ([`Builder::held_max`]) | 1 GiB each | `Overloaded` |
+    ///
+    /// By default, open calls have two pools: one for calls with at most 10 s left, and one for the
+    /// rest. Any other `in_flight_max` gives a single pool. Part of each limit is kept for nested
+    /// calls. So calls made outside handlers may use 768 slots of the first pool, 11,520 of the
+    /// second, and half of `request_budget`.
+    ///
+    /// A wait may never end if the capacity is held by streams without a deadline, or by requests
+    /// that handlers have kept beyond their calls, or if the call is nested seven deep. More than
+    /// about 17,000 subscriptions need a smaller `CHUNK_LEN_MAX`.
+    ///
+    /// # Who can slow whom
+    ///
+    /// On one connection, calls of up to 8 KiB overtake large messages, and wait only for the bytes
+    /// that are already in the socket buffers. Large messages and streams take turns of 64 to
+    /// 256 KiB. Waiting handlers and unread streams delay nobody.
+    ///
+    /// While 64 MiB of answers wait for the socket, a call waits to begin if its method has ever
+    /// given a large answer. Nested calls then begin first. Among the others, the node alternates
+    /// between the oldest, the newest and the one with the earliest deadline.
     #[must_use]
     pub fn rpc(mut self, config: rpc::Config) -> Self {
         self.rpc = config;

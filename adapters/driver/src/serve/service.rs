@@ -108,9 +108,12 @@ impl<S: Service> Service for Arc<S> {
 /// ```
 pub trait Handler<M: Method>: Service {
     /// Whether the handler may compute for more than 0.1 ms before it first awaits. If so, it
-    /// always runs in a task of its own. Default `false`: the handler gets its own task until it is
-    /// measured to be fast, then runs in the connection's task until it is measured to be slow
-    /// (`docs/rpc.md`, "Handlers that compute").
+    /// always runs in a task of its own. Default `false`.
+    ///
+    /// Other handlers get their own tasks at first. After eight first polls in a row under 100 µs,
+    /// a method's handlers start in the connection's task, which is faster. They get tasks again if
+    /// a batch takes over 1 ms. A typed request over 32 KiB always gets its own task. A first poll
+    /// that blocks delays the answers and receipts of its batch, and so a `flush`.
     const IS_LONG: bool = false;
 
     /// Whether one-way messages are handled one at a time, as by an actor: each starts when the

@@ -1,5 +1,5 @@
 //! What somebody without a secret can make a cluster send, and miss, by datagrams that it makes up:
-//! the table "Attacks on a cluster without a secret" of `docs/security.md`.
+//! the section "Attacks on a cluster without a secret" of `docs/security.md`.
 
 extern crate std;
 
