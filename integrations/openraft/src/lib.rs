@@ -71,6 +71,36 @@ pub use crate::transfer::{Chunks, SnapshotData};
 /// Propose only commands that CBOR carries, which `chinwag::codec::CborCodec` can check. Any other
 /// reaches no follower, and holds up all later ones. `Replicated` refuses them.
 ///
+/// ```rust
+/// use std::collections::BTreeSet;
+///
+/// use chinwag_openraft::openraft::storage::{RaftLogStorage, RaftStateMachine};
+/// use chinwag_openraft::openraft::{self, Config, EmptyNode, ReadPolicy};
+/// use chinwag_openraft::{OnNode, RaftGroup};
+///
+/// openraft::declare_raft_types!(Types: D = String, R = (), Node = EmptyNode, AsyncRuntime = OnNode);
+///
+/// impl RaftGroup for Types {
+///     const SERVICE: &'static str = "notes.raft";
+/// }
+///
+/// async fn run(
+///     node: &chinwag::Node,
+///     log: impl RaftLogStorage<Types>,
+///     machine: impl RaftStateMachine<Types, SnapshotData = chinwag::Bytes>,
+/// ) -> Result<(), Box<dyn std::error::Error>> {
+///     let raft = chinwag_openraft::start(node, Config::default(), log, machine).await?;
+///     let calls = async {
+///         raft.initialize(BTreeSet::from([1, 2, 3])).await?; // once, for a new group
+///         // On the leader:
+///         raft.client_write("a note".into()).await?;
+///         raft.ensure_linearizable(ReadPolicy::ReadIndex).await?; // then read the state machine
+///         Ok(())
+///     };
+///     node.runtime().scope(calls).await
+/// }
+/// ```
+///
 /// # Errors
 /// See [`StartError`]. Nothing is left running.
 pub async fn start<C, M>(

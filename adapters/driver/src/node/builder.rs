@@ -174,6 +174,7 @@ impl<R> Builder<R> {
     ///
     /// Unreachable seeds are not an error: the node keeps trying in the background, and logs why
     /// each seed failed. A seed that is not `host:port` makes [`Builder::start`] fail.
+    /// One entry may hold several seeds, separated by commas or spaces.
     /// [`Node::add_seed`] and [`Node::remove_seed`] change the list of a running node.
     #[must_use]
     pub fn seeds<T: Into<String>>(mut self, seeds: impl IntoIterator<Item = T>) -> Self {
@@ -192,7 +193,7 @@ impl<R> Builder<R> {
     /// Sets a file in which this node alone stores the addresses of up to 256 known members. They
     /// serve as extra seeds, so a restarted node finds its cluster even if all other seeds are
     /// down. A missing file is created once the node has found a member. Text that is not an
-    /// address is ignored. Do not use it in the simulator.
+    /// address is ignored. Do not use it in the simulator. The file may have at most 64 KiB.
     #[must_use]
     pub fn member_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.member_file = Some(MemberFile::new(path.into()));
@@ -228,7 +229,18 @@ impl<R> Builder<R> {
     ///
     /// The value also limits the handlers that wait at once, for all peers together. Each may hold
     /// a small request, so there is one per 16 KiB: 65,536 by default, and at least 1,024.
-    /// docs/protocol.md §5.12.9 gives the total memory bound.
+    /// So all peers together make a node hold at most this (`docs/protocol.md` §5.12.9):
+    ///
+    /// ```text
+    /// 4/3 * 2 * held_max + 3/2 * max(held_max / 16 KiB, 1,024) * small
+    /// + max(held_max, 16 MiB) in mailboxes + 16 MiB of idle records
+    /// + per connection: 4/3 * 2 * answers_out_max + 4 * message_len_max + 128 MiB of nested calls
+    ///                   + 4/3 * stream_reserve_max + events_max * small + methods_max KiB
+    ///                   + the constants of rpc::Config::held_max
+    /// ```
+    ///
+    /// `small` is `headers_len_max` + 17 KiB. A connection without large messages has none of the
+    /// large terms.
     #[must_use]
     pub fn held_max(mut self, bytes: usize) -> Self {
         self.held_max = bytes;

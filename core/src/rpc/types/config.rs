@@ -338,6 +338,20 @@ impl Config {
     /// Returns the most bytes of memory that a peer can make a connection hold (`docs/protocol.md`
     /// §5.7.7). That excludes data that the local application sends, and memory from the node's
     /// overflow budget.
+    ///
+    /// ```text
+    /// 4/3 * (request_budget + 7 * (message_len_max + 128))            large requests
+    /// + 4/3 * (2 * stream_reserve_max + stream_pool_max)              chunks
+    /// + 4/3 * max(answers_out_max, 4 * (message_len_max + 128))       untaken responses
+    /// + 4 * (message_len_max + 208)                                   one arriving message per lane
+    /// + (2 * in_flight_max + events_max) * small                      small messages
+    /// + methods_max * 600 + OWED_LEN_MAX + POOL_LEN_MAX + recv_len + small
+    /// ```
+    ///
+    /// A reused buffer may be a third longer than its body. `small` is `headers_len_max` + 17 KiB,
+    /// because a small body can pin a 16 KiB block. The driver adds `1,024 * small` for one-way
+    /// handlers, and 16 MiB for the mailbox. Cancelled handlers, and data that the application
+    /// keeps, are not included.
     pub fn held_max(&self) -> usize {
         let of = |bytes: u32| bytes as usize;
         let modern = self.modernized();
