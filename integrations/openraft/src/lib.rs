@@ -78,7 +78,9 @@ pub use crate::transfer::{Chunks, SnapshotData};
 /// use chinwag_openraft::openraft::{self, Config, EmptyNode, ReadPolicy};
 /// use chinwag_openraft::{OnNode, RaftGroup};
 ///
-/// openraft::declare_raft_types!(Types: D = String, R = (), Node = EmptyNode, AsyncRuntime = OnNode);
+/// openraft::declare_raft_types!(
+///     Types: D = String, R = (), Node = EmptyNode, AsyncRuntime = OnNode
+/// );
 ///
 /// impl RaftGroup for Types {
 ///     const SERVICE: &'static str = "notes.raft";

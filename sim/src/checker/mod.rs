@@ -32,16 +32,16 @@
 //! # What the oracles excuse
 //!
 //! - **A wrong death** is excused if a fault touched the accuser, the victim, or any two nodes. Up
-//!   to 5 % loss, duplicates, reordering, clock steps, and one blocked link among four or more nodes
-//!   touch nobody. Among the rare faults, only take-overs, restarts, impostors, moves and
+//!   to 5 % loss, duplicates, reordering, clock steps, and one blocked link among four or more
+//!   nodes touch nobody. Among the rare faults, only take-overs, restarts, impostors, moves and
 //!   suspensions excuse deaths, and a twin never excuses that of its original.
 //! - **`--faults mild`** excuses nothing. It adds delays of up to 20 ms and one pause of up to 2 s
 //!   to those harmless faults.
 //! - **Corruption** without a secret is forgery, so it disables the oracles of identity, accuracy
 //!   and convergence.
-//! - **A fault without an end** allows suspicions at any time, and waives convergence if it can keep
-//!   nodes apart. So does a run in which no survivor knows another's present address. Under such a
-//!   fault on a link, a node may also go on saying that UDP is blocked.
+//! - **A fault without an end** allows suspicions at any time, and waives convergence if it can
+//!   keep nodes apart. So does a run in which no survivor knows another's present address. Under
+//!   such a fault on a link, a node may also go on saying that UDP is blocked.
 //!
 //! Each oracle is a separate value that takes observations, so a test can feed it faulty ones and
 //! see that it reports a violation.

@@ -11,6 +11,17 @@
 //! | a map of those | [`MapKV`], as in `MapKV<Identity, AsText>` | the map |
 //! | a set or a map whose archive lacks a derived trait | [`AsVec`] | a list |
 //! | a field that is not sent | [`Skip`] | nothing |
+//!
+//! # Where a `usize` is truncated
+//!
+//! A `usize` or an `isize` travels as 32 bits. A larger value fails at its sender, but it is
+//! truncated without an error in these places:
+//!
+//! - in a type that derives rkyv's traits itself, or an alias or generic message that contains one;
+//! - behind a `Weak` or your own wrapper, or in another crate's container that is no list or hash
+//!   map;
+//! - in a hand-written method's body or a named message's type parameter, unless that type is the
+//!   number itself, an `Option` or `Vec` of it, or a message.
 
 use std::fmt::Display;
 use std::marker::PhantomData;

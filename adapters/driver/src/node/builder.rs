@@ -266,7 +266,8 @@ impl<R> Builder<R> {
     /// | their bodies over 8 KiB | 8 MiB | `send` waits |
     /// | their running handlers | 1,024 | `send` waits |
     /// | messages that `one_way` has queued (`request_budget`) | 64 MiB | `Overloaded` |
-    /// | requests of all peers, and their answers ([`Builder::held_max`]) | 1 GiB each | `Overloaded` |
+    /// | requests of all peers ([`Builder::held_max`]) | 1 GiB | `Overloaded` |
+    /// | answers for all peers (the same setting) | 1 GiB | `Overloaded` |
     ///
     /// By default, open calls have two pools: one for calls with at most 10 s left, and one for the
     /// rest. Any other `in_flight_max` gives a single pool. Part of each limit is kept for nested

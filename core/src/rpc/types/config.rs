@@ -154,8 +154,12 @@ pub struct Config {
     /// the node's overflow budget.
     pub stream_pool_max: u32,
     /// Bytes to which a stream's receive window grows once the stream is busy: 16 KiB..=16 MiB.
-    /// Default 256 KiB, which allows 25 MB/s at a round trip of 10 ms. A window that is consumed
-    /// fast grows further.
+    /// Default 256 KiB, which allows 25 MB/s at a round trip of 10 ms.
+    ///
+    /// A window grows to this size once half of it is outstanding, from the first half of
+    /// `stream_pool_max`. A window that is read fast grows from the whole pool, and then from half
+    /// of the node's overflow budget: to this size if it is taken within four round trips or
+    /// 100 ms, and from there to twice its size whenever it is taken within two round trips.
     pub stream_window: u32,
     /// Bytes to which the window of a stream that is read fast may grow: at least `stream_window`.
     /// A quarter of `stream_pool_max` caps it too. Default 4 MiB.
@@ -343,7 +347,7 @@ impl Config {
     /// 4/3 * (request_budget + 7 * (message_len_max + 128))            large requests
     /// + 4/3 * (2 * stream_reserve_max + stream_pool_max)              chunks
     /// + 4/3 * max(answers_out_max, 4 * (message_len_max + 128))       untaken responses
-    /// + 4 * (message_len_max + 208)                                   one arriving message per lane
+    /// + 4 * (message_len_max + 208)                                   a message in each lane
     /// + (2 * in_flight_max + events_max) * small                      small messages
     /// + methods_max * 600 + OWED_LEN_MAX + POOL_LEN_MAX + recv_len + small
     /// ```

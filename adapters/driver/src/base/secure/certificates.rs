@@ -39,7 +39,7 @@ const INTERMEDIATES_MAX: usize = 4;
 /// | not supported | instead |
 /// |---|---|
 /// | encrypted private keys | decrypt with `openssl pkey`, and protect the file |
-/// | P-521, secp256k1, Ed448, SHA-1 | Ed25519, ECDSA on P-256 or P-384, RSA of 2,048 to 4,096 bits |
+/// | P-521, secp256k1, Ed448, SHA-1 | Ed25519, P-256, P-384, or RSA of 2,048 to 4,096 bits |
 /// | name constraints on URIs, which SPIFFE allows | an authority without them |
 /// | revocation lists of version 1 | set `crlnumber` for `openssl ca -gencrl`, to get version 2 |
 /// | delta and indirect revocation lists | a full list of each issuer |
