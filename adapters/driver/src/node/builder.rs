@@ -174,6 +174,7 @@ impl<R> Builder<R> {
     ///
     /// Unreachable seeds are not an error: the node keeps trying in the background, and logs why
     /// each seed failed. A seed that is not `host:port` makes [`Builder::start`] fail.
+    /// One entry may hold several seeds, separated by commas or spaces.
     /// [`Node::add_seed`] and [`Node::remove_seed`] change the list of a running node.
     #[must_use]
     pub fn seeds<T: Into<String>>(mut self, seeds: impl IntoIterator<Item = T>) -> Self {
@@ -192,7 +193,7 @@ impl<R> Builder<R> {
     /// Sets a file in which this node alone stores the addresses of up to 256 known members. They
     /// serve as extra seeds, so a restarted node finds its cluster even if all other seeds are
     /// down. A missing file is created once the node has found a member. Text that is not an
-    /// address is ignored. Do not use it in the simulator.
+    /// address is ignored. Do not use it in the simulator. The file may have at most 64 KiB.
     #[must_use]
     pub fn member_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.member_file = Some(MemberFile::new(path.into()));
@@ -228,14 +229,64 @@ impl<R> Builder<R> {
     ///
     /// The value also limits the handlers that wait at once, for all peers together. Each may hold
     /// a small request, so there is one per 16 KiB: 65,536 by default, and at least 1,024.
-    /// docs/protocol.md §5.12.9 gives the total memory bound.
+    /// So all peers together make a node hold at most this (`docs/protocol.md` §5.12.9):
+    ///
+    /// ```text
+    /// 4/3 * 2 * held_max + 3/2 * max(held_max / 16 KiB, 1,024) * small
+    /// + max(held_max, 16 MiB) in mailboxes + 16 MiB of idle records
+    /// + per connection: 4/3 * 2 * answers_out_max + 4 * message_len_max + 128 MiB of nested calls
+    ///                   + 4/3 * stream_reserve_max + events_max * small + methods_max KiB
+    ///                   + the constants of rpc::Config::held_max
+    /// ```
+    ///
+    /// `small` is `headers_len_max` + 17 KiB. A connection without large messages has none of the
+    /// large terms.
     #[must_use]
     pub fn held_max(mut self, bytes: usize) -> Self {
         self.held_max = bytes;
         self
     }
 
-    /// Sets the limits and timeouts of connections.
+    /// Sets the limits and timeouts of connections. [`rpc::Config`] gives the reason for each.
+    ///
+    /// # Limits
+    ///
+    /// | limit | default | beyond it |
+    /// |---|---|---|
+    /// | a message (`message_len_max`) | 16 MiB | `TooLarge` |
+    /// | headers (`headers_len_max`) | 8 KiB | `TooLarge` |
+    /// | a chunk (`Streaming::CHUNK_LEN_MAX`) | 64 KiB | `TooLarge` |
+    /// | open calls and streams to one peer (`in_flight_max`) | 16,384 | the call waits |
+    /// | requests over 8 KiB at one peer (`request_budget`) | 64 MiB | the call waits |
+    /// | chunks of the streams to one peer (`stream_reserve_max`) | 64 MiB | the call waits |
+    /// | a wait that may never end (`room_wait_max`) | 2 s | `Overloaded` |
+    /// | waiting calls of one client (`waiting_calls_max`) | half a million | `Overloaded` |
+    /// | waiting calls to one peer that nobody awaits | 16,384, or 128 MiB | `Overloaded` |
+    /// | one-way messages in flight to one mailbox | 1 MiB | `send` waits |
+    /// | their bodies over 8 KiB | 8 MiB | `send` waits |
+    /// | their running handlers | 1,024 | `send` waits |
+    /// | messages that `one_way` has queued (`request_budget`) | 64 MiB | `Overloaded` |
+    /// | requests of all peers ([`Builder::held_max`]) | 1 GiB | `Overloaded` |
+    /// | answers for all peers (the same setting) | 1 GiB | `Overloaded` |
+    ///
+    /// By default, open calls have two pools: one for calls with at most 10 s left, and one for the
+    /// rest. Any other `in_flight_max` gives a single pool. Part of each limit is kept for nested
+    /// calls. So calls made outside handlers may use 768 slots of the first pool, 11,520 of the
+    /// second, and half of `request_budget`.
+    ///
+    /// A wait may never end if the capacity is held by streams without a deadline, or by requests
+    /// that handlers have kept beyond their calls, or if the call is nested seven deep. More than
+    /// about 17,000 subscriptions need a smaller `CHUNK_LEN_MAX`.
+    ///
+    /// # Who can slow whom
+    ///
+    /// On one connection, calls of up to 8 KiB overtake large messages, and wait only for the bytes
+    /// that are already in the socket buffers. Large messages and streams take turns of 64 to
+    /// 256 KiB. Waiting handlers and unread streams delay nobody.
+    ///
+    /// While 64 MiB of answers wait for the socket, a call waits to begin if its method has ever
+    /// given a large answer. Nested calls then begin first. Among the others, the node alternates
+    /// between the oldest, the newest and the one with the earliest deadline.
     #[must_use]
     pub fn rpc(mut self, config: rpc::Config) -> Self {
         self.rpc = config;
