@@ -78,7 +78,8 @@ impl Seeds {
     }
 
     /// Starts a join round by marking the seeds that need a look-up. `is_alone` means that the node
-    /// knows no other member, so the previous round failed: that is logged, at a limited rate.
+    /// needs another member and knows none, so the previous round failed: that is logged, at a
+    /// limited rate.
     pub(super) fn begin_round(&mut self, now: Instant, is_alone: bool, local: NodeId) {
         if let Some(text) = self.warning(now, is_alone) {
             tracing::warn!(target: "chinwag::join", %local, "{text}");

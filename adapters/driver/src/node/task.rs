@@ -127,7 +127,8 @@ impl NodeTask {
             return false;
         }
         let is_alone = self.shared.view.members().members().is_empty();
-        self.seeds.begin_round(now.mono, is_alone, self.shared.node.id);
+        let warns = is_alone && !self.shared.node.life.is_leaving();
+        self.seeds.begin_round(now.mono, warns, self.shared.node.id);
         self.use_seeds(now);
         true
     }
@@ -328,8 +329,10 @@ impl NodeTask {
     /// leave is complete.
     fn act_on(&mut self, event: &Event) {
         self.was_joined |= matches!(event, Event::Joined(_));
-        // A node that has never joined does not log `Isolated`: it logs why each seed failed.
-        if self.was_joined || !matches!(event, Event::Isolated) {
+        // A node that has never joined does not log `Isolated`: it logs why each seed failed. Nor
+        // does a leaver, which is often the last node of a cluster that is being stopped.
+        let is_alone_expected = !self.was_joined || self.shared.node.life.is_leaving();
+        if !(is_alone_expected && matches!(event, Event::Isolated)) {
             report(self.shared.node.id, &self.shared.node.cluster, event);
         }
         match event {
