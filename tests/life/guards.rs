@@ -99,6 +99,24 @@ fn a_work_guard_holds_the_leave_and_one_that_awaits_the_drain_acts_last() {
 }
 
 #[test]
+fn the_last_of_two_leavers_does_not_warn_that_it_is_alone() {
+    log::install();
+    check(0..1, |world| async move {
+        let (warnings, nodes) = (Warnings::of_this_thread(), bare(&world, 2).await);
+        let guard = nodes[1].work_guard("slow").expect("in time");
+        let first = async {
+            world.run_for(secs(1)).await;
+            time_of_leave(&world, &nodes[0]).await;
+            world.shut_down(0).await;
+            world.run_for(secs(10)).await;
+            drop(guard);
+        };
+        join(first, time_of_leave(&world, &nodes[1])).await;
+        assert_eq!(warnings.of(2, ""), [""; 0]);
+    });
+}
+
+#[test]
 fn a_work_guard_that_is_never_dropped_is_named_after_the_drain_timeout() {
     log::install();
     check(0..1, |world| async move {
