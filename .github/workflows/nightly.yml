@@ -76,6 +76,18 @@ jobs:
         run: >
           cargo test --locked --profile whole -p chinwag-tests --test share swarms::
           -- --include-ignored
+      - name: The life cycle, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}199
+        run: >
+          cargo test --locked --profile whole -p chinwag-tests --test life overlapping_leaves
+          -- --include-ignored
+      - name: The job queue, on fresh seeds and through ten rollouts of real processes
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}049
+        run: >
+          cargo test --locked --release --manifest-path integrations/Cargo.toml --target-dir target
+          -p queue -- --ignored
       - name: The oracle of leases, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
