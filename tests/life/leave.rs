@@ -55,24 +55,24 @@ fn an_open_handler_publishes() {
 }
 
 /// Handles a one-way message long after the announcement of its node's leave.
-struct Courier(Parts);
+struct Forwarder(Parts);
 
-#[message(name = "parcel")]
-struct Parcel {
+#[message(name = "order")]
+struct Order {
     is_forwarded: bool,
 }
 
-#[service(name = "courier")]
-impl Courier {
-    async fn parcel(&self, cx: &Context, parcel: View<Parcel>) {
-        if parcel.is_forwarded {
-            self.0.documents.put("parcel", "1", Consistency::Quorum).await.expect("kept");
-            self.0.topics.publish("parcels", &7_u64).await.expect("published");
+#[service(name = "forwarder")]
+impl Forwarder {
+    async fn order(&self, cx: &Context, order: View<Order>) {
+        if order.is_forwarded {
+            self.0.documents.put("order", "1", Consistency::Quorum).await.expect("kept");
+            self.0.topics.publish("orders", &7_u64).await.expect("published");
         } else {
             cx.leaving().await;
             cx.runtime().sleep(secs(6)).await;
             let own = cx.node().expect("it runs").client::<Self>(cx.runtime().id());
-            own.send(&Parcel { is_forwarded: true }).await.expect("accepted");
+            own.send(&Order { is_forwarded: true }).await.expect("accepted");
         }
     }
 }
@@ -83,15 +83,15 @@ fn an_accepted_message_sends_one_to_its_own_node_which_writes_and_publishes() {
     check(0..1, |world| async move {
         let (nodes, parts) = with_extensions(&world, 3, Duration::ZERO).await;
         let [stayer, leaver] = [0, 2].map(|host| parts.get(host).expect("it runs"));
-        let mut parcels = stayer.topics.subscribe::<u64>("parcels").await.expect("subscribed");
-        nodes[2].add_service(Courier(leaver)).expect("added");
-        let courier = nodes[0].client::<Courier>(3);
-        courier.send(&Parcel { is_forwarded: false }).await.expect("accepted");
-        courier.flush().await.expect("its handler has begun");
+        let mut orders = stayer.topics.subscribe::<u64>("orders").await.expect("subscribed");
+        nodes[2].add_service(Forwarder(leaver)).expect("added");
+        let forwarder = nodes[0].client::<Forwarder>(3);
+        forwarder.send(&Order { is_forwarded: false }).await.expect("accepted");
+        forwarder.flush().await.expect("its handler has begun");
         assert!(time_of_leave(&world, &nodes[2]).await < secs(12));
         world.shut_down(2).await;
-        assert!(matches!(parcels.try_next(), Some(Item::Message { body, .. }) if *body == 7));
-        let read = stayer.documents.get("parcel", Consistency::Quorum).await.expect("read");
+        assert!(matches!(orders.try_next(), Some(Item::Message { body, .. }) if *body == 7));
+        let read = stayer.documents.get("order", Consistency::Quorum).await.expect("read");
         assert_eq!(read, Some("1".into()));
     });
 }

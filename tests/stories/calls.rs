@@ -341,8 +341,8 @@ fn a_burst_on_a_new_connection_is_answered_whole() {
     });
 }
 
-/// Its leave takes longer than keepalive waits: whoever waits for its end must not ring the bells
-/// that wake it, or the world would stand still.
+/// Its leave takes longer than keepalive waits: whoever waits for its end must not keep waking
+/// itself, or the world would stand still.
 #[test]
 fn a_leave_waits_quietly_for_a_peer_that_is_frozen() {
     check(0..4, |world| async move {

@@ -16,7 +16,7 @@
 //! |---|---|
 //! | `types` | ids, requests, statuses, headers, errors and [`config`] |
 //! | `wire` | the hello, frames, names of methods, and the buffer of encoded frames |
-//! | `flow` | budgets, windows, the share of each nesting depth, and capacity reports |
+//! | `flow` | budgets, windows, the quota of each nesting depth, and capacity reports |
 //! | `send` | this side's open calls, its one-way messages, its capacity, and the scheduler |
 //! | `recv` | the [`Receiver`], which reads without a lock, and the peer's open calls |
 //! | `stream` | the halves of streams, their windows, and [`Event`] |

@@ -65,7 +65,7 @@ struct Watches {
 }
 
 impl SharedView {
-    /// Creates a view that shows `snapshot`. `seed` determines which members are selected first.
+    /// Starts with `snapshot`. `seed` determines which members are selected first.
     pub(crate) fn new(snapshot: Snapshot, seed: u64) -> Self {
         let (version, local) = (snapshot.version(), snapshot.local());
         let topology = Topology::new(version, local.id, local.data_center(), snapshot.members());

@@ -4,7 +4,7 @@
 //!
 //! A call's depth is the number of handlers that it is nested in, so a handler waits only for
 //! deeper calls. Each depth therefore leaves capacity for the deeper ones, and the first call of a
-//! depth may exceed its share. A call that waits only for calls at least as deep as itself cannot
+//! depth may exceed its quota. A call that waits only for calls at least as deep as itself cannot
 //! deadlock.
 
 use super::receive_budgets::share_of_budget;
@@ -130,7 +130,7 @@ impl DepthQuotas {
         self.all.blocked_by(own, limits, class).or(is_held.then_some(BlockedBy::Socket))
     }
 
-    /// Returns whether a call that waits for `blocked_by` could wait forever. That is so if it
+    /// Returns whether a call could wait forever for the resource `blocked_by`. That is so if it
     /// would not fit even after all calls nested in at least as many handlers had ended, other than
     /// streams without a deadline.
     pub(crate) fn may_stall(

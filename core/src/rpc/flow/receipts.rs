@@ -1,5 +1,5 @@
 //! Receipts, which acknowledge numbered one-way messages: those [`Owed`] to the peer, and the state
-//! of one mailbox that both sides keep (`docs/protocol.md` §5.6.3).
+//! that both sides keep for each mailbox (`docs/protocol.md` §5.6.3).
 //!
 //! A connection does not store numbered messages; their channel does. The connection only stays
 //! open until the messages that it carried are acknowledged, so that a leaving node can acknowledge

@@ -118,7 +118,7 @@ impl<P: Protocol> Mesh<P> {
         result
     }
 
-    /// Calls `work` with the locked state, now and each time `waker` wakes this task, until it
+    /// Calls `work` with the locked state, now and each time `waker` is woken, until it
     /// returns `Some`. Returns that value.
     pub(crate) async fn until<T>(
         &self,

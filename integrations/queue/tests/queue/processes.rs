@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 const PATIENCE: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(100);
 /// The callers that submit jobs at the same time.
-const CALLERS: u64 = 4;
+const CALLERS: u8 = 4;
 
 /// One of the three processes, which is killed when this is dropped.
 struct Process {
@@ -82,7 +82,7 @@ async fn until(mut is_so: impl AsyncFnMut() -> bool) -> bool {
 /// Submits jobs and changes limits until `is_over`. Returns the ids of the jobs.
 async fn make_calls(guest: &Guest, caller: u64, is_over: &AtomicBool) -> Vec<u64> {
     let (queue, mut ids) = (QueueClient(guest.balanced().timeout(PATIENCE)), Vec::new());
-    for id in (caller..).step_by(CALLERS as usize) {
+    for id in (caller..).step_by(CALLERS.into()) {
         if is_over.load(Ordering::SeqCst) {
             break;
         }
@@ -121,7 +121,7 @@ async fn roll_out(rollouts: usize) -> Vec<String> {
         }
         is_over.store(true, Ordering::SeqCst);
     };
-    let calls = join_all((0..CALLERS).map(|caller| make_calls(&guest, caller, &is_over)));
+    let calls = join_all((0..CALLERS).map(|caller| make_calls(&guest, caller.into(), &is_over)));
     let mut ids = join(calls, restarts).await.0.concat();
     ids.sort_unstable();
 

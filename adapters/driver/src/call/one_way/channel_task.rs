@@ -47,9 +47,8 @@ pub(super) struct ChannelTask {
 /// The event that the task of a shared channel must wait for next.
 #[derive(PartialEq, Eq)]
 enum Want {
-    /// The shared channel (the queue of one-way messages to one peer) needs no new connection. Its
-    /// task waits for an event on the current one, such as an acknowledgement, or for another
-    /// message to send.
+    /// The shared channel needs no new connection. Its task waits for an event on the current one,
+    /// such as an acknowledgement, or for another message to send.
     News,
     /// A new connection, because the shared channel has work and its current connection cannot do
     /// it.

@@ -179,7 +179,7 @@ impl SharedChannel {
         losses.into_iter().for_each(|lost| self.node.losses.log(now, peer, mailbox, lost));
     }
 
-    /// Runs `look` on the channel under the lock, even if the shared channel is closed.
+    /// Runs `look` on the inner [`Channel`] under the lock, even if the shared channel is closed.
     pub(crate) fn read<R>(&self, look: impl FnOnce(&Channel) -> R) -> R {
         look(&lock(&self.state).channel)
     }
