@@ -4,7 +4,6 @@
 //! ```text
 //!   datagram            any payloads to one node; invalid ones must have no effect
 //!   membership_ops      claims, API calls and timeouts, against a reference model
-//!   claims              claims alone against that model; a seeded test, and no target
 //!   connection_bytes    any bytes from a hostile peer, to one connection
 //!   connection_ops      two connections, with the stream split anywhere and not split
 //!   channel             one-way messages over connections that stall, overlap and break
@@ -29,7 +28,6 @@
 #![forbid(unsafe_code)]
 
 pub mod channel;
-pub mod claims;
 pub mod connection_bytes;
 pub mod connection_ops;
 pub mod coverage;

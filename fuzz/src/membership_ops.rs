@@ -6,9 +6,11 @@
 //! machine. Each payload holds one claim, so that outcomes which the protocol leaves open can be
 //! read from the machine before the next claim.
 
-pub(crate) mod beliefs;
+mod beliefs;
 mod checks;
 mod mutated;
+#[cfg(test)]
+mod tests;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -44,7 +46,8 @@ const OWN: u64 = 1;
 /// If machine and model disagree.
 pub fn run(data: &[u8]) -> Reached {
     let mut input = Input::new(data);
-    let mut story = Story::new(&mut input);
+    // A fuzzer would reach the rate limit on crash reports (§4.15.6), which the model lacks.
+    let mut story = Story::new(&mut input, false);
     for _ in 0..STEPS_MAX {
         if input.is_empty() || story.is_over {
             break;
@@ -82,7 +85,7 @@ struct Story {
 }
 
 impl Story {
-    fn new(input: &mut Input<'_>) -> Self {
+    fn new(input: &mut Input<'_>, refusals: bool) -> Self {
         let (seed, flags) = (u64::from(input.u16()), input.u8());
         let config = Config {
             cluster: CLUSTER.into(),
@@ -90,8 +93,7 @@ impl Story {
             suspicion_max_mult: 1 + u32::from(flags >> 4 & 3) * 2,
             confirmations: usize::from(flags >> 2 & 3),
             second_hand_deaths_doubted: flags & 1 == 0,
-            // The module `claims` tests this rule (§4.15.5).
-            refusals: false,
+            refusals,
             // A node in quarantine refutes nothing, and the model lacks that rule.
             quarantine: false,
             pause_guard: flags & 2 == 0,
@@ -182,20 +184,19 @@ impl Story {
             |is_reply| Message::SyncChunk { exchange, is_reply, is_last: true, mask: u64::MAX };
         let is_stream = input.bit();
         let transferred = self.transfer_of(head.sender, is_stream);
+        let gossiped = self.gossip_of(head.sender, is_stream);
         let (first, origin) = match dress {
             0 => (Some(chunk(false)), transferred),
             1 => (Some(chunk(true)), transferred),
             2 => (Some(Message::SyncBusy { exchange }), Origin::Transfer),
-            3 => (
-                Some(Message::Ping { seq: exchange, target: self.own_run().mark() }),
-                Origin::Gossip,
-            ),
-            4 => (Some(Message::Leave { seq: exchange }), Origin::Gossip),
-            _ => (None, Origin::Gossip),
+            3 => (Some(Message::Ping { seq: exchange, target: self.own_run().mark() }), gossiped),
+            4 => (Some(Message::Leave { seq: exchange }), gossiped),
+            _ => (None, gossiped),
         };
         let messages: Vec<Message> =
             first.into_iter().chain([Message::Update(claim.clone())]).collect();
         let from = if input.u8() % 8 == 1 { forge::addr(input) } else { home(head.sender.id) };
+        let before = self.machine.stats();
         if !self.receive(&head, from, is_stream, &messages) {
             return;
         }
@@ -204,6 +205,7 @@ impl Story {
         log(|| {
             format!("{} {origin:?} {claim:?}\n  {outcome:?} {:?}", self.mono.as_nanos(), known())
         });
+        beliefs::agree_on_outcome(&self.machine, &before, &claim, outcome);
         self.settle(&claim, outcome);
     }
 
@@ -229,8 +231,8 @@ impl Story {
         claim.state < 2 && is_unknown && is_kept && self.machine.get(NodeId::new(id)).is_none()
     }
 
-    /// Delivers a payload to the machine. Returns `false` if it names the node's own run as its
-    /// sender, so that the machine drops it.
+    /// Delivers a payload to the machine. Returns `false` if it is left out, or if the machine
+    /// drops it because it names the node's own run as its sender.
     fn receive(
         &mut self,
         head: &Head,
@@ -238,6 +240,9 @@ impl Story {
         is_stream: bool,
         messages: &[Message],
     ) -> bool {
+        if messages.iter().any(|message| self.names_predecessor(message)) {
+            return false;
+        }
         let (now, bytes) = (self.now(), packet::encode(head, messages));
         if messages.iter().any(|message| matches!(message, Message::Update(_))) {
             self.keep(ClaimPayload { bytes: bytes.clone(), sender: head.sender, from, is_stream });
@@ -414,7 +419,7 @@ impl Story {
             self.model.declare_due_dead(self.nanos(), ends.min(self.mono).as_nanos().into());
             let life = (id.get(), epoch.get(), incarnation.get());
             // There are no witnesses, because no input sends a nack.
-            self.model.accuse(self.nanos(), life, &[]);
+            self.model.accuse(self.nanos(), life);
         }
         if is_awake {
             self.decide_late(&sent, self.nanos());

@@ -3,57 +3,17 @@
 use std::collections::BTreeMap;
 
 use chinwag_core::id::NodeId;
-use chinwag_core::membership::fuzzing::Machine;
-use chinwag_core::membership::{Config, Member, Membership, State};
+use chinwag_core::membership::{Config, Member, Membership, State, Stats};
 
 use crate::coverage::Doubt;
-use crate::model::{self, Choice, Model, Nanos};
+use crate::model::{self, Choice, Model, ModelOutcome, Nanos};
 use crate::packet;
 
 /// Ids below this are always compared, in addition to those that the model knows.
 const IDS: u64 = 20;
 
-/// A member table that can be compared with the model: that of a whole node, or of its claims
-/// alone.
-pub(crate) trait Believes {
-    /// Returns the record of `id`.
-    fn member(&self, id: u64) -> Option<Member>;
-    /// Returns the node's own record.
-    fn own(&self) -> Member;
-    /// Returns the numbers of other live members and of tombstones.
-    fn counts(&self) -> (usize, usize);
-}
-
-impl Believes for Membership {
-    fn member(&self, id: u64) -> Option<Member> {
-        self.get(NodeId::new(id))
-    }
-
-    fn own(&self) -> Member {
-        self.local()
-    }
-
-    fn counts(&self) -> (usize, usize) {
-        (self.live_count(), self.sizes().tombstones)
-    }
-}
-
-impl Believes for Machine {
-    fn member(&self, id: u64) -> Option<Member> {
-        self.get(NodeId::new(id))
-    }
-
-    fn own(&self) -> Member {
-        self.local()
-    }
-
-    fn counts(&self) -> (usize, usize) {
-        (self.live_count(), self.tombstone_count())
-    }
-}
-
 /// Converts the machine's configuration to the model's.
-pub(crate) fn config(config: &Config) -> model::Config {
+pub(super) fn config(config: &Config) -> model::Config {
     let nanos = |time: std::time::Duration| i128::try_from(time.as_nanos()).unwrap_or(i128::MAX);
     model::Config {
         pause_forgiven: nanos(config.pause_forgiven),
@@ -70,7 +30,7 @@ pub(crate) fn config(config: &Config) -> model::Config {
 }
 
 /// Converts a decoded claim to the model's type.
-pub(crate) fn claim(claim: &packet::Claim) -> model::Claim {
+pub(super) fn claim(claim: &packet::Claim) -> model::Claim {
     let details = claim.details.as_ref().map(|details| model::Details {
         incarnation: details.incarnation,
         address: details.addr,
@@ -94,7 +54,7 @@ pub(crate) fn claim(claim: &packet::Claim) -> model::Claim {
 }
 
 /// Returns the state of member `id` in the machine's table.
-pub(crate) fn doubt(machine: &Membership, id: u64) -> Doubt {
+pub(super) fn doubt(machine: &Membership, id: u64) -> Doubt {
     match machine.get(NodeId::new(id)).map(|member| member.state) {
         None => Doubt::Unknown,
         Some(State::Alive) => Doubt::Alive,
@@ -105,12 +65,12 @@ pub(crate) fn doubt(machine: &Membership, id: u64) -> Doubt {
 }
 
 /// Returns the state of each id below `IDS` in the machine's table.
-pub(crate) fn doubts(machine: &Membership) -> BTreeMap<u64, Doubt> {
+pub(super) fn doubts(machine: &Membership) -> BTreeMap<u64, Doubt> {
     (0..IDS).map(|id| (id, doubt(machine, id))).collect()
 }
 
 /// Copies from the machine to the model the outcomes that the protocol leaves open.
-pub(crate) fn settle(machine: &impl Believes, model: &mut Model, now: Nanos) {
+pub(super) fn settle(machine: &Membership, model: &mut Model, now: Nanos) {
     let mut seen = Vec::new();
     loop {
         let next = model
@@ -120,7 +80,7 @@ pub(crate) fn settle(machine: &impl Believes, model: &mut Model, now: Nanos) {
             .find(|open| !seen.contains(open));
         let Some((id, choice)) = next else { return };
         seen.push((id, choice));
-        let member = machine.member(id);
+        let member = machine.get(NodeId::new(id));
         let has_happened = match choice {
             Choice::Forgotten => member.is_none(),
             // Another run may have taken its place since.
@@ -134,8 +94,8 @@ pub(crate) fn settle(machine: &impl Believes, model: &mut Model, now: Nanos) {
 }
 
 /// Panics unless machine and model have the same record of every member.
-pub(crate) fn agree(machine: &impl Believes, model: &Model) {
-    let own = machine.own();
+pub(super) fn agree(machine: &Membership, model: &Model) {
+    let own = machine.local();
     let expected = model.own();
     let is_same = own.epoch.get() == expected.epoch
         && own.incarnation.get() == expected.incarnation
@@ -144,7 +104,7 @@ pub(crate) fn agree(machine: &impl Believes, model: &Model) {
         && same_metadata(&own, &expected.metadata);
     assert!(is_same, "§4.2: of itself the machine says\n  {own:?}\nand the text\n  {expected:?}");
     for id in (0..IDS).chain(model.records().keys().copied().filter(|&id| id >= IDS)) {
-        let (member, record) = (machine.member(id), model.records().get(&id));
+        let (member, record) = (machine.get(NodeId::new(id)), model.records().get(&id));
         let is_same = id == own.id.get()
             || match (&member, record) {
                 (None, None) => true,
@@ -161,7 +121,28 @@ pub(crate) fn agree(machine: &impl Believes, model: &Model) {
     }
     let live = model.records().values().filter(|record| record.state.is_live()).count();
     let gone = model.records().len() - live;
-    assert_eq!(machine.counts(), (live, gone), "§4.1: counts are exact");
+    let counts = (machine.live_count(), machine.sizes().tombstones);
+    assert_eq!(counts, (live, gone), "§4.1: counts are exact");
+}
+
+/// Panics unless the machine's counters have changed since `before` as the model's `outcome` of
+/// `claim` requires.
+pub(super) fn agree_on_outcome(
+    machine: &Membership,
+    before: &Stats,
+    claim: &packet::Claim,
+    outcome: ModelOutcome,
+) {
+    let after = machine.stats();
+    let is_malformed = self::claim(claim).malformed();
+    assert_eq!(after.malformed > before.malformed, is_malformed, "§2.5: {claim:?}");
+    // A claim in the last epoch cannot be refuted, so it is counted as refused too.
+    let is_refuted =
+        after.refutations > before.refutations && after.updates_refused == before.updates_refused;
+    let must_refute = matches!(outcome, ModelOutcome::Refuted | ModelOutcome::MovedOn);
+    assert_eq!(is_refuted, must_refute, "§4.2: {claim:?}, {outcome:?}");
+    let is_applied = after.updates_applied > before.updates_applied;
+    assert!(is_applied || outcome != ModelOutcome::Changed, "§4.2: {claim:?} changes a record");
 }
 
 fn state(state: model::State) -> State {

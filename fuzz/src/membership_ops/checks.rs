@@ -10,7 +10,7 @@ use chinwag_core::time::Instant;
 use super::{Ping, Story, TURNS_MAX};
 use crate::log;
 use crate::model::{self, ModelOutcome, Nanos, Origin, Record, Verdict};
-use crate::packet::{Claim, Run};
+use crate::packet::{Claim, Message, Run};
 
 /// The ping of one run at one address.
 #[derive(Clone, Copy, Debug)]
@@ -108,10 +108,28 @@ impl Story {
     /// Returns the origin of a claim in a table transfer from `sender`. A live member's connection
     /// counts for more (§4.9).
     pub(super) fn transfer_of(&self, sender: Run, is_stream: bool) -> Origin {
-        let record = self.model.records().get(&sender.id);
-        let is_member =
-            record.is_some_and(|record| record.state.is_live() && record.epoch == sender.epoch);
-        if is_stream && is_member { Origin::MemberTransfer } else { Origin::Transfer }
+        if is_stream && self.is_live(sender) { Origin::MemberTransfer } else { Origin::Transfer }
+    }
+
+    /// Returns the origin of a claim that `sender` gossips (§4.15.5).
+    pub(super) fn gossip_of(&self, sender: Run, is_stream: bool) -> Origin {
+        if is_stream && self.is_live(sender) { Origin::Link } else { Origin::Gossip }
+    }
+
+    /// Returns whether `message` puts another member at the node's own address while `refusals` is
+    /// on. The machine would then check that member (§4.9.11), and the model lacks that rule.
+    pub(super) fn names_predecessor(&self, message: &Message) -> bool {
+        let (Message::Update(claim) | Message::SyncRequest { own: claim, .. }) = message else {
+            return false;
+        };
+        let own = self.model.own();
+        let is_here = claim.details.as_ref().is_some_and(|details| details.addr == own.address);
+        self.machine.config().refusals && is_here && claim.about.id != own.id
+    }
+
+    fn is_live(&self, run: Run) -> bool {
+        let record = self.model.records().get(&run.id);
+        record.is_some_and(|record| record.state.is_live() && record.epoch == run.epoch)
     }
 
     /// Returns whether `claim` ends a run that begins over a day after the wall clock. This node
@@ -150,7 +168,7 @@ impl Story {
                 let is_new = self.checks.0[at].waits_on.is_none();
                 if let Some(record) = record.filter(|_| is_new) {
                     let (epoch, incarnation) = (record.epoch, record.incarnation);
-                    self.model.accuse(self.nanos(), (run.0, epoch, incarnation), &[]);
+                    self.model.accuse(self.nanos(), (run.0, epoch, incarnation));
                 }
                 self.checks.0[at].ends = self.mono + self.machine.config().probe_interval;
                 self.checks.0[at].waits_on = self.model.records().get(&run.0).cloned();

@@ -99,14 +99,15 @@ impl Story {
         if head.stamp != 0 {
             return PayloadMeaning::More;
         }
+        let gossiped = self.gossip_of(head.sender, heard.is_stream);
         match packet.messages.as_slice() {
             [] => PayloadMeaning::NoClaim,
-            [Message::Update(claim)] => PayloadMeaning::Claim(claim.clone(), Origin::Gossip),
+            [Message::Update(claim)] => PayloadMeaning::Claim(claim.clone(), gossiped),
             [first, rest @ ..] => {
                 let origin = match first {
                     Message::SyncChunk { .. } => self.transfer_of(head.sender, heard.is_stream),
                     Message::SyncBusy { .. } => Origin::Transfer,
-                    Message::Ping { .. } | Message::Leave { .. } => Origin::Gossip,
+                    Message::Ping { .. } | Message::Leave { .. } => gossiped,
                     _ => return PayloadMeaning::More,
                 };
                 match rest {

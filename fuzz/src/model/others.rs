@@ -6,13 +6,12 @@ use super::{
 };
 
 impl Model {
-    /// Suspects a member, because the probes of this node and of `witnesses` got no ack from it in
-    /// that epoch and incarnation (§4.3, step 4).
+    /// Suspects a member, because this node's probe got no ack from it in that epoch and
+    /// incarnation (§4.3, step 4).
     pub fn accuse(
         &mut self,
         now: Nanos,
         (id, epoch, incarnation): (u64, u64, u32),
-        witnesses: &[u64],
     ) -> ModelOutcome {
         self.open.clear();
         let Some(record) = self.records.get(&id) else { return ModelOutcome::Nothing };
@@ -20,8 +19,7 @@ impl Model {
         if (record.epoch, record.incarnation) != (epoch, incarnation) {
             return ModelOutcome::Nothing;
         }
-        let witnesses = witnesses.iter().filter(|&&witness| witness != id);
-        let accusers: Vec<u64> = [self.own.id].iter().chain(witnesses).copied().collect();
+        let accusers = [self.own.id];
         match record.state {
             State::Alive => self.suspect(now, id, &accusers),
             State::Suspect => return self.confirm(id, &accusers),

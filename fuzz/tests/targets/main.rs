@@ -1,7 +1,6 @@
 //! The fuzz targets on stable: kept inputs, and inputs that tests draw.
 
 mod channel;
-mod claims;
 mod endpoint;
 mod leases;
 mod own_service;

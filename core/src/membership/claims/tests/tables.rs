@@ -243,6 +243,25 @@ fn accusations_and_their_end_are_changes_like_claims() {
     assert_eq!(bench.rank(SUBJECT), None);
 }
 
+/// §4.3, §4.5: witnesses count once each, in a new suspicion and in a running one. The suspect
+/// itself is no witness.
+#[test]
+fn the_witnesses_of_a_failed_probe_are_accusers() {
+    let mut bench = Bench::new();
+    bench.config.confirmations = 5;
+    for id in 2..10 {
+        bench.hear(&claim(id, (3, 0, State::Alive, true)), Via::Gossip);
+    }
+    let slot = bench.claims.table().find(NodeId::new(SUBJECT)).unwrap();
+    for (witnesses, accusers) in [([SUBJECT, 3, 3], &[OWN, 3][..]), ([3, SUBJECT, 4], &[OWN, 3, 4])]
+    {
+        let mut inputs = ClaimInputs { now: bench.now, config: &bench.config, rng: &mut bench.rng };
+        bench.claims.accuse(&mut inputs, slot, &witnesses.map(NodeId::new));
+        let suspicion = bench.claims.suspicions().get(slot).unwrap();
+        assert_eq!(suspicion.accusers.iter().map(|id| id.get()).collect::<Vec<_>>(), accusers);
+    }
+}
+
 /// §4.6: equal tables end a burst of rumours, but for what is not about the living and what has
 /// hardly been sent.
 #[test]
