@@ -171,8 +171,6 @@ mod types;
 mod tests;
 
 pub use admission::certified::Certified;
-#[cfg(feature = "fuzzing")]
-pub use claims::fuzzing;
 pub use crash::refusals::Dialed;
 pub use gossip::broadcasts::{BroadcastError, SendError};
 pub use leave::EvictError;

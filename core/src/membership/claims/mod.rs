@@ -14,8 +14,6 @@
 //! second implementation of the protocol.
 
 mod dispute;
-#[cfg(feature = "fuzzing")]
-pub mod fuzzing;
 mod gossip;
 pub(crate) mod holder;
 mod merge;
