@@ -1,5 +1,5 @@
-//! Hooks for the state-space search that tests connections (`docs/protocol.md` §5.12.10): constant
-//! timestamps, and a printable state.
+//! Hooks for the state-space search and the fuzz targets that test connections (`docs/protocol.md`
+//! §5.12.10): constant timestamps, a printable state, and the reserved memory.
 
 use super::Connection;
 
@@ -9,6 +9,15 @@ impl Connection {
     #[doc(hidden)]
     pub fn stop_stamps(&mut self) {
         self.stamps.are_zero = true;
+    }
+
+    /// Returns the bytes reserved for the peer's requests, for streams, and for untaken answers.
+    #[doc(hidden)]
+    pub fn reserved_len(&self) -> usize {
+        let Self { budgets, streams, .. } = self;
+        let for_streams =
+            streams.reserves.held() + streams.own_reserves.held() + streams.pool.held();
+        budgets.requests.held() + for_streams + budgets.untaken.held()
     }
 
     /// Returns the state that can affect later behaviour, for comparing states. It leaves out the

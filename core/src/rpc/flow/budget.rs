@@ -60,7 +60,7 @@ impl Allowance {
 
     /// Returns the bytes reserved within the connection's own limit, without those in the budget
     /// that all connections share.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "fuzzing"))]
     pub(crate) fn held(&self) -> usize {
         self.own.held()
     }
