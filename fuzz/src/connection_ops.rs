@@ -6,13 +6,18 @@
 //! §5.11), and released capacity can be used again (§5.12). One-way messages arrive in order or
 //! count as lost (§5.6), and a sender stays within the capacity that its peer reports (§5.12.11).
 
+mod ending;
 mod ledger;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag_core::rng::Rng;
-use chinwag_core::rpc::{Budget, Code, Config, Fingerprint, Headers, Request, Shape, Status};
+use chinwag_core::rpc::{
+    Budget, Code, Config, Connection, Fingerprint, Headers, Request, Shape, Status,
+};
 use chinwag_core::time::Now;
 
 use crate::input::Input;
@@ -23,8 +28,8 @@ use ledger::Ledger;
 const STEPS_MAX: usize = 200;
 /// The most body bytes that one input sends. They suffice to fill every window.
 const BODIES_LEN_MAX: usize = 2 << 20;
-/// The most rounds that two sides may take to become idle once they release everything.
-const ROUNDS_MAX: usize = 10_000;
+/// The time after which a graceful close ends the connection.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 const SHAPES: [Shape; 4] =
     [Shape::UNARY, Shape::CLIENT_STREAMING, Shape::SERVER_STREAMING, Shape::BIDIRECTIONAL];
@@ -34,6 +39,11 @@ const SHAPES: [Shape; 4] =
 /// # Panics
 /// If an invariant does not hold.
 pub fn run(data: &[u8]) {
+    run_whole_and_split(data);
+}
+
+/// Compares the two runs of `data`, and returns the logs of the one without splits.
+fn run_whole_and_split(data: &[u8]) -> [Ledger; 2] {
     let (whole, split) = (Story::play(data, false), Story::play(data, true));
     let sides: Vec<_> = whole
         .iter()
@@ -54,6 +64,7 @@ pub fn run(data: &[u8]) {
             of(split)
         );
     }
+    whole
 }
 
 /// Returns the index of the first line in which the two logs differ.
@@ -94,6 +105,12 @@ struct Story {
     /// The body bytes created so far.
     bodies: usize,
     next: u32,
+    /// Whether a side has been asked to close the connection.
+    is_closing: bool,
+    /// Whether a side may have too little memory for a single stream.
+    lacks_memory: bool,
+    /// Whether the two sides have different values of `message_len_max`.
+    has_unequal_limits: bool,
 }
 
 impl Story {
@@ -103,6 +120,9 @@ impl Story {
         let seed = input.u16();
         let splits = Rng::new(u64::from(seed));
         let configs = [config(&mut input), config(&mut input)];
+        let has_small_budget = seed / 8 % 4 == 1;
+        let lacks_memory =
+            has_small_budget || configs.iter().any(|it| it.stream_reserve_max < 1 << 20);
         let sides = [1, 2].map(|id| {
             let mut end = End::new(id, configs[usize::from(id == 2)].clone());
             // Most inputs let both sides report their capacity. Some give the nodes a small memory
@@ -110,13 +130,22 @@ impl Story {
             if u64::from(seed % 8) != id && seed % 8 != 3 {
                 end.machine.report_room();
             }
-            if seed / 8 % 4 == 1 {
+            if has_small_budget {
                 end.machine.draw_on(&Budget::new(200 << 10));
             }
             Side { end, ledger: Ledger::default(), pipe: Vec::new() }
         });
         let splits = is_split.then_some(splits);
-        let mut story = Self { sides, now: start(), splits, bodies: 0, next: 0 };
+        let mut story = Self {
+            sides,
+            now: start(),
+            splits,
+            bodies: 0,
+            next: 0,
+            is_closing: false,
+            lacks_memory,
+            has_unequal_limits: configs[0].message_len_max != configs[1].message_len_max,
+        };
         for _ in 0..STEPS_MAX {
             if input.is_empty() {
                 break;
@@ -144,8 +173,7 @@ impl Story {
                 let side = &mut self.sides[at];
                 if let Some(stream) = side.ledger.pick_stream(input.u8()) {
                     let result = side.end.act(|machine| machine.finish(now, stream));
-                    side.ledger.finished(stream, result.is_ok());
-                    side.ledger.note(format!("finish {stream:?} {result:?}"));
+                    side.ledger.finished(stream, result);
                 }
             }
             10..=12 => self.respond(at, input),
@@ -174,13 +202,18 @@ impl Story {
             26 => self.pass(Duration::from_millis(u64::from(input.u8()))),
             27 => self.pass(Duration::from_millis(u64::from(input.u16()))),
             28 | 29 => self.hear(at),
-            30 if input.u8() > 200 => self.sides[at].end.act(|machine| machine.go_away(now)),
-            31 if input.u8() > 250 => self.sides[at].end.act(|machine| machine.shut_out(now)),
+            30 if input.u8() > 200 => self.close(at, Connection::go_away),
+            31 if input.u8() > 250 => self.close(at, Connection::shut_out),
             _ => {
                 self.carry(at, usize::MAX);
                 self.hear(1 - at);
             }
         }
+    }
+
+    fn close(&mut self, at: usize, how: fn(&mut Connection, Now)) {
+        self.is_closing = true;
+        self.sides[at].end.act(|machine| how(machine, self.now));
     }
 
     /// Returns a body that encodes `number`. Its length is often near a threshold of the protocol.
@@ -254,8 +287,9 @@ impl Story {
         let number = self.sides[at].ledger.next_chunk(stream);
         let (body, attachments) = (self.body(input, number), attachments(input));
         let side = &mut self.sides[at];
-        let result = side.end.act(|machine| machine.send(now, stream, body.into(), &attachments));
-        side.ledger.sent(stream, result);
+        let chunk = body.clone().into();
+        let result = side.end.act(|machine| machine.send(now, stream, chunk, &attachments));
+        side.ledger.sent(stream, &body, &attachments, result);
     }
 
     fn respond(&mut self, at: usize, input: &mut Input<'_>) {
@@ -317,54 +351,7 @@ impl Story {
         while let Some(event) = side.end.event() {
             side.ledger.hear(event);
         }
-    }
-
-    /// Exchanges bytes and releases all messages until both sides are idle. Then ends the stream,
-    /// and checks each side's log against the other's. For some values of `how`, the dialler first
-    /// begins a graceful close.
-    fn finish(&mut self, how: u8) {
-        let now = self.now;
-        if how % 4 == 1 {
-            self.sides[0].end.act(|machine| machine.go_away(now));
-        }
-        for side in &mut self.sides {
-            side.end.act(|machine| machine.resume_one_ways(now));
-        }
-        let mut was_still = false;
-        for round in 0.. {
-            assert!(round < ROUNDS_MAX, "two connections that release everything come to rest");
-            let mut moved = 0;
-            for at in [0, 1] {
-                let side = &mut self.sides[at];
-                side.end.transmit(self.now, &mut side.pipe);
-                moved += side.pipe.len();
-                self.carry(at, usize::MAX);
-                self.hear(1 - at);
-                self.release(1 - at, usize::MAX);
-            }
-            // Capacity that one round releases is reported in the next, so two rounds must be idle.
-            if std::mem::replace(&mut was_still, moved == 0) && moved == 0 {
-                break;
-            }
-        }
-        let is_open = self.sides.iter().all(|side| side.end.machine.peer().is_some());
-        for side in &self.sides {
-            let is_stuck = is_open && side.end.machine.has_one_ways();
-            assert!(!is_stuck, "§5.6.2: one-way messages go on once all are settled and released");
-        }
-        for at in [0, 1] {
-            self.sides[at].end.act(|machine| machine.handle_closed(now));
-            self.hear(at);
-            self.sides[at].ledger.end();
-        }
-        let [one, other] = &self.sides;
-        one.ledger.agrees(&other.ledger);
-        other.ledger.agrees(&one.ledger);
-        for (side, peer) in [(one, other), (other, one)] {
-            let (progress, has_reports) =
-                (side.end.machine.mailbox(), side.end.machine.has_reports());
-            side.ledger.mail_agrees(&peer.ledger, progress.lost, has_reports);
-        }
+        side.ledger.forget_ended_streams();
     }
 }
 
@@ -410,7 +397,8 @@ fn request<'a>(
 
 fn attachments(input: &mut Input<'_>) -> Vec<Bytes> {
     let count = if input.u8() % 8 == 1 { input.below(4) } else { 0 };
-    (0..count).map(|_| owned(vec![8; usize::from(input.u8())])).collect()
+    let len = |byte| if byte < 224 { usize::from(byte) } else { 30_000 };
+    (0..count).map(|_| owned(vec![8; len(input.u8())])).collect()
 }
 
 fn config(input: &mut Input<'_>) -> Config {
@@ -428,6 +416,7 @@ fn config(input: &mut Input<'_>) -> Config {
         request_budget: of(4, 64 << 10, 4 << 20),
         response_window: of(4, 16 << 10, 1 << 20),
         methods_max: if small >> 5 & 1 == 1 { 2 } else { 100 },
+        interleaved_max: [3, 3, 1, 2, 4][usize::from(small % 5)],
         events_max: of(6, 16, 8_192) as usize,
         transmit_len_max: of(7, 4 << 10, 256 << 10) as usize,
         fragment_len: of(7, 16 << 10, 64 << 10) as usize,
@@ -436,7 +425,7 @@ fn config(input: &mut Input<'_>) -> Config {
         waiting_calls_max: of(0, 3, 100) as usize,
         waiting_len_max: of(6, 64 << 10, 8 << 20) as usize,
         room_wait_max: Duration::from_millis(200),
-        drain_timeout: Duration::from_millis(500),
+        drain_timeout: DRAIN_TIMEOUT,
         ..Config::default()
     }
 }

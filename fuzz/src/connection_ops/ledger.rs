@@ -5,15 +5,16 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use chinwag_core::rpc::{
-    CallId, Event, Held, InboundId, RequestError, RespondError, Shape, Status, StreamError,
-    StreamRef,
+    CallId, CloseReason, Connection, Event, Held, InboundId, RequestError, RespondError, Shape,
+    Status, StreamError, StreamRef,
 };
 
 /// Returns a body of `number` followed by `len` bytes that depend on it.
 pub(super) fn pattern(number: u32, len: usize) -> Vec<u8> {
-    let mut bytes = number.to_le_bytes().to_vec();
-    bytes.extend((0..len).map(|at| (at.wrapping_mul(31) ^ number as usize).to_le_bytes()[0]));
-    bytes
+    let number = number.to_le_bytes();
+    let period: Vec<u8> =
+        (0..=255_u8).take(len).map(|at| at.wrapping_mul(31) ^ number[0]).collect();
+    [&number[..], &period.repeat(len.div_ceil(256))[..len]].concat()
 }
 
 fn number_of(body: &Bytes) -> u32 {
@@ -26,24 +27,24 @@ fn number_of(body: &Bytes) -> u32 {
     number
 }
 
-/// An outbound call.
-struct Call {
-    number: u32,
-    shape: Shape,
-}
-
-/// One direction of a stream, as its sender or its receiver counts it.
-#[derive(Clone, Copy, Default)]
+/// One direction of a stream, as its sender or its receiver has recorded it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Half {
-    chunks: u32,
+    /// For each chunk, the lengths of its body and attachments.
+    chunks: Vec<Vec<usize>>,
     is_finished: bool,
 }
 
-/// How a call of the peer was answered.
-struct Answered {
-    is_ok: bool,
-    /// Chunks sent before the answer, if the call streams that way.
-    chunks: u32,
+impl Half {
+    fn push(&mut self, body: &Bytes, attachments: &[Bytes]) {
+        assert!(!self.is_finished, "§5.11.3: no chunk follows the end");
+        assert_eq!(number_of(body) as usize, self.chunks.len(), "§5.10.7: chunks keep their order");
+        self.chunks.push([body].into_iter().chain(attachments).map(Bytes::len).collect());
+    }
+
+    fn finish(&mut self) {
+        assert!(!std::mem::replace(&mut self.is_finished, true), "§5.11.4: a half ends once");
+    }
 }
 
 /// The log of one side of a connection, and the state that its checks need.
@@ -53,18 +54,22 @@ pub(super) struct Ledger {
     pub(super) lines: Vec<String>,
     /// The number of lines when the connection was first found closed after a delivery.
     pub(super) closed_at: Option<usize>,
-    open: BTreeMap<CallId, Call>,
+    /// The numbers of the open outbound calls.
+    open: BTreeMap<CallId, u32>,
     /// Whether each ended outbound call succeeded, by its number; `None` if it was cancelled.
     ended: BTreeMap<u32, Option<bool>>,
-    /// For each successful call, the number of chunks received before its answer.
-    complete: BTreeMap<u32, u32>,
-    given_up: BTreeSet<CallId>,
     begun: u32,
-    inbound: BTreeMap<InboundId, (u32, Shape)>,
-    /// The inbound calls by number, each with its answer if one was given.
-    ran: BTreeMap<u32, Option<Answered>>,
-    sent: BTreeMap<StreamRef, Half>,
-    heard: BTreeMap<StreamRef, Half>,
+    /// The numbers of the open inbound calls.
+    pub(super) inbound: BTreeMap<InboundId, u32>,
+    /// The numbers of the calls that may still have events: the open ones, and those that this side
+    /// has ended since it last took all events.
+    streams: BTreeMap<StreamRef, u32>,
+    /// The inbound calls by number, and whether each was answered with success.
+    ran: BTreeMap<u32, bool>,
+    /// The halves that this side sends and receives, by the number of their call. Only those that
+    /// the call's shape allows are present.
+    sent: BTreeMap<u32, Half>,
+    heard: BTreeMap<u32, Half>,
     held: Vec<Held>,
     /// The numbers of the one-way messages for which no sender waits, by position in the send
     /// queue.
@@ -80,7 +85,7 @@ pub(super) struct Ledger {
     was_over_budget: bool,
     /// Bytes of requests and one-way messages that the application keeps (§5.12.4).
     kept: Vec<(Bytes, Vec<Bytes>)>,
-    is_closed: bool,
+    pub(super) close_reason: Option<CloseReason>,
 }
 
 impl Ledger {
@@ -101,13 +106,34 @@ impl Ledger {
     ) {
         self.note(format!("request {number} {result:?}"));
         if let Ok(id) = result {
-            let before = self.open.insert(id, Call { number, shape });
+            let before = self.open.insert(id, number);
             assert!(before.is_none(), "§5.4.1: an open call's id is not given out");
-            // The id may have been another call's.
-            self.sent.remove(&StreamRef::Call(id));
-            self.heard.remove(&StreamRef::Call(id));
+            self.add_stream(StreamRef::Call(id), number, shape.streams_in, shape.streams_out);
             self.begun += 1;
         }
+    }
+
+    fn add_stream(&mut self, stream: StreamRef, number: u32, sends: bool, receives: bool) {
+        self.streams.insert(stream, number);
+        self.sent.extend(sends.then(|| (number, Half::default())));
+        self.heard.extend(receives.then(|| (number, Half::default())));
+    }
+
+    /// Records that all events are taken, so that no ended call may have another.
+    pub(super) fn forget_ended_streams(&mut self) {
+        self.streams.retain(|stream, _| match stream {
+            StreamRef::Call(id) => self.open.contains_key(id),
+            StreamRef::Inbound(id) => self.inbound.contains_key(id),
+        });
+    }
+
+    fn call_number(&self, stream: StreamRef) -> u32 {
+        *self.streams.get(&stream).expect("§5.11: only an open call has events")
+    }
+
+    fn heard_half(&mut self, stream: StreamRef) -> &mut Half {
+        let number = self.call_number(stream);
+        self.heard.get_mut(&number).expect("§5.11: the call's shape lets the peer send")
     }
 
     /// Records an attempt to send one-way message `number`. `result` has its queue position and
@@ -140,27 +166,38 @@ impl Ledger {
     pub(super) fn cancelled(&mut self, id: CallId, was_open: bool) {
         self.note(format!("cancel {id:?} {was_open}"));
         if was_open {
-            let call = self.open.remove(&id).expect("§5.4.2: only an open call can be given up");
-            assert!(self.ended.insert(call.number, None).is_none(), "§5.4.2: a call ends once");
-            self.given_up.insert(id);
+            let number = self.open.remove(&id).expect("§5.4.2: only an open call can be given up");
+            assert!(self.ended.insert(number, None).is_none(), "§5.4.2: a call ends once");
         }
     }
 
     pub(super) fn next_chunk(&self, stream: StreamRef) -> u32 {
-        self.sent.get(&stream).map_or(0, |half| half.chunks)
+        let count = self.sent.get(&self.call_number(stream)).map_or(0, |half| half.chunks.len());
+        u32::try_from(count).expect("an input has few steps")
     }
 
-    pub(super) fn sent(&mut self, stream: StreamRef, result: Result<(), StreamError>) {
+    pub(super) fn sent(
+        &mut self,
+        stream: StreamRef,
+        body: &Bytes,
+        attachments: &[Bytes],
+        result: Result<(), StreamError>,
+    ) {
         self.note(format!("send {stream:?} {result:?}"));
-        let half = self.sent.entry(stream).or_default();
+        let half = self.sent.get_mut(&self.call_number(stream));
         if result.is_ok() {
-            assert!(!half.is_finished, "§5.11.3: no chunk after the end");
-            half.chunks += 1;
+            half.expect("§5.11: the call's shape lets this side send").push(body, attachments);
         }
     }
 
-    pub(super) fn finished(&mut self, stream: StreamRef, is_ok: bool) {
-        self.sent.entry(stream).or_default().is_finished |= is_ok;
+    pub(super) fn finished(&mut self, stream: StreamRef, result: Result<(), StreamError>) {
+        self.note(format!("finish {stream:?} {result:?}"));
+        let half = self.sent.get_mut(&self.call_number(stream));
+        match result {
+            Ok(()) => half.expect("§5.11: the call's shape lets this side finish").finish(),
+            Err(StreamError::Ended) => {}
+            Err(_) => assert!(half.is_none_or(|it| it.is_finished), "§5.11.4: an open half ends"),
+        }
     }
 
     pub(super) fn responded(
@@ -172,11 +209,9 @@ impl Ledger {
         self.note(format!("respond {id:?} {result:?}"));
         // A call that has ended stays in `inbound` until its `Cancelled` event arrives.
         if result != Err(RespondError::Ended)
-            && let Some((number, _)) = self.inbound.remove(&id)
+            && let Some(number) = self.inbound.remove(&id)
         {
-            let chunks = self.next_chunk(StreamRef::Inbound(id));
-            let answer = Answered { is_ok: is_ok && result.is_ok(), chunks };
-            self.ran.insert(number, Some(answer));
+            self.ran.insert(number, is_ok && result.is_ok());
         }
     }
 
@@ -185,7 +220,7 @@ impl Ledger {
     }
 
     pub(super) fn pick_inbound(&self, nth: u8) -> Option<(InboundId, u32)> {
-        let (id, &(number, _)) =
+        let (id, &number) =
             self.inbound.iter().nth(usize::from(nth) % self.inbound.len().max(1))?;
         Some((*id, number))
     }
@@ -215,7 +250,7 @@ impl Ledger {
     }
 
     pub(super) fn hear(&mut self, event: Event) {
-        assert!(!self.is_closed, "§5.9.4: Closed is the last event, not {event:?}");
+        assert!(self.close_reason.is_none(), "§5.9.4: Closed is the last event, not {event:?}");
         match event {
             Event::Request {
                 id,
@@ -249,20 +284,20 @@ impl Ledger {
                     self.inbound.remove(&id).is_some(),
                     "§5.4.8: a call that was answered is not cancelled"
                 );
+                self.streams.remove(&StreamRef::Inbound(id));
             }
             Event::Response { call, result, held, attachments, headers } => {
                 self.hear_response(call, &result, (headers.encoded_len(), attachments.len()));
                 self.hold(held);
             }
             Event::Chunk { stream, body, attachments, held } => {
-                self.hear_chunk(stream, &body, attachments.len());
+                self.note(format!("heard chunk {stream:?} {} {}", body.len(), attachments.len()));
+                self.heard_half(stream).push(&body, &attachments);
                 self.hold(held);
             }
             Event::Finished(stream) => {
                 self.note(format!("heard finished {stream:?}"));
-                let half = self.heard.entry(stream).or_default();
-                assert!(!half.is_finished, "§5.11.4: a half ends once");
-                half.is_finished = true;
+                self.heard_half(stream).finish();
             }
             Event::Gossip(body) => {
                 number_of(&body);
@@ -270,13 +305,15 @@ impl Ledger {
             }
             Event::Closed(reason) => {
                 self.note(format!("heard closed {reason:?}"));
-                self.is_closed = true;
+                self.close_reason = Some(reason);
                 self.inbound.clear();
                 assert!(self.open.is_empty(), "§5.9.4: every call ends with the connection");
             }
             #[expect(deprecated, reason = "it is never emitted")]
             Event::AnswerDropped(_) => panic!("§5.12.7: an answer is kept until it is taken"),
-            Event::Sendable(stream) => self.note(format!("heard sendable {stream:?}")),
+            Event::Sendable(stream) => {
+                self.note(format!("heard sendable {}", self.call_number(stream)))
+            }
             Event::Connected(peer) => self.note(format!("heard hello {peer:?}")),
             Event::GoAway => self.note("heard go-away".into()),
         }
@@ -285,11 +322,9 @@ impl Ledger {
     fn hear_request(&mut self, id: InboundId, body: &Bytes, shape: Shape, beside: impl Debug) {
         let number = number_of(body);
         self.note(format!("heard request {number} {id:?} {} {shape:?} {beside:?}", body.len()));
-        assert!(self.ran.insert(number, None).is_none(), "§5.4.2: a handler runs once for a call");
-        assert!(
-            self.inbound.insert(id, (number, shape)).is_none(),
-            "§5.4: an id is given out once"
-        );
+        assert!(self.ran.insert(number, false).is_none(), "§5.4.2: a handler runs once for a call");
+        assert!(self.inbound.insert(id, number).is_none(), "§5.4: an id is given out once");
+        self.add_stream(StreamRef::Inbound(id), number, shape.streams_out, shape.streams_in);
     }
 
     fn hear_response(
@@ -298,47 +333,27 @@ impl Ledger {
         result: &Result<Bytes, Status>,
         beside: (usize, usize),
     ) {
-        let heard = self.heard.get(&StreamRef::Call(call)).copied().unwrap_or_default();
-        let call = self.open.remove(&call).unwrap_or_else(|| panic!("§5.4.2: {call:?} ends once"));
+        self.streams.remove(&StreamRef::Call(call));
+        let number =
+            self.open.remove(&call).unwrap_or_else(|| panic!("§5.4.2: {call:?} ends once"));
         let summary =
             result.as_ref().map(Bytes::len).map_err(|status| (status.code, status.may_have_run()));
-        self.note(format!(
-            "heard response {} {summary:?} {beside:?} after {}",
-            call.number, heard.chunks
-        ));
+        self.note(format!("heard response {number} {summary:?} {beside:?}"));
         if let Ok(body) = result {
-            assert_eq!(number_of(body), call.number, "§5.4: an answer is to its own question");
-            self.complete.insert(call.number, heard.chunks);
+            assert_eq!(number_of(body), number, "§5.4: an answer is to its own question");
         }
-        let is_new = self.ended.insert(call.number, Some(result.is_ok())).is_none();
+        let is_new = self.ended.insert(number, Some(result.is_ok())).is_none();
         assert!(is_new, "§5.4.2: a call ends once");
         let is_over_budget = |status: &Status| status.message.contains("no more requests");
         self.was_over_budget |= result.as_ref().is_err_and(is_over_budget);
     }
 
-    fn hear_chunk(&mut self, stream: StreamRef, body: &Bytes, attachments: usize) {
-        let number = number_of(body);
-        self.note(format!("heard chunk {stream:?} {number} {} {attachments}", body.len()));
-        let may_come = match stream {
-            // Chunks that arrived before a call was cancelled are still delivered.
-            StreamRef::Call(id) => self
-                .open
-                .get(&id)
-                .map_or(self.given_up.contains(&id), |call| call.shape.streams_out),
-            StreamRef::Inbound(id) => {
-                self.inbound.get(&id).is_none_or(|(_, shape)| shape.streams_in)
-            }
-        };
-        assert!(may_come, "§5.11: a chunk comes while its call is open, and its shape has it");
-        let half = self.heard.entry(stream).or_default();
-        assert!(!half.is_finished, "§5.11.4: no chunk after the end");
-        assert_eq!(number, half.chunks, "§5.10.7: chunks come in order, each once");
-        half.chunks += 1;
-    }
-
     /// Checks that the connection has reported its end, and that every call has ended.
-    pub(super) fn end(&self) {
-        assert!(self.is_closed && self.open.is_empty(), "§5.9.4: the end is reported");
+    pub(super) fn end(&self, machine: &Connection) {
+        assert!(self.close_reason.is_some(), "§5.9.4: the end is reported");
+        assert_eq!((self.open.len(), machine.calls_open(), machine.inbound_open()), (0, 0, 0));
+        let (stats, begun) = (machine.stats(), u64::from(self.begun));
+        assert_eq!((stats.calls_out, stats.calls_out_ended), (begun, begun), "each call counts");
         assert_eq!(self.begun as usize, self.ended.len(), "§5.4.2: every call has ended once");
     }
 
@@ -352,20 +367,21 @@ impl Ledger {
         assert!(!(has_reports && self.was_over_budget), "§5.12.11: a sender waits for room");
     }
 
-    /// Checks that the outcome of each outbound call matches the log of `server`.
-    pub(super) fn agrees(&self, server: &Self) {
-        for (number, ended) in &self.ended {
-            let ran = server.ran.get(number);
-            if *ended == Some(true) {
-                let is_answered = matches!(ran, Some(Some(answered)) if answered.is_ok);
-                assert!(is_answered, "§5.4.2: call {number} has an answer that nobody gave");
-            }
+    /// Checks that the calls and chunks that this side has received match the log of `peer`.
+    pub(super) fn agrees(&self, peer: &Self) {
+        for number in self.ran.keys() {
+            assert!(peer.ended.contains_key(number), "§5.4: call {number} ran and was never made");
         }
-        for (number, answered) in &server.ran {
-            assert!(self.ended.contains_key(number), "§5.4: call {number} ran and was never made");
-            let Some(Answered { is_ok: true, chunks }) = answered else { continue };
-            let is_whole = self.complete.get(number).is_none_or(|heard| heard == chunks);
-            assert!(is_whole, "§5.10.7: call {number} was answered after {chunks} chunks");
+        let has_succeeded = |number: &u32| self.ended.get(number) == Some(&Some(true));
+        for number in self.ended.keys().filter(|number| has_succeeded(number)) {
+            assert_eq!(peer.ran.get(number), Some(&true), "§5.4.2: the peer has answered {number}");
+        }
+        for (number, heard) in &self.heard {
+            let sent = peer.sent.get(number).cloned().unwrap_or_default();
+            assert!(sent.chunks.starts_with(&heard.chunks), "§5.10.7: {heard:?} of {sent:?}");
+            assert!(!heard.is_finished || *heard == sent, "§5.11.4: {heard:?} of {sent:?}");
+            let is_whole = !has_succeeded(number) || heard.chunks == sent.chunks;
+            assert!(is_whole, "§5.10.7: the answer to {number} follows all its chunks");
         }
     }
 }
