@@ -2,19 +2,21 @@
 //! steps of two connected `Connection` state machines, whose applications call each other.
 //!
 //! A step is one [`Act`]: a write, a read, an event taken by an application, an answer, an answer
-//! taken, a cancelled call, or time passing until the next timer. Time passes when nothing else can
-//! happen. Up to `hurries` times it also passes earlier, so that a timer overtakes bytes in flight.
-//! The search is depth first.
+//! taken, a cancelled call, a step of a channel's task or sender, or time passing until the next
+//! timer. Time passes when nothing else can happen. Up to `hurries` times it also passes earlier,
+//! so that a timer overtakes bytes in flight. The search is depth first.
 //!
 //! Two states are equal if their 128-bit hashes are. The hash covers the state machines with their
 //! private fields, their receive buffers, the bytes in flight, the applications, and the time. HLC
 //! timestamps are frozen.
 //!
-//! In a *final* state every call has ended and the connection is still open. A state is *stuck* if
-//! no final state can be reached from it without cancelling a call. If both ends send capacity
-//! reports (`Room` frames), a refused call or a lost or reordered one-way message also makes a
-//! state stuck.
+//! In a *final* state every call has ended, every channel is flushed, and the connection is still
+//! open. A state is *stuck* if no final state can be reached from it without cancelling a call. If
+//! both ends send capacity reports (`Room` frames), a refused call or a lost, repeated or reordered
+//! one-way message also makes a state stuck. So does a message that its channel counts as settled
+//! before its handler has started.
 
+mod channel;
 mod pair;
 mod steps;
 mod stories;

@@ -11,10 +11,11 @@ use chinwag_core::rpc::{
     Body, CallId, Connection, Event, Fingerprint, Flush, Headers, Held, Hello, InboundId, Receiver,
     Request, Shape, Side, StreamError, StreamRef, Transmit,
 };
-use chinwag_core::time::Now;
+use chinwag_core::time::{Instant, Now};
 
 use super::super::digest::Digest;
 use super::Search;
+use super::channel::{ChannelReceiver, ChannelSender};
 use super::stories::{Ask, Ends, Story};
 use super::summary::{Act, EndSummary, PipeSummary, Summary, next_timer};
 use crate::base::clock::HostClock;
@@ -51,6 +52,9 @@ struct App {
     /// that was rejected or out of order.
     is_strict: bool,
     has_failed: bool,
+    /// The ends of the channels to and from the peer, if the connection carries them.
+    sender: Option<ChannelSender>,
+    receiver: Option<ChannelReceiver>,
 }
 
 struct End {
@@ -101,10 +105,14 @@ impl End {
         let (mut machine, receiver) = Connection::new(side, config, hello, clock, now);
         machine.stop_stamps();
         let is_strict = story.ends == Ends::Both;
-        if is_strict || story.ends == Ends::Dialer && side == Side::Dialer {
+        let mut app = App { drops_left: search.drops, is_strict, ..App::default() };
+        if story.channels.contains(side) {
+            machine.offer_channels(id.get());
+            app.sender = Some(ChannelSender::new(&story.config));
+            app.receiver = (story.channels == Ends::Both).then(ChannelReceiver::default);
+        } else if story.ends.contains(side) {
             machine.report_room();
         }
-        let app = App { drops_left: search.drops, is_strict, ..App::default() };
         Self { machine, receiver, app, pipe: Vec::new() }
     }
 
@@ -138,6 +146,10 @@ impl End {
                 self.app.has_failed |= self.machine.one_way(now, message).is_err();
                 return self.app.told += 1;
             }
+            Ask::Send { len, is_dropped } => {
+                let sender = self.app.sender.as_mut().expect("the story offers channels");
+                return sender.send(now, &mut self.machine, len, is_dropped);
+            }
         };
         let request = Request { shape, chunk_len_max: declared, ..request(bytes) };
         let Ok(call) = self.machine.request(now, request) else { return };
@@ -150,14 +162,27 @@ impl End {
     }
 
     fn hear(&mut self, now: Now) {
-        let Some(event) = self.machine.poll_event() else { return };
+        let Some(event) = self.machine.poll_event() else {
+            if let Some(sender) = &mut self.app.sender {
+                sender.run_task(now, &mut self.machine);
+            }
+            return;
+        };
         match event {
+            Event::Connected(_) if self.app.receiver.is_some() => {
+                ChannelReceiver::connect(&mut self.machine);
+            }
             Event::Request { shape, .. } if shape.is_streaming() => {}
             Event::Request { id, body, depth, .. } => self.handle(now, id, body, depth),
             Event::Response { call, result, held, .. } => {
                 self.answered(now, call, result.is_ok(), held);
             }
             Event::OneWay { body, .. } => {
+                if let Some(receiver) = &mut self.app.receiver
+                    && !receiver.take(now, &mut self.machine, &body)
+                {
+                    return;
+                }
                 self.app.has_failed |= body[0] != self.app.heard;
                 self.app.heard += 1;
                 self.app.letters.push_back(body);
@@ -235,8 +260,14 @@ impl End {
 
     fn answer(&mut self, now: Now) {
         if let Some(letter) = self.app.letters.pop_front() {
-            self.app.kept.push_back(letter);
-            return self.machine.settle_one_ways(now, 1, 0);
+            match &mut self.app.receiver {
+                Some(receiver) => receiver.settle(now, &mut self.machine, &letter),
+                None => self.machine.settle_one_ways(now, 1, 0),
+            }
+            return self.app.kept.push_back(letter);
+        }
+        if let Some(sender) = self.app.sender.as_mut().filter(|sender| sender.can_resume()) {
+            return sender.resume(now, &mut self.machine);
         }
         let Some((id, _request, len)) = self.app.running.pop_front() else { return };
         let _ = self.machine.respond(now, id, Ok(Body::Owned(body(b'.', len))));
@@ -275,10 +306,24 @@ impl End {
         self.machine.cancel(now, call);
     }
 
+    fn timer(&self) -> Option<Instant> {
+        let of_channel = self.app.sender.as_ref().and_then(ChannelSender::timer);
+        self.machine.poll_timeout().into_iter().chain(of_channel).min()
+    }
+
+    /// Does what the connection's task does after each step, unless that task is asleep.
+    fn finish_step(&mut self, now: Now) {
+        if let Some(sender) = self.app.sender.as_mut().filter(|_| !self.app.is_asleep) {
+            sender.poll_connection(now, &mut self.machine);
+        }
+        drop(self.machine.take_trash());
+    }
+
     fn has_ended(&self) -> bool {
         let App { own, nested, running, held, is_strict, has_failed, .. } = &self.app;
         let has_lost = *is_strict && self.machine.mailbox().lost > 0;
         !(*has_failed || has_lost || self.machine.has_one_ways())
+            && self.app.sender.as_ref().is_none_or(ChannelSender::is_flushed)
             && own.is_empty()
             && nested.is_empty()
             && running.is_empty()
@@ -303,7 +348,7 @@ impl Pair {
         }
         for (end, asks) in pair.ends.iter_mut().zip(story.asks) {
             asks.iter().for_each(|&ask| end.ask(now, ask, 1));
-            drop(end.machine.take_trash());
+            end.finish_step(now);
         }
         pair
     }
@@ -325,19 +370,22 @@ impl Pair {
             Act::Take(at) => self.ends[at].take(now),
             Act::Drop(at) => self.ends[at].give_up(now),
             Act::Pass => {
-                let timers = self.ends.each_ref().map(|end| end.machine.poll_timeout());
+                let timers = self.ends.each_ref().map(End::timer);
                 let by =
                     next_timer(timers, now.mono).map_or(Duration::ZERO, |at| at.since(now.mono));
                 self.now = Now { mono: now.mono + by, wall: now.wall + by };
                 let now = self.now;
                 for end in &mut self.ends {
-                    end.app.is_asleep &= end.machine.poll_timeout().is_none_or(|at| at > now.mono);
+                    end.app.is_asleep &= end.timer().is_none_or(|at| at > now.mono);
                     end.machine.handle_timeout(now);
+                    if let Some(sender) = &mut end.app.sender {
+                        sender.handle_timeout(now);
+                    }
                 }
             }
         }
-        for end in &mut self.ends {
-            drop(end.machine.take_trash());
+        for end in &mut self.ends[act.ends()] {
+            end.finish_step(self.now);
         }
     }
 
@@ -355,14 +403,19 @@ impl Pair {
         let end @ End { machine, receiver, app, .. } = &self.ends[at];
         let mut digest = Digest::default();
         digest.add(&format_args!("{at}|{:?}|{:?}|{app:?}", machine.state(), receiver.state()));
+        let sender = app.sender.as_ref();
         EndSummary {
             digest: digest.value(),
-            timer: machine.poll_timeout(),
+            timer: end.timer(),
             can_write: end.can_write(),
-            can_hear: machine.has_events(),
-            can_answer: !app.running.is_empty() || !app.letters.is_empty(),
+            can_hear: machine.has_events() || sender.is_some_and(ChannelSender::is_task_woken),
+            can_answer: !app.running.is_empty()
+                || !app.letters.is_empty()
+                || sender.is_some_and(ChannelSender::can_resume),
             can_take: !app.held.is_empty() || !app.kept.is_empty(),
             can_drop: app.drops_left > 0 && !app.own.is_empty(),
+            settled: sender.map_or(0, ChannelSender::settled),
+            started: u64::from(app.heard) - app.letters.len() as u64,
             has_ended: end.has_ended(),
         }
     }

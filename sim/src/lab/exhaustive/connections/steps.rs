@@ -34,16 +34,15 @@ impl<'a> Steps<'a> {
     /// Returns the state after the path `way`, given the `state` before its last act.
     pub(super) fn after(&mut self, way: &[Act], mut state: Summary) -> Summary {
         let Some(&act) = way.last() else { return state };
-        let (ends, pipe) = match act {
-            Act::Write(at) => (at..=at, Some(1 - at)),
-            Act::Read(at) => (at..=at, Some(at)),
-            Act::Hear(at) | Act::Answer(at) | Act::Take(at) | Act::Drop(at) => (at..=at, None),
-            Act::Pass => {
-                state.pass_time();
-                (0..=1, None)
-            }
+        let pipe = match act {
+            Act::Write(at) => Some(1 - at),
+            Act::Read(at) => Some(at),
+            _ => None,
         };
-        for at in ends {
+        if act == Act::Pass {
+            state.pass_time();
+        }
+        for at in act.ends() {
             let cause = (act, state.ends[at].digest, state.now, pipe.map(|at| state.pipes[at]));
             let (end, bytes) = self.known.get(&cause).copied().unwrap_or_else(|| {
                 self.play(way);

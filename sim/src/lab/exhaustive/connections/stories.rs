@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chinwag_core::rpc::Config;
+use chinwag_core::rpc::{Config, Side};
 
 /// A flow-control bug that the patch of the same name in `fuzz/planted/credit` plants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -56,15 +56,23 @@ pub(super) enum Ask {
     Echo { chunks: u8, len: usize, declared: u32 },
     /// A one-way message of `len` bytes. Its handler drops it in a later step than it begins.
     Tell { len: usize },
+    /// Like `Tell`, but through a `Channel`, and the sender waits for capacity. If `is_dropped`,
+    /// the receiver has no memory for the message at first, so it must be repeated.
+    Send { len: usize, is_dropped: bool },
 }
 
-/// The ends that send capacity reports (`Room` frames).
+/// The ends of a connection that use a feature of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ends {
     Neither,
     Dialer,
-    /// Both ends report. A scenario then succeeds only if nothing is refused, lost or reordered.
     Both,
+}
+
+impl Ends {
+    pub(super) fn contains(self, side: Side) -> bool {
+        self == Self::Both || self == Self::Dialer && side == Side::Dialer
+    }
 }
 
 /// A scenario of the search: the configuration of both ends, and the calls that each makes.
@@ -75,7 +83,11 @@ pub struct Story {
     pub(super) config: Config,
     /// The calls and messages of the dialler, and those of the acceptor.
     pub(super) asks: [&'static [Ask]; 2],
+    /// The ends that send capacity reports (`Room` frames). If both do, the scenario succeeds only
+    /// if nothing is refused, lost or reordered.
     pub(super) ends: Ends,
+    /// The ends that offer channels (§5.6). They must send capacity reports too.
+    pub(super) channels: Ends,
     /// The planted defect that makes this scenario get stuck, if there is one.
     pub needs: Option<Defect>,
 }
@@ -114,6 +126,7 @@ pub fn stories() -> Vec<Story> {
     all.extend(of_streams());
     all.push(one_sided_wait());
     all.extend(with_reports());
+    all.extend(with_channels());
     all
 }
 
@@ -125,6 +138,7 @@ fn of_calls() -> Vec<Story> {
             config: tiny(),
             asks: [&[Hops { count: 2, len: LARGE }], &[Hops { count: 2, len: LARGE }]],
             ends: Ends::Neither,
+            channels: Ends::Neither,
             needs: Some(Defect::BudgetIsWaitedFor),
         },
         Story {
@@ -132,6 +146,7 @@ fn of_calls() -> Vec<Story> {
             config: Config { in_flight_max: 1, ..tiny() },
             asks: [&[Hops { count: 2, len: 10 }], &[Hops { count: 2, len: 10 }]],
             ends: Ends::Neither,
+            channels: Ends::Neither,
             needs: Some(Defect::RoomWaitHasNoEnd),
         },
         Story {
@@ -146,6 +161,7 @@ fn of_calls() -> Vec<Story> {
                 &[],
             ],
             ends: Ends::Neither,
+            channels: Ends::Neither,
             needs: Some(Defect::UntakenStays),
         },
         Story {
@@ -156,6 +172,7 @@ fn of_calls() -> Vec<Story> {
                 &[],
             ],
             ends: Ends::Neither,
+            channels: Ends::Neither,
             needs: None,
         },
     ]
@@ -172,6 +189,7 @@ fn of_streams() -> Vec<Story> {
                 &[Echo { chunks: 2, len: LARGE, declared: 9_000 }],
             ],
             ends: Ends::Neither,
+            channels: Ends::Neither,
             needs: Some(Defect::NoReserve),
         },
         Story {
@@ -182,6 +200,7 @@ fn of_streams() -> Vec<Story> {
                 &[Echo { chunks: 1, len: 10, declared: 9_000 }],
             ],
             ends: Ends::Neither,
+            channels: Ends::Neither,
             needs: Some(Defect::ChunkExceedsReserve),
         },
         Story {
@@ -189,6 +208,7 @@ fn of_streams() -> Vec<Story> {
             config: one_slot(Duration::from_secs(1_000)),
             asks: [WAITS_FOR_A_STREAM, WAITS_FOR_A_STREAM],
             ends: Ends::Neither,
+            channels: Ends::Neither,
             needs: Some(Defect::OneLimitForAll),
         },
         Story {
@@ -199,6 +219,7 @@ fn of_streams() -> Vec<Story> {
                 &[Fetch { thousands: 9, is_taken: true }],
             ],
             ends: Ends::Neither,
+            channels: Ends::Neither,
             needs: None,
         },
         Story {
@@ -206,6 +227,7 @@ fn of_streams() -> Vec<Story> {
             config: tiny(),
             asks: [&[Echo { chunks: 1, len: LARGE, declared: 9_000 }]; 2],
             ends: Ends::Neither,
+            channels: Ends::Neither,
             needs: Some(Defect::NoReserve),
         },
     ]
@@ -219,6 +241,7 @@ fn one_sided_wait() -> Story {
         config: one_slot(Duration::from_secs(10_000)),
         asks: [WAITS_FOR_A_STREAM, &[]],
         ends: Ends::Neither,
+        channels: Ends::Neither,
         needs: Some(Defect::OneLimitForAll),
     }
 }
@@ -229,7 +252,14 @@ fn with_reports() -> Vec<Story> {
     const SHORT: Ask = Tell { len: 10 };
     const CALL: Ask = Hops { count: 0, len: LARGE };
     const STREAM: Ask = Echo { chunks: 1, len: 100, declared: 40_000 };
-    let story = |name, config, asks, needs| Story { name, config, asks, ends: Ends::Both, needs };
+    let story = |name, config, asks, needs| Story {
+        name,
+        config,
+        asks,
+        ends: Ends::Both,
+        channels: Ends::Neither,
+        needs,
+    };
     vec![
         story(
             "a chain of calls that is larger than the budget, and a call that crosses it",
@@ -286,6 +316,45 @@ fn with_reports() -> Vec<Story> {
                 None,
             )
         },
+    ]
+}
+
+fn with_channels() -> Vec<Story> {
+    const LONG: Ask = Ask::Send { len: LARGE, is_dropped: false };
+    const SHORT: Ask = Ask::Send { len: 10, is_dropped: false };
+    const LONG_DROPPED: Ask = Ask::Send { len: LARGE, is_dropped: true };
+    const SHORT_DROPPED: Ask = Ask::Send { len: 10, is_dropped: true };
+    const CALL: Ask = Ask::Hops { count: 0, len: LARGE };
+    let story = |name, channels, asks| Story {
+        name,
+        config: tiny(),
+        asks,
+        ends: Ends::Both,
+        channels,
+        needs: None,
+    };
+    vec![
+        story(
+            "senders of a channel that wait for the budget, with a small one between them",
+            Ends::Both,
+            [&[LONG, SHORT, LONG], &[]],
+        ),
+        story("a channel from each end", Ends::Both, [&[SHORT, SHORT], &[SHORT]]),
+        story(
+            "a channel that repeats three messages, because the second is dropped",
+            Ends::Both,
+            [&[SHORT, SHORT_DROPPED, SHORT], &[]],
+        ),
+        story(
+            "a call that shares the budget with a channel, of which a large message is dropped",
+            Ends::Both,
+            [&[LONG_DROPPED, CALL, LONG], &[]],
+        ),
+        story(
+            "a channel to an end that reports, but has no channels",
+            Ends::Dialer,
+            [&[LONG, SHORT, LONG], &[]],
+        ),
     ]
 }
 

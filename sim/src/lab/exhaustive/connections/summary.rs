@@ -1,5 +1,6 @@
 //! [`Summary`]: a state of both ends, reduced to the hashes and flags that the search needs.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use chinwag_core::time::Instant;
@@ -18,10 +19,11 @@ pub enum Act {
     Write(usize),
     /// The end reads once from the bytes in flight.
     Read(usize),
-    /// The end's application takes one event from its connection.
+    /// The end's application takes one event from its connection. If there is none, the task of
+    /// its channel runs.
     Hear(usize),
-    /// The handler of the next one-way message begins. If there is no such message, the oldest
-    /// running call handler answers.
+    /// The handler of the next one-way message begins. If there is no such message, a sender that
+    /// has waited for its channel continues, or else the oldest running call handler answers.
     Answer(usize),
     /// The application takes its oldest received answer. If there is none, the oldest running
     /// one-way handler drops its message.
@@ -30,6 +32,21 @@ pub enum Act {
     Drop(usize),
     /// Time passes until the next timer.
     Pass,
+}
+
+impl Act {
+    /// Returns the indexes of the ends whose state this step can change.
+    pub(super) fn ends(self) -> RangeInclusive<usize> {
+        match self {
+            Self::Write(at)
+            | Self::Read(at)
+            | Self::Hear(at)
+            | Self::Answer(at)
+            | Self::Take(at)
+            | Self::Drop(at) => at..=at,
+            Self::Pass => 0..=1,
+        }
+    }
 }
 
 /// All possible acts, in the order in which the search tries them.
@@ -60,6 +77,10 @@ pub(super) struct EndSummary {
     pub(super) can_answer: bool,
     pub(super) can_take: bool,
     pub(super) can_drop: bool,
+    /// The number of this end's messages that its channel counts as settled.
+    pub(super) settled: u64,
+    /// The number of the peer's one-way messages whose handlers have started.
+    pub(super) started: u64,
     /// Whether this end has no call or one-way message left, has recorded no failure, and is still
     /// open. A call that ends with an error is a failure only in a scenario with `Ends::Both`.
     pub(super) has_ended: bool,
@@ -83,6 +104,7 @@ pub(super) struct Summary {
 impl Summary {
     pub(super) fn can(&self, act: Act) -> bool {
         match act {
+            _ if self.is_settled_early() => false,
             Act::Write(at) => self.pipes[1 - at].len < PIPE_LEN && self.ends[at].can_write,
             Act::Read(at) => self.pipes[at].len > 0,
             Act::Hear(at) => self.ends[at].can_hear,
@@ -93,6 +115,12 @@ impl Summary {
                 self.next_timer().is_some() && (self.hurries_left > 0 || self.is_at_rest())
             }
         }
+    }
+
+    /// Returns whether a flush could end before the handlers of its messages have started. Such a
+    /// state has no further step and is not final, so it is stuck.
+    fn is_settled_early(&self) -> bool {
+        self.ends[0].settled > self.ends[1].started || self.ends[1].settled > self.ends[0].started
     }
 
     /// Advances the time to the next timer, without firing it. Uses up one of `hurries_left` if
@@ -119,7 +147,7 @@ impl Summary {
     /// Returns whether this is a final state: every call has ended, and no work or bytes are
     /// pending.
     pub(super) fn is_done(&self) -> bool {
-        self.ends.iter().all(|end| end.has_ended) && self.is_at_rest()
+        self.ends.iter().all(|end| end.has_ended) && self.is_at_rest() && !self.is_settled_early()
     }
 
     /// Returns the hash by which this state is recognised.
