@@ -9,4 +9,3 @@ mod defects;
 pub(super) mod forge;
 pub(super) mod net;
 mod scale;
-mod view;

@@ -1,6 +1,5 @@
 mod addresses;
 mod attacks;
-mod checks;
 mod identity;
 mod rules;
 mod unsigned;

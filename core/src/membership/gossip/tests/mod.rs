@@ -1,4 +1,3 @@
 mod bursts;
 mod news;
 mod rules;
-mod ticks;

@@ -1,7 +1,9 @@
-//! Inputs that must not start or end gossip, and who gets news over connections.
+//! When gossip starts and ends, how often news is pushed, and who gets news over connections.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
+use super::super::*;
 use crate::id::{Epoch, Incarnation};
 use crate::membership::claims::Effect;
 use crate::membership::tests::forge::{Forge, messages};
@@ -94,4 +96,27 @@ fn setting_the_same_metadata_is_no_news() {
     let own = net.hosts[0].machine.local();
     net.with(0, |machine, now| machine.set_metadata(now, own.metadata.clone())).unwrap();
     assert_eq!(net.hosts[0].machine.local().incarnation, own.incarnation);
+}
+
+#[test]
+fn news_is_pushed_twice_and_much_news_not_more_often() {
+    let config = Config::lan();
+    let usual = config.gossip_fanout;
+    let mut ticks = Ticks::default();
+    let at = |ms: u64| Instant::ZERO + Duration::from_millis(ms);
+    ticks.arm(at(0));
+    assert_eq!((ticks.due(), ticks.tick(at(0), &config)), (Some(at(0)), usual));
+    ticks.push(at(5));
+    assert_eq!(ticks.due(), Some(at(5)), "before the tick at 200 ms");
+    assert_eq!((ticks.tick(at(5), &config), ticks.due()), (PUSH_FANOUT, Some(at(25))));
+    ticks.push(at(6));
+    assert_eq!(ticks.due(), Some(at(25)), "it goes along");
+    assert_eq!((ticks.tick(at(25), &config), ticks.due()), (PUSH_FANOUT, Some(at(225))));
+    ticks.push(at(30));
+    assert_eq!(ticks.due(), Some(at(125)));
+    assert_eq!(ticks.tick(at(125), &config), PUSH_FANOUT);
+    ticks.rest();
+    assert_eq!(ticks.due(), None);
+    ticks.push(at(400));
+    assert_eq!(ticks.due(), Some(at(400)), "what is left of the last one is no excuse");
 }

@@ -1,10 +1,13 @@
-//! How a node finds the cluster, and parts of it find each other (`docs/protocol.md` §4.8).
+//! How a node finds the cluster through its seeds, and how the parts of a split cluster find each
+//! other by pinging dead members (`docs/protocol.md` §4.8).
 
 use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use super::*;
+use crate::membership::tests::bench::Bench;
 use crate::membership::tests::net::{Net, addr, millis, secs};
 use crate::membership::{
     Config, Destination, Event, Membership, Plane, SEED_TRIES_MAX, SEED_TRY_INTERVAL, SEEDS_MAX,
@@ -223,4 +226,87 @@ fn a_round_that_is_cut_short_reports_no_isolation() {
     }
     assert!(!is_isolated(&net));
     assert!(net.run_until(secs(1), is_isolated));
+}
+
+/// §4.8.4: some tries begin at once, then one after the other, or when one has failed.
+#[test]
+fn seeds_are_tried_a_few_at_once_and_then_one_by_one() {
+    let mut bench = Bench::new(0);
+    let (mut join, mut sync) = (Join::new(&Config::lan()), AntiEntropy::default());
+    join.due = Some(Instant::ZERO);
+    join.pass(&mut bench.at(0), &mut sync);
+    assert!(join.is_lookup_wanted);
+    join.due = None;
+    let seeds: Vec<SocketAddr> = (0..=7).map(|id| Bench::node(id).1).collect();
+    join.set_seeds(&mut bench.at(1), &seeds);
+    join.try_seeds(&mut bench.at(1), &mut sync);
+    assert_eq!((sync.seeds_asked(), join.due()), (3, Some(bench.at(251).now)));
+    join.pass(&mut bench.at(251), &mut sync);
+    assert_eq!(sync.seeds_asked(), 4);
+    join.tried(bench.at(260).now);
+    join.pass(&mut bench.at(260), &mut sync);
+    assert_eq!(sync.seeds_asked(), 5);
+}
+
+/// Returns the datagrams that another cluster's node gets at the address of a dead member, in
+/// each of these spans of minutes.
+fn foreign_datagrams<const N: usize>(count: usize, minutes: [u64; N]) -> [u64; N] {
+    let mut net = Net::converged(1, Config::lan(), count);
+    net.checks_folds = false;
+    let last = count - 1;
+    net.silent.insert(addr(last));
+    net.crash(last);
+    net.run_for(secs(15));
+    net.config.cluster = "other".into();
+    net.start(last, &[]);
+    let mut before = 0;
+    minutes.map(|minutes| {
+        net.run_for(secs(60 * minutes));
+        let all = net.hosts[last].machine.stats().foreign_cluster;
+        all - core::mem::replace(&mut before, all)
+    })
+}
+
+#[test]
+#[ignore = "slow"]
+fn s4_8_2_the_pings_of_a_dead_address_fade() {
+    let [fresh, _, late] = foreign_datagrams(3, [5, 115, 60]);
+    assert!(fresh > 250 && late < 12, "{fresh} in five minutes, {late} in the third hour");
+}
+
+#[test]
+fn s4_8_2_a_large_cluster_pings_a_dead_address_no_more_than_a_small_one() {
+    let [pings] = foreign_datagrams(40, [1]);
+    assert!((150..330).contains(&pings), "{pings} pings, where eight nodes send 240");
+}
+
+#[test]
+#[ignore = "slow"]
+fn s4_8_2_many_real_deaths_do_not_hide_the_other_side_of_a_split() {
+    for seed in 0..3 {
+        let mut net = Net::converged(seed, Config::lan(), 40);
+        net.checks_folds = false;
+        net.run_for(secs(5));
+        // The only seed is among them.
+        net.silent.extend((0..34).map(addr));
+        (0..34).for_each(|host| net.crash(host));
+        net.partition(&Vec::from_iter(34..37), &Vec::from_iter(37..40));
+        net.run_for(secs(60));
+        net.cut.clear();
+        assert!(net.run_until(secs(16), Net::is_converged), "seed {seed}");
+    }
+}
+
+/// §4.8.2, §4.5.1: the dead and the doubted are notified with Lifeguard's Buddy off, too.
+#[test]
+fn the_dead_are_notified_without_buddy() {
+    let mut net = Net::converged(8, Config::lan().without_lifeguard(), 6);
+    for host in 0..6 {
+        net.hosts[host].seeds.clear();
+    }
+    net.partition(&[0, 1, 2], &[3, 4, 5]);
+    net.run_for(secs(600));
+    assert_eq!(net.hosts[0].machine.live_count(), 2);
+    net.cut.clear();
+    assert!(net.run_until(secs(30), Net::is_converged));
 }

@@ -1,4 +1,0 @@
-mod reconnect;
-mod rules;
-mod seeds;
-mod tries;

@@ -1,3 +1,0 @@
-mod farewell;
-mod leaving;
-mod rules;

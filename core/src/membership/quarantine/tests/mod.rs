@@ -1,2 +1,0 @@
-mod fitness;
-mod stories;
