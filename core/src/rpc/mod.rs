@@ -44,14 +44,14 @@ pub use stream::Held;
 pub use stream::event::{Event, Flush};
 pub use types::body::Body;
 pub use types::config::{self, Config, ConfigError};
-pub use types::distrust::Distrust;
-pub use types::errors::{CloseReason, GossipError, RequestError, RespondError, StreamError};
+pub use types::errors::{
+    CloseReason, Distrust, GossipError, RequestError, RespondError, StreamError,
+};
 pub use types::fingerprint::{CallPart, Fingerprint, LayoutHashes};
 pub use types::headers::{Headers, HeadersError};
 pub use types::ids::{CallId, InboundId, StreamRef};
 pub use types::loss::Loss;
-pub use types::request::Request;
-pub use types::shape::Shape;
+pub use types::request::{Request, Shape};
 pub use types::sizes::{STREAM_VERSION_MAX, STREAM_VERSION_MIN};
 pub use types::stats::Stats;
 pub use types::status::{Code, Status};

@@ -66,10 +66,9 @@
 
 pub mod args;
 pub mod commands;
-mod echo;
-mod greeter;
 mod keys;
 pub mod output;
+mod services;
 
 use std::ffi::OsString;
 use std::future::Future;
@@ -86,9 +85,8 @@ use serde_json::Value;
 
 use args::{Args, Generate};
 use commands::Ended;
-use echo::Echo;
-use greeter::Greeter;
 use output::Output;
+use services::{Echo, Greeter};
 
 /// Events that the end itself causes have this long to get out: a reader that has stalled must not
 /// keep the process.

@@ -21,7 +21,7 @@ use crate::rpc::types::config::{ANSWERS_FACTOR, COPY_LEN_MAX};
 use crate::rpc::types::errors::CloseReason;
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::ids::StreamRef;
-use crate::rpc::types::shape::Shape;
+use crate::rpc::types::request::Shape;
 use crate::rpc::types::status::{Code, Status};
 use crate::rpc::wire::frame::{
     Extension, FLAG_FROM_CALLEE, FLAG_NEVER_RAN, FrameHeader, Kind, split,

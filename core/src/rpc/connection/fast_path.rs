@@ -18,7 +18,7 @@ use crate::rpc::send::scheduler::Owner;
 use crate::rpc::stream::Held;
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
-use crate::rpc::types::shape::Shape;
+use crate::rpc::types::request::Shape;
 use crate::rpc::wire::frame::{FrameHeader, Kind, NO_TIMEOUT, micros};
 use crate::rpc::wire::limits::exceeds;
 use crate::rpc::wire::methods::MethodName;

@@ -5,8 +5,7 @@ use alloc::collections::VecDeque;
 
 use crate::rpc::stream::event::Event;
 use crate::rpc::types::config::Config;
-use crate::rpc::types::distrust::Distrust;
-use crate::rpc::types::errors::CloseReason;
+use crate::rpc::types::errors::{CloseReason, Distrust};
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::time::Instant;

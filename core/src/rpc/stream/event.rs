@@ -9,7 +9,7 @@ use crate::clock::Timestamp;
 use crate::rpc::types::errors::CloseReason;
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
-use crate::rpc::types::shape::Shape;
+use crate::rpc::types::request::Shape;
 use crate::rpc::types::status::Status;
 use crate::rpc::wire::hello::PeerHello;
 use crate::time::Instant;

@@ -18,7 +18,7 @@ use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::config::{Config, STREAM_RESERVE_DEFAULT};
 use crate::rpc::types::errors::StreamError;
 use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
-use crate::rpc::types::shape::Shape;
+use crate::rpc::types::request::Shape;
 use crate::rpc::types::sizes::{LANES, charge_of};
 use crate::rpc::types::trash::Trash;
 use crate::rpc::wire::frame::{FrameHeader, Kind};

@@ -2,14 +2,12 @@
 
 pub(super) mod body;
 pub mod config;
-pub(super) mod distrust;
 pub(super) mod errors;
 pub(super) mod fingerprint;
 pub(super) mod headers;
 pub(super) mod ids;
 pub(super) mod loss;
 pub(super) mod request;
-pub(super) mod shape;
 pub(super) mod sizes;
 pub(super) mod stats;
 pub(super) mod status;

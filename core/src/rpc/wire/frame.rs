@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::clock::Timestamp;
 use crate::rpc::types::config::{ALIGN, ATTACHMENTS_MAX};
 use crate::rpc::types::headers::Headers;
-use crate::rpc::types::shape::Shape;
+use crate::rpc::types::request::Shape;
 use crate::rpc::types::sizes::{LANES, padded};
 use crate::rpc::types::status::{Code, Status};
 use crate::wire::Reader;

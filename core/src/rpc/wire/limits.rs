@@ -107,7 +107,7 @@ mod tests {
 
     use super::*;
     use crate::rpc::types::fingerprint::Fingerprint;
-    use crate::rpc::types::shape::Shape;
+    use crate::rpc::types::request::Shape;
 
     #[test]
     fn s5_7_1_a_message_is_within_what_the_peer_accepts() {

@@ -11,9 +11,9 @@ use futures_lite::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use serde_json::{Map, Value, json};
 
 use super::args::pair;
-use super::echo::{Echo, Say};
 use super::keys::{self, KeyCommand};
 use super::output::Output;
+use super::services::{Echo, Say};
 
 /// Bytes of one command at most: the longest text that a call can carry at its default limits is
 /// shorter.

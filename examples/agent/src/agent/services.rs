@@ -1,8 +1,8 @@
-//! [`Echo`]: the one service of an agent. It returns the text that it receives, and the time of
-//! receipt.
+//! The services of an agent: [`Echo`] and [`Greeter`].
 
-use chinwag::{Clock, View, message, service};
+use chinwag::{Clock, Status, View, message, service};
 
+/// Returns the text that it receives, and the time of receipt.
 pub(super) struct Echo {
     clock: Clock,
 }
@@ -29,5 +29,21 @@ pub(super) struct SayReply {
 impl Echo {
     async fn say(&self, say: View<Say>) -> SayReply {
         SayReply { text: say.text.as_str().to_owned(), stamp: self.clock.now().get() }
+    }
+}
+
+/// Says hello to a name.
+#[message(name = "hello", reply = String)]
+pub(super) struct Hello {
+    name: String,
+}
+
+/// The service of the README's first program, so that it has somebody to call.
+pub(super) struct Greeter;
+
+#[service(name = "greeter")]
+impl Greeter {
+    async fn hello(&self, hello: View<Hello>) -> Result<String, Status> {
+        Ok(format!("Hello, {}!", hello.name))
     }
 }
