@@ -53,7 +53,7 @@ pub(crate) fn poll(set: &Arc<Set>, peer: NodeId) -> Option<Result<Peer, Status>>
         let until = set.shared.runtime.now().mono + set.shared.term.window() / 2;
         lock(&set.peers.answers).insert(peer, Some((answer, until)));
         set.peers.arrivals.notify_waiters();
-        set.bell.notify_one();
+        set.task_waker.notify_one();
     });
     None
 }

@@ -26,7 +26,7 @@ pub(crate) struct Set {
     pub(crate) peers: Peers,
     state: Mutex<State>,
     /// Wakes the background task that drives this set's `Holder`.
-    pub(crate) bell: Notify,
+    pub(crate) task_waker: Notify,
     /// Wakes the callers of `Slots::next`.
     pub(crate) arrivals: Notify,
 }
@@ -139,8 +139,8 @@ impl Set {
             loss_warnings: Vec::new(),
         });
         let (marks, peers) = (Marks::new(shared.settings, name, count), Peers::default());
-        let (name, bell, arrivals) = (name.to_owned(), Notify::new(), Notify::new());
-        Arc::new(Self { shared, name, count, marks, peers, state, bell, arrivals })
+        let (name, task_waker, arrivals) = (name.to_owned(), Notify::new(), Notify::new());
+        Arc::new(Self { shared, name, count, marks, peers, state, task_waker, arrivals })
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -157,7 +157,7 @@ impl Set {
     /// Calls `change` with the locked state and the current time, then wakes the background task.
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut State, Now) -> T) -> T {
         let result = self.read(change);
-        self.bell.notify_one();
+        self.task_waker.notify_one();
         result
     }
 

@@ -56,7 +56,7 @@ impl Slots {
             let taken = set.read(|state, now| {
                 let Some((ticket, (inheritance, _))) = state.untaken.pop_first() else {
                     if std::mem::take(&mut state.is_neglected) {
-                        set.bell.notify_one();
+                        set.task_waker.notify_one();
                     }
                     return (!state.is_open).then_some(None);
                 };

@@ -82,7 +82,7 @@ pub(crate) fn run(set: Arc<Set>, mut watch: Watch, guard: WorkGuard) -> impl Fut
                 is_alive && set.shared.node.upgrade().map(|node| set.follow(&node)).is_some()
             };
             let work = async {
-                or(set.bell.notified(), &mut alarm).await;
+                or(set.task_waker.notified(), &mut alarm).await;
                 true
             };
             if !or(leave, or(view, work)).await {
@@ -181,11 +181,11 @@ impl Task {
     }
 
     fn perform(&self, effects: Effects) {
-        let Set { shared, arrivals, bell, .. } = &*self.set;
+        let Set { shared, arrivals, task_waker, .. } = &*self.set;
         if let Some(node) = shared.node.upgrade().filter(|_| effects.has_new_role) {
             _ = shared.announce(&node, &lock(&shared.sets), None); // the entry keeps its length
             shared.recheck.notify_one();
-            bell.notify_one(); // the slots that this node should request have changed
+            task_waker.notify_one(); // the slots that this node should request have changed
         }
         arrivals.notify_waiters();
         effects.signals.into_iter().for_each(|(signal, next)| signal.raise(next));

@@ -107,7 +107,7 @@ impl ClusterExtension for StoreExtension {
     async fn init(self, node: &Node) -> Result<Store, OpenError> {
         let Self { storage, config } = self;
         let replica = Arc::new(Replica::open(node, storage, config).await?);
-        let (spread, bell) = Spread::new(config.timeout);
+        let (spread, wakeups) = Spread::new(config.timeout);
         let shared = Arc::new(Shared::new(replica.clone(), Arc::new(spread), node.now().mono));
         let watch = node.watch();
         node.add_service(StoreService::new(shared.clone())).map_err(OpenError::Service)?;
@@ -125,7 +125,7 @@ impl ClusterExtension for StoreExtension {
         let runtime = node.runtime();
         let proposer = Proposer::new(shared.clone(), runtime.rng());
         node.spawn(async move { _ = Janitor::new(replica).run().await });
-        node.spawn(Exchanger::new(shared.clone(), runtime.rng(), watch, bell).run());
+        node.spawn(Exchanger::new(shared.clone(), runtime.rng(), watch, wakeups).run());
         node.spawn(async move { _ = proposer.run().await });
         // `work_guard` fails only if the node is already leaving.
         if let Ok(guard) = node.work_guard("chinwag-store") {

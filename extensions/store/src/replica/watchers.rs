@@ -23,7 +23,7 @@ pub(crate) struct Interest {
     prefix: Vec<u8>,
     pending: Mutex<Pending>,
     /// Notified when a key becomes pending, and when the store is closed.
-    pub(crate) bell: Notify,
+    pub(crate) waker: Notify,
 }
 
 /// The keys not yet delivered to a watcher. Each key has a document, or had one when it was last
@@ -59,7 +59,7 @@ impl Watchers {
     }
 
     pub(super) fn wake_all(&self) {
-        self.of(|_| true).iter().for_each(|interest| interest.bell.notify_one());
+        self.of(|_| true).iter().for_each(|interest| interest.waker.notify_one());
     }
 }
 
@@ -129,8 +129,8 @@ impl Replica {
         self.index(&keyspace.clone(), |index| {
             let initial = index.prefixed(prefix).cloned().collect();
             let pending = Mutex::new(Pending { initial, ..Pending::default() });
-            let (prefix, bell) = (prefix.to_vec(), Notify::new());
-            let interest = Arc::new(Interest { keyspace, prefix, pending, bell });
+            let (prefix, waker) = (prefix.to_vec(), Notify::new());
+            let interest = Arc::new(Interest { keyspace, prefix, pending, waker });
             let mut interests = lock(&self.watchers.0);
             interests.retain(|interest| interest.strong_count() > 0);
             interests.push(Arc::downgrade(&interest));
@@ -167,7 +167,7 @@ impl Replica {
             (change(shelf, &watching), watching)
         });
         let has_news = |interest: &&Arc<Interest>| !lock(&interest.pending).changed.is_empty();
-        watching.0.iter().filter(has_news).for_each(|interest| interest.bell.notify_one());
+        watching.0.iter().filter(has_news).for_each(|interest| interest.waker.notify_one());
         result
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct Exchanger {
     shared: Arc<Shared>,
     rng: Rng,
     watch: Watch,
-    bell: Receiver<()>,
+    wakeups: Receiver<()>,
     /// The peers with which an exchange is running.
     running: Arc<Mutex<BTreeSet<NodeId>>>,
     /// The time of the next periodic exchange with a random peer. Requested exchanges do not
@@ -36,14 +36,14 @@ pub(crate) struct Exchanger {
 
 enum Wake {
     Time,
-    Bell,
+    Request,
     Event(Option<Event>),
 }
 
 impl Exchanger {
-    pub(crate) fn new(shared: Arc<Shared>, rng: Rng, watch: Watch, bell: Receiver<()>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, rng: Rng, watch: Watch, wakeups: Receiver<()>) -> Self {
         let running = Arc::default();
-        Self { shared, rng, watch, bell, running, regular_at: Instant::FAR_FUTURE }
+        Self { shared, rng, watch, wakeups, running, regular_at: Instant::FAR_FUTURE }
     }
 
     pub(crate) async fn run(mut self) {
@@ -60,7 +60,9 @@ impl Exchanger {
     /// Requests an exchange with every live replica. Called at the start and after membership
     /// events were lost, when the local replica may have missed any write.
     fn look(&self) {
-        self.shared.replica.peers().into_iter().for_each(|peer| self.shared.spread.ring(peer));
+        for peer in self.shared.replica.peers() {
+            self.shared.spread.request_exchange(peer);
+        }
     }
 
     /// Spawns a task that runs an exchange with `peer`, concurrently with other exchanges
@@ -77,7 +79,7 @@ impl Exchanger {
                 Err(status) => {
                     shared.replica.counters().exchanges_failed += 1;
                     if is_unfinished(&status) {
-                        shared.spread.ring(peer);
+                        shared.spread.request_exchange(peer);
                     }
                 }
             }
@@ -107,13 +109,13 @@ impl Exchanger {
                 sleep.await;
                 Wake::Time
             };
-            let bell = async {
+            let request = async {
                 // `Shared` owns the sender, so the channel never closes.
-                let _ = self.bell.recv().await;
-                Wake::Bell
+                let _ = self.wakeups.recv().await;
+                Wake::Request
             };
             let event = async { Wake::Event(self.watch.next().await) };
-            match or(event, or(time, bell)).await {
+            match or(event, or(time, request)).await {
                 Wake::Time => {
                     due_at = Instant::FAR_FUTURE;
                     let now = self.now()?;
@@ -121,7 +123,7 @@ impl Exchanger {
                         return Some(peer);
                     }
                 }
-                Wake::Bell => is_due = self.is_due(),
+                Wake::Request => is_due = self.is_due(),
                 Wake::Event(event) => {
                     self.hear(&event?).ok()?;
                     is_due = self.is_due();
@@ -189,7 +191,7 @@ impl Exchanger {
                 // size, so that a returning peer is not sent the same documents by all of them.
                 let others = replica.peers().len().max(1);
                 if !replica.is_ready() || self.rng.index(others) < 2 {
-                    self.shared.spread.ring(member.id);
+                    self.shared.spread.request_exchange(member.id);
                 }
             }
             Event::Lost(_) => self.look(),

@@ -22,7 +22,7 @@ pub(crate) struct Spread {
     queues: Mutex<BTreeMap<NodeId, Queue>>,
     timeout: Duration,
     /// Wakes the task that starts exchanges. The channel holds one signal, so wake-ups coalesce.
-    bell: Sender<()>,
+    task_waker: Sender<()>,
     due: Mutex<Due>,
 }
 
@@ -40,8 +40,8 @@ type Queue = BTreeSet<(Arc<str>, Key)>;
 
 impl Spread {
     pub(crate) fn new(timeout: Duration) -> (Self, Receiver<()>) {
-        let (bell, rings) = async_channel::bounded(1);
-        (Self { queues: Mutex::default(), timeout, bell, due: Mutex::default() }, rings)
+        let (task_waker, wakeups) = async_channel::bounded(1);
+        (Self { queues: Mutex::default(), timeout, task_waker, due: Mutex::default() }, wakeups)
     }
 
     /// Queues `keys` for background replication to `peer`, and starts a sending task if none runs.
@@ -84,19 +84,19 @@ impl Spread {
     fn shed(&self, replica: &Replica, peer: NodeId, count: usize) {
         if count > 0 {
             replica.counters().shed += count as u64;
-            self.ring(peer);
+            self.request_exchange(peer);
         }
     }
 
     /// Requests an exchange (a full comparison and repair) with `peer` soon.
-    pub(crate) fn ring(&self, peer: NodeId) {
+    pub(crate) fn request_exchange(&self, peer: NodeId) {
         lock(&self.due).peers.insert(peer);
         self.wake();
     }
 
     /// Wakes the task that starts exchanges, so that it checks for requested ones.
     pub(crate) fn wake(&self) {
-        let _rings_already = self.bell.try_send(());
+        let _already_woken = self.task_waker.try_send(());
     }
 
     /// Returns whether an exchange with `peer` is requested and has not started yet.
@@ -192,12 +192,12 @@ mod tests {
     /// (docs/protocol.md §6.4.3).
     #[test]
     fn those_that_are_due_take_turns() {
-        let (spread, _rings) = Spread::new(Duration::ZERO);
+        let (spread, _wakeups) = Spread::new(Duration::ZERO);
         let peers = [1, 2, 3].map(NodeId::new);
-        peers.iter().for_each(|peer| spread.ring(*peer));
+        peers.iter().for_each(|peer| spread.request_exchange(*peer));
         let next = || {
             let peer = spread.next_due(&BTreeSet::new()).expect("all are due");
-            spread.ring(peer);
+            spread.request_exchange(peer);
             peer
         };
         assert_eq!([(); 6].map(|()| next()), [peers[0], peers[1], peers[2]].repeat(2)[..]);

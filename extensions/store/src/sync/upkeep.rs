@@ -37,7 +37,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         // A failure of the storage is counted and logged, and the next round tries again.
         let _reviewed = replica.review_after(|_| ()).await;
         let _advanced = shared.readiness.advance().await;
-        shared.readiness.wanted().into_iter().for_each(|peer| shared.spread.ring(peer));
+        shared.readiness.wanted().into_iter().for_each(|peer| shared.spread.request_exchange(peer));
         let now = replica.node()?.now().mono;
         shared.pause(stirred, now + UPKEEP_EVERY).await?;
     }

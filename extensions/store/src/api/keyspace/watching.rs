@@ -122,7 +122,7 @@ async fn take_step(
     key: Option<Key>,
 ) -> Option<Result<Update, ReadError>> {
     let Some(key) = key else {
-        interest.bell.notified().await;
+        interest.waker.notified().await;
         return None;
     };
     let found = shared.replica.get(&name, vec![key.clone()]).await.map_err(ReadError::from);

@@ -181,7 +181,7 @@ impl Sending<'_> {
                     return Err(refused("it refuses its own ticket"));
                 }
                 ArchivedReplicateReply::Forgotten => {
-                    shared.spread.ring(peer);
+                    shared.spread.request_exchange(peer);
                     return Err(refused(
                         "deletes were purged without this replica, which has yet to catch up",
                     ));
