@@ -1,0 +1,49 @@
+//! The services of an agent: [`Echo`] and [`Greeter`].
+
+use chinwag::{Clock, Status, View, message, service};
+
+/// Returns the text that it receives, and the time of receipt.
+pub(super) struct Echo {
+    clock: Clock,
+}
+
+impl Echo {
+    pub(super) fn new(clock: Clock) -> Self {
+        Self { clock }
+    }
+}
+
+#[message(name = "say", reply = SayReply)]
+pub(super) struct Say {
+    pub(super) text: String,
+}
+
+#[message]
+pub(super) struct SayReply {
+    pub(super) text: String,
+    /// A [`Timestamp`](chinwag::Timestamp) of the member that was called.
+    pub(super) stamp: u64,
+}
+
+#[service(name = "echo")]
+impl Echo {
+    async fn say(&self, say: View<Say>) -> SayReply {
+        SayReply { text: say.text.as_str().to_owned(), stamp: self.clock.now().get() }
+    }
+}
+
+/// Says hello to a name.
+#[message(name = "hello", reply = String)]
+pub(super) struct Hello {
+    name: String,
+}
+
+/// The service of the README's first program, so that it has somebody to call.
+pub(super) struct Greeter;
+
+#[service(name = "greeter")]
+impl Greeter {
+    async fn hello(&self, hello: View<Hello>) -> Result<String, Status> {
+        Ok(format!("Hello, {}!", hello.name))
+    }
+}
