@@ -1,4 +1,7 @@
-//! What the test programs of this package share.
+//! Helpers that the integration tests of the workspace share.
+
+pub mod authority;
+pub mod log;
 
 /// Returns the seeds of a test whose module is compiled into a quick program and into `whole`.
 #[macro_export]

@@ -3,9 +3,9 @@
 use chinwag::Node;
 use chinwag_leases::{Lease, Leases, Slots};
 use chinwag_sim::{Handles, World, check, millis, secs};
+use chinwag_tests::log::Log;
 
 use crate::caller::Caller;
-use crate::log::{self, Warnings};
 use crate::stories::{cluster, host, succession};
 
 /// The host of a node that ranks first for the name [`NAME`], and starts later than the others.
@@ -77,9 +77,8 @@ fn no_join_ends_the_lease_of_an_elected_leader() {
 #[test]
 #[ignore = "slow"]
 fn another_node_leads_if_the_elected_one_takes_no_lease() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, (_, all)) = (Warnings::of_this_thread(), cluster(&world, 3).await);
+        let (warnings, (_, all)) = (Log::warnings(), cluster(&world, 3).await);
         let idle = all[0].elect(NAME).expect("added");
         drop(idle.next().await); // its task ends here, and it wins again
         world.run_for(secs(1)).await;

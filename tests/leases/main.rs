@@ -4,8 +4,6 @@ mod caller;
 mod counters;
 mod hand_over;
 mod joins;
-#[path = "../promises/log.rs"]
-mod log;
 mod mistakes;
 mod oracle;
 mod outages;

@@ -6,8 +6,8 @@ use chinwag::{Code, Node, Raw};
 use chinwag_leases::limits::{NAMES_MAX, SLOTS_MAX};
 use chinwag_leases::{HandOverError, Leases};
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::log::Log;
 
-use crate::log::{self, Warnings};
 use crate::stories::{cluster, elect, host};
 
 #[track_caller]
@@ -52,9 +52,8 @@ fn values_beyond_the_limits_are_refused() {
 #[test]
 #[ignore = "slow"]
 fn other_voters_and_another_count_are_refused_by_name() {
-    log::install();
     check(0..1, |world| async move {
-        let warnings = Warnings::of_this_thread();
+        let warnings = Log::warnings();
         let boot = |node: Node| async move {
             let term = secs(if node.id().get() == 4 { 5 } else { 4 });
             node.add_extension(Leases::voters([3, 2, 1]).term(term)).await
@@ -83,9 +82,8 @@ fn other_voters_and_another_count_are_refused_by_name() {
 
 #[test]
 fn a_lease_that_ignores_its_end_is_taken_away() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, (_, all)) = (Warnings::of_this_thread(), cluster(&world, 3).await);
+        let (warnings, (_, all)) = (Log::warnings(), cluster(&world, 3).await);
         let (slots, leader, lease) = elect(&world, &all).await;
         slots[leader as usize].withdraw();
         world.run_for(millis(4_900)).await;

@@ -4,10 +4,10 @@ use chinwag::{Node, NodeRuntime, Raw};
 use chinwag_leases::Leases;
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::log::Log;
 use futures_lite::future::zip;
 
 use crate::caller::Caller;
-use crate::log::{self, Warnings};
 use crate::oracle::continuity::{Slow, load};
 use crate::stories::{cluster, elect, host};
 
@@ -33,9 +33,8 @@ fn a_stall_of_the_network_or_of_two_voters_loses_nothing() {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_was_paused_alone_warns_once_of_its_lost_states() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, _caller) = (Warnings::of_this_thread(), Caller::new(&world, 4).await);
+        let (warnings, _caller) = (Log::warnings(), Caller::new(&world, 4).await);
         let count = |name| world.node(3).expect("it runs").stats().extension(name);
         let held = count("chinwag_leases_held");
         world.now_goes_wrong().lasting(secs(7)).pause(3);

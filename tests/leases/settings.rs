@@ -3,9 +3,9 @@
 use chinwag::Code;
 use chinwag_leases::Leases;
 use chinwag_sim::{World, check, millis, secs, step, step_back};
+use chinwag_tests::log::Log;
 
 use crate::caller::Caller;
-use crate::log::{self, Warnings};
 
 /// Returns the gauges of the listed, the answering and the ready voters, and of the lists.
 fn gauges(world: &World, host: u32) -> [u64; 4] {
@@ -32,9 +32,8 @@ async fn assert_one_holder(world: &World, caller: &Caller, count: u32) {
 #[test]
 #[ignore = "slow"]
 fn a_rolling_update_to_four_or_five_voters_and_back_loses_nothing() {
-    log::install();
     check(0..2, |world| async move {
-        let (warnings, mut caller) = (Warnings::of_this_thread(), Caller::new(&world, 5).await);
+        let (warnings, mut caller) = (Log::warnings(), Caller::new(&world, 5).await);
         for count in [4 + world.seed() % 2, 3] {
             caller.configure(Leases::voters(1..=count));
             for host in (0..5).rev() {
@@ -71,9 +70,8 @@ fn a_partition_in_an_update_to_five_voters_gives_no_second_holder() {
 #[test]
 #[ignore = "slow"]
 fn a_rolling_update_to_another_term_stops_at_its_first_node() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, mut caller) = (Warnings::of_this_thread(), Caller::new(&world, 3).await);
+        let (warnings, mut caller) = (Log::warnings(), Caller::new(&world, 3).await);
         caller.configure(Leases::voters([1, 2, 3]).term(secs(1)));
         caller.stop(2).await;
         world.start(2).await;
@@ -93,10 +91,9 @@ fn a_rolling_update_to_another_term_stops_at_its_first_node() {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_lists_only_itself_takes_no_slot_and_says_why() {
-    log::install();
     check(0..1, |world| async move {
         world.spare_hosts(1);
-        let (warnings, mut caller) = (Warnings::of_this_thread(), Caller::new(&world, 3).await);
+        let (warnings, mut caller) = (Log::warnings(), Caller::new(&world, 3).await);
         caller.configure(Leases::voters([4]));
         world.start(3).await;
         for _ in 0..20 {
@@ -137,9 +134,8 @@ fn an_update_that_keeps_no_voter_is_never_ready_and_takes_no_slot() {
 #[test]
 #[ignore = "slow"]
 fn a_voter_that_lists_only_itself_gives_no_second_holder() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, mut caller) = (Warnings::of_this_thread(), Caller::new(&world, 3).await);
+        let (warnings, mut caller) = (Log::warnings(), Caller::new(&world, 3).await);
         caller.configure(Leases::voters([3]));
         caller.stop(2).await;
         world.start(2).await;
@@ -170,9 +166,8 @@ fn a_forced_update_to_a_shorter_term_gives_no_second_holder() {
 #[test]
 #[ignore = "slow"]
 fn a_voter_that_started_with_its_clock_ahead_says_so() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, caller) = (Warnings::of_this_thread(), Caller::new(&world, 3).await);
+        let (warnings, caller) = (Log::warnings(), Caller::new(&world, 3).await);
         caller.stop(2).await;
         world.now_goes_wrong().clock(2, step(secs(200)));
         world.start(2).await;
@@ -190,9 +185,8 @@ fn a_voter_that_started_with_its_clock_ahead_says_so() {
 #[test]
 #[ignore = "slow"]
 fn a_listed_voter_that_never_runs_gets_a_warning_and_shows_in_the_gauges() {
-    log::install();
     check(0..1, |world| async move {
-        let warnings = Warnings::of_this_thread();
+        let warnings = Log::warnings();
         let _caller = Caller::with(&world, 3, Leases::voters([2, 3, 4])).await;
         world.run_for(secs(30)).await;
         for host in 0..3 {

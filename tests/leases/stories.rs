@@ -9,8 +9,8 @@ use chinwag_leases::limits::SLOTS_MAX;
 use chinwag_leases::{HandOverError, Lease, Leases, Slots};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::log::Log;
 
-use crate::log::{self, Warnings};
 use crate::scheduler;
 
 /// Starts `count` nodes, and waits until their three voters are ready.
@@ -91,9 +91,8 @@ fn an_ending_lease_names_the_next_owner_and_delays_the_leave() {
 #[test]
 #[ignore = "slow"]
 fn a_leader_that_is_cut_off_is_warned_before_its_lease_lapses() {
-    log::install();
     check(0..2, |world| async move {
-        let (warnings, (nodes, all)) = (Warnings::of_this_thread(), cluster(&world, 4).await);
+        let (warnings, (nodes, all)) = (Log::warnings(), cluster(&world, 4).await);
         let (slots, leader, lease) = elect(&world, &all).await;
         world.now_goes_wrong().partition([leader], (0..4).filter(|host| *host != leader));
         lease.ending().await;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use chinwag::Consistency;
 use chinwag_share::Item;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::log::Log;
 use futures_util::future::join;
 
 use crate::cluster::{bare, time_of_leave, with_extensions};
-use crate::log::{self, Warnings};
 use crate::program::desk::{Peer, PeerClient};
 use crate::program::lock;
 
@@ -100,9 +100,8 @@ fn a_work_guard_holds_the_leave_and_one_that_awaits_the_drain_acts_last() {
 
 #[test]
 fn the_last_of_two_leavers_does_not_warn_that_it_is_alone() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, nodes) = (Warnings::of_this_thread(), bare(&world, 2).await);
+        let (warnings, nodes) = (Log::warnings(), bare(&world, 2).await);
         let guard = nodes[1].work_guard("slow").expect("in time");
         let first = async {
             world.run_for(secs(1)).await;
@@ -118,9 +117,8 @@ fn the_last_of_two_leavers_does_not_warn_that_it_is_alone() {
 
 #[test]
 fn a_work_guard_that_is_never_dropped_is_named_after_the_drain_timeout() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, nodes) = (Warnings::of_this_thread(), bare(&world, 2).await);
+        let (warnings, nodes) = (Log::warnings(), bare(&world, 2).await);
         let _stuck = nodes[1].work_guard("stuck");
         assert_eq!(time_of_leave(&world, &nodes[1]).await.as_secs(), 30);
         let lines = warnings.of(2, "guards");

@@ -2,8 +2,8 @@
 
 use chinwag::{Config, Health, Node};
 use chinwag_sim::{World, check, secs};
+use chinwag_tests::authority::{Authority, reload};
 
-use crate::authority::{Authority, reload};
 use crate::cluster::bare;
 use crate::program::secret;
 
@@ -29,7 +29,7 @@ async fn cluster(world: &World, authority: &Authority, config: &Config) -> Vec<N
 fn an_evicted_node_that_only_the_others_know_as_revoked_is_not_ready() {
     for preset in [Config::lan, Config::wan] {
         check(0..1, |world| async move {
-            let authority = Authority::new(4);
+            let authority = Authority::new("demo", 1..=4);
             let nodes = cluster(&world, &authority, &preset()).await;
             world.run_for(secs(3)).await;
             authority.revoke(&[4]);

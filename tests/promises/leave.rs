@@ -7,10 +7,9 @@ use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
 use chinwag::protocol::rpc;
 use chinwag::{Code, Config, Context, Health, Node, Outgoing, Status, service};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::log::Log;
 use futures_util::FutureExt as _;
 use futures_util::future::join;
-
-use crate::log::{self, Warnings};
 
 struct Desk;
 
@@ -73,9 +72,8 @@ fn s4_11_5_a_guard_delays_the_announcement_and_calls_work_meanwhile() {
 
 #[test]
 fn s4_11_5_the_wait_for_guards_ends_in_time_and_names_them_also_if_nobody_awaits_the_leave() {
-    log::install();
     check(0..2, |world| async move {
-        let warnings = Warnings::of_this_thread();
+        let warnings = Log::warnings();
         let [leaver, other] = pair(&world).await;
         drop(leaver.leave_guard("released"));
         let _held = ["raft", "lease", "lease"].map(|name| leaver.leave_guard(name));

@@ -2,5 +2,4 @@
 
 mod cases;
 mod leave;
-mod log;
 mod program;

@@ -2,8 +2,6 @@
 
 mod chat;
 mod cluster;
-#[path = "../promises/log.rs"]
-mod log;
 mod outages;
 mod registry;
 mod runtimes;

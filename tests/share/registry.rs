@@ -8,9 +8,9 @@ use chinwag_share::limits::{ENTRY_LEN_MAX, MEMBER_LEN_DEFAULT};
 use chinwag_share::{Change, Changes, InitError, Registry, RegistryExtension, SetError, SyncError};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::log::Log;
 
 use crate::cluster::Cluster;
-use crate::log::{self, Warnings};
 
 /// Returns the changes that are due, each as a few words.
 fn due(changes: &mut Changes) -> Vec<String> {
@@ -106,9 +106,8 @@ fn entries_go_with_their_run_and_return_with_it() {
 
 #[test]
 fn a_member_that_cannot_be_read_is_stale_and_named() {
-    log::install();
     check(0..1, |world| async move {
-        let warnings = Warnings::of_this_thread();
+        let warnings = Log::warnings();
         let cluster = Cluster::start(&world, 2).await;
         let (reader, writer) = (cluster.at(0).registry, cluster.at(1).registry);
         writer.set("k", "old").expect("it fits");
@@ -154,9 +153,8 @@ fn waits_cover_members_that_have_just_added_it_and_no_others() {
 
 #[test]
 fn limits_are_checked_at_both_ends() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, nodes) = (Warnings::of_this_thread(), bare(&world, 2).await);
+        let (warnings, nodes) = (Log::warnings(), bare(&world, 2).await);
         let small = RegistryExtension::new().member_len_max(100).timeout(secs(5));
         let one = nodes[0].add_extension(small).await.expect("added");
         let two = nodes[1].add_extension(RegistryExtension::new()).await.expect("added");

@@ -7,11 +7,11 @@ use chinwag::Raw;
 use chinwag_share::Item;
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::log::Log;
 use futures_lite::future::{poll_once, zip};
 use futures_util::future::join_all;
 
 use crate::cluster::{Cluster, lock};
-use crate::log::{self, Warnings};
 use crate::topics::large;
 
 /// The items that one subscription has read.
@@ -60,9 +60,8 @@ fn thin_link(world: &World) {
 #[test]
 #[ignore = "slow"]
 fn a_pause_of_the_publisher_is_not_held_against_a_subscriber() {
-    log::install();
     check(0..4, |world| async move {
-        let (warnings, cluster) = (Warnings::of_this_thread(), Cluster::start(&world, 2).await);
+        let (warnings, cluster) = (Log::warnings(), Cluster::start(&world, 2).await);
         let tally = count(&cluster, 1, "t").await;
         world.now_goes_wrong().delay(millis(10), millis(0));
         let at = world.now() + millis(50 + u64::from(world.choose(300)));
@@ -144,9 +143,8 @@ fn waiting_calls_that_are_not_polled_delay_no_other() {
 #[test]
 #[ignore = "slow"]
 fn a_member_that_falls_behind_publish_now_gets_a_gap_and_no_other_notices() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, cluster) = (Warnings::of_this_thread(), Cluster::start(&world, 3).await);
+        let (warnings, cluster) = (Log::warnings(), Cluster::start(&world, 3).await);
         let (slow, healthy) = (count(&cluster, 1, "t").await, count(&cluster, 2, "t").await);
         let (_other, topics) = (count(&cluster, 1, "other").await, cluster.at(0).topics);
         thin_link(&world);

@@ -8,10 +8,10 @@ use chinwag_share::limits::MESSAGE_LEN_MAX;
 use chinwag_share::{GapReason, Item, PublishError, SubscribeError, Subscription, TopicsExtension};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::log::Log;
 use futures_lite::future::{or, zip};
 
 use crate::cluster::{Cluster, lock};
-use crate::log::{self, Warnings};
 
 /// Returns the numbers and gaps that are due.
 pub(crate) fn due(numbers: &mut Subscription<u64>) -> Vec<Result<u64, GapReason>> {
@@ -167,9 +167,8 @@ fn a_burst_is_slowed_down_and_a_leave_delivers_its_rest() {
 
 #[test]
 fn a_stalled_member_delays_each_wait_only_once_and_gets_a_gap() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, cluster) = (Warnings::of_this_thread(), Cluster::start(&world, 2).await);
+        let (warnings, cluster) = (Log::warnings(), Cluster::start(&world, 2).await);
         let topics = cluster.at(0).topics;
         let mut blobs = cluster.at(1).topics.subscribe::<Raw>("t").await.expect("subscribed");
         world.now_goes_wrong().lasting(secs(3)).pause(1);
@@ -217,9 +216,8 @@ fn the_largest_message_follows_any_number_of_small_ones() {
 
 #[test]
 fn an_unread_subscription_gets_one_gap_and_slows_nobody() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, cluster) = (Warnings::of_this_thread(), Cluster::start(&world, 2).await);
+        let (warnings, cluster) = (Log::warnings(), Cluster::start(&world, 2).await);
         let (topics, began) = (cluster.at(0).topics, world.now());
         let mut blobs = cluster.at(1).topics.subscribe::<Raw>("t").await.expect("subscribed");
         for _ in 0..40 {

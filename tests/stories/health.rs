@@ -10,8 +10,9 @@ use chinwag::protocol::time::Now;
 use chinwag::runtime::{BoxFuture, Listener, Stream, Timer, UdpSocket};
 use chinwag::{Cause, Config, Event, Health, Node, Runtime};
 use chinwag_sim::check::{World, check, millis, secs};
+use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 
-use crate::authority::{Authority, FOR_EVER, reload};
+use crate::echo::Echo;
 use crate::encrypted::secret;
 
 async fn cluster(world: &World, count: usize) -> Vec<Node> {
@@ -78,9 +79,9 @@ fn s4_9_8_an_evicted_node_is_not_live_and_one_that_leaves_is() {
 #[test]
 fn a_node_is_not_ready_while_its_certificate_is_expired_or_revoked() {
     check(0..1, |world| async move {
-        let authority = Authority::new(2);
+        let authority = Authority::new("demo", 1..=2);
         authority.issue(1, 1, secs(20));
-        let nodes = authority.cluster(&world, 2).await;
+        let nodes = authority.cluster(&world, 2, |node| node.add_service(Echo)).await;
         let healths = || [nodes[0].health(), nodes[1].health()];
         assert_eq!(healths(), [Health::Ready; 2]);
         world.run_for(secs(22)).await;

@@ -2,7 +2,6 @@
 //! program, because each program is linked with the whole driver.
 
 mod attacks;
-mod authority;
 mod balanced;
 mod calls;
 mod check;

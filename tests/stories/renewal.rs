@@ -3,22 +3,10 @@
 
 use chinwag::{Node, Outgoing, Raw, Status, StreamCall, View, message, service};
 use chinwag_sim::{World, check, secs};
+use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 
-use crate::authority::{Authority, FOR_EVER, reload};
 use crate::echo::Echo;
 use crate::encrypted::{all_call_all, secret};
-use crate::rollout::config;
-
-impl Authority {
-    /// Starts `count` nodes with these certificates.
-    pub(crate) async fn cluster(&self, world: &World, count: usize) -> Vec<Node> {
-        let all: Vec<_> = (1..).take(count).map(|id| self.certificates(id)).collect();
-        let configure = move |builder: chinwag::Builder<_>, host: u32| {
-            builder.secret(secret(0)).certificates(all[host as usize].clone())
-        };
-        world.cluster_with(count, config(), configure, |node: &Node| node.add_service(Echo)).await
-    }
-}
 
 #[message(name = "subscribe", outgoing = Raw)]
 struct Subscribe;
@@ -113,8 +101,8 @@ fn s5_13_5_a_subscription_that_is_reopened_at_the_notice_outlasts_its_key() {
 fn s5_14_4_a_subscription_goes_on_until_its_certificate_is_revoked() {
     for revoked in 1..=2 {
         check(0..1, |world| async move {
-            let authority = Authority::new(2);
-            let nodes = authority.cluster(&world, 2).await;
+            let authority = Authority::new("demo", 1..=2);
+            let nodes = authority.cluster(&world, 2, |node| node.add_service(Echo)).await;
             let mut stream = subscribe(&world, &nodes).await;
             let dialed = || nodes.iter().map(|node| node.stats().dialed).sum::<u64>();
             let before = dialed();
@@ -139,9 +127,9 @@ fn s5_14_4_a_subscription_goes_on_until_its_certificate_is_revoked() {
 fn s5_14_8_a_subscription_goes_on_until_its_certificate_expires() {
     for expiring in 1..=2 {
         check(0..1, |world| async move {
-            let authority = Authority::new(2);
+            let authority = Authority::new("demo", 1..=2);
             authority.issue(expiring, expiring, secs(120));
-            let nodes = authority.cluster(&world, 2).await;
+            let nodes = authority.cluster(&world, 2, |node| node.add_service(Echo)).await;
             let mut stream = subscribe(&world, &nodes).await;
             authority.issue(expiring, 10, FOR_EVER);
             reload(&nodes);

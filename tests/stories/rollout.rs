@@ -7,11 +7,7 @@ use std::time::Duration;
 
 use chinwag::{Builder, Certificates, Config, Event, Node, OnRuntime, SecurityMode, Watch};
 use chinwag_sim::{World, check, secs};
-use rcgen::{
-    CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, PKCS_ED25519, SanType,
-    SerialNumber,
-};
-use tempfile::TempDir;
+use chinwag_tests::authority::Authority;
 
 use crate::echo::{Add, Echo};
 use crate::encrypted::secret;
@@ -30,34 +26,7 @@ enum Start {
     },
 }
 
-/// An authority's root, and a certificate of each host's node. They are new in each process and
-/// always as long, with Ed25519's signatures of one length: so no run depends on them.
-static FILES: LazyLock<TempDir> = LazyLock::new(|| {
-    let folder = tempfile::tempdir().expect("a folder");
-    let write = |name: String, text: String| {
-        std::fs::write(folder.path().join(name), text).expect("written");
-    };
-    let key = || KeyPair::generate_for(&PKCS_ED25519).expect("a key");
-    let mut root = CertificateParams::new(Vec::new()).expect("no names");
-    root.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    root.serial_number = Some(SerialNumber::from(100_u64));
-    let root_key = key();
-    write("roots.pem".into(), root.self_signed(&root_key).expect("signed").pem());
-    let issuer = Issuer::new(root, root_key);
-    for host in 0..NODES {
-        let mut params = CertificateParams::new(Vec::new()).expect("no names");
-        let uri = format!("spiffe://example.org/demo/{}", host + 1);
-        params.subject_alt_names = vec![SanType::URI(uri.try_into().expect("ASCII"))];
-        params.serial_number = Some(SerialNumber::from(u64::from(host) + 1));
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let key = key();
-        let certificate = params.signed_by(&key, &issuer).expect("signed").pem();
-        write(format!("{host}.pem"), certificate);
-        write(format!("{host}.key"), key.serialize_pem());
-    }
-    folder
-});
+static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("demo", 1..=NODES.into()));
 
 /// The configuration of the cluster that the certificates are for.
 pub(crate) fn config() -> Config {
@@ -65,9 +34,7 @@ pub(crate) fn config() -> Config {
 }
 
 pub(crate) fn certificates(host: u32) -> Certificates {
-    let file = |name: String| FILES.path().join(name);
-    let (chain, key) = (file(format!("{host}.pem")), file(format!("{host}.key")));
-    Certificates::new("example.org", chain, key, file("roots.pem".into()))
+    AUTHORITY.certificates(u64::from(host) + 1)
 }
 
 /// What the operator and the callers share.

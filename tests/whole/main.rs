@@ -4,8 +4,6 @@ mod endings;
 mod fleet;
 mod leases;
 mod life;
-#[path = "../promises/log.rs"]
-mod log;
 mod mutants;
 #[path = "../promises/program/mod.rs"]
 mod program;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use chinwag::Secret;
 use chinwag_examples::process::Agent;
-use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType};
+use chinwag_tests::authority::Authority;
 
 use crate::common::{ANY_PORT, Cluster, ask, within};
 
@@ -95,39 +95,11 @@ async fn s2_10_5_running_processes_are_given_a_secret_and_change_it() {
     }
 }
 
-/// Signs certificates, and writes them and its root into the folder.
-struct Authority<'a> {
-    folder: &'a Path,
-    issuer: Issuer<'static, KeyPair>,
-}
-
-impl<'a> Authority<'a> {
-    fn new(folder: &'a Path) -> Self {
-        let mut root = CertificateParams::new(Vec::new()).expect("no names");
-        root.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key");
-        let pem = root.self_signed(&key).expect("signed").pem();
-        std::fs::write(folder.join("roots.pem"), pem).expect("written");
-        Self { folder, issuer: Issuer::new(root, key) }
-    }
-
-    fn arguments(&self, id: u64) -> [String; 8] {
-        let mut params = CertificateParams::new(Vec::new()).expect("no names");
-        let uri = format!("spiffe://example.org/chinwag/{id}");
-        params.subject_alt_names = vec![SanType::URI(uri.try_into().expect("ASCII"))];
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let key = KeyPair::generate().expect("a key");
-        let certificate = params.signed_by(&key, &self.issuer).expect("signed").pem();
-        let file = |name: String| self.folder.join(name).display().to_string();
-        let (cert_file, key_file) = (file(format!("{id}.pem")), file(format!("{id}.key")));
-        std::fs::write(&cert_file, certificate).expect("written");
-        std::fs::write(&key_file, key.serialize_pem()).expect("written");
-        let roots = file("roots.pem".into());
-        let named = [("--cert", cert_file), ("--key", key_file), ("--ca", roots)];
-        let [[a, b], [c, d], [e, f]] = named.map(|(name, value)| [name.into(), value]);
-        [a, b, c, d, e, f, "--domain".into(), "example.org".into()]
-    }
+/// Returns the arguments that give the agent `id` its certificate.
+fn arguments(authority: &Authority, id: u64) -> [String; 8] {
+    let [cert, key, roots] = [format!("{id}.pem"), format!("{id}.key"), "roots.pem".into()]
+        .map(|name| authority.path(&name).display().to_string());
+    ["--cert", &cert, "--key", &key, "--ca", &roots, "--domain", "example.org"].map(String::from)
 }
 
 /// Each process starts again with a certificate, then requires them, then starts as one that has
@@ -135,7 +107,7 @@ impl<'a> Authority<'a> {
 #[tokio::test]
 async fn s5_14_7_running_processes_are_given_certificates() {
     let folder = tempfile::tempdir().expect("a folder");
-    let authority = Authority::new(folder.path());
+    let authority = Authority::new("chinwag", 1..=3);
     let secret = new_secret(folder.path(), "cluster.key");
     let mut cluster = Cluster::empty();
     for id in 1..=3 {
@@ -146,7 +118,7 @@ async fn s5_14_7_running_processes_are_given_certificates() {
     all_is_well(&mut cluster).await;
     for is_transitional in [true, false] {
         for _ in 0..3 {
-            let arguments = authority.arguments(cluster[0].id());
+            let arguments = arguments(&authority, cluster[0].id());
             let mut more = vec!["--secret", &secret];
             more.extend(arguments.iter().map(String::as_str));
             more.extend(is_transitional.then_some("--transitional"));

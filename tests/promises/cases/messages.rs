@@ -5,13 +5,13 @@ use std::pin::pin;
 use chinwag::{CallInfo, Code, Config, Interceptor, Raw, Role, Status};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::log::Log;
 use futures_util::FutureExt as _;
 use futures_util::future::{Either, join, join_all, select};
 
 use super::{
     Actor, ActorClient, Journal, Pair, Parcel, Worker, WorkerClient, assert_in_order, work,
 };
-use crate::log::{self, Warnings};
 
 /// Twice as many small messages as a window holds.
 const MANY: u32 = 16_000;
@@ -62,9 +62,8 @@ fn a_send_that_loses_a_race_has_sent_nothing() {
 
 #[test]
 fn every_clone_that_lost_messages_is_told_and_the_loss_is_logged() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, pair) = (Warnings::of_this_thread(), Pair::start(&world).await);
+        let (warnings, pair) = (Log::warnings(), Pair::start(&world).await);
         let first = pair.worker();
         first.note(&work(0, 0)).await.expect("accepted");
         first.0.flush().await.expect("it has begun");
@@ -333,9 +332,8 @@ fn a_slow_service_with_its_own_mailbox_delays_no_other_service() {
 
 #[test]
 fn a_slow_service_in_the_shared_mailbox_is_named_with_the_remedy() {
-    log::install();
     check(0..1, |world| async move {
-        let (warnings, pair) = (Warnings::of_this_thread(), Pair::start(&world).await);
+        let (warnings, pair) = (Log::warnings(), Pair::start(&world).await);
         for number in 0..2 {
             pair.worker().job(&work(number, 100_000)).await.expect("accepted");
         }

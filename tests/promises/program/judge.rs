@@ -9,10 +9,11 @@ mod messages;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
+use chinwag_tests::log::Log;
+
 use super::op::Op;
 use super::plan::Plan;
 use super::record::History;
-use crate::log::Warnings;
 
 /// What must hold. The first seven are the promises, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,7 +58,7 @@ impl Display for Verdict {
     }
 }
 
-pub(super) fn judge(history: &History, plan: &Plan, warnings: &Warnings) -> Verdict {
+pub(super) fn judge(history: &History, plan: &Plan, warnings: &Log) -> Verdict {
     let mut court = Court { history, plan, broken: BTreeMap::new() };
     court.judge_calls();
     court.judge_messages(warnings);

@@ -26,21 +26,20 @@ mod story;
 mod task;
 
 use chinwag_sim::{World, check};
+use chinwag_tests::log::Log;
 use chinwag_tests::seeds;
 
 use self::plan::Plan;
 use self::stage::{Simulated, Sockets};
-use crate::log::{self, Warnings};
 
 #[test]
 #[ignore = "slow"]
 fn an_ordinary_program_sees_every_promise_kept() {
-    log::install();
     check(seeds!(quick: 6, whole: 250), simulated);
 }
 
 async fn simulated(world: World) {
-    let (plan, warnings) = (Plan::draw(world.seed()), Warnings::of_this_thread());
+    let (plan, warnings) = (Plan::draw(world.seed()), Log::warnings());
     let stage = Simulated::new(world, &plan).await;
     let history = story::play(&stage, &plan).await;
     judge::judge(&history, &plan, &warnings).assert_kept();
@@ -49,8 +48,7 @@ async fn simulated(world: World) {
 /// A program without faults and long waits, on two threads.
 #[test]
 fn an_ordinary_program_sees_every_promise_kept_on_sockets() {
-    log::install();
-    let (plan, warnings) = (Plan::draw_for_sockets(0), Warnings::of_this_thread());
+    let (plan, warnings) = (Plan::draw_for_sockets(0), Log::warnings());
     let of_workers = warnings.clone();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

@@ -7,8 +7,8 @@ use std::time::Duration;
 use chinwag::{Builder, Config, Event, Guest, Health, KeyId, Node, OnRuntime, Security, Watch};
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step, step_back};
+use chinwag_tests::authority::{Authority, reload};
 
-use crate::authority::{Authority, reload};
 use crate::echo::{Add, Echo};
 use crate::encrypted::{all_call_all, cluster, secret, total};
 
@@ -190,7 +190,7 @@ fn s2_9_with_a_clock_two_minutes_off_all_messages_arrive_after_one_round_trip() 
 #[ignore = "slow"]
 fn s4_9_12_a_node_that_is_revoked_elsewhere_is_not_ready_and_says_why() {
     check(0..1, |world| async move {
-        let authority = Authority::new(3);
+        let authority = Authority::new("demo", 1..=3);
         // Beside the world's own nodes, whose oracles know of no eviction.
         let mut nodes: Vec<Node> = Vec::new();
         for (host, of_world) in (0..).zip(cluster(&world, 3).await) {

@@ -5,11 +5,11 @@ use std::time::Duration;
 use chinwag::{Client, Code, StreamCall};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{check, secs};
+use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 use futures_util::future::{join, join_all, select};
 use futures_util::{StreamExt, stream};
 
 use super::*;
-use crate::authority::{Authority, FOR_EVER, reload};
 
 /// A deadline that is far away.
 const FAR: Duration = secs(600);
@@ -183,8 +183,8 @@ fn s5_12_5_uploads_wait_for_their_reserve() {
 #[ignore = "slow"]
 fn s5_9_3_calls_and_streams_that_wait_outlive_renewals() {
     check(0..1, |world| async move {
-        let authority = Authority::new(2);
-        let nodes = authority.cluster(&world, 2).await;
+        let authority = Authority::new("demo", 1..=2);
+        let nodes = authority.cluster(&world, 2, |_| Ok::<(), String>(())).await;
         nodes[1].add_service(Worker::default()).expect("added");
         let client = nodes[0].client::<Worker>(2).timeout(FAR);
         let long = || Plan { wait_ms: 30_000, ..Plan::default() };

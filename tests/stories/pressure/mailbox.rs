@@ -2,11 +2,11 @@
 
 use chinwag::{Client, Code};
 use chinwag_sim::{check, secs};
+use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 use futures_util::FutureExt;
 use futures_util::future::{join, join_all};
 
 use super::*;
-use crate::authority::{Authority, FOR_EVER, reload};
 
 fn numbered(number: u64, wait_ms: u64) -> Plan {
     Plan { number, wait_ms, ..Plan::default() }
@@ -223,8 +223,8 @@ fn s5_6_5_a_pipeline_within_one_node_stalls_once() {
 #[ignore = "slow"]
 fn s5_6_3_order_holds_while_connections_are_replaced() {
     check(0..1, |world| async move {
-        let (authority, worker) = (Authority::new(2), Worker::default());
-        let nodes = authority.cluster(&world, 2).await;
+        let (authority, worker) = (Authority::new("demo", 1..=2), Worker::default());
+        let nodes = authority.cluster(&world, 2, |_| Ok::<(), String>(())).await;
         nodes[1].add_service(worker.clone()).expect("added");
         let client = nodes[0].client::<Worker>(2);
         for number in 0..450 {

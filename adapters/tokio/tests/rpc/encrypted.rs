@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use chinwag_conformance::probe::{Echo, PATIENCE, Probe, sees};
 use chinwag_conformance::tools::Tally;
+use chinwag_tests::authority::Authority;
 use chinwag_tokio::chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::protocol::time::Now;
-use chinwag_tokio::{
-    Certificates, Config, Event, KeyError, NodeId, RemoveKeyError, Secret, Tokio, chinwag,
-};
+use chinwag_tokio::{Config, Event, KeyError, NodeId, RemoveKeyError, Secret, Tokio, chinwag};
 
 type Node = chinwag::Node;
 
@@ -394,43 +393,17 @@ async fn a_key_that_a_member_uses_is_not_removed_by_mistake() {
     eventually("two uses the new one", || security.remove(old).is_ok()).await;
 }
 
-/// An authority, and a certificate of each of the nodes with these ids.
-fn authority(folder: &std::path::Path, ids: &[u64]) {
-    use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType};
-    let mut root = CertificateParams::new(Vec::new()).expect("no names");
-    root.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let key = KeyPair::generate().expect("a key");
-    let file = |name: &str| folder.join(name);
-    std::fs::write(file("roots.pem"), root.self_signed(&key).expect("signed").pem()).expect("ok");
-    let issuer = Issuer::new(root, key);
-    for id in ids {
-        let mut params = CertificateParams::new(Vec::new()).expect("no names");
-        let uri = format!("spiffe://example.org/whispers/{id}");
-        params.subject_alt_names = vec![SanType::URI(uri.try_into().expect("ASCII"))];
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let key = KeyPair::generate().expect("a key");
-        let certificate = params.signed_by(&key, &issuer).expect("signed").pem();
-        std::fs::write(file(&format!("{id}.pem")), certificate).expect("written");
-        std::fs::write(file(&format!("{id}.key")), key.serialize_pem()).expect("written");
-    }
-}
-
 #[tokio::test]
 async fn s5_14_4_nodes_with_certificates_meet_and_read_them_again() {
     let _watchdog = chinwag_conformance::Watchdog::start();
-    let folder = tempfile::tempdir().expect("a folder");
-    authority(folder.path(), &[1, 2]);
+    let authority = Authority::new("whispers", 1..=2);
     let begin = async |id: u64, seeds: &[&Node]| {
-        let file = |name: String| folder.path().join(name);
-        let (chain, key) = (file(format!("{id}.pem")), file(format!("{id}.key")));
-        let certificates = Certificates::new("example.org", chain, key, file("roots.pem".into()));
         let node = Node::builder(id, ([127, 0, 0, 1], 0).into())
             .cluster("whispers")
             .config(Config::local())
             .seeds(seeds.iter().map(|node| node.local_addr().to_string()))
             .secret(secret(1))
-            .certificates(certificates);
+            .certificates(authority.certificates(id));
         let runtime = Tokio::new(tokio::runtime::Handle::current());
         let node = node.start_on(Arc::new(runtime)).await.expect("starts");
         node.add_service(Probe::default()).expect("added");
@@ -457,7 +430,10 @@ async fn s5_14_4_nodes_with_certificates_meet_and_read_them_again() {
     };
     assert!(!reload(&one), "they are the same files");
     // Another authority, and certificates by it.
-    authority(folder.path(), &[1, 2]);
+    let other = Authority::with_root(200, "whispers", 1..=2);
+    for name in ["roots.pem", "revoked.pem", "1.pem", "1.key", "2.pem", "2.key"] {
+        std::fs::copy(other.path(name), authority.path(name)).expect("copied");
+    }
     assert!(reload(&one) && reload(&two));
     let echoed = one.client::<Probe>(2).call(&Echo { text: "again".into() }).await;
     assert_eq!(echoed.expect("answered over a new connection").text, "again");

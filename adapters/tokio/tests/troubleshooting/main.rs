@@ -2,12 +2,12 @@
 //! says is compared with `expected.txt`. A process of its own, because the log is the whole
 //! process's.
 
-mod log;
 mod mistakes;
 mod table;
 
 use std::collections::BTreeMap;
 
+use chinwag_tests::log::Log;
 use table::Row;
 
 /// What each mistake brings about, by its name in the table.
@@ -16,7 +16,7 @@ type Lines = BTreeMap<&'static str, String>;
 #[test]
 fn every_mistake_says_what_the_table_says() {
     let _watchdog = chinwag_conformance::Watchdog::start();
-    log::listen();
+    Log::of_process();
     let rows = table::rows();
     let mut lines = Lines::new();
     mistakes::at_the_start(&mut lines);

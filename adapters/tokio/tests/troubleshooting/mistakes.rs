@@ -6,13 +6,13 @@ use std::pin::pin;
 use std::task::{Context as TaskContext, Poll, Waker};
 use std::time::Duration;
 
+use chinwag_tests::log::Log;
 use chinwag_tokio::{
     Builder, Code, Consistency, Node, Secret, SecretError, StartError, Tokio, View, message,
     service,
 };
 
 use crate::Lines;
-use crate::log;
 
 /// Far longer than anything here takes on a busy host.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -89,7 +89,7 @@ pub(crate) fn at_the_start(lines: &mut Lines) {
 
 pub(crate) async fn while_joining(lines: &mut Lines) {
     let unknown = builder(101).seeds(["db-2.invalid:7000"]).start().await.expect("it starts");
-    let said = log::line(101, "chinwag::join", "no seed").await;
+    let said = logged(101, "chinwag::join", "no seed").await;
     lines.insert("A seed's name is not known", plain(&said, &[]));
     let alone = unknown.wait_for(|view| view.live() > 1, Duration::ZERO).await;
     lines.insert("No other member comes", alone.expect_err("nobody comes").to_string());
@@ -97,7 +97,7 @@ pub(crate) async fn while_joining(lines: &mut Lines) {
 
     let closed = TcpListener::bind("127.0.0.1:0").and_then(|tcp| tcp.local_addr()).expect("a port");
     let refused = builder(102).seeds([closed.to_string()]).start().await.expect("it starts");
-    let said = log::line(102, "chinwag::join", "refused").await;
+    let said = logged(102, "chinwag::join", "refused").await;
     let said = plain(&said, &[(closed, "10.0.0.2:7000")]);
     lines.insert("Nobody listens at a seed's address", said);
     refused.shutdown().await;
@@ -106,7 +106,7 @@ pub(crate) async fn while_joining(lines: &mut Lines) {
     let seed = here.local_addr();
     let there = builder(104).cluster("test").seeds([seed.to_string()]).start().await;
     let there = there.expect("it starts");
-    let said = log::line(104, "chinwag::node", "in the cluster").await;
+    let said = logged(104, "chinwag::node", "in the cluster").await;
     lines.insert("A seed is in another cluster", plain(&said, &[(seed, "10.0.0.2:7000")]));
     there.shutdown().await;
     here.shutdown().await;
@@ -118,7 +118,7 @@ pub(crate) async fn while_joining(lines: &mut Lines) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     let second = builder(105).seeds([seed.to_string()]).start().await.expect("it starts");
-    let said = log::line(105, "chinwag::node", "two live nodes").await;
+    let said = logged(105, "chinwag::node", "two live nodes").await;
     // Either of the two says it, with its own address first.
     let mut both = [seed, second.local_addr()];
     both.sort_by_key(|addr| said.find(&addr.to_string()));
@@ -131,14 +131,14 @@ pub(crate) async fn while_joining(lines: &mut Lines) {
     let nowhere = addr("127.0.0.9:9");
     let hidden = builder(115).advertise(nowhere).seeds([seed.local_addr().to_string()]);
     let hidden = hidden.start().await.expect("it starts");
-    let said = log::line(115, "chinwag::node", "others cannot reach").await;
+    let said = logged(115, "chinwag::node", "others cannot reach").await;
     lines.insert("Others cannot reach the node", plain(&said, &[(nowhere, "10.0.0.1:7000")]));
     hidden.shutdown().await;
     seed.shutdown().await;
 
     let exposed = builder(106).cluster("demo").advertise(addr("10.0.0.1:7000"));
     let exposed = exposed.start().await.expect("it starts");
-    let said = log::line(106, "chinwag::node", "encrypted").await;
+    let said = logged(106, "chinwag::node", "encrypted").await;
     lines.insert("The nodes have no secret", said);
     exposed.shutdown().await;
 }
@@ -192,12 +192,12 @@ pub(crate) async fn while_joining_with_secrets(lines: &mut Lines) {
     ] {
         let addr = seed.local_addr();
         let node = start(id, own, addr).await;
-        let said = log::line(id, &format!("chinwag::{target}"), part).await;
+        let said = logged(id, &format!("chinwag::{target}"), part).await;
         lines.insert(mistake, plain(&said, &[(addr, "10.0.0.2:7000")]));
         node.shutdown().await;
     }
     // The seed says it too.
-    let said = log::line(107, "chinwag::security", "another secret").await;
+    let said = logged(107, "chinwag::security", "another secret").await;
     assert!(said.starts_with("WARN no connection with 127.0.0.1:"), "{said}");
 }
 
@@ -318,7 +318,20 @@ pub(crate) async fn in_types(lines: &mut Lines) {
 
     other.leave().await.expect("it leaves");
     other.shutdown().await;
-    let said = log::line(301, "chinwag::node", "last other member").await;
+    let said = logged(301, "chinwag::node", "last other member").await;
     lines.insert("Every other member is gone", said);
     one.shutdown().await;
+}
+
+/// Waits until the node `id` logs a message with `part` under `target`. Returns its level and text.
+async fn logged(id: u64, target: &str, part: &str) -> String {
+    let log = Log::of_process();
+    for _ in 0..WAIT_MAX.as_millis() / 10 {
+        let mut lines = log.lines(id).into_iter();
+        if let Some(line) = lines.find(|it| it.target == target && it.message.contains(part)) {
+            return format!("{} {}", line.level, line.message);
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("node {id} logs nothing like {part:?} under {target}: {:#?}", log.lines(id))
 }

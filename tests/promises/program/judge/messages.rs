@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use chinwag::Code;
 use chinwag_sim::secs;
+use chinwag_tests::log::Log;
 
 use super::excuses::life_of;
 use super::{Court, Rule};
-use crate::log::Warnings;
 use crate::program::op::{Host, Kind, Letter, Mailbox, Op, RunId, Timeout, id_of};
 use crate::program::record::Trouble;
 
@@ -34,7 +34,7 @@ fn is_same_client(one: &Op, other: &Op) -> bool {
 }
 
 impl Court<'_> {
-    pub(super) fn judge_messages(&mut self, warnings: &Warnings) {
+    pub(super) fn judge_messages(&mut self, warnings: &Log) {
         let history = self.history;
         let mut channels: BTreeMap<(RunId, Host, Mailbox), Channel<'_>> = BTreeMap::new();
         for op in history.ops.iter().filter(|op| !op.order.kind.is_call()) {

@@ -5,8 +5,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use chinwag_admin::Admin;
-use chinwag_tokio::{Certificates, Config, Node, Secret, Tokio};
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType};
+use chinwag_tests::authority::Authority;
+use chinwag_tokio::{Config, Node, Secret, Tokio};
 
 use crate::cluster::{Cluster, GENEROUS, ended, failure, tool};
 
@@ -140,28 +140,13 @@ async fn a_paused_member_is_named_and_the_command_fails() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tool_gets_into_a_cluster_with_certificates() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
-    let mut root = CertificateParams::new(Vec::new()).expect("no names");
-    root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let key = KeyPair::generate().expect("a key");
-    fs::write(file("ca.pem"), root.self_signed(&key).expect("signed").pem()).expect("written");
-    let issuer = Issuer::new(root, key);
-    for id in [1, 99] {
-        let mut params = CertificateParams::new(Vec::new()).expect("no names");
-        let uri = format!("spiffe://example.org/chinwag/{id}").try_into().expect("ASCII");
-        params.subject_alt_names = vec![SanType::URI(uri)];
-        let key = KeyPair::generate().expect("a key");
-        let pem = params.signed_by(&key, &issuer).expect("signed").pem();
-        fs::write(file(&format!("{id}.pem")), pem).expect("written");
-        fs::write(file(&format!("{id}.key")), key.serialize_pem()).expect("written");
-    }
-    let own = Certificates::new("example.org", file("1.pem"), file("1.key"), file("ca.pem"));
-    let node = Node::builder(1, ([127, 0, 0, 1], 0).into()).certificates(own);
+    let authority = Authority::new("chinwag", [1, 99]);
+    let file = |name: &str| authority.path(name).to_string_lossy().into_owned();
+    let node = Node::builder(1, ([127, 0, 0, 1], 0).into()).certificates(authority.certificates(1));
     let node = node.secret(Secret::from_bytes([1; 32])).start().await.expect("a free port");
     node.add_extension(Admin::default()).await.expect("it is new");
     let seeds = format!(" {0}, {0},", node.local_addr());
-    let (cert, key, ca) = (file("99.pem"), file("99.key"), file("ca.pem"));
+    let (cert, key, ca) = (file("99.pem"), file("99.key"), file("roots.pem"));
     let given = ["-s", &seeds, "--trust-domain", "example.org", "--cert", &cert, "--key", &key];
     let with = |args: &[&str]| tool(&[&given, args].concat());
     let in_use = node.security().expect("it has a secret").key_in_use().to_string();
