@@ -52,7 +52,7 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}199
         run: >
-          cargo test --locked --release -p chinwag-tests --test stories pressure::programs::
+          cargo test --locked --release -p chinwag-tests --test calls workloads::
           -- --include-ignored
       - name: A write-ahead log under power cuts
         run: cargo run --locked --release -p chinwag-sim --example wal
@@ -68,7 +68,7 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
         run: >
-          cargo test --locked --profile whole -p chinwag-tests --test promises an_ordinary_program
+          cargo test --locked --profile whole -p chinwag-tests --test calls an_ordinary_program
           -- --include-ignored
       - name: The registry and the topics, on fresh seeds
         env:

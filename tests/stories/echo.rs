@@ -1,6 +1,6 @@
 //! The service of the stories that need only something to call.
 
-use chinwag::{Context, Incoming, Outgoing, Raw, Status, View, message, service};
+use chinwag::{Context, View, message, service};
 
 /// Is answered with its number plus one.
 #[message(name = "add", reply = u64)]
@@ -17,10 +17,6 @@ pub(crate) struct Run;
 /// Is never answered.
 #[message(name = "hang", idempotent)]
 pub(crate) struct Hang;
-
-/// Gets every chunk back.
-#[message(name = "repeat", incoming = Raw, outgoing = Raw)]
-pub(crate) struct Repeat;
 
 #[derive(Clone)]
 pub(crate) struct Echo;
@@ -41,17 +37,5 @@ impl Echo {
 
     async fn hang(&self, _: View<Hang>) {
         std::future::pending::<()>().await;
-    }
-
-    async fn repeat(
-        &self,
-        _: View<Repeat>,
-        mut incoming: Incoming<Raw>,
-        mut outgoing: Outgoing<Raw>,
-    ) -> Result<(), Status> {
-        while let Some(chunk) = incoming.next().await {
-            outgoing.send(&Raw(chunk?)).await?;
-        }
-        Ok(())
     }
 }

@@ -2,23 +2,16 @@
 //! program, because each program is linked with the whole driver.
 
 mod attacks;
-mod balanced;
-mod calls;
 mod check;
 mod echo;
 mod encrypted;
 mod frames;
 mod guests;
-mod head_of_line;
 mod health;
 mod hosts;
 mod identity;
-mod kinds;
 mod mistakes;
 mod node;
-mod pace;
-mod pressure;
-mod progress;
 mod protocol;
 mod refusal;
 mod register;
@@ -26,5 +19,4 @@ mod renewal;
 mod rollout;
 mod seeds;
 mod suite;
-mod two_rules;
 mod unreachable;

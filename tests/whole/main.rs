@@ -5,7 +5,7 @@ mod fleet;
 mod leases;
 mod life;
 mod mutants;
-#[path = "../promises/program/mod.rs"]
+#[path = "../calls/program/mod.rs"]
 mod program;
 mod share;
 mod store;

@@ -1,44 +1,20 @@
-//! Calls wait for room until their deadline, and each refusal that stays names its setting.
+//! Calls wait for capacity until their deadline, and each refusal names the setting behind it
+//! (`docs/protocol.md` §5.12).
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-use chinwag::{Client, Code, StreamCall};
-use chinwag_sim::fault::Quality;
-use chinwag_sim::{check, secs};
+use chinwag::StreamCall;
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
-use futures_util::future::{join, join_all, select};
 use futures_util::{StreamExt, stream};
 
 use super::*;
 
-/// A deadline that is far away.
-const FAR: Duration = secs(600);
-
-/// Makes `count` calls at once. No answer is kept.
-async fn at_once(client: &Client<Worker>, count: usize, plan: Plan) -> Vec<Result<(), Status>> {
-    let len = plan.len;
-    let job = Job(plan);
-    let call = async || client.call(&job).await.map(|answer| assert_eq!(answer.len(), len));
-    join_all((0..count).map(|_| call())).await
-}
-
-fn all_are_answered(count: usize, plan: fn() -> Plan) {
+fn all_are_answered(count: usize, plan: &Plan) {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
-        assert_all_ok(at_once(&nodes[0].client(2).timeout(FAR), count, plan()).await);
+        assert_all_ok(at_once(&nodes[0].client(2).timeout(FAR), count, plan.clone()).await);
     });
-}
-
-fn large_answer() -> Plan {
-    Plan { len: 2 * MIB, ..Plan::default() }
-}
-
-fn large_slow_request() -> Plan {
-    Plan { payload: padding(2 * MIB), wait_ms: 4_000, ..Plan::default() }
-}
-
-fn slow() -> Plan {
-    Plan { wait_ms: 4_000, ..Plan::default() }
 }
 
 /// `buffered` polls none of its calls while the loop works on an answer.
@@ -46,7 +22,7 @@ fn a_slow_loop_gets_every_answer(width: usize) {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
         let client = nodes[0].client::<Worker>(2).timeout(FAR);
-        let job = Job(Plan { len: 4 * MIB, ..Plan::default() });
+        let job = Job(answering(4 * MIB));
         let mut answers = stream::iter(0..width + 4).map(|_| client.call(&job)).buffered(width);
         for place in 0..width + 4 {
             assert_eq!(answers.next().await.expect("one more").expect("answered").len(), 4 * MIB);
@@ -71,27 +47,27 @@ fn a_small_call_passes_large_answers(count: usize) {
             assert!(world.now() - asked < secs(1), "it took {:?}", world.now() - asked);
         };
         let client = nodes[0].client(2).timeout(FAR);
-        assert_all_ok(join(at_once(&client, count, large_answer()), small).await.0);
+        assert_all_ok(join(at_once(&client, count, answering(2 * MIB)), small).await.0);
     });
 }
 
 #[test]
 #[ignore = "slow"]
 fn s5_12_7_large_answers_wait_for_their_turn() {
-    all_are_answered(48, large_answer);
+    all_are_answered(48, &answering(2 * MIB));
 }
 
 #[test]
 #[ignore = "slow"]
 fn s5_12_3_large_requests_wait_for_their_turn() {
-    all_are_answered(24, large_slow_request);
+    all_are_answered(24, &waiting(4_000).padded(2 * MIB));
 }
 
 #[test]
 #[ignore = "slow"]
 fn s5_12_2_calls_wait_until_their_deadline() {
-    all_are_answered(1_200, slow);
-    all_are_answered(12_000, slow);
+    all_are_answered(1_200, &waiting(4_000));
+    all_are_answered(12_000, &waiting(4_000));
 }
 
 #[test]
@@ -108,10 +84,7 @@ fn s5_12_7_small_calls_pass_a_bulk_that_is_kept_full() {
         let (nodes, _) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;
         let quality = Quality { bandwidth: Some(1_000_000), ..Default::default() };
         world.now_goes_wrong().links(quality);
-        let (bulk, job) = (
-            nodes[0].client::<Worker>(2).timeout(FAR),
-            Job(Plan { len: 100 * KIB, ..Plan::default() }),
-        );
+        let (bulk, job) = (nodes[0].client::<Worker>(2).timeout(FAR), Job(answering(100 * KIB)));
         let answers = stream::iter(0..160).map(|_| bulk.call(&job)).buffer_unordered(80);
         let small = async {
             let client = nodes[0].client::<Worker>(2).timeout(secs(2));
@@ -133,8 +106,8 @@ fn s5_12_7_a_small_call_passes_large_answers() {
 #[test]
 #[ignore = "slow"]
 fn ten_times_as_many_large_calls_are_answered() {
-    all_are_answered(480, large_answer);
-    all_are_answered(240, large_slow_request);
+    all_are_answered(480, &answering(2 * MIB));
+    all_are_answered(240, &waiting(4_000).padded(2 * MIB));
     a_slow_loop_gets_every_answer(80);
     a_small_call_passes_large_answers(480);
 }
@@ -163,18 +136,19 @@ fn s5_12_2_calls_pass_11_520_subscriptions_and_a_further_one_is_refused() {
     });
 }
 
+async fn upload(client: &Client<Worker>, wait_ms: u64) -> Result<(), Status> {
+    let mut upload = client.open(&Upload(waiting(wait_ms))).await?;
+    upload.send(&zeros(100)).await?;
+    upload.reply().await.map(drop)
+}
+
 /// Their reserves are 75 MiB together.
 #[test]
 fn s5_12_5_uploads_wait_for_their_reserve() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
         let client = nodes[0].client::<Worker>(2).timeout(FAR);
-        let upload = async || {
-            let mut upload = client.open(&Upload(slow())).await?;
-            upload.send(&Raw(zeros(100))).await?;
-            upload.reply().await
-        };
-        assert_all_ok(join_all((0..300).map(|_| upload())).await);
+        assert_all_ok(join_all((0..300).map(|_| upload(&client, 4_000))).await);
     });
 }
 
@@ -184,15 +158,8 @@ fn s5_12_5_uploads_wait_for_their_reserve() {
 fn s5_9_3_calls_and_streams_that_wait_outlive_renewals() {
     check(0..1, |world| async move {
         let authority = Authority::new("demo", 1..=2);
-        let nodes = authority.cluster(&world, 2, |_| Ok::<(), String>(())).await;
-        nodes[1].add_service(Worker::default()).expect("added");
+        let nodes = authority.cluster(&world, 2, Worker::new(&world).boot()).await;
         let client = nodes[0].client::<Worker>(2).timeout(FAR);
-        let long = || Plan { wait_ms: 30_000, ..Plan::default() };
-        let upload = async || {
-            let mut upload = client.open(&Upload(long())).await?;
-            upload.send(&Raw(zeros(100))).await?;
-            upload.reply().await
-        };
         let renew = async {
             for serial in [10, 20, 30, 40, 50] {
                 world.run_for(secs(2)).await;
@@ -201,9 +168,9 @@ fn s5_9_3_calls_and_streams_that_wait_outlive_renewals() {
             }
         };
         // Each connection takes two of the calls.
-        let calls = at_once(&client, 11, Plan { payload: padding(11 * MIB), ..long() });
+        let calls = at_once(&client, 11, waiting(30_000).padded(11 * MIB));
         let ((uploads, calls), ()) =
-            join(join(join_all((0..240).map(|_| upload())), calls), renew).await;
+            join(join(join_all((0..240).map(|_| upload(&client, 30_000))), calls), renew).await;
         assert_all_ok(uploads);
         assert_all_ok(calls);
     });
@@ -213,15 +180,16 @@ fn s5_9_3_calls_and_streams_that_wait_outlive_renewals() {
 #[test]
 #[ignore = "slow"]
 fn s5_12_10_saturated_chains_of_depth_six_are_answered() {
-    for (count, len, is_plain) in [(400, 0, false), (400, 0, true), (8, 290 * KIB, true)] {
+    for (count, len, via) in
+        [(400, 0, Via::Context), (400, 0, Via::Node), (8, 290 * KIB, Via::Node)]
+    {
         check(0..1, |world| async move {
             // Each of the seven depths has slots of its own from 512 on.
             let limits =
                 |it: Builder<_>| it.rpc(rpc::Config { in_flight_max: 512, ..small_limits() });
             let (nodes, _) = cluster_with(&world, 2, limits).await;
             let chains = async |from: u64, to: u64| {
-                let (path, payload) = ([from, to].repeat(3), padding(len));
-                let plan = Plan { path, payload, is_plain, wait_ms: 3_000, ..Plan::default() };
+                let plan = Plan { path: [from, to].repeat(3), via, ..waiting(3_000).padded(len) };
                 let node = &nodes[usize::from(from == 2)];
                 assert_all_ok(at_once(&node.client(to).without_timeout(), count, plan).await);
             };
@@ -236,7 +204,7 @@ fn s5_12_2_a_chain_that_needs_more_slots_than_there_are_is_refused() {
         let one_slot =
             |it: Builder<_>| it.rpc(rpc::Config { in_flight_max: 1, ..Default::default() });
         let (nodes, _) = cluster_with(&world, 2, one_slot).await;
-        let plan = Plan { path: vec![1, 2], is_plain: true, ..Plan::default() };
+        let plan = Plan { path: vec![1, 2], via: Via::Node, ..Plan::default() };
         let ended = at_once(&nodes[0].client(2).without_timeout(), 1, plan).await.remove(0);
         let status = ended.expect_err("the first call has the slot");
         assert!(status.code == Code::Overloaded && status.message.contains("`in_flight_max`"));
@@ -248,14 +216,14 @@ fn s5_12_3_requests_that_handlers_keep_are_waited_for_only_so_long() {
     check(0..1, |world| async move {
         let (nodes, worker) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;
         let client = nodes[0].client::<Worker>(2).without_timeout();
-        let kept = || Plan { payload: padding(250 * KIB), is_kept: true, ..Plan::default() };
+        let kept = || Plan { is_kept: true, ..Plan::default().padded(250 * KIB) };
         let mut ended = at_once(&client, 5, kept()).await;
         assert_refused(&ended.remove(4).expect_err("four fill it"), "`request_budget`");
         assert_all_ok(ended);
         // Nothing wakes the connection when they are dropped.
         let release = async {
             world.run_for(secs(1)).await;
-            worker.0.kept.lock().expect("no panic").clear();
+            worker.seen().kept.clear();
         };
         assert_all_ok(join(at_once(&client, 1, kept()), release).await.0);
     });
@@ -266,50 +234,13 @@ fn a_call_that_runs_out_of_time_says_what_it_waited_for() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;
         let (patient, hasty) = (nodes[0].client(2), nodes[0].client(2).timeout(secs(3)));
-        let ended = join(at_once(&patient, 96, slow()), async {
+        let ended = join(at_once(&patient, 96, waiting(4_000)), async {
             world.run_for(millis(10)).await;
-            at_once(&hasty, 1, slow()).await
+            at_once(&hasty, 1, waiting(4_000)).await
         });
         let status = ended.await.1.remove(0).expect_err("late");
         assert!(status.code == Code::DeadlineExceeded && status.never_sent(), "{status}");
         assert!(status.message.contains("`in_flight_max`"), "{status}");
-    });
-}
-
-/// The call waits for the peer's hello, which has the limit.
-#[test]
-fn s5_7_1_a_first_call_that_is_too_large_for_its_peer_names_its_length() {
-    check(0..1, |world| async move {
-        let limits = |it: Builder<_>, host| if host == 1 { it.rpc(small_limits()) } else { it };
-        let config = Config { refusals: false, sync_interval: secs(3_600), ..Config::lan() };
-        let boot = |node: &Node| node.add_service(Worker::default());
-        let nodes = world.cluster_with(2, config, limits, boot).await;
-        while nodes[0].stats().connections > 0 {
-            assert!(world.now() < secs(3_000), "an idle connection ends");
-            world.run_for(secs(10)).await;
-        }
-        let job = Job(Plan { payload: padding(MIB), ..Plan::default() });
-        let len = rkyv::to_bytes::<rkyv::rancor::Error>(&job).expect("encoded").len();
-        let status = nodes[0].client::<Worker>(2).call(&job).await.expect_err("too large");
-        assert_eq!(status.code, Code::TooLarge);
-        assert!(status.message.contains(&format!("has {len} bytes, and node 2")), "{status}");
-    });
-}
-
-/// Its task takes over what the tasks of earlier calls in that slot had.
-#[test]
-fn a_handler_is_cancelled_in_a_slot_that_was_used_before() {
-    check(0..3, |world| async move {
-        let (nodes, worker) = cluster(&world, 2).await;
-        let client = nodes[0].client::<Worker>(2).timeout(FAR);
-        for _ in 0..3 {
-            assert_all_ok(at_once(&client, 1, slow()).await);
-        }
-        let (job, second) = (Job(slow()), world.run_for(secs(1)));
-        select(Box::pin(client.call(&job)), Box::pin(second)).await;
-        world.run_for(secs(10)).await;
-        assert_eq!(worker.0.waiting.load(SeqCst), 1, "it never came to the end of its wait");
-        assert_all_ok(at_once(&client, 1, slow()).await);
     });
 }
 
@@ -320,7 +251,7 @@ fn s5_12_2_a_limit_that_is_set_sheds_load() {
         let (nodes, _) = cluster_with(&world, 2, few).await;
         let client = nodes[0].client(2).timeout(FAR);
         assert_all_ok(at_once(&client, 1, Plan::default()).await);
-        let ended = at_once(&client, 200, slow()).await;
+        let ended = at_once(&client, 200, waiting(4_000)).await;
         let refused: Vec<_> = ended.into_iter().filter_map(Result::err).collect();
         assert_eq!(refused.len(), 200 - 96 - 10);
         assert_refused(&refused[0], "`waiting_calls_max`");
@@ -362,19 +293,33 @@ fn s5_12_2_detached_calls_that_wait_are_bounded() {
     });
 }
 
-#[test]
-fn a_balanced_call_that_waits_moves_to_a_member_with_room() {
-    check(0..2, |world| async move {
-        let (nodes, _) = cluster_with(&world, 3, |it| it.rpc(small_limits())).await;
-        let holding = Plan { wait_ms: 60_000, ..Plan::default() };
-        let client = nodes[0].client(2).timeout(FAR);
-        let balanced = async {
-            world.run_for(secs(1)).await;
-            let (any, job) = (nodes[0].balanced::<Worker>().attempts(1), Job(Plan::default()));
-            for _ in 0..6 {
-                any.call(&job).await.expect("node 3 has room");
+/// Offers `percent` of the capacity of `slots` for 28 s, to a handler of one second. The successes
+/// of the last ten seconds must be at least 90 % of the capacity.
+fn overload(configure: Configure, slots: u32, percent: u32) {
+    check(0..1, move |world| async move {
+        let (nodes, _) = cluster_with(&world, 2, configure).await;
+        let (client, successes) = (nodes[0].client(2), Arc::new(AtomicU32::new(0)));
+        let due = |step| slots * percent * step / 5_000;
+        for step in 0..1_400 {
+            if step == 900 {
+                successes.store(0, Relaxed);
             }
-        };
-        assert_all_ok(join(at_once(&client, 96, holding), balanced).await.0);
+            for _ in due(step)..due(step + 1) {
+                let (answer, count) = (call(client.clone(), waiting(1_000)), successes.clone());
+                nodes[0]
+                    .spawn(answer.map(move |it| _ = count.fetch_add(it.is_ok().into(), Relaxed)));
+            }
+            world.run_for(millis(20)).await;
+        }
+        let successes = successes.load(Relaxed);
+        assert!(successes >= 9 * slots, "{successes} of {} at {percent} %", 10 * slots);
     });
+}
+
+#[test]
+#[ignore = "slow"]
+fn under_overload_successes_stay_near_capacity() {
+    overload(encrypted, 768, 130);
+    let few = |it| encrypted(it).rpc(rpc::Config { in_flight_max: 32, ..rpc::Config::default() });
+    overload(few, 24, 1_000);
 }

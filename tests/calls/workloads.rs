@@ -4,12 +4,11 @@
 //! could pass. They begin as soon as their nodes know each other, so that dials cross. The
 //! oracle is known to fail: see the last test.
 
-use std::time::Duration;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
 
-use chinwag::{Client, Code};
+use chinwag::Bytes;
 use chinwag_core::rng::Rng;
-use chinwag_sim::{check, secs};
-use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::*;
@@ -20,7 +19,7 @@ const FAR: Duration = secs(100_000);
 /// How large a program is, beside the limits of its nodes.
 #[derive(Clone, Copy)]
 struct Scale {
-    configure: fn(Builder<OnRuntime>) -> Builder<OnRuntime>,
+    configure: Configure,
     /// Calls or messages of one activity, bytes of one of them, and bytes of all.
     count_max: usize,
     len_max: usize,
@@ -100,9 +99,8 @@ impl Activity {
             wait_ms: pick(rng, &[0, 0, 1, 50, if count < 200 { 3_000 } else { 300 }]),
             len,
             chunks: chunks as u64,
-            is_plain: rng.below(2) == 0,
-            payload: padding(request_len),
-            ..Plan::default()
+            via: if rng.below(2) == 0 { Via::Node } else { Via::Context },
+            ..Plan::default().padded(request_len)
         };
         Self { kind, from, to, count, pause: millis(pick(rng, &[0, 5, 2_500])), plan }
     }
@@ -163,10 +161,10 @@ impl Activity {
     async fn upload(&self, client: &Client<Worker>) -> Result<(), Status> {
         let mut upload = client.open(&Upload(self.plan.clone())).await?;
         for _ in 0..self.plan.chunks {
-            upload.send(&Raw(zeros(self.plan.len))).await?;
+            upload.send(&zeros(self.plan.len)).await?;
         }
         let len = self.plan.chunks * self.plan.len as u64;
-        upload.reply().await.map(|reply| assert_eq!(reply.body, len.to_le_bytes()[..]))
+        upload.reply().await.map(|reply| assert_eq!(reply.body.to_native(), len))
     }
 
     fn text(&self) -> String {
@@ -192,7 +190,7 @@ async fn play(world: &World, scale: Scale) -> Result<(), (Status, String)> {
     let (nodes, count) = (2 + rng.below_u64(3), 3 + rng.below_u64(6));
     let program: Vec<_> = (0..count).map(|it| Activity::draw(&mut rng, it, nodes, scale)).collect();
     let text = program.iter().map(Activity::text).collect::<Vec<_>>().join("\n");
-    let (worker, ended) = (Worker::default(), Arc::new(Mutex::new(Vec::new())));
+    let (worker, ended) = (Worker::new(world), Arc::new(Mutex::new(Vec::new())));
     let (served, activities, results) = (worker.clone(), program.clone(), ended.clone());
     let boot = move |node: &Node| {
         for activity in activities.iter().filter(|it| it.from == node.id().get()).cloned() {
@@ -219,7 +217,7 @@ async fn play(world: &World, scale: Scale) -> Result<(), (Status, String)> {
     let is_through = |it: &Activity| worker.begun(it.plan.topic).len() >= it.count;
     while ended.lock().expect("no panic").len() < program.len() || !one_ways().all(is_through) {
         let failed = ended.lock().expect("no panic").iter().find_map(|result| result.clone().err());
-        if let Some(status) = failed.or_else(|| worker.0.failures.lock().expect("no panic").pop()) {
+        if let Some(status) = failed.or_else(|| worker.seen().failures.pop()) {
             return Err((status, text));
         }
         assert!(world.now() < secs(5_000), "the program does not end:\n{text}");
