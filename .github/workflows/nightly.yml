@@ -36,12 +36,6 @@ jobs:
         run: >
           cargo test --locked --release -p chinwag-tests --test whole store::swarm
           -- --include-ignored
-      - name: The store while replicas come and go, on fresh seeds
-        env:
-          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
-        run: >
-          cargo test --locked --release -p chinwag-tests --test store operations::
-          -- --include-ignored
       - name: The store under an operator that makes several changes at once, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499

@@ -1,15 +1,17 @@
-//! [`Deployment`]: replicas as an orchestrator runs them. Each process has a store, and finds the
-//! others by the name of a service.
+//! [`Deployment`]: replicas as an orchestrator runs them. Each process opens its store when it
+//! starts, and finds the others by the name of a service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Builder, Config, Node, OnRuntime};
+use chinwag::{Builder, Config, Node, NodeId, OnRuntime, Timestamp};
 use chinwag_sim::{World, millis, secs};
-use chinwag_store::{Keyspace, ReplicaState, Store, StoreExtension};
+use chinwag_store::{
+    Document, Key, Keyspace, ReplicaState, Storage, Store, StoreExtension, Version,
+};
 use futures_util::future::join_all;
 
 use super::cluster::{Disk, Disks, id};
@@ -44,7 +46,10 @@ pub(crate) struct Deployment {
     pub(crate) world: World,
     pub(crate) disks: Disks,
     pub(crate) hosts: u32,
+    configure: fn(StoreExtension) -> StoreExtension,
     stores: Arc<Mutex<BTreeMap<u32, Store>>>,
+    /// The hosts whose nodes run without a store.
+    idle: Arc<Mutex<BTreeSet<u32>>>,
     /// The addresses that the name of the service has.
     service: Arc<Mutex<BTreeMap<u32, SocketAddr>>>,
 }
@@ -52,10 +57,39 @@ pub(crate) struct Deployment {
 impl Deployment {
     /// Starts the first replicas, and waits until all of them vote.
     pub(crate) async fn start(world: &World, shape: Shape) -> Self {
-        world.spare_hosts((shape.hosts - shape.replicas) as usize);
-        let (disks, stores, service) = Default::default();
-        let deployment = Self { world: world.clone(), disks, hosts: shape.hosts, stores, service };
-        let Self { disks, stores, service, .. } = deployment.clone();
+        let deployment = Self::start_nodes(world, shape, shape.replicas, BTreeSet::new()).await;
+        deployment.ready(0..shape.replicas).await;
+        world.run_for(secs(1)).await;
+        deployment
+    }
+
+    /// Starts a node on every host. Then adds the first replicas, and waits until they have caught
+    /// up. The other hosts are idle until [`Self::add`].
+    pub(crate) async fn with_idle(
+        world: &World,
+        hosts: u32,
+        replicas: u32,
+        configure: fn(StoreExtension) -> StoreExtension,
+    ) -> Self {
+        let shape = Shape { configure, ..Shape::new(replicas, hosts) };
+        let deployment = Self::start_nodes(world, shape, hosts, (0..hosts).collect()).await;
+        for host in 0..replicas {
+            deployment.add(host).await;
+        }
+        for host in 0..replicas {
+            deployment.caught_up(host).await;
+        }
+        world.run_for(secs(1)).await;
+        deployment
+    }
+
+    async fn start_nodes(world: &World, shape: Shape, nodes: u32, idle: BTreeSet<u32>) -> Self {
+        let Shape { hosts, configure, .. } = shape;
+        world.spare_hosts((hosts - nodes) as usize);
+        let ((disks, stores, service), idle) = (Default::default(), Arc::new(Mutex::new(idle)));
+        let deployment =
+            Self { world: world.clone(), disks, hosts, configure, stores, idle, service };
+        let Self { disks, stores, idle, service, .. } = deployment.clone();
         let listed = service.clone();
         let configure = move |builder: Builder<OnRuntime>, _| {
             let listed = listed.clone();
@@ -67,6 +101,9 @@ impl Deployment {
             let host = u32::try_from(node.id().get() - 1).expect("few");
             node.set_metadata_entry("dc", (shape.site)(host)).expect("there is room");
             service.lock().expect("whole").insert(host, node.advertised_addr());
+            if idle.lock().expect("whole").contains(&host) {
+                return Ok(());
+            }
             let disk = Disk::new(disks.of(node.id()), node);
             let (extension, own) = ((shape.configure)(StoreExtension::new(disk)), node.clone());
             let stores = stores.clone();
@@ -78,10 +115,18 @@ impl Deployment {
             });
             Ok::<(), Infallible>(())
         };
-        world.cluster_with(shape.replicas as usize, Config::lan(), configure, boot).await;
-        deployment.ready(0..shape.replicas).await;
-        world.run_for(secs(1)).await;
+        world.cluster_with(nodes as usize, Config::lan(), configure, boot).await;
         deployment
+    }
+
+    /// Opens the store on an idle host, on a storage without latency.
+    pub(crate) async fn add(&self, host: u32) -> Store {
+        let extension = (self.configure)(StoreExtension::new(self.disks.of(id_of(host))));
+        let node = self.world.node(host).expect("it runs");
+        let store = node.add_extension(extension).await.expect("it opens");
+        self.idle.lock().expect("whole").remove(&host);
+        self.stores.lock().expect("whole").insert(host, store.clone());
+        store
     }
 
     /// Returns the store that is open on a host.
@@ -101,7 +146,7 @@ impl Deployment {
 
     /// Returns the state of the replica `of` as the replica on `host` sees it.
     pub(crate) fn state(&self, host: u32, of: u32) -> Option<ReplicaState> {
-        self.running(host)?.roster().get(&id(of as usize)).copied()
+        self.running(host)?.roster().get(&id_of(of)).copied()
     }
 
     /// Starts a process on each host that has none.
@@ -124,9 +169,36 @@ impl Deployment {
         join_all(hosts.into_iter().map(stop)).await;
     }
 
+    /// Begins to end a process, and starts it again after `time` if there is one.
+    pub(crate) async fn stop(&self, host: u32, end: End, time: Option<Duration>) {
+        let now = self.world.now_goes_wrong();
+        let now = if let Some(time) = time { now.lasting(time) } else { now };
+        match end {
+            End::Leave => now.leave(host),
+            End::Crash => now.crash(host),
+        }
+        self.stores.lock().expect("whole").remove(&host);
+        self.world.run_for(millis(1)).await;
+    }
+
+    /// Restarts a host with an empty disk.
+    pub(crate) async fn replace_disk(&self, host: u32, end: End) {
+        self.stop(host, end, Some(secs(2))).await;
+        self.disks.lose(id_of(host));
+    }
+
+    /// Puts `count` documents of `len` bytes on the disk of a host, as a release without phases
+    /// would have left them.
+    pub(crate) async fn fill(&self, host: u32, keyspace: &str, count: u64, len: usize) {
+        let version = Version { stamp: Timestamp::from_raw(1), node: id_of(0) };
+        let document = Document { version, value: Some(vec![7; len].into()) };
+        let documents = (0..count).map(|key| (Key::from(key), document.clone())).collect();
+        self.disks.of(id_of(host)).merge(keyspace, documents).await.expect("infallible");
+    }
+
     /// Moves the disk of a stopped host to another one, whose node has another id.
     pub(crate) fn move_disk(&self, from: u32, to: u32) {
-        self.disks.move_disk(id(from as usize), id(to as usize));
+        self.disks.move_disk(id_of(from), id_of(to));
     }
 
     /// Cuts these hosts off from all others for a time.
@@ -145,6 +217,19 @@ impl Deployment {
         for host in hosts {
             self.until(secs(60), &format!("host {host} is ready"), || self.is_ready(host)).await;
         }
+    }
+
+    /// Waits until the replica on a host has caught up, even if it does not vote yet.
+    pub(crate) async fn caught_up(&self, host: u32) -> Store {
+        let is_ready = || self.running(host).is_some_and(|store| store.is_ready());
+        self.until(secs(120), &format!("host {host} has caught up"), is_ready).await;
+        self.store(host)
+    }
+
+    /// Waits until a host sees `count` other live replicas.
+    pub(crate) async fn sees(&self, host: u32, count: usize) {
+        let does = || self.running(host).is_some_and(|store| store.replicas().len() == count);
+        self.until(secs(60), &format!("host {host} sees {count} others"), does).await;
     }
 
     pub(crate) async fn until(&self, time: Duration, what: &str, is_so: impl Fn() -> bool) {
@@ -170,4 +255,9 @@ impl Deployment {
         };
         (0..self.hosts).filter_map(line).collect()
     }
+}
+
+/// Returns the id of the node on a host.
+pub(crate) fn id_of(host: u32) -> NodeId {
+    id(host as usize)
 }

@@ -11,7 +11,7 @@ use chinwag_store::{ReadError, ReplicaState, Store, StoreExtension};
 use futures_lite::future::zip;
 
 use crate::cluster::Disk;
-use crate::fleet::{Fleet, Stop, id_of, plain};
+use crate::deployment::{Deployment, End, id_of};
 
 fn bytes(text: &'static str) -> Option<Bytes> {
     Some(text.into())
@@ -26,7 +26,7 @@ fn narrow() -> Quality {
 #[ignore = "slow"]
 fn new_replicas_do_not_outvote_the_one_with_the_data() {
     check(0..3, |world| async move {
-        let fleet = Fleet::start(&world, 3, 1, plain).await;
+        let fleet = Deployment::with_idle(&world, 3, 1, |it| it).await;
         for half in [0..1_000_u64, 1_000..2_000] {
             let documents = half.map(|key| (key, "a value"));
             fleet.keyspace(0).put_many(documents, Quorum).await.expect("it is all there is");
@@ -47,7 +47,7 @@ fn new_replicas_do_not_outvote_the_one_with_the_data() {
         zip(join(1), join(2)).await;
         let all_vote = || fleet.store(1).roster().values().all(|it| *it == ReplicaState::Ready);
         fleet.until(secs(5), "all vote", all_vote).await;
-        fleet.stop(0, Stop::Crash, None).await;
+        fleet.stop(0, End::Crash, None).await;
         assert_eq!(fleet.keyspace(1).get(0, Quorum).await.expect("two of three"), bytes("a value"));
     });
 }
@@ -56,7 +56,7 @@ fn new_replicas_do_not_outvote_the_one_with_the_data() {
 #[test]
 fn a_replica_that_is_added_at_once_has_the_data_when_it_is_ready() {
     check(0..3, |world| async move {
-        let fleet = Fleet::start(&world, 2, 0, plain).await;
+        let fleet = Deployment::with_idle(&world, 2, 0, |it| it).await;
         fleet.add(0).await;
         fleet.keyspace(0).put(1, "first", Quorum).await.expect("it is all there is");
         fleet.add(1).await.ready().await.expect("it runs");
@@ -67,7 +67,7 @@ fn a_replica_that_is_added_at_once_has_the_data_when_it_is_ready() {
 #[test]
 fn the_first_write_counts_all_replicas_that_were_added() {
     check(0..4, |world| async move {
-        let fleet = Fleet::start(&world, 4, 0, plain).await;
+        let fleet = Deployment::with_idle(&world, 4, 0, |it| it).await;
         fleet.add(0).await;
         // Its first question finds no other store.
         world.run_for(millis(100 * (world.seed() % 2))).await;
@@ -80,18 +80,18 @@ fn the_first_write_counts_all_replicas_that_were_added() {
 #[test]
 fn a_new_store_survives_a_death_right_after_its_first_write() {
     check(0..6, |world| async move {
-        let fleet = Fleet::start(&world, 3, 0, plain).await;
+        let fleet = Deployment::with_idle(&world, 3, 0, |it| it).await;
         for host in 0..3 {
             fleet.add(host).await;
         }
         fleet.keyspace(0).put(1, "first", Quorum).await.expect("all are there");
         world.run_for(millis(u64::from(world.choose(40))) * u32::from(world.seed() >= 3)).await;
         let dead = u32::try_from(world.seed() % 3).expect("small");
-        fleet.stop(dead, Stop::Crash, None).await;
+        fleet.stop(dead, End::Crash, None).await;
         for host in (0..3).filter(|host| *host != dead) {
             let read = fleet.keyspace(host).get(1, Quorum).await;
             assert_eq!(read.expect("two of three"), bytes("first"));
-            fleet.ready(host).await;
+            fleet.caught_up(host).await;
         }
     });
 }
@@ -101,14 +101,14 @@ fn a_new_store_survives_a_death_right_after_its_first_write() {
 #[ignore = "slow"]
 fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
     check(0..2, |world| async move {
-        let fleet = Fleet::start(&world, 3, 3, plain).await;
-        fleet.stop(2, Stop::Crash, Some(secs(2))).await;
+        let fleet = Deployment::with_idle(&world, 3, 3, |it| it).await;
+        fleet.stop(2, End::Crash, Some(secs(2))).await;
         fleet.keyspace(0).put(1, "acknowledged", Quorum).await.expect("two of three");
-        fleet.stop(0, Stop::Crash, Some(secs(90))).await;
-        fleet.replace_disk(1, Stop::Crash).await;
+        fleet.stop(0, End::Crash, Some(secs(90))).await;
+        fleet.replace_disk(1, End::Crash).await;
         world.run_for(secs(20)).await;
         // The state is saved: a restart does not end it.
-        fleet.stop(1, Stop::Crash, Some(secs(1))).await;
+        fleet.stop(1, End::Crash, Some(secs(1))).await;
         world.run_for(secs(15)).await;
         for host in [1, 2] {
             let store = fleet.store(host);
@@ -122,7 +122,7 @@ fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
         fleet.keyspace(1).put(2, "x", Quorum).await.expect_err("one of three voters is live");
         fleet.keyspace(1).put(2, "x", One).await.expect("a joining replica takes writes");
         if world.seed() == 0 {
-            fleet.ready(1).await;
+            fleet.caught_up(1).await;
             assert_eq!(
                 fleet.keyspace(1).get(1, Local).await.expect("local"),
                 bytes("acknowledged")
@@ -131,7 +131,7 @@ fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
             fleet.store(2).forget(id_of(0)).await.expect("it is away");
             fleet.store(1).forget(id_of(0)).await.expect("it is away");
             assert_eq!(fleet.keyspace(2).get(2, Quorum).await.expect("of two"), bytes("x"));
-            fleet.ready(1).await;
+            fleet.caught_up(1).await;
         }
     });
 }
@@ -139,14 +139,14 @@ fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
 #[test]
 fn a_replica_that_dies_while_it_joins_holds_up_no_read() {
     check(0..1, |world| async move {
-        let fleet = Fleet::start(&world, 3, 1, plain).await;
+        let fleet = Deployment::with_idle(&world, 3, 1, |it| it).await;
         let documents = (0..1_000_u64).map(|key| (key, vec![1; 3_000]));
         fleet.keyspace(0).put_many(documents, Quorum).await.expect("it is all there is");
         world.now_goes_wrong().links(narrow());
         zip(fleet.add(1), fleet.add(2)).await;
         world.run_for(secs(2)).await;
-        fleet.stop(2, Stop::Crash, None).await;
-        fleet.ready(1).await;
+        fleet.stop(2, End::Crash, None).await;
+        fleet.caught_up(1).await;
         assert!(fleet.keyspace(1).get(999, Quorum).await.expect("two of three").is_some());
     });
 }
@@ -155,7 +155,7 @@ fn a_replica_that_dies_while_it_joins_holds_up_no_read() {
 #[ignore = "slow"]
 fn joining_replicas_wait_for_the_only_voter_while_it_restarts() {
     check(0..2, |world| async move {
-        let fleet = Fleet::start(&world, 3, 0, plain).await;
+        let fleet = Deployment::with_idle(&world, 3, 0, |it| it).await;
         fleet.fill(0, "k", 1_000, 3_000).await;
         fleet.add(0).await;
         world.now_goes_wrong().lasting(secs(10)).links(narrow());
@@ -164,13 +164,13 @@ fn joining_replicas_wait_for_the_only_voter_while_it_restarts() {
             fleet.add(host).await;
         }
         world.run_for(secs(1)).await;
-        fleet.stop(0, Stop::Leave, Some(secs(20))).await;
+        fleet.stop(0, End::Leave, Some(secs(20))).await;
         world.run_for(secs(15)).await;
         assert_eq!(fleet.store(1).roster()[&id_of(0)], ReplicaState::Left);
         assert!(fleet.keyspace(1).len() < 1_000 && !fleet.store(1).is_ready());
         fleet.keyspace(1).get(999, Quorum).await.expect_err("no voter is live");
         for host in joining {
-            fleet.ready(host).await;
+            fleet.caught_up(host).await;
             assert_eq!(fleet.keyspace(host).len(), 1_000);
         }
     });
@@ -181,16 +181,16 @@ fn joining_replicas_wait_for_the_only_voter_while_it_restarts() {
 #[ignore = "slow"]
 fn a_peer_that_has_caught_up_since_its_answer_is_compared_with_again() {
     check(0..1, |world| async move {
-        let fleet = Fleet::start(&world, 4, 0, plain).await;
+        let fleet = Deployment::with_idle(&world, 4, 0, |it| it).await;
         fleet.fill(0, "k", 1_000, 3_000).await;
         fleet.add(0).await;
         let slow = Fault::Link { from: vec![0, 1], to: vec![2, 3], quality: narrow() };
         world.now_goes_wrong().fault(slow);
         zip(fleet.add(1), zip(fleet.add(2), fleet.add(3))).await;
-        fleet.ready(1).await;
-        fleet.stop(0, Stop::Leave, None).await;
+        fleet.caught_up(1).await;
+        fleet.stop(0, End::Leave, None).await;
         let held = async |host| {
-            fleet.ready(host).await;
+            fleet.caught_up(host).await;
             fleet.keyspace(host).len()
         };
         assert_eq!(zip(held(2), held(3)).await, (1_000, 1_000));
@@ -201,11 +201,11 @@ fn a_peer_that_has_caught_up_since_its_answer_is_compared_with_again() {
 #[test]
 fn an_emptied_replica_that_finds_the_others_late_asks_them_who_counts() {
     check(0..1, |world| async move {
-        let fleet = Fleet::start(&world, 3, 3, |it| it.replicas_at_least(3)).await;
-        fleet.stop(1, Stop::Crash, Some(secs(15))).await;
+        let fleet = Deployment::with_idle(&world, 3, 3, |it| it.replicas_at_least(3)).await;
+        fleet.stop(1, End::Crash, Some(secs(15))).await;
         fleet.keyspace(0).put(1, "acknowledged", Quorum).await.expect("two of three");
-        fleet.stop(2, Stop::Crash, None).await;
-        fleet.replace_disk(0, Stop::Crash).await;
+        fleet.stop(2, End::Crash, None).await;
+        fleet.replace_disk(0, End::Crash).await;
         world.run_for(secs(10)).await;
         world.now_goes_wrong().delay(millis(50), millis(0));
         fleet.sees(0, 1).await;
@@ -217,19 +217,19 @@ fn an_emptied_replica_that_finds_the_others_late_asks_them_who_counts() {
 #[ignore = "slow"]
 fn replicas_in_memory_survive_restarts() {
     check(0..2, |world| async move {
-        let how = if world.seed() == 0 { Stop::Leave } else { Stop::Crash };
-        let fleet = Fleet::start(&world, 3, 3, plain).await;
+        let how = if world.seed() == 0 { End::Leave } else { End::Crash };
+        let fleet = Deployment::with_idle(&world, 3, 3, |it| it).await;
         fleet.keyspace(0).put(1, "kept", Quorum).await.expect("all are there");
         for host in 0..3 {
             fleet.replace_disk(host, how).await;
-            fleet.ready(host).await;
+            fleet.caught_up(host).await;
             assert_eq!(fleet.keyspace(host).get(1, Local).await.expect("local"), bytes("kept"));
         }
         for host in 0..3 {
             fleet.replace_disk(host, how).await;
         }
         fleet.sees(0, 2).await;
-        fleet.ready(0).await;
+        fleet.caught_up(0).await;
         assert_eq!(fleet.keyspace(0).get(1, Quorum).await.expect("a new store"), None);
     });
 }
@@ -237,7 +237,7 @@ fn replicas_in_memory_survive_restarts() {
 #[test]
 fn two_of_three_start_a_store() {
     check(0..2, |world| async move {
-        let fleet = Fleet::start(&world, 3, 2, |it| it.replicas_at_least(3)).await;
+        let fleet = Deployment::with_idle(&world, 3, 2, |it| it.replicas_at_least(3)).await;
         fleet.keyspace(0).put(1, "x", Quorum).await.expect("two of three");
         assert_eq!(fleet.keyspace(1).get(1, Quorum).await.expect("two of three"), bytes("x"));
         assert!(!fleet.store(1).stats().is_joining);
@@ -252,13 +252,13 @@ fn a_new_replica_catches_up_at_the_speed_of_its_link() {
     let far = Quality { delay: millis(200), ..Quality::default() };
     for (quality, link_takes) in [(narrow(), secs(8)), (far, millis(400 * LEN / (128 << 10)))] {
         check(0..1, |world| async move {
-            let fleet = Fleet::start(&world, 2, 0, plain).await;
+            let fleet = Deployment::with_idle(&world, 2, 0, |it| it).await;
             fleet.fill(0, "k", LEN / 5_000, 5_000).await;
             fleet.add(0).await;
             world.now_goes_wrong().links(quality);
             let begun = world.now();
             fleet.add(1).await;
-            fleet.ready(1).await;
+            fleet.caught_up(1).await;
             let took = world.now() - begun;
             println!("{took:?}, and the link takes {link_takes:?}");
             assert_eq!(fleet.keyspace(1).len() as u64, LEN / 5_000);
@@ -271,7 +271,7 @@ fn a_new_replica_catches_up_at_the_speed_of_its_link() {
 #[test]
 fn a_returning_replica_catches_up_behind_a_slow_link() {
     check(0..1, |world| async move {
-        let fleet = Fleet::start(&world, 2, 0, plain).await;
+        let fleet = Deployment::with_idle(&world, 2, 0, |it| it).await;
         fleet.fill(0, "k", 500, 10_000).await;
         fleet.fill(1, "other", 1, 1).await;
         world.now_goes_wrong().links(narrow());
@@ -285,7 +285,7 @@ fn a_returning_replica_catches_up_behind_a_slow_link() {
 fn a_fifth_replica_is_sent_the_data_once_and_in_order() {
     const KEYS: u64 = 9_000;
     check(0..1, |world| async move {
-        let fleet = Fleet::start(&world, 5, 0, plain).await;
+        let fleet = Deployment::with_idle(&world, 5, 0, |it| it).await;
         for host in 0..4 {
             fleet.fill(host, "k", KEYS, 100).await;
             fleet.add(host).await;
@@ -310,7 +310,7 @@ fn a_fifth_replica_is_sent_the_data_once_and_in_order() {
 fn a_copy_goes_on_after_a_restart_and_from_another_peer() {
     const LEN: u64 = 5 * SCANNED_LEN_MAX as u64;
     check(0..1, |world| async move {
-        let fleet = Fleet::start(&world, 4, 0, plain).await;
+        let fleet = Deployment::with_idle(&world, 4, 0, |it| it).await;
         for host in 0..3 {
             fleet.fill(host, "k", 320, SCANNED_LEN_MAX / 64).await;
             fleet.add(host).await;
@@ -322,9 +322,9 @@ fn a_copy_goes_on_after_a_restart_and_from_another_peer() {
         let stats = first.stats();
         assert!(stats.is_joining && stats.documents < stats.source_keys, "{stats:?}");
         let sent = |host: &u32| fleet.store(*host).stats().bytes_out;
-        fleet.stop((0..3).max_by_key(sent).expect("three"), Stop::Crash, Some(secs(10))).await;
-        fleet.stop(3, Stop::Crash, Some(secs(1))).await;
-        let again = fleet.ready(3).await.stats();
+        fleet.stop((0..3).max_by_key(sent).expect("three"), End::Crash, Some(secs(10))).await;
+        fleet.stop(3, End::Crash, Some(secs(1))).await;
+        let again = fleet.caught_up(3).await.stats();
         assert_eq!((again.documents, again.copied), (320, 320 - stats.documents));
         assert!(again.bytes_in < LEN * 2 / 3, "{again:?}");
     });
@@ -334,7 +334,7 @@ fn a_copy_goes_on_after_a_restart_and_from_another_peer() {
 #[test]
 fn a_keyspace_that_is_refused_holds_up_no_other() {
     check(0..1, |world| async move {
-        let fleet = Fleet::start(&world, 2, 0, plain).await;
+        let fleet = Deployment::with_idle(&world, 2, 0, |it| it).await;
         for host in 0..2 {
             fleet.fill(host, &format!("a{host}"), 1, 1).await;
             for name in 2..KEYSPACES_MAX {
@@ -352,7 +352,7 @@ fn a_keyspace_that_is_refused_holds_up_no_other() {
 #[test]
 fn a_store_restores_its_entry_in_the_metadata() {
     check(0..1, |world| async move {
-        let fleet = Fleet::start(&world, 2, 2, plain).await;
+        let fleet = Deployment::with_idle(&world, 2, 2, |it| it).await;
         world.run_for(secs(5)).await;
         let node = world.node(1).expect("it runs");
         node.set_metadata(Metadata::default().with("role", "db").expect("short")).expect("it runs");
@@ -368,7 +368,7 @@ fn a_store_restores_its_entry_in_the_metadata() {
 #[test]
 fn a_store_is_closed_and_added_again_in_one_step() {
     check(0..2, |world| async move {
-        let fleet = Fleet::start(&world, 3, 3, plain).await;
+        let fleet = Deployment::with_idle(&world, 3, 3, |it| it).await;
         fleet.keyspace(0).put(1, "x", All).await.expect("all are there");
         world.run_for(secs(1)).await;
         fleet.store(0).close().await;

@@ -6,11 +6,13 @@
 //! | a read misses a write | a `Quorum` read sees every acknowledged `Quorum` write, or fails |
 //! | two sides write | at most one side of a partition writes at `Quorum` |
 //! | a deleted key returns | no `Quorum` read finds a value from before an acknowledged delete |
+//! | a ready replica lacks a write | a new replica is ready only with all earlier `Quorum` writes |
 //! | a site's read misses a write | `LocalQuorum` sees its site's writes, and `EachQuorum` all |
 //! | a site's write is lost | each `LocalQuorum` and `EachQuorum` write reaches every replica |
 //! | a site is skipped | an `EachQuorum` write reaches each site that is not abandoned |
 //! | a leave ends the majority | two replicas write at `Quorum` beside a site that is stopped |
 //! | forget returns early | while a majority is live, `forget` returns after the removal |
+//! | replicas differ | in the end, all disks hold the same documents and tombstones |
 //! | a jam | after the faults, every replica is ready, reads and writes, with no further `forget` |
 //!
 //! The operator does every task of the guide, and keeps to its limits:
@@ -49,8 +51,8 @@ use chinwag_tests::seeds;
 use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
-use super::cluster::id;
-use super::deployment::{Deployment, End, Shape};
+use super::cluster::equal_within;
+use super::deployment::{Deployment, End, Shape, id_of};
 use changes::Change;
 use sites::SiteUsers;
 use users::Users;
@@ -74,7 +76,18 @@ enum Fault {
     Delay,
 }
 
+/// The two kinds of run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Size {
+    /// The store begins with three to seven replicas.
+    Usual,
+    /// The store begins with one replica or three. A new replica is judged within 20 ms of becoming
+    /// ready, which may be before it votes.
+    Small,
+}
+
 struct Operator {
+    size: Size,
     deployment: Deployment,
     users: Users,
     /// The users of `LocalQuorum` and `EachQuorum`. They act only if there are several sites.
@@ -115,7 +128,7 @@ impl Operator {
     }
 
     fn is_replica(&self, node: NodeId) -> bool {
-        self.replicas.borrow().iter().any(|host| id(*host as usize) == node)
+        self.replicas.borrow().iter().any(|host| id_of(*host) == node)
     }
 
     fn note(&self, what: &str) {
@@ -150,7 +163,11 @@ impl Operator {
             (Fault::Split | Fault::PowerCut, _) => true,
         };
         let faults = [Fault::Split, Fault::PowerCut, Fault::Delay].into_iter().filter(is_possible);
-        let faults: Vec<Fault> = faults.filter(|_| self.draw(&[true, false])).collect();
+        let mut faults: Vec<Fault> = faults.filter(|_| self.draw(&[true, false])).collect();
+        // In a small store, both faults together can cut a new replica off from all data.
+        if self.size == Size::Small && change.has_empty_disks() && faults.contains(&Fault::Split) {
+            faults.retain(|fault| *fault != Fault::PowerCut);
+        }
         self.is_calm.set(faults.iter().all(|fault| *fault == Fault::Delay));
         self.note(&format!("{change:?} with {faults:?}, of {:?}", self.replicas.borrow()));
         // The faults are polled first, so that they draw their hosts before the change adds any.
@@ -245,7 +262,7 @@ impl Operator {
             Some(store.missing()).filter(|missing| missing.len() >= ready.count())
         };
         let missing: Vec<NodeId> = (0..HOSTS).filter_map(missing).flatten().collect();
-        stopped.retain(|host| missing.contains(&id(*host as usize)));
+        stopped.retain(|host| missing.contains(&id_of(*host)));
         stopped
     }
 
@@ -323,19 +340,29 @@ struct Met {
     excuses: u64,
 }
 
-async fn run(world: &World, met: &Mutex<Met>) {
-    let first = [3, 5, 4, 3, 7][(world.seed() % 5) as usize];
+/// Returns whether the replica on `host` votes. Right after `Users::act` this changes no run,
+/// whereas `Store::is_ready` can make a replica ready sooner.
+fn votes(store: &Store, host: u32) -> bool {
+    store.roster().get(&id_of(host)) == Some(&ReplicaState::Ready)
+}
+
+async fn run(world: &World, size: Size, met: &Mutex<Met>) {
+    let first = match size {
+        Size::Usual => [3, 5, 4, 3, 7][(world.seed() % 5) as usize],
+        Size::Small => [1, 3][(world.seed() % 2) as usize],
+    };
     let mut shape = Shape { configure: hurried, ..Shape::new(first, HOSTS) };
     match world.seed() % 4 {
         1 => shape.site = |host| ["east", "west"][host as usize % 2],
         3 => shape.site = |host| ["east", "west", "north"][host as usize % 3],
         _ => {}
     }
-    let fewest = if world.seed() % 3 == 2 { 1 } else { 2 };
+    let fewest = if world.seed() % 3 == 2 || first == 1 { 1 } else { 2 };
     if fewest > 1 {
         shape.configure = |extension| hurried(extension).replicas_at_least(3);
     }
     let operator = Operator {
+        size,
         deployment: Deployment::start(world, shape).await,
         users: Users::default(),
         site_users: SiteUsers::new(shape.site),
@@ -353,6 +380,7 @@ async fn run(world: &World, met: &Mutex<Met>) {
         for round in 0.. {
             if !operator.are_users_paused.get() {
                 operator.users.act(&operator.deployment, round);
+                operator.users.judge_ready(&operator.deployment, votes);
                 if operator.has_sites() {
                     operator.site_users.act(&operator.deployment);
                 }
@@ -367,7 +395,18 @@ async fn run(world: &World, met: &Mutex<Met>) {
             met.lock().expect("whole").changes.insert(change);
         }
     };
-    or(episodes, users).await;
+    let observer = async {
+        if size == Size::Usual {
+            return std::future::pending().await;
+        }
+        loop {
+            operator.users.judge_ready(&operator.deployment, |store, _| store.is_ready());
+            world.run_for(millis(20)).await;
+        }
+    };
+    or(or(episodes, users), observer).await;
+    let hosts: Vec<_> = operator.replicas.borrow().iter().map(|host| *host as usize).collect();
+    equal_within(world, &operator.deployment.disks, &hosts, secs(90)).await;
     let mut met = met.lock().expect("whole");
     met.episodes += EPISODES;
     let (judged, judged_of_sites) = operator.verdict().unwrap_or_else(|why| operator.fail(&why));
@@ -382,7 +421,7 @@ fn quorum_holds_whatever_an_operator_does() {
     let met = Mutex::default();
     check(seeds!(quick: 2, whole: 25), |world| {
         let met = &met;
-        async move { run(&world, met).await }
+        async move { run(&world, Size::Usual, met).await }
     });
     let met: Met = met.into_inner().expect("whole");
     println!("{met:?}");
@@ -391,4 +430,12 @@ fn quorum_holds_whatever_an_operator_does() {
     assert!(met.episodes < 90 || met.changes.len() == Change::KINDS, "{met:?}");
     assert!(met.episodes < 90 || met.judged_of_sites > 0, "{met:?}");
     assert!(met.episodes < 90 || met.excuses * 10 < met.episodes as u64, "{met:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_small_store_loses_nothing_and_new_replicas_are_complete_when_ready() {
+    let met = &Mutex::default();
+    check(0..3, |world| async move { run(&world, Size::Small, met).await });
+    assert!(met.lock().expect("whole").judged > 0);
 }

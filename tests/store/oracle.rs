@@ -107,11 +107,6 @@ impl UserLog {
         self.promised.get(&key).copied()
     }
 
-    /// The same of every key.
-    pub(crate) fn all_promised(&self) -> BTreeMap<u64, Version> {
-        self.promised.clone()
-    }
-
     /// What a read gave, and what it had to see.
     pub(crate) fn read(&mut self, key: u64, found: Option<Document>, promised: Option<Version>) {
         let version = found.as_ref().map(|found| found.version);

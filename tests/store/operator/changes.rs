@@ -7,8 +7,8 @@ use chinwag_sim::secs;
 use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
-use super::super::cluster::id;
-use super::super::deployment::End;
+use super::super::cluster::contents;
+use super::super::deployment::{End, id_of};
 use super::{HOSTS, LONG, Operator, REPLICAS_MAX};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -187,7 +187,8 @@ impl Operator {
         self.deployment.within(2 * LONG, || self.is_whole()).await;
         self.stop(&[host], end).await;
         self.note(&format!("empty {host}"));
-        self.deployment.disks.lose(id(host as usize));
+        self.deployment.disks.lose(id_of(host));
+        self.users.note_empty(host);
         self.start(&[host]).await;
     }
 
@@ -278,6 +279,8 @@ impl Operator {
     async fn add(&self, count: usize) {
         let hosts: Vec<u32> = (self.unused.get()..).take(count).collect();
         self.unused.set(self.unused.get() + u32::try_from(count).expect("few"));
+        let is_empty = |host: &&u32| contents(&self.deployment.disks.of(id_of(**host))).is_empty();
+        hosts.iter().filter(is_empty).for_each(|host| self.users.note_empty(*host));
         self.start(&hosts).await;
     }
 

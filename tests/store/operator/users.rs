@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use chinwag::Consistency::Quorum;
-use chinwag_store::{Document, Keyspace, Version, WriteError};
+use chinwag_store::{Document, Key, Keyspace, Store, Version, WriteError};
 
-use super::super::deployment::Deployment;
+use super::super::cluster::contents;
+use super::super::deployment::{Deployment, id_of};
 
 /// Users write one of so many latest keys. A later write therefore seldom hides a lost one.
 const RECENT: u32 = 3;
@@ -21,6 +22,9 @@ struct Record {
     acknowledged: BTreeMap<u64, Acknowledged>,
     /// The version of the latest delete that may have happened; `None` while it is not known.
     deletes: BTreeMap<(u64, u32, u32), Option<Version>>,
+    /// The writes that were acknowledged before a host started with an empty disk, until that host
+    /// is ready.
+    due_at_ready: BTreeMap<u32, BTreeMap<u64, Acknowledged>>,
     split: Option<Split>,
     splits: u32,
     /// The number of keys that a read had to find in their acknowledged state.
@@ -49,17 +53,18 @@ impl Record {
         deletes.any(|(_, version)| version.is_none_or(|version| version >= after))
     }
 
+    /// Returns whether `found` is the write `due` of `key`, or a later state.
+    fn is_current(&self, key: u64, due: Acknowledged, found: Option<&Document>) -> bool {
+        // A tombstone is purged in the end, and an older one may outlive it.
+        found.is_some_and(|found| found.version >= due.version)
+            || found.is_none_or(Document::is_tombstone) && self.may_be_deleted(key, due.version)
+    }
+
     fn judge_read(&mut self, host: u32, key: u64, due: Acknowledged, found: Option<&Document>) {
         self.judged += 1;
         let oracle = match found {
-            Some(found) if found.version >= due.version => return,
+            _ if self.is_current(key, due, found) => return,
             Some(found) if due.is_delete && !found.is_tombstone() => "a deleted key returns",
-            // A tombstone is purged in the end, and an older one may outlive it.
-            _ if found.is_none_or(Document::is_tombstone)
-                && self.may_be_deleted(key, due.version) =>
-            {
-                return;
-            }
             _ => "a read misses a write",
         };
         let what = format!("host {host} finds {found:?} for key {key} after {due:?}");
@@ -153,6 +158,31 @@ impl Users {
         }
         split.inspect(|number| record.judge_write(host, *number));
         Ok(())
+    }
+
+    /// Notes that `host` starts with an empty disk now.
+    pub(super) fn note_empty(&self, host: u32) {
+        let record = &mut *self.record();
+        record.due_at_ready.insert(host, record.acknowledged.clone());
+    }
+
+    /// Judges the disks of the replicas that started empty and have become ready since the last
+    /// call. Reading a disk takes no simulated time.
+    pub(super) fn judge_ready(&self, deployment: &Deployment, is_ready: fn(&Store, u32) -> bool) {
+        let mut record = self.record();
+        for host in Vec::from_iter(record.due_at_ready.keys().copied()) {
+            if !deployment.running(host).is_some_and(|store| is_ready(&store, host)) {
+                continue;
+            }
+            let held = contents(&deployment.disks.of(id_of(host)));
+            for (key, due) in record.due_at_ready.remove(&host).unwrap_or_default() {
+                let found = held.get(&("k".to_owned(), Key::from(key)));
+                if !record.is_current(key, due, found) {
+                    let what = format!("host {host} has {found:?} for key {key} after {due:?}");
+                    record.violations.entry("a ready replica lacks a write").or_insert(what);
+                }
+            }
+        }
     }
 
     /// Notes that these hosts are cut off from all others, or with `None` that no host is.
