@@ -2,10 +2,8 @@
 
 mod endings;
 mod fleet;
-#[path = "../promises/log.rs"]
-mod log;
 mod mutants;
-#[path = "../promises/program/mod.rs"]
+#[path = "../calls/program/mod.rs"]
 mod program;
 mod store;
 mod swarms;
