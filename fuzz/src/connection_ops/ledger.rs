@@ -312,7 +312,7 @@ impl Ledger {
             #[expect(deprecated, reason = "it is never emitted")]
             Event::AnswerDropped(_) => panic!("§5.12.7: an answer is kept until it is taken"),
             Event::Sendable(stream) => {
-                self.note(format!("heard sendable {}", self.call_number(stream)))
+                self.note(format!("heard sendable {}", self.call_number(stream)));
             }
             Event::Connected(peer) => self.note(format!("heard hello {peer:?}")),
             Event::GoAway => self.note("heard go-away".into()),
