@@ -88,6 +88,7 @@ mod failure;
 #[cfg(test)]
 mod golden;
 pub mod guest;
+mod hash;
 pub mod id;
 pub mod layout;
 pub mod membership;

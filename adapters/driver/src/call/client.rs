@@ -170,7 +170,7 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
-        self.send_method::<M>(message).await
+        self.target.send_one_way(Self::MAILBOX, self.outbound::<M>(message)?).await
     }
 
     /// Sends like [`Client::send`], but accepts any [`Method`].

@@ -16,16 +16,13 @@ use core::time::Duration;
 
 use hashbrown::HashMap;
 
+use crate::hash::Hasher;
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::table::ring::Slot;
 use crate::membership::types::config::Config;
 use crate::membership::{ACCUSERS_MAX, Death};
 use crate::time::Instant;
 use crate::wire::update::Accusers;
-
-/// An unseeded hasher for maps keyed by slot or id, so that behaviour is deterministic. No code
-/// iterates over these maps.
-pub(crate) type Hasher = core::hash::BuildHasherDefault<crate::membership::table::hash::MixHasher>;
 
 /// The running suspicion of one member: its accusers, and the deadline at which it is declared
 /// dead.

@@ -7,7 +7,6 @@
 //! The digest is updated with each change, so reading it needs no scan of the records. The probe
 //! [`Order`] is scanned after it has changed, at four bytes per member.
 
-pub(super) mod hash;
 pub(super) mod lookup;
 pub(super) mod order;
 mod records;
@@ -25,8 +24,8 @@ use core::time::Duration;
 
 use hashbrown::{HashMap, HashTable};
 
+use crate::hash::Hasher;
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::membership::claims::suspicion::Hasher;
 use crate::membership::table::order::Order;
 use crate::membership::table::records::Records;
 use crate::membership::table::ring::{Ring, Slot};

@@ -141,8 +141,9 @@ impl Kept {
     /// `finished` for the driver to drop.
     pub(super) fn remove(&mut self, count: usize) {
         self.finished.reserve(count);
-        for (at, Item { message, load, entry }) in self.items.drain(..count).enumerate() {
-            match entry {
+        for (at, item) in self.items.range_mut(..count).enumerate() {
+            let load = item.load;
+            match item.entry {
                 Entry::Awaited => self.awaited -= load,
                 Entry::Queued => self.queued_out += load,
             }
@@ -151,8 +152,11 @@ impl Kept {
             } else if at >= self.sent {
                 self.unsent_len -= load.held_len();
             }
-            self.finished.extend(message);
+            if let Some(message) = item.message.take() {
+                self.finished.push(message);
+            }
         }
+        self.items.drain(..count);
         self.first += count as u64;
         self.cursor = self.cursor.saturating_sub(count);
         self.sent = self.sent.saturating_sub(count);

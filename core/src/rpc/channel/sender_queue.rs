@@ -5,16 +5,22 @@
 //! in order: capacity is reserved for them until they submit their message. Called senders may
 //! submit in any order, except within a [`Group`].
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::mem::{replace, take};
 use core::time::Duration;
 
+use hashbrown::HashMap;
+
 use super::message::Load;
+use crate::hash::Hasher;
 use crate::time::Instant;
 
 /// How long capacity stays reserved for a woken sender. There is a limit because its future may
 /// never be polled again.
 const HOLD_MAX: Duration = Duration::from_secs(1);
+
+/// The capacity, in senders, above which an empty queue frees its memory.
+const RESTING_CAPACITY: usize = 256;
 
 /// The id of a set of senders whose messages are accepted in the order of their arrival, such as
 /// the sends of one client.
@@ -57,20 +63,30 @@ struct Waiter {
     mark: Load,
     called_at: Instant,
     group: Group,
+    /// The ticket numbers of this sender's neighbours among the waiters of its group.
+    earlier: Option<u64>,
+    later: Option<u64>,
     /// Whether the sender has asked to be woken, through `promoted`, when it may proceed.
     is_parked: bool,
 }
 
+/// The waiting senders. Ticket numbers are consecutive, so the queue is walked by counting, and
+/// the numbers of senders that have left are skipped.
 #[derive(Debug, Default)]
 pub(super) struct SenderQueue {
-    waiters: BTreeMap<u64, Waiter>,
-    by_group: BTreeSet<(Group, u64)>,
+    /// The waiters, by ticket number.
+    waiters: HashMap<u64, Waiter, Hasher>,
+    /// The ticket number of the last waiter of each group that has any, by the group's id.
+    last_of_group: HashMap<u64, u64, Hasher>,
     /// Tickets of waiting senders that the driver must wake, so that they check again whether they
     /// may send.
     pub(super) promoted: Vec<Ticket>,
     /// Whether no connection takes new messages, so that senders cannot use their reserved
     /// capacity.
     is_suspended: bool,
+    /// The ticket number of the oldest waiter, or `next` if there is none.
+    oldest: u64,
+    /// The ticket number for the next sender that joins.
     next: u64,
     /// The ticket number below which senders have been *called*: capacity was reserved for them.
     called: u64,
@@ -104,23 +120,21 @@ impl SenderQueue {
     /// queue.
     #[inline]
     pub(super) fn held_if_passable(&self, group: Group) -> Option<Load> {
-        let may_pass = self.is_empty() || !self.has_uncalled() && self.first_of(group).is_none();
+        let may_pass =
+            self.is_empty() || !self.has_uncalled() && !self.last_of_group.contains_key(&group.0);
         may_pass.then_some(self.held)
-    }
-
-    fn first_of(&self, group: Group) -> Option<u64> {
-        let &(found, ticket) = self.by_group.range((group, 0)..).next()?;
-        (found == group).then_some(ticket)
     }
 
     /// Returns whether an earlier sender of the same group (senders whose messages keep their
     /// order) is still in the queue. Returns `false` if `ticket` is not in it.
     pub(super) fn is_behind(&self, ticket: Ticket) -> bool {
-        self.waiters.get(&ticket.0).is_some_and(|it| self.first_of(it.group) != Some(ticket.0))
+        self.waiters.get(&ticket.0).is_some_and(|waiter| waiter.earlier.is_some())
     }
 
     pub(super) fn park(&mut self, ticket: Ticket) {
-        self.waiters.entry(ticket.0).and_modify(|waiter| waiter.is_parked = true);
+        if let Some(waiter) = self.waiters.get_mut(&ticket.0) {
+            waiter.is_parked = true;
+        }
     }
 
     /// Records whether the channel lacks a usable connection. Capacity reserved for senders does
@@ -128,23 +142,29 @@ impl SenderQueue {
     /// woken, if they asked for it.
     #[inline]
     pub(super) fn set_suspended(&mut self, now: Instant, is_suspended: bool) {
-        if core::mem::replace(&mut self.is_suspended, is_suspended) && !is_suspended {
-            for (&ticket, waiter) in self.waiters.range_mut(..self.called) {
+        if replace(&mut self.is_suspended, is_suspended) && !is_suspended {
+            for ticket in self.oldest..self.called {
+                let Some(waiter) = self.waiters.get_mut(&ticket) else { continue };
                 waiter.called_at = now;
-                self.promoted
-                    .extend(core::mem::take(&mut waiter.is_parked).then_some(Ticket(ticket)));
+                self.promoted.extend(take(&mut waiter.is_parked).then_some(Ticket(ticket)));
             }
         }
     }
 
     pub(super) fn join(&mut self, group: Group, load: Load, mark: Load) -> Ticket {
-        let waiter = Waiter { load, mark, called_at: Instant::FAR_FUTURE, group, is_parked: false };
-        self.waiters.insert(self.next, waiter);
-        self.by_group.insert((group, self.next));
+        let ticket = self.next;
+        let earlier = self.last_of_group.insert(group.0, ticket);
+        if let Some(earlier) = earlier {
+            self.neighbour(earlier).later = Some(ticket);
+        }
+        let called_at = Instant::FAR_FUTURE;
+        let waiter =
+            Waiter { load, mark, called_at, group, earlier, later: None, is_parked: false };
+        self.waiters.insert(ticket, waiter);
         self.len += load.held_len();
         self.uncalled += 1;
         self.next += 1;
-        Ticket(self.next - 1)
+        Ticket(ticket)
     }
 
     pub(super) fn leave(&mut self, ticket: Ticket) {
@@ -155,56 +175,78 @@ impl SenderQueue {
         } else {
             self.uncalled -= 1;
         }
-        self.by_group.remove(&(waiter.group, ticket.0));
         self.promoted.extend(waiter.is_parked.then_some(ticket));
-        if let Some(first) = self.first_of(waiter.group)
-            && self.waiters.get_mut(&first).is_some_and(|it| core::mem::take(&mut it.is_parked))
-        {
-            self.promoted.push(Ticket(first));
+        self.unlink(&waiter);
+        while self.oldest < self.next && !self.waiters.contains_key(&self.oldest) {
+            self.oldest += 1;
+        }
+        if self.is_empty() && self.waiters.capacity() > RESTING_CAPACITY {
+            self.waiters.shrink_to_fit();
+            self.last_of_group.shrink_to_fit();
         }
     }
 
+    /// Takes a waiter that has left out of its group's list. If that makes the next waiter the
+    /// first of the group, marks it to be woken, if it asked for it.
+    fn unlink(&mut self, &Waiter { group, earlier, later, .. }: &Waiter) {
+        if let Some(earlier) = earlier {
+            self.neighbour(earlier).later = later;
+        }
+        match (earlier, later) {
+            (None, None) => _ = self.last_of_group.remove(&group.0),
+            (Some(earlier), None) => _ = self.last_of_group.insert(group.0, earlier),
+            (_, Some(later)) => {
+                let waiter = self.neighbour(later);
+                waiter.earlier = earlier;
+                if earlier.is_none() && take(&mut waiter.is_parked) {
+                    self.promoted.push(Ticket(later));
+                }
+            }
+        }
+    }
+
+    fn neighbour(&mut self, ticket: u64) -> &mut Waiter {
+        self.waiters.get_mut(&ticket).expect("a group's list links only waiters")
+    }
+
     pub(super) fn standing(&self, ticket: Ticket) -> Standing {
-        if !self.waiters.contains_key(&ticket.0) {
-            Standing::Void
-        } else if ticket.0 >= self.called {
-            Standing::Waiting
-        } else if self.is_behind(ticket) {
-            Standing::Behind
-        } else {
-            Standing::First
+        match self.waiters.get(&ticket.0) {
+            None => Standing::Void,
+            Some(_) if ticket.0 >= self.called => Standing::Waiting,
+            Some(Waiter { earlier: Some(_), .. }) => Standing::Behind,
+            Some(_) => Standing::First,
         }
     }
 
     /// Reserves capacity for waiting senders, in order, until `fits` returns `false`. `fits` gets
     /// the capacity already reserved, the size of the sender's message, and the sender's `mark`.
     pub(super) fn call(&mut self, now: Instant, mut fits: impl FnMut(Load, Load, Load) -> bool) {
-        for (&ticket, waiter) in self.waiters.range_mut(self.called..) {
-            if !fits(self.held, waiter.load, waiter.mark) {
-                break;
+        while self.has_uncalled() {
+            if let Some(waiter) = self.waiters.get_mut(&self.called) {
+                if !fits(self.held, waiter.load, waiter.mark) {
+                    return;
+                }
+                waiter.called_at = now;
+                self.held += waiter.load;
+                self.uncalled -= 1;
             }
-            waiter.called_at = now;
-            self.held += waiter.load;
-            self.called = ticket + 1;
-            self.uncalled -= 1;
+            self.called += 1;
         }
     }
 
     /// Returns the time at which the oldest capacity reserved for a sender expires unused. Returns
     /// `None` if there is none, or while the channel has no usable connection.
     pub(super) fn lapses_at(&self) -> Option<Instant> {
-        let (_, first) = self.waiters.range(..self.called).next()?;
-        (!self.is_suspended).then(|| first.called_at + HOLD_MAX)
+        let oldest = self.waiters.get(&self.oldest)?;
+        (self.oldest < self.called && !self.is_suspended).then(|| oldest.called_at + HOLD_MAX)
     }
 
     /// Removes the senders that have not used the capacity reserved for them in time. Returns
     /// whether there were any.
     pub(super) fn lapse(&mut self, now: Instant) -> bool {
         let count = self.waiters.len();
-        while self.lapses_at().is_some_and(|at| at <= now)
-            && let Some((&first, _)) = self.waiters.first_key_value()
-        {
-            self.leave(Ticket(first));
+        while self.lapses_at().is_some_and(|at| at <= now) {
+            self.leave(Ticket(self.oldest));
         }
         self.waiters.len() < count
     }
@@ -212,9 +254,56 @@ impl SenderQueue {
     /// Removes all waiting senders, which invalidates their tickets. Lists those that asked to be
     /// woken in `promoted`.
     pub(super) fn dismiss(&mut self) {
-        let mut promoted = core::mem::take(&mut self.promoted);
+        let mut promoted = take(&mut self.promoted);
         let parked = self.waiters.iter().filter(|(_, waiter)| waiter.is_parked);
         promoted.extend(parked.map(|(&ticket, _)| Ticket(ticket)));
-        *self = Self { next: self.next, called: self.next, promoted, ..Self::default() };
+        // The map's order differs between processors, and the order of wake-ups must not.
+        promoted.sort_unstable_by_key(|ticket| ticket.0);
+        let next = self.next;
+        *self = Self { oldest: next, next, called: next, promoted, ..Self::default() };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rng::Rng;
+
+    /// The model is a list of (ticket, group, is called) in the order of arrival.
+    #[test]
+    fn s5_6_1_senders_that_leave_in_any_order_keep_the_others_in_line() {
+        let (mut queue, mut rng) = (SenderQueue::default(), Rng::new(1));
+        let mut model: Vec<(Ticket, Group, bool)> = Vec::new();
+        let none = Load::default();
+        for _ in 0..3000 {
+            match rng.below(5) {
+                0 | 1 if model.len() < 12 => {
+                    let group = Group(rng.below_u64(3));
+                    model.push((queue.join(group, none, none), group, false));
+                }
+                2 | 3 if !model.is_empty() => {
+                    let at = usize::try_from(rng.below_u64(model.len() as u64)).expect("an index");
+                    let (ticket, ..) = model.remove(at);
+                    queue.leave(ticket);
+                    assert_eq!(queue.standing(ticket), Standing::Void);
+                }
+                _ => {
+                    let mut has_room = true;
+                    queue.call(Instant::ZERO, |_, _, _| take(&mut has_room));
+                    model.iter_mut().filter(|it| !it.2).take(1).for_each(|it| it.2 = true);
+                }
+            }
+            for (at, &(ticket, group, is_called)) in model.iter().enumerate() {
+                let expected = match (is_called, model[..at].iter().any(|it| it.1 == group)) {
+                    (false, _) => Standing::Waiting,
+                    (true, true) => Standing::Behind,
+                    (true, false) => Standing::First,
+                };
+                assert_eq!(queue.standing(ticket), expected);
+            }
+            let may_pass = model.iter().all(|&(_, group, is_called)| is_called && group.0 != 0);
+            assert_eq!(queue.held_if_passable(Group(0)).is_some(), may_pass);
+            assert_eq!(queue.lapses_at().is_some(), model.first().is_some_and(|it| it.2));
+        }
     }
 }

@@ -1,16 +1,18 @@
 //! A fixed hasher for the integer keys of core's maps.
 
-use core::hash::Hasher;
+use core::hash::BuildHasherDefault;
 
 use crate::rng::mix;
 
-/// An unseeded, deterministic hasher that applies SplitMix64's finaliser to each integer written.
-/// Keys are slots or member ids, whose number is bounded, so colliding keys cost at most a bounded
-/// scan.
+/// The hasher of core's maps. It has no seed, so that behaviour is deterministic. The number of
+/// keys in each map is bounded, so colliding keys cost at most a bounded scan.
+pub(crate) type Hasher = BuildHasherDefault<MixHasher>;
+
+/// Applies SplitMix64's finaliser to each integer written.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MixHasher(u64);
 
-impl Hasher for MixHasher {
+impl core::hash::Hasher for MixHasher {
     fn finish(&self) -> u64 {
         self.0
     }
