@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 
 use super::*;
 use crate::membership::quarantine::link::{ANSWERS_GOOD, PINGS};
-use crate::membership::quarantine::{FitnessInputs, Step};
 use crate::membership::tests::forge::Forge;
 use crate::membership::tests::net::{Net, addr, id, secs};
 use crate::membership::{Cause, Config, Death, Event, State};

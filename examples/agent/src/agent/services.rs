@@ -38,7 +38,7 @@ pub(super) struct Hello {
     name: String,
 }
 
-/// The service of the README's first program, so that it has somebody to call.
+/// The service that the README's first program calls.
 pub(super) struct Greeter;
 
 #[service(name = "greeter")]

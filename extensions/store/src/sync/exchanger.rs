@@ -47,7 +47,7 @@ impl Exchanger {
     }
 
     pub(crate) async fn run(mut self) {
-        self.look();
+        self.request_all_exchanges();
         let Some(now) = self.now() else { return };
         self.regular_at = now + self.about(self.shared.config.exchange_interval);
         while let Some(peer) = self.wait().await {
@@ -59,7 +59,7 @@ impl Exchanger {
 
     /// Requests an exchange with every live replica. Called at the start and after membership
     /// events were lost, when the local replica may have missed any write.
-    fn look(&self) {
+    fn request_all_exchanges(&self) {
         for peer in self.shared.replica.peers() {
             self.shared.spread.request_exchange(peer);
         }
@@ -194,7 +194,7 @@ impl Exchanger {
                     self.shared.spread.request_exchange(member.id);
                 }
             }
-            Event::Lost(_) => self.look(),
+            Event::Lost(_) => self.request_all_exchanges(),
             Event::Message { .. } | Event::Broadcast { .. } => return replica.node().map(drop),
             _ => {}
         }
