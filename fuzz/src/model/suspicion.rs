@@ -47,7 +47,7 @@ impl Suspicion {
 
     /// Adds an accuser (§4.5). Returns `false` if it is known, or there are K + 1 already.
     pub(super) fn confirm(&mut self, config: &Config, accuser: u64) -> bool {
-        // A suspicion that began without accusers expects no confirmations: it cannot get shorter.
+        // §4.5.1: a suspicion that began without accusers has K = 0.
         let expected = if self.is_doubt { 0 } else { expected(config, self.members) };
         let is_full = self.accusers.len() > expected;
         let is_new = !is_full && self.accusers.insert(accuser);
