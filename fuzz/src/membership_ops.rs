@@ -46,7 +46,7 @@ const OWN: u64 = 1;
 /// If machine and model disagree.
 pub fn run(data: &[u8]) -> Reached {
     let mut input = Input::new(data);
-    // A fuzzer would reach the rate limit on crash reports (§4.15.6), which the model lacks.
+    // `refusals` is off: a fuzzer would reach the rate limit of §4.15.6, which the model lacks.
     let mut story = Story::new(&mut input, false);
     for _ in 0..STEPS_MAX {
         if input.is_empty() || story.is_over {
@@ -231,8 +231,8 @@ impl Story {
         claim.state < 2 && is_unknown && is_kept && self.machine.get(NodeId::new(id)).is_none()
     }
 
-    /// Delivers a payload to the machine. Returns `false` if it is left out, or if the machine
-    /// drops it because it names the node's own run as its sender.
+    /// Delivers a payload to the machine. Returns `false` if `names_predecessor` withholds it, or
+    /// if the machine drops it because it names the node's own run as its sender.
     fn receive(
         &mut self,
         head: &Head,

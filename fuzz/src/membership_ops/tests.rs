@@ -12,7 +12,7 @@ const STEP_LEN: usize = 600;
 const STEP_DISTANCE: usize = 32;
 
 /// Returns the bytes of a configuration and of `STEPS` steps. The first steps are requests for the
-/// table, which add members. Long waits would end all members, so most are replaced by claims.
+/// table, which add members. Long waits would let all members die, so claims replace most of them.
 fn random_steps(seed: u64) -> Vec<u8> {
     let mut rng = Rng::new(seed);
     let words = (STEPS * STEP_DISTANCE + STEP_LEN) / 8;

@@ -86,7 +86,7 @@ pub struct Story {
     /// The ends that send capacity reports (`Room` frames). If both do, the scenario succeeds only
     /// if nothing is refused, lost or reordered.
     pub(super) ends: Ends,
-    /// The ends that offer channels (§5.6). They must send capacity reports too.
+    /// The ends that offer channels (§5.6). Each of them also sends capacity reports.
     pub(super) channels: Ends,
     /// The planted defect that makes this scenario get stuck, if there is one.
     pub needs: Option<Defect>,
