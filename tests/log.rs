@@ -1,6 +1,6 @@
 //! [`Log`]: collects the lines that nodes log.
 //!
-//! `TEST_LOG=debug` also prints the lines, which helps with one run under `SIM_REPLAY`.
+//! In a test that creates a log, `TEST_LOG=debug` also prints the lines. Use it with `SIM_REPLAY`.
 
 use std::cell::RefCell;
 use std::fmt::{Debug, Write as _};

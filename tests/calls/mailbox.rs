@@ -180,7 +180,7 @@ fn s5_6_5_a_pipeline_within_one_node_stalls_once() {
     });
 }
 
-/// More than pass without a yield, and more than the window holds.
+/// The sends exceed both the number that complete without a yield and the window.
 #[test]
 #[ignore = "slow"]
 fn s5_6_1_the_sends_of_one_client_that_wait_together_keep_their_order() {

@@ -56,7 +56,7 @@ async fn disconnected_pair(
     world: &World,
     configure: fn(Builder<OnRuntime>, u32) -> Builder<OnRuntime>,
 ) -> (Vec<Node>, Worker) {
-    // Membership then leaves the connection alone, as it does with most in a large cluster.
+    // Membership then does not use the connection, like most connections of a large cluster.
     let config = Config { refusals: false, sync_interval: secs(3_600), ..Config::lan() };
     let (nodes, worker) = cluster_of(world, 2, config, configure).await;
     while nodes[0].stats().connections > 0 {
@@ -149,8 +149,8 @@ async fn at_once(client: &Client<Worker>, count: usize, plan: Plan) -> Vec<Resul
 
 /// Downloads `chunks` chunks of `len` bytes, and checks that all arrive.
 async fn download(client: &Client<Worker>, chunks: u64, len: usize) -> Result<(), Status> {
-    let (mut call, mut read) =
-        (client.open(&Download(Plan { chunks, ..answering(len) })).await?, 0);
+    let mut call = client.open(&Download(Plan { chunks, ..answering(len) })).await?;
+    let mut read = 0;
     while let Some(chunk) = call.next().await {
         assert_eq!(chunk?.len(), len);
         read += 1;

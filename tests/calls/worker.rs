@@ -1,4 +1,4 @@
-//! [`Worker`]: the service of all scripted tests. Each request carries a [`Plan`] for its handler.
+//! [`Worker`]: the service of most scripted tests. Each request carries a [`Plan`] for its handler.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard};

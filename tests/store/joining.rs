@@ -26,17 +26,17 @@ fn narrow() -> Quality {
 #[ignore = "slow"]
 fn new_replicas_do_not_outvote_the_one_with_the_data() {
     check(0..3, |world| async move {
-        let fleet = Deployment::with_idle(&world, 3, 1, |it| it).await;
+        let deployment = Deployment::with_idle(&world, 3, 1, |it| it).await;
         for half in [0..1_000_u64, 1_000..2_000] {
             let documents = half.map(|key| (key, "a value"));
-            fleet.keyspace(0).put_many(documents, Quorum).await.expect("it is all there is");
+            deployment.keyspace(0).put_many(documents, Quorum).await.expect("it is all there is");
         }
-        assert!(!fleet.store(0).stats().is_joining, "it has nobody to catch up with");
+        assert!(!deployment.store(0).stats().is_joining, "it has nobody to catch up with");
         world.now_goes_wrong().delay(millis(15), millis(0));
         let join = async |host| {
-            let store = fleet.add(host).await;
+            let store = deployment.add(host).await;
             assert!(store.stats().is_joining);
-            let keyspace = fleet.keyspace(host);
+            let keyspace = deployment.keyspace(host);
             let held = async {
                 store.ready().await.expect("it runs");
                 keyspace.len()
@@ -45,10 +45,14 @@ fn new_replicas_do_not_outvote_the_one_with_the_data() {
             assert_eq!((held, read.expect("all are live")), (2_000, bytes("a value")));
         };
         zip(join(1), join(2)).await;
-        let all_vote = || fleet.store(1).roster().values().all(|it| *it == ReplicaState::Ready);
-        fleet.until(secs(5), "all vote", all_vote).await;
-        fleet.stop(0, End::Crash, None).await;
-        assert_eq!(fleet.keyspace(1).get(0, Quorum).await.expect("two of three"), bytes("a value"));
+        let all_vote =
+            || deployment.store(1).roster().values().all(|it| *it == ReplicaState::Ready);
+        deployment.until(secs(5), "all vote", all_vote).await;
+        deployment.stop(0, End::Crash, None).await;
+        assert_eq!(
+            deployment.keyspace(1).get(0, Quorum).await.expect("two of three"),
+            bytes("a value")
+        );
     });
 }
 
@@ -56,23 +60,23 @@ fn new_replicas_do_not_outvote_the_one_with_the_data() {
 #[test]
 fn a_replica_that_is_added_at_once_has_the_data_when_it_is_ready() {
     check(0..3, |world| async move {
-        let fleet = Deployment::with_idle(&world, 2, 0, |it| it).await;
-        fleet.add(0).await;
-        fleet.keyspace(0).put(1, "first", Quorum).await.expect("it is all there is");
-        fleet.add(1).await.ready().await.expect("it runs");
-        assert_eq!(fleet.keyspace(1).len(), 1);
+        let deployment = Deployment::with_idle(&world, 2, 0, |it| it).await;
+        deployment.add(0).await;
+        deployment.keyspace(0).put(1, "first", Quorum).await.expect("it is all there is");
+        deployment.add(1).await.ready().await.expect("it runs");
+        assert_eq!(deployment.keyspace(1).len(), 1);
     });
 }
 
 #[test]
 fn the_first_write_counts_all_replicas_that_were_added() {
     check(0..4, |world| async move {
-        let fleet = Deployment::with_idle(&world, 4, 0, |it| it).await;
-        fleet.add(0).await;
+        let deployment = Deployment::with_idle(&world, 4, 0, |it| it).await;
+        deployment.add(0).await;
         // Its first question finds no other store.
         world.run_for(millis(100 * (world.seed() % 2))).await;
-        zip(fleet.add(1), fleet.add(2)).await;
-        let written = fleet.keyspace(0).put(1, "x", All).await.expect("all are there");
+        zip(deployment.add(1), deployment.add(2)).await;
+        let written = deployment.keyspace(0).put(1, "x", All).await.expect("all are there");
         assert_eq!(written.replicas.len(), 3);
     });
 }
@@ -80,18 +84,18 @@ fn the_first_write_counts_all_replicas_that_were_added() {
 #[test]
 fn a_new_store_survives_a_death_right_after_its_first_write() {
     check(0..6, |world| async move {
-        let fleet = Deployment::with_idle(&world, 3, 0, |it| it).await;
+        let deployment = Deployment::with_idle(&world, 3, 0, |it| it).await;
         for host in 0..3 {
-            fleet.add(host).await;
+            deployment.add(host).await;
         }
-        fleet.keyspace(0).put(1, "first", Quorum).await.expect("all are there");
+        deployment.keyspace(0).put(1, "first", Quorum).await.expect("all are there");
         world.run_for(millis(u64::from(world.choose(40))) * u32::from(world.seed() >= 3)).await;
         let dead = u32::try_from(world.seed() % 3).expect("small");
-        fleet.stop(dead, End::Crash, None).await;
+        deployment.stop(dead, End::Crash, None).await;
         for host in (0..3).filter(|host| *host != dead) {
-            let read = fleet.keyspace(host).get(1, Quorum).await;
+            let read = deployment.keyspace(host).get(1, Quorum).await;
             assert_eq!(read.expect("two of three"), bytes("first"));
-            fleet.caught_up(host).await;
+            deployment.caught_up(host).await;
         }
     });
 }
@@ -101,37 +105,38 @@ fn a_new_store_survives_a_death_right_after_its_first_write() {
 #[ignore = "slow"]
 fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
     check(0..2, |world| async move {
-        let fleet = Deployment::with_idle(&world, 3, 3, |it| it).await;
-        fleet.stop(2, End::Crash, Some(secs(2))).await;
-        fleet.keyspace(0).put(1, "acknowledged", Quorum).await.expect("two of three");
-        fleet.stop(0, End::Crash, Some(secs(90))).await;
-        fleet.replace_disk(1, End::Crash).await;
+        let deployment = Deployment::with_idle(&world, 3, 3, |it| it).await;
+        deployment.stop(2, End::Crash, Some(secs(2))).await;
+        deployment.keyspace(0).put(1, "acknowledged", Quorum).await.expect("two of three");
+        deployment.stop(0, End::Crash, Some(secs(90))).await;
+        deployment.replace_disk(1, End::Crash).await;
         world.run_for(secs(20)).await;
         // The state is saved: a restart does not end it.
-        fleet.stop(1, End::Crash, Some(secs(1))).await;
+        deployment.stop(1, End::Crash, Some(secs(1))).await;
         world.run_for(secs(15)).await;
         for host in [1, 2] {
-            let store = fleet.store(host);
+            let store = deployment.store(host);
             assert_eq!((store.is_ready(), store.missing()), (false, vec![id_of(0)]));
             assert_eq!(store.roster()[&id_of(1)], ReplicaState::Joining);
             for level in [Quorum, LocalQuorum] {
-                let refused = fleet.keyspace(host).get(1, level).await.expect_err("it is unsure");
+                let refused =
+                    deployment.keyspace(host).get(1, level).await.expect_err("it is unsure");
                 assert!(matches!(refused, ReadError::Select(_)), "{refused}");
             }
         }
-        fleet.keyspace(1).put(2, "x", Quorum).await.expect_err("one of three voters is live");
-        fleet.keyspace(1).put(2, "x", One).await.expect("a joining replica takes writes");
+        deployment.keyspace(1).put(2, "x", Quorum).await.expect_err("one of three voters is live");
+        deployment.keyspace(1).put(2, "x", One).await.expect("a joining replica takes writes");
         if world.seed() == 0 {
-            fleet.caught_up(1).await;
+            deployment.caught_up(1).await;
             assert_eq!(
-                fleet.keyspace(1).get(1, Local).await.expect("local"),
+                deployment.keyspace(1).get(1, Local).await.expect("local"),
                 bytes("acknowledged")
             );
         } else {
-            fleet.store(2).forget(id_of(0)).await.expect("it is away");
-            fleet.store(1).forget(id_of(0)).await.expect("it is away");
-            assert_eq!(fleet.keyspace(2).get(2, Quorum).await.expect("of two"), bytes("x"));
-            fleet.caught_up(1).await;
+            deployment.store(2).forget(id_of(0)).await.expect("it is away");
+            deployment.store(1).forget(id_of(0)).await.expect("it is away");
+            assert_eq!(deployment.keyspace(2).get(2, Quorum).await.expect("of two"), bytes("x"));
+            deployment.caught_up(1).await;
         }
     });
 }
@@ -139,15 +144,15 @@ fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
 #[test]
 fn a_replica_that_dies_while_it_joins_holds_up_no_read() {
     check(0..1, |world| async move {
-        let fleet = Deployment::with_idle(&world, 3, 1, |it| it).await;
+        let deployment = Deployment::with_idle(&world, 3, 1, |it| it).await;
         let documents = (0..1_000_u64).map(|key| (key, vec![1; 3_000]));
-        fleet.keyspace(0).put_many(documents, Quorum).await.expect("it is all there is");
+        deployment.keyspace(0).put_many(documents, Quorum).await.expect("it is all there is");
         world.now_goes_wrong().links(narrow());
-        zip(fleet.add(1), fleet.add(2)).await;
+        zip(deployment.add(1), deployment.add(2)).await;
         world.run_for(secs(2)).await;
-        fleet.stop(2, End::Crash, None).await;
-        fleet.caught_up(1).await;
-        assert!(fleet.keyspace(1).get(999, Quorum).await.expect("two of three").is_some());
+        deployment.stop(2, End::Crash, None).await;
+        deployment.caught_up(1).await;
+        assert!(deployment.keyspace(1).get(999, Quorum).await.expect("two of three").is_some());
     });
 }
 
@@ -155,23 +160,23 @@ fn a_replica_that_dies_while_it_joins_holds_up_no_read() {
 #[ignore = "slow"]
 fn joining_replicas_wait_for_the_only_voter_while_it_restarts() {
     check(0..2, |world| async move {
-        let fleet = Deployment::with_idle(&world, 3, 0, |it| it).await;
-        fleet.fill(0, "k", 1_000, 3_000).await;
-        fleet.add(0).await;
+        let deployment = Deployment::with_idle(&world, 3, 0, |it| it).await;
+        deployment.fill(0, "k", 1_000, 3_000).await;
+        deployment.add(0).await;
         world.now_goes_wrong().lasting(secs(10)).links(narrow());
         let joining = 1..2 + u32::from(world.seed() == 1);
         for host in joining.clone() {
-            fleet.add(host).await;
+            deployment.add(host).await;
         }
         world.run_for(secs(1)).await;
-        fleet.stop(0, End::Leave, Some(secs(20))).await;
+        deployment.stop(0, End::Leave, Some(secs(20))).await;
         world.run_for(secs(15)).await;
-        assert_eq!(fleet.store(1).roster()[&id_of(0)], ReplicaState::Left);
-        assert!(fleet.keyspace(1).len() < 1_000 && !fleet.store(1).is_ready());
-        fleet.keyspace(1).get(999, Quorum).await.expect_err("no voter is live");
+        assert_eq!(deployment.store(1).roster()[&id_of(0)], ReplicaState::Left);
+        assert!(deployment.keyspace(1).len() < 1_000 && !deployment.store(1).is_ready());
+        deployment.keyspace(1).get(999, Quorum).await.expect_err("no voter is live");
         for host in joining {
-            fleet.caught_up(host).await;
-            assert_eq!(fleet.keyspace(host).len(), 1_000);
+            deployment.caught_up(host).await;
+            assert_eq!(deployment.keyspace(host).len(), 1_000);
         }
     });
 }
@@ -181,17 +186,17 @@ fn joining_replicas_wait_for_the_only_voter_while_it_restarts() {
 #[ignore = "slow"]
 fn a_peer_that_has_caught_up_since_its_answer_is_compared_with_again() {
     check(0..1, |world| async move {
-        let fleet = Deployment::with_idle(&world, 4, 0, |it| it).await;
-        fleet.fill(0, "k", 1_000, 3_000).await;
-        fleet.add(0).await;
+        let deployment = Deployment::with_idle(&world, 4, 0, |it| it).await;
+        deployment.fill(0, "k", 1_000, 3_000).await;
+        deployment.add(0).await;
         let slow = Fault::Link { from: vec![0, 1], to: vec![2, 3], quality: narrow() };
         world.now_goes_wrong().fault(slow);
-        zip(fleet.add(1), zip(fleet.add(2), fleet.add(3))).await;
-        fleet.caught_up(1).await;
-        fleet.stop(0, End::Leave, None).await;
+        zip(deployment.add(1), zip(deployment.add(2), deployment.add(3))).await;
+        deployment.caught_up(1).await;
+        deployment.stop(0, End::Leave, None).await;
         let held = async |host| {
-            fleet.caught_up(host).await;
-            fleet.keyspace(host).len()
+            deployment.caught_up(host).await;
+            deployment.keyspace(host).len()
         };
         assert_eq!(zip(held(2), held(3)).await, (1_000, 1_000));
     });
@@ -201,15 +206,15 @@ fn a_peer_that_has_caught_up_since_its_answer_is_compared_with_again() {
 #[test]
 fn an_emptied_replica_that_finds_the_others_late_asks_them_who_counts() {
     check(0..1, |world| async move {
-        let fleet = Deployment::with_idle(&world, 3, 3, |it| it.replicas_at_least(3)).await;
-        fleet.stop(1, End::Crash, Some(secs(15))).await;
-        fleet.keyspace(0).put(1, "acknowledged", Quorum).await.expect("two of three");
-        fleet.stop(2, End::Crash, None).await;
-        fleet.replace_disk(0, End::Crash).await;
+        let deployment = Deployment::with_idle(&world, 3, 3, |it| it.replicas_at_least(3)).await;
+        deployment.stop(1, End::Crash, Some(secs(15))).await;
+        deployment.keyspace(0).put(1, "acknowledged", Quorum).await.expect("two of three");
+        deployment.stop(2, End::Crash, None).await;
+        deployment.replace_disk(0, End::Crash).await;
         world.run_for(secs(10)).await;
         world.now_goes_wrong().delay(millis(50), millis(0));
-        fleet.sees(0, 1).await;
-        fleet.keyspace(0).get(1, Quorum).await.expect_err("one of two voters is away");
+        deployment.sees(0, 1).await;
+        deployment.keyspace(0).get(1, Quorum).await.expect_err("one of two voters is away");
     });
 }
 
@@ -218,29 +223,32 @@ fn an_emptied_replica_that_finds_the_others_late_asks_them_who_counts() {
 fn replicas_in_memory_survive_restarts() {
     check(0..2, |world| async move {
         let how = if world.seed() == 0 { End::Leave } else { End::Crash };
-        let fleet = Deployment::with_idle(&world, 3, 3, |it| it).await;
-        fleet.keyspace(0).put(1, "kept", Quorum).await.expect("all are there");
+        let deployment = Deployment::with_idle(&world, 3, 3, |it| it).await;
+        deployment.keyspace(0).put(1, "kept", Quorum).await.expect("all are there");
         for host in 0..3 {
-            fleet.replace_disk(host, how).await;
-            fleet.caught_up(host).await;
-            assert_eq!(fleet.keyspace(host).get(1, Local).await.expect("local"), bytes("kept"));
+            deployment.replace_disk(host, how).await;
+            deployment.caught_up(host).await;
+            assert_eq!(
+                deployment.keyspace(host).get(1, Local).await.expect("local"),
+                bytes("kept")
+            );
         }
         for host in 0..3 {
-            fleet.replace_disk(host, how).await;
+            deployment.replace_disk(host, how).await;
         }
-        fleet.sees(0, 2).await;
-        fleet.caught_up(0).await;
-        assert_eq!(fleet.keyspace(0).get(1, Quorum).await.expect("a new store"), None);
+        deployment.sees(0, 2).await;
+        deployment.caught_up(0).await;
+        assert_eq!(deployment.keyspace(0).get(1, Quorum).await.expect("a new store"), None);
     });
 }
 
 #[test]
 fn two_of_three_start_a_store() {
     check(0..2, |world| async move {
-        let fleet = Deployment::with_idle(&world, 3, 2, |it| it.replicas_at_least(3)).await;
-        fleet.keyspace(0).put(1, "x", Quorum).await.expect("two of three");
-        assert_eq!(fleet.keyspace(1).get(1, Quorum).await.expect("two of three"), bytes("x"));
-        assert!(!fleet.store(1).stats().is_joining);
+        let deployment = Deployment::with_idle(&world, 3, 2, |it| it.replicas_at_least(3)).await;
+        deployment.keyspace(0).put(1, "x", Quorum).await.expect("two of three");
+        assert_eq!(deployment.keyspace(1).get(1, Quorum).await.expect("two of three"), bytes("x"));
+        assert!(!deployment.store(1).stats().is_joining);
     });
 }
 
@@ -252,16 +260,16 @@ fn a_new_replica_catches_up_at_the_speed_of_its_link() {
     let far = Quality { delay: millis(200), ..Quality::default() };
     for (quality, link_takes) in [(narrow(), secs(8)), (far, millis(400 * LEN / (128 << 10)))] {
         check(0..1, |world| async move {
-            let fleet = Deployment::with_idle(&world, 2, 0, |it| it).await;
-            fleet.fill(0, "k", LEN / 5_000, 5_000).await;
-            fleet.add(0).await;
+            let deployment = Deployment::with_idle(&world, 2, 0, |it| it).await;
+            deployment.fill(0, "k", LEN / 5_000, 5_000).await;
+            deployment.add(0).await;
             world.now_goes_wrong().links(quality);
             let begun = world.now();
-            fleet.add(1).await;
-            fleet.caught_up(1).await;
+            deployment.add(1).await;
+            deployment.caught_up(1).await;
             let took = world.now() - begun;
             println!("{took:?}, and the link takes {link_takes:?}");
-            assert_eq!(fleet.keyspace(1).len() as u64, LEN / 5_000);
+            assert_eq!(deployment.keyspace(1).len() as u64, LEN / 5_000);
             assert!(took < link_takes * 5 / 4, "{took:?}");
         });
     }
@@ -271,12 +279,12 @@ fn a_new_replica_catches_up_at_the_speed_of_its_link() {
 #[test]
 fn a_returning_replica_catches_up_behind_a_slow_link() {
     check(0..1, |world| async move {
-        let fleet = Deployment::with_idle(&world, 2, 0, |it| it).await;
-        fleet.fill(0, "k", 500, 10_000).await;
-        fleet.fill(1, "other", 1, 1).await;
+        let deployment = Deployment::with_idle(&world, 2, 0, |it| it).await;
+        deployment.fill(0, "k", 500, 10_000).await;
+        deployment.fill(1, "other", 1, 1).await;
         world.now_goes_wrong().links(narrow());
-        zip(fleet.add(0), fleet.add(1)).await;
-        fleet.until(secs(30), "it has all", || fleet.keyspace(1).len() == 500).await;
+        zip(deployment.add(0), deployment.add(1)).await;
+        deployment.until(secs(30), "it has all", || deployment.keyspace(1).len() == 500).await;
     });
 }
 
@@ -285,14 +293,14 @@ fn a_returning_replica_catches_up_behind_a_slow_link() {
 fn a_fifth_replica_is_sent_the_data_once_and_in_order() {
     const KEYS: u64 = 9_000;
     check(0..1, |world| async move {
-        let fleet = Deployment::with_idle(&world, 5, 0, |it| it).await;
+        let deployment = Deployment::with_idle(&world, 5, 0, |it| it).await;
         for host in 0..4 {
-            fleet.fill(host, "k", KEYS, 100).await;
-            fleet.add(host).await;
+            deployment.fill(host, "k", KEYS, 100).await;
+            deployment.add(host).await;
         }
         world.run_for(secs(2)).await;
         let (node, merged) = (world.node(4).expect("it runs"), Arc::new(Mutex::new(Vec::new())));
-        let mut disk = Disk::new(fleet.disks.of(id_of(4)), &node);
+        let mut disk = Disk::new(deployment.disks.of(id_of(4)), &node);
         disk.merged = Some(merged.clone());
         let store = node.add_extension(StoreExtension::new(disk)).await.expect("it opens");
         store.ready().await.expect("it runs");
@@ -310,21 +318,21 @@ fn a_fifth_replica_is_sent_the_data_once_and_in_order() {
 fn a_copy_goes_on_after_a_restart_and_from_another_peer() {
     const LEN: u64 = 5 * SCANNED_LEN_MAX as u64;
     check(0..1, |world| async move {
-        let fleet = Deployment::with_idle(&world, 4, 0, |it| it).await;
+        let deployment = Deployment::with_idle(&world, 4, 0, |it| it).await;
         for host in 0..3 {
-            fleet.fill(host, "k", 320, SCANNED_LEN_MAX / 64).await;
-            fleet.add(host).await;
+            deployment.fill(host, "k", 320, SCANNED_LEN_MAX / 64).await;
+            deployment.add(host).await;
         }
         world.run_for(secs(2)).await;
         world.now_goes_wrong().links(Quality { bandwidth: Some(4_000_000), ..narrow() });
-        let first = fleet.add(3).await;
-        fleet.until(secs(30), "two parts have come", || first.stats().copied >= 128).await;
+        let first = deployment.add(3).await;
+        deployment.until(secs(30), "two parts have come", || first.stats().copied >= 128).await;
         let stats = first.stats();
         assert!(stats.is_joining && stats.documents < stats.source_keys, "{stats:?}");
-        let sent = |host: &u32| fleet.store(*host).stats().bytes_out;
-        fleet.stop((0..3).max_by_key(sent).expect("three"), End::Crash, Some(secs(10))).await;
-        fleet.stop(3, End::Crash, Some(secs(1))).await;
-        let again = fleet.caught_up(3).await.stats();
+        let sent = |host: &u32| deployment.store(*host).stats().bytes_out;
+        deployment.stop((0..3).max_by_key(sent).expect("three"), End::Crash, Some(secs(10))).await;
+        deployment.stop(3, End::Crash, Some(secs(1))).await;
+        let again = deployment.caught_up(3).await.stats();
         assert_eq!((again.documents, again.copied), (320, 320 - stats.documents));
         assert!(again.bytes_in < LEN * 2 / 3, "{again:?}");
     });
@@ -334,17 +342,19 @@ fn a_copy_goes_on_after_a_restart_and_from_another_peer() {
 #[test]
 fn a_keyspace_that_is_refused_holds_up_no_other() {
     check(0..1, |world| async move {
-        let fleet = Deployment::with_idle(&world, 2, 0, |it| it).await;
+        let deployment = Deployment::with_idle(&world, 2, 0, |it| it).await;
         for host in 0..2 {
-            fleet.fill(host, &format!("a{host}"), 1, 1).await;
+            deployment.fill(host, &format!("a{host}"), 1, 1).await;
             for name in 2..KEYSPACES_MAX {
-                fleet.fill(host, &format!("b{name}"), 1, 1).await;
+                deployment.fill(host, &format!("b{name}"), 1, 1).await;
             }
-            fleet.fill(host, "k", 1 + u64::from(host), 1).await;
-            fleet.add(host).await;
+            deployment.fill(host, "k", 1 + u64::from(host), 1).await;
+            deployment.add(host).await;
         }
-        fleet.until(secs(5), "the last keyspace is equal", || fleet.keyspace(0).len() == 2).await;
-        assert!((0..2).any(|host| fleet.store(host).stats().exchanges_failed > 0));
+        deployment
+            .until(secs(5), "the last keyspace is equal", || deployment.keyspace(0).len() == 2)
+            .await;
+        assert!((0..2).any(|host| deployment.store(host).stats().exchanges_failed > 0));
     });
 }
 
@@ -352,14 +362,14 @@ fn a_keyspace_that_is_refused_holds_up_no_other() {
 #[test]
 fn a_store_restores_its_entry_in_the_metadata() {
     check(0..1, |world| async move {
-        let fleet = Deployment::with_idle(&world, 2, 2, |it| it).await;
+        let deployment = Deployment::with_idle(&world, 2, 2, |it| it).await;
         world.run_for(secs(5)).await;
         let node = world.node(1).expect("it runs");
         node.set_metadata(Metadata::default().with("role", "db").expect("short")).expect("it runs");
         world.run_for(secs(2)).await;
-        assert_eq!(fleet.keyspace(0).put(1, "x", All).await.expect("both").replicas.len(), 2);
+        assert_eq!(deployment.keyspace(0).put(1, "x", All).await.expect("both").replicas.len(), 2);
         assert_eq!(node.members().local().metadata.get("role"), Some("db"));
-        Store::close(fleet.store(1)).await;
+        Store::close(deployment.store(1)).await;
         world.run_for(secs(2)).await;
         assert_eq!(node.members().local().metadata.get("store"), None);
     });
@@ -368,11 +378,11 @@ fn a_store_restores_its_entry_in_the_metadata() {
 #[test]
 fn a_store_is_closed_and_added_again_in_one_step() {
     check(0..2, |world| async move {
-        let fleet = Deployment::with_idle(&world, 3, 3, |it| it).await;
-        fleet.keyspace(0).put(1, "x", All).await.expect("all are there");
+        let deployment = Deployment::with_idle(&world, 3, 3, |it| it).await;
+        deployment.keyspace(0).put(1, "x", All).await.expect("all are there");
         world.run_for(secs(1)).await;
-        fleet.store(0).close().await;
-        fleet.add(0).await.ready().await.expect("it runs");
-        assert_eq!(fleet.keyspace(0).get(1, All).await.expect("all are there"), bytes("x"));
+        deployment.store(0).close().await;
+        deployment.add(0).await.ready().await.expect("it runs");
+        assert_eq!(deployment.keyspace(0).get(1, All).await.expect("all are there"), bytes("x"));
     });
 }

@@ -11,12 +11,12 @@ use crate::deployment::{Deployment, End, id_of};
 #[test]
 fn the_last_replica_of_a_shutdown_is_no_quorum() {
     check(0..2, |world| async move {
-        let fleet = Deployment::with_idle(&world, 3, 3, |it| it).await;
-        let (store, keyspace) = (fleet.store(2), fleet.keyspace(2));
-        fleet.stop(0, End::Leave, None).await;
-        fleet.sees(2, 1).await;
+        let deployment = Deployment::with_idle(&world, 3, 3, |it| it).await;
+        let (store, keyspace) = (deployment.store(2), deployment.keyspace(2));
+        deployment.stop(0, End::Leave, None).await;
+        deployment.sees(2, 1).await;
         keyspace.put(1, "by two", Quorum).await.expect("two are left");
-        fleet.stop(1, End::Leave, None).await;
+        deployment.stop(1, End::Leave, None).await;
         world.run_for(secs(5)).await;
         let refused = keyspace.put(2, "alone", Quorum).await.expect_err("one of three");
         assert!(matches!(refused, WriteError::Select(_)), "{refused}");
@@ -25,15 +25,15 @@ fn the_last_replica_of_a_shutdown_is_no_quorum() {
         assert!(store.roster().into_values().eq([Left, Left, Ready]));
 
         // A restart does not change it, and the operator's word does.
-        fleet.stop(2, End::Crash, Some(secs(1))).await;
+        deployment.stop(2, End::Crash, Some(secs(1))).await;
         world.run_for(secs(8)).await;
-        fleet.keyspace(2).put(2, "alone", Quorum).await.expect_err("one of three");
-        for missing in fleet.store(2).missing() {
-            fleet.keyspace(2).put(2, "alone", Quorum).await.expect_err("a voter is missing");
-            fleet.store(2).forget(missing).await.expect("it has left");
+        deployment.keyspace(2).put(2, "alone", Quorum).await.expect_err("one of three");
+        for missing in deployment.store(2).missing() {
+            deployment.keyspace(2).put(2, "alone", Quorum).await.expect_err("a voter is missing");
+            deployment.store(2).forget(missing).await.expect("it has left");
         }
-        fleet.keyspace(2).put(2, "alone", Quorum).await.expect("it is all there is");
-        assert!(fleet.store(2).is_ready());
+        deployment.keyspace(2).put(2, "alone", Quorum).await.expect("it is all there is");
+        assert!(deployment.store(2).is_ready());
     });
 }
 
@@ -41,27 +41,29 @@ fn the_last_replica_of_a_shutdown_is_no_quorum() {
 #[ignore = "slow"]
 fn replicas_that_died_over_the_years_do_not_count() {
     check(0..1, |world| async move {
-        let fleet =
+        let deployment =
             Deployment::with_idle(&world, 6, 3, |it| quick(it).forget_after(secs(10))).await;
-        fleet.keyspace(0).put_many([(1, "kept"), (2, "deleted")], All).await.expect("all");
+        deployment.keyspace(0).put_many([(1, "kept"), (2, "deleted")], All).await.expect("all");
         for host in 0..3 {
-            fleet.stop(host, End::Crash, None).await;
-            fleet.sees(host + 1, 1).await;
-            fleet.add(host + 3).await;
-            fleet.caught_up(host + 3).await;
+            deployment.stop(host, End::Crash, None).await;
+            deployment.sees(host + 1, 1).await;
+            deployment.add(host + 3).await;
+            deployment.caught_up(host + 3).await;
             world.run_for(secs(15)).await;
         }
         assert!(
-            fleet
+            deployment
                 .store(5)
                 .roster()
                 .into_values()
                 .eq([Removed, Removed, Removed, Ready, Ready, Ready])
         );
-        fleet.keyspace(5).delete(2, All).await.expect("three of three");
-        fleet.until(secs(10), "it is purged", || fleet.store(5).stats().tombstones == 0).await;
-        fleet.stop(3, End::Crash, None).await;
-        assert!(fleet.keyspace(5).get(1, Quorum).await.expect("two of three").is_some());
+        deployment.keyspace(5).delete(2, All).await.expect("three of three");
+        deployment
+            .until(secs(10), "it is purged", || deployment.store(5).stats().tombstones == 0)
+            .await;
+        deployment.stop(3, End::Crash, None).await;
+        assert!(deployment.keyspace(5).get(1, Quorum).await.expect("two of three").is_some());
     });
 }
 
@@ -71,22 +73,22 @@ fn replicas_that_died_over_the_years_do_not_count() {
 fn a_replica_that_misses_a_replacement_learns_of_it_at_once() {
     for misses_leave in [true, false] {
         check(0..2, |world| async move {
-            let fleet = Deployment::with_idle(&world, 6, 5, |it| it).await;
+            let deployment = Deployment::with_idle(&world, 6, 5, |it| it).await;
             if misses_leave {
-                fleet.stop(0, End::Crash, Some(secs(4))).await;
+                deployment.stop(0, End::Crash, Some(secs(4))).await;
             }
-            fleet.stop(1, End::Leave, None).await;
+            deployment.stop(1, End::Leave, None).await;
             world.run_for(secs(1)).await;
             if !misses_leave {
-                fleet.stop(0, End::Crash, Some(secs(3))).await;
+                deployment.stop(0, End::Crash, Some(secs(3))).await;
             }
-            fleet.add(5).await;
+            deployment.add(5).await;
             for host in [5, 0] {
-                fleet.caught_up(host).await;
+                deployment.caught_up(host).await;
             }
             world.run_for(secs(1)).await;
             for host in [0, 2, 3, 4, 5] {
-                assert_eq!(fleet.store(host).roster()[&id_of(1)], Removed, "at host {host}");
+                assert_eq!(deployment.store(host).roster()[&id_of(1)], Removed, "at host {host}");
             }
         });
     }
@@ -96,16 +98,16 @@ fn a_replica_that_misses_a_replacement_learns_of_it_at_once() {
 #[ignore = "slow"]
 fn hosts_are_replaced_in_quick_succession() {
     check(0..2, |world| async move {
-        let fleet = Deployment::with_idle(&world, 8, 3, |it| it).await;
-        fleet.keyspace(0).put(1, "kept", Quorum).await.expect("all are there");
+        let deployment = Deployment::with_idle(&world, 8, 3, |it| it).await;
+        deployment.keyspace(0).put(1, "kept", Quorum).await.expect("all are there");
         for host in 0..5 {
             let leave = async || {
-                fleet.stop(host, End::Leave, None).await;
+                deployment.stop(host, End::Leave, None).await;
                 world.run_for(secs(1)).await;
             };
             let add = async || {
-                fleet.add(host + 3).await;
-                fleet.caught_up(host + 3).await;
+                deployment.add(host + 3).await;
+                deployment.caught_up(host + 3).await;
             };
             if world.seed() == 0 {
                 (leave().await, add().await)
@@ -113,12 +115,12 @@ fn hosts_are_replaced_in_quick_succession() {
                 (add().await, leave().await)
             };
             for at in host + 1..=host + 3 {
-                fleet.keyspace(at).put(2, "x", Quorum).await.expect("three are live");
+                deployment.keyspace(at).put(2, "x", Quorum).await.expect("three are live");
             }
         }
-        fleet.stop(5, End::Crash, None).await;
+        deployment.stop(5, End::Crash, None).await;
         for at in [6, 7] {
-            assert!(fleet.keyspace(at).get(1, Quorum).await.expect("two of three").is_some());
+            assert!(deployment.keyspace(at).get(1, Quorum).await.expect("two of three").is_some());
         }
     });
 }
@@ -127,26 +129,26 @@ fn hosts_are_replaced_in_quick_succession() {
 #[ignore = "slow"]
 fn a_forgotten_replica_counts_nowhere_until_it_is_back() {
     check(0..1, |world| async move {
-        let fleet = Deployment::with_idle(&world, 3, 3, quick).await;
-        let store = fleet.store(0);
+        let deployment = Deployment::with_idle(&world, 3, 3, quick).await;
+        let store = deployment.store(0);
         for host in [0, 1] {
             assert!(matches!(store.forget(id_of(host)).await, Err(ForgetError::Live(_))));
         }
         assert!(matches!(store.forget(99).await, Err(ForgetError::Unknown(_))));
-        fleet.stop(2, End::Crash, Some(secs(30))).await;
-        fleet.sees(0, 1).await;
+        deployment.stop(2, End::Crash, Some(secs(30))).await;
+        deployment.sees(0, 1).await;
         assert_eq!(store.roster()[&id_of(2)], Away);
-        fleet.keyspace(0).delete(1, All).await.expect_err("one is away");
+        deployment.keyspace(0).delete(1, All).await.expect_err("one is away");
         for _twice in 0..2 {
             store.forget(id_of(2)).await.expect("it is away");
         }
-        fleet.keyspace(0).delete(1, All).await.expect("two of two");
-        let follows = || fleet.store(1).roster()[&id_of(2)] == Removed;
-        fleet.until(secs(5), "the other one follows", follows).await;
-        fleet.until(secs(5), "it is purged", || store.stats().tombstones == 0).await;
-        fleet.caught_up(2).await;
-        fleet.stop(2, End::Crash, None).await;
-        fleet.sees(0, 1).await;
+        deployment.keyspace(0).delete(1, All).await.expect("two of two");
+        let follows = || deployment.store(1).roster()[&id_of(2)] == Removed;
+        deployment.until(secs(5), "the other one follows", follows).await;
+        deployment.until(secs(5), "it is purged", || store.stats().tombstones == 0).await;
+        deployment.caught_up(2).await;
+        deployment.stop(2, End::Crash, None).await;
+        deployment.sees(0, 1).await;
         assert_eq!(store.missing(), [id_of(2)]);
         store.clone().close().await;
         assert!(matches!(store.forget(id_of(2)).await, Err(ForgetError::Closed)));
@@ -167,16 +169,16 @@ struct Roster {
 #[test]
 fn the_leavers_of_an_upgraded_roster_are_removed() {
     check(0..2, |world| async move {
-        let fleet = Deployment::with_idle(&world, 1, 0, |it| it).await;
+        let deployment = Deployment::with_idle(&world, 1, 0, |it| it).await;
         if world.seed() == 1 {
-            fleet.add(0).await.close().await;
+            deployment.add(0).await.close().await;
         }
         let roster = Roster { members: vec![(7, 0, 0, 1), (8, 0, 0, 1)], ..Roster::default() };
         let mark = rkyv::to_bytes::<rkyv::rancor::Error>(&roster).expect("numbers").to_vec();
-        fleet.disks.of(id_of(0)).save_mark("roster", mark.into()).await.expect("infallible");
-        fleet.fill(0, "k", 1, 1).await;
-        fleet.add(0).await;
-        assert!(fleet.caught_up(0).await.roster().into_values().eq([Ready, Removed, Removed]));
-        assert!(fleet.keyspace(0).get(0, Quorum).await.expect("it is all there is").is_some());
+        deployment.disks.of(id_of(0)).save_mark("roster", mark.into()).await.expect("infallible");
+        deployment.fill(0, "k", 1, 1).await;
+        deployment.add(0).await;
+        assert!(deployment.caught_up(0).await.roster().into_values().eq([Ready, Removed, Removed]));
+        assert!(deployment.keyspace(0).get(0, Quorum).await.expect("it is all there is").is_some());
     });
 }
