@@ -23,12 +23,28 @@ pub(crate) struct Method {
     pub(crate) fingerprint: Fingerprint,
 }
 
+/// Returns `one == other`. Every call compares two names, so those of a usual length are compared
+/// without a call to `memcmp`: by their first and last bytes, which cover the whole name.
+#[inline(always)]
+fn is_same_name(one: &str, other: &str) -> bool {
+    fn ends<const N: usize>(name: &[u8]) -> (Option<&[u8; N]>, Option<&[u8; N]>) {
+        (name.first_chunk(), name.last_chunk())
+    }
+    let (one, other) = (one.as_bytes(), other.as_bytes());
+    one.len() == other.len()
+        && match one.len() {
+            4..=8 => ends::<4>(one) == ends::<4>(other),
+            9..=16 => ends::<8>(one) == ends::<8>(other),
+            _ => one == other,
+        }
+}
+
 impl Method {
     #[inline(always)]
     fn is(&self, name: &MethodName<'_>) -> bool {
         self.fingerprint == name.fingerprint
-            && *self.method == *name.method
-            && *self.service == *name.service
+            && is_same_name(&self.method, name.method)
+            && is_same_name(&self.service, name.service)
     }
 
     /// Appends the body of the `Intern` frame that defines this method to `out`.
