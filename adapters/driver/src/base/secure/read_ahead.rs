@@ -2,17 +2,19 @@
 //!
 //! rustls reads 4 KiB at most, so a message of 1 MiB would take 256 system calls.
 
+use std::cell::Cell;
 use std::io;
 use std::ops::Range;
 
 /// The size of the read buffer in bytes: about four TLS records of the largest size.
 const BUFFER_LEN: usize = 64 * 1024;
 
-/// The read length in bytes below which the buffer is freed. A keepalive is shorter, so an idle
-/// connection holds no buffer.
-const LITTLE_LEN: usize = 128;
+thread_local! {
+    /// The buffer that the connections of this thread use in turn.
+    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
-/// A read buffer that is allocated only while the peer sends a lot of data.
+/// A read buffer that a connection holds only while it has unread bytes.
 #[derive(Default)]
 pub(super) struct ReadAhead {
     buffer: Vec<u8>,
@@ -31,23 +33,24 @@ impl ReadAhead {
         out: &mut [u8],
         read: impl FnOnce(&mut [u8]) -> io::Result<usize>,
     ) -> io::Result<usize> {
-        if self.buffer.is_empty() {
-            let len = read(out)?;
-            if len == out.len() {
-                self.buffer = vec![0; BUFFER_LEN];
-            }
-            return Ok(len);
-        }
         if self.unread.is_empty() {
-            self.unread = 0..read(&mut self.buffer)?;
+            self.buffer = SPARE.try_with(Cell::take).unwrap_or_default();
+            self.buffer.resize(BUFFER_LEN, 0);
+            self.unread = 0..read(&mut self.buffer).inspect_err(|_| self.return_buffer())?;
         }
         let len = out.len().min(self.unread.len());
         out[..len].copy_from_slice(&self.buffer[self.unread.start..][..len]);
         self.unread.start += len;
-        if self.unread.is_empty() && self.unread.end < LITTLE_LEN {
-            *self = Self::default();
+        if self.unread.is_empty() {
+            self.return_buffer();
         }
         Ok(len)
+    }
+
+    /// Gives the buffer to this thread. If the thread is ending, the buffer is freed instead.
+    fn return_buffer(&mut self) {
+        let buffer = std::mem::take(&mut self.buffer);
+        _ = SPARE.try_with(|spare| spare.set(buffer));
     }
 }
 
@@ -86,10 +89,18 @@ mod tests {
     }
 
     #[test]
-    fn much_takes_few_reads_and_little_takes_no_buffer() {
+    fn much_takes_few_reads_and_a_drained_connection_holds_no_buffer() {
         let mut ahead = ReadAhead::default();
-        assert_eq!((drain(&mut ahead, &[1; 4_000], 4_096), ahead.buffer.len()), (1, 0));
-        assert_eq!(drain(&mut ahead, &vec![2; 1 << 20], 4_096), 17);
-        assert_eq!((drain(&mut ahead, &[3; 38], 4_096), ahead.buffer.len()), (1, 0));
+        assert_eq!((drain(&mut ahead, &[1; 4_000], 4_096), ahead.buffer.capacity()), (1, 0));
+        assert_eq!((drain(&mut ahead, &vec![2; 1 << 20], 4_096), ahead.buffer.capacity()), (16, 0));
+    }
+
+    #[test]
+    fn unread_bytes_survive_the_reads_of_another_connection() {
+        let (mut one, mut other, mut out) = (ReadAhead::default(), ReadAhead::default(), [0]);
+        one.read(&mut out, |buffer| [1, 2].as_slice().read(buffer)).expect("it has bytes");
+        drain(&mut other, &[9; 100], 7);
+        one.read(&mut out, |_| unreachable!("a byte is unread")).expect("it has a byte");
+        assert_eq!(out, [2]);
     }
 }
