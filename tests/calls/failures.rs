@@ -249,7 +249,10 @@ fn the_typed_error_of_an_interceptor_reaches_the_caller() {
             nodes.iter().for_each(|node| node.add_interceptor(role, Denied(rule)));
             for client in [1, 2].map(|peer| nodes[0].client::<Worker>(peer)) {
                 let stream = async { client.open(&Download(waiting(0))).await?.reply().await };
-                for result in [stream.await.map(drop), call(client, Plan::default()).await] {
+                let chunk =
+                    async { client.open(&Download(waiting(0))).await?.next().await.transpose() };
+                let (stream, chunk) = (stream.await.map(drop), chunk.await.map(drop));
+                for result in [stream, chunk, call(client, Plan::default()).await] {
                     let status = result.expect_err("refused");
                     assert_eq!(status.app_error(), Some(Denied(rule)));
                     assert!(!status.may_have_run(), "{status}");

@@ -110,7 +110,7 @@ impl LocalCall {
     /// nothing if the call has already ended.
     fn end(&self, ended: Ended) {
         let mut wakers = Vec::new();
-        let status = ended.1.result.as_ref().err().cloned();
+        let status = ended.1.failure();
         // A second outcome is dropped after unlocking, because its drop can run user code.
         let mut ended = Some(ended);
         {

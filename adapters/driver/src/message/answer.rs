@@ -81,6 +81,12 @@ impl<B: Deref<Target = [u8]> + Into<Bytes>> Response<B> {
         }
     }
 
+    /// Returns the status of a failed call as its caller sees it: with the response's headers,
+    /// which carry typed errors.
+    pub(crate) fn failure(&self) -> Option<Status> {
+        self.result.as_ref().err().map(|status| status.clone().with_headers(self.headers.clone()))
+    }
+
     #[inline]
     pub(crate) fn error(&self) -> Option<Code> {
         self.result.as_ref().err().map(|status| status.code)

@@ -201,7 +201,9 @@ impl State {
         wakers: &mut Vec<Waker>,
     ) {
         self.is_answered |= response.result.is_ok();
-        self.end_stream(now, StreamRef::Call(call), response.result.as_ref().err(), wakers);
+        if !self.ports.is_empty() {
+            self.end_port(now, StreamRef::Call(call), response.failure().as_ref(), wakers);
+        }
         match self.calls.end(call, (now.mono, response), held) {
             Ok(Some(waker)) => wakers.push(waker),
             Ok(None) => {}
