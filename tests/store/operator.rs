@@ -165,11 +165,7 @@ impl Operator {
         let faults = [Fault::Split, Fault::PowerCut, Fault::Delay].into_iter().filter(is_possible);
         let mut faults: Vec<Fault> = faults.filter(|_| self.draw(&[true, false])).collect();
         // Among fewer than five replicas, both faults together can cut a new one off from all data.
-        // The first ten usual runs keep both faults, because planted defects rely on those runs.
-        let is_at_risk = match self.size {
-            Size::Usual => self.count() < 5 && self.deployment.world.seed() >= 10,
-            Size::Small => true,
-        };
+        let is_at_risk = self.size == Size::Small || self.count() < 5;
         if is_at_risk && change.has_empty_disks() && faults.contains(&Fault::Split) {
             faults.retain(|fault| *fault != Fault::PowerCut);
         }
