@@ -280,7 +280,9 @@ impl Connection {
         let header = if stream.is_open(&self.calls, &self.inbound) {
             let len = content_len(body.len(), attachments);
             let has_room = self.scheduler.takes_chunk(stream.into(), &self.frame_buffer);
-            self.streams.begin_sending(stream, len, attachments.len(), has_room)
+            // Before the peer's hello, every chunk is blocked because its request is not sent.
+            let peer_len_max = self.peer().map_or(u32::MAX, |peer| peer.message_len_max);
+            self.streams.begin_sending(stream, len, attachments.len(), peer_len_max, has_room)
         } else {
             Err(StreamError::Ended)
         };

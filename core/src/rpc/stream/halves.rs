@@ -167,15 +167,17 @@ impl Stream {
     }
 
     /// Uses credit for a chunk of `len` bytes, and returns its frame header (§5.11.3, §5.12.6).
-    /// `has_room` says whether the socket's queue accepts a chunk. After the error `Blocked`, the
-    /// stream is owed a `Sendable` event.
+    /// `peer_len_max` is the peer's `message_len_max`, which may be below the limit that the peer's
+    /// own call declares. `has_room` says whether the socket's queue accepts a chunk. After the
+    /// error `Blocked`, the stream is owed a `Sendable` event.
     pub(super) fn begin_sending(
         &mut self,
         len: usize,
         attachments: usize,
+        peer_len_max: u32,
         has_room: bool,
     ) -> Result<FrameHeader, StreamError> {
-        let len_max = self.chunk_len_max as usize;
+        let len_max = self.chunk_len_max.min(peer_len_max) as usize;
         match &mut self.sending {
             Sending::None | Sending::Finished | Sending::Held { finishes: true } => {
                 return Err(StreamError::Finished);
@@ -276,7 +278,7 @@ mod tests {
             states.map(|state| Stream::new(of, 1_000, state(), false))
         };
 
-        let sent = streams().map(|mut of| of.begin_sending(1_000, 0, true).map(drop));
+        let sent = streams().map(|mut of| of.begin_sending(1_000, 0, 1_000, true).map(drop));
         assert_eq!(sent, [finished, blocked, finished, Ok(()), finished]);
         // Whether the end is sent at once.
         let is_sent = |end: Option<FrameHeader>| end.is_some_and(|end| end.flags == FLAG_END);
@@ -293,7 +295,7 @@ mod tests {
     fn s5_11_5_a_chunk_that_was_refused_may_go_once_it_has_credit() {
         let of = StreamRef::Call(CallId { slot: 0, serial: 1 });
         let mut stream = Stream::new(of, 1_000, Sending::Open(Outflow::new(1_500)), false);
-        let mut send = |has_room| stream.begin_sending(900, 0, has_room).is_ok();
+        let mut send = |has_room| stream.begin_sending(900, 0, 1_000, has_room).is_ok();
         assert_eq!([false, true, true].map(&mut send), [false, true, false]);
         assert!(stream.is_blocked && !stream.is_sendable());
         stream.raise(3_000).expect("it is more than before");

@@ -216,10 +216,11 @@ impl Streams {
         of: StreamRef,
         len: usize,
         attachments: usize,
+        peer_len_max: u32,
         has_room: bool,
     ) -> Result<FrameHeader, StreamError> {
         let stream = self.table.get(of).ok_or(StreamError::Finished)?;
-        let sent = stream.begin_sending(len, attachments, has_room);
+        let sent = stream.begin_sending(len, attachments, peer_len_max, has_room);
         if !has_room && sent == Err(StreamError::Blocked) {
             self.wait_for_socket(of);
         }

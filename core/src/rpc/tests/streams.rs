@@ -23,6 +23,27 @@ impl Pair {
 }
 
 #[test]
+fn s5_12_5_a_chunk_beyond_the_callers_message_limit_fails_at_its_sender() {
+    let len_max = 20_000;
+    let caller = Config { message_len_max: 20_000, ..Config::default() };
+    let mut pair = Pair::connected_with(caller, Config::default());
+    // The call declares chunks of 1 MiB.
+    let (ours, theirs, _) = pair.open(Shape::BIDIRECTIONAL);
+    let (now, long) = (pair.now, vec![7; len_max + 1]);
+    let too_large = Err(StreamError::TooLarge { len: long.len(), len_max });
+    assert_eq!(pair.b.send(now, theirs, long[..].into(), &[]), too_large);
+    assert_eq!(pair.b.send(now, theirs, long[1..].into(), &[Bytes::from("x")]), too_large);
+
+    // The stream goes on, and the caller's limit does not apply to the chunks that it sends.
+    assert_eq!(pair.b.send(now, theirs, long[1..].into(), &[]), Ok(()));
+    assert_eq!(pair.a.send(now, ours, long[..].into(), &[]), Ok(()));
+    pair.pump();
+    for (end, len) in [(&mut pair.a, len_max), (&mut pair.b, long.len())] {
+        assert!(matches!(&events(end)[..], [Event::Chunk { body, .. }] if body.len() == len));
+    }
+}
+
+#[test]
 fn s5_11_1_every_shape_goes_there_and_back() {
     for shape in SHAPES {
         let mut pair = Pair::connected();
