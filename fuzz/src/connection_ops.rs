@@ -109,8 +109,6 @@ struct Story {
     is_closing: bool,
     /// Whether a side may have too little memory for a single stream.
     lacks_memory: bool,
-    /// Whether the two sides have different values of `message_len_max`.
-    has_unequal_limits: bool,
 }
 
 impl Story {
@@ -144,7 +142,6 @@ impl Story {
             next: 0,
             is_closing: false,
             lacks_memory,
-            has_unequal_limits: configs[0].message_len_max != configs[1].message_len_max,
         };
         for _ in 0..STEPS_MAX {
             if input.is_empty() {
@@ -334,12 +331,9 @@ impl Story {
         let len = len.min(self.sides[at].pipe.len());
         let bytes: Vec<u8> = self.sides[at].pipe.drain(..len).collect();
         let to = &mut self.sides[1 - at].end;
-        let mut rest = &bytes[..];
-        while !rest.is_empty() {
-            let piece =
-                self.splits.as_mut().map_or(rest.len(), |splits| piece(splits).min(rest.len()));
-            to.receive(self.now, &rest[..piece], usize::MAX);
-            rest = &rest[piece..];
+        match &mut self.splits {
+            Some(splits) => receive_split(to, self.now, &bytes, splits),
+            None => to.receive(self.now, &bytes, usize::MAX),
         }
         if to.machine.is_closed() {
             self.sides[1 - at].ledger.note_closed();
@@ -353,6 +347,19 @@ impl Story {
         }
         side.ledger.forget_ended_streams();
     }
+}
+
+/// Feeds `bytes` to `end` in random pieces, and the last byte on its own. Most deliveries end with
+/// a frame, so the parser often sees one that lacks a single byte. Random pieces rarely end there.
+fn receive_split(end: &mut End, now: Now, bytes: &[u8], splits: &mut Rng) {
+    let Some(last) = bytes.len().checked_sub(1) else { return };
+    let mut from = 0;
+    while from <= last {
+        let to = from + piece(splits);
+        end.receive(now, &bytes[from..to.min(last)], usize::MAX);
+        from = to;
+    }
+    end.receive(now, &bytes[last..], usize::MAX);
 }
 
 fn piece(splits: &mut Rng) -> usize {

@@ -39,7 +39,9 @@ pub fn owned(bytes: Vec<u8>) -> Bytes {
 
     impl Drop for Owner {
         fn drop(&mut self) {
-            assert!(!IS_IN_MACHINE.get(), "a machine drops nothing of a user's");
+            // A second panic would abort the process before the failing input is saved.
+            let is_allowed = !IS_IN_MACHINE.get() || std::thread::panicking();
+            assert!(is_allowed, "a machine drops nothing of a user's");
         }
     }
 

@@ -91,10 +91,6 @@ impl Story {
             let machine = &end.machine;
             let has_cause = match &ledger.close_reason {
                 None => !machine.is_going_away(),
-                // A caller may declare longer chunks than its own `message_len_max` lets it read.
-                Some(CloseReason::Protocol("a chunk is within the limits of its reader")) => {
-                    self.has_unequal_limits
-                }
                 Some(why) => {
                     matches!(why, CloseReason::HelloTimeout | CloseReason::KeepaliveTimeout)
                 }
