@@ -109,22 +109,6 @@ pub enum RefusalReason {
     Future,
 }
 
-impl ModelOutcome {
-    /// Returns whether the change is gossiped, or `None` if the protocol leaves that open. For a
-    /// claim from a table transfer `true` means "may be", because it is gossiped only while few
-    /// rumours wait (§4.7).
-    pub fn gossiped_on(self) -> Option<bool> {
-        match self {
-            ModelOutcome::Changed | ModelOutcome::Refuted | ModelOutcome::MovedOn => Some(true),
-            ModelOutcome::Shortened | ModelOutcome::Answered => None,
-            ModelOutcome::Malformed
-            | ModelOutcome::Refused(_)
-            | ModelOutcome::Nothing
-            | ModelOutcome::Waits => Some(false),
-        }
-    }
-}
-
 /// An outcome for a member that the protocol allows by now, but does not require.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
@@ -217,12 +201,6 @@ impl Model {
     pub fn live(&self) -> usize {
         let others = self.records.values().filter(|record| record.state.is_live()).count();
         others + usize::from(self.own.state.is_live())
-    }
-
-    /// Returns the latest epoch of all forgotten tombstones. An unknown member up to that epoch
-    /// must answer a ping before it is accepted (§4.9.4).
-    pub fn watermark(&self) -> Option<u64> {
-        self.watermark
     }
 
     /// Returns the outcomes that the protocol leaves open after the last input. The caller looks
