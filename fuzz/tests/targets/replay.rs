@@ -55,3 +55,14 @@ fn every_target_has_a_program() {
     // Beside them there is `counters`, which two of them share.
     assert_eq!(fs::read_dir(&programs).expect("a readable folder").count(), TARGETS.len() + 1);
 }
+
+/// A missing file of crashes counts as empty, so one with a misspelled name is never replayed.
+#[test]
+fn every_file_of_crashes_names_a_target() {
+    let _turn = crate::turn();
+    for entry in fs::read_dir(root().join("crashes")).expect("a readable folder") {
+        let name = entry.expect("a readable entry").file_name();
+        let is_known = TARGETS.iter().any(|(target, _)| name == *format!("{target}.hex"));
+        assert!(is_known, "crashes/{} is not TARGET.hex for any target", name.display());
+    }
+}
