@@ -180,3 +180,21 @@ impl Methods {
 fn hash(service: &str, method: &str) -> u64 {
     crate::rng::mix(fnv1a_from(fnv1a(service.as_bytes()), method.as_bytes()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_differ_by_any_byte_and_by_their_length() {
+        for len in 0..20 {
+            let name = "a".repeat(len);
+            assert!(is_same_name(&name, &name) && !is_same_name(&name, &"a".repeat(len + 1)));
+            for at in 0..len {
+                let mut other = name.clone();
+                other.replace_range(at..=at, "b");
+                assert!(!is_same_name(&name, &other), "{other}");
+            }
+        }
+    }
+}
