@@ -227,13 +227,13 @@ pub enum StreamError {
     /// yet. One [`Event::Sendable`](crate::rpc::Event::Sendable) follows when a retry may succeed.
     #[error("the peer has no room for more")]
     Blocked,
-    /// Body and attachments exceed the call's chunk size limit, or there are more attachments than
-    /// [`ATTACHMENTS_MAX`](crate::rpc::config::ATTACHMENTS_MAX).
-    #[error("the chunk has {len} bytes, and the call declares {len_max}")]
+    /// Body and attachments exceed the call's chunk size limit or the peer's `message_len_max`, or
+    /// there are more attachments than [`ATTACHMENTS_MAX`](crate::rpc::config::ATTACHMENTS_MAX).
+    #[error("the chunk has {len} bytes, and at most {len_max} are accepted")]
     TooLarge {
         /// Bytes of the chunk with its attachments.
         len: usize,
-        /// Bytes that the call declares as its largest chunk.
+        /// The lower of the two size limits, in bytes.
         len_max: usize,
     },
     /// The call is over.
