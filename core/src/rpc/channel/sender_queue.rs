@@ -255,10 +255,8 @@ impl SenderQueue {
     /// woken in `promoted`.
     pub(super) fn dismiss(&mut self) {
         let mut promoted = take(&mut self.promoted);
-        let parked = self.waiters.iter().filter(|(_, waiter)| waiter.is_parked);
-        promoted.extend(parked.map(|(&ticket, _)| Ticket(ticket)));
-        // The map's order differs between processors, and the order of wake-ups must not.
-        promoted.sort_unstable_by_key(|ticket| ticket.0);
+        let is_parked = |ticket: &u64| self.waiters.get(ticket).is_some_and(|it| it.is_parked);
+        promoted.extend((self.oldest..self.next).filter(is_parked).map(Ticket));
         let next = self.next;
         *self = Self { oldest: next, next, called: next, promoted, ..Self::default() };
     }
