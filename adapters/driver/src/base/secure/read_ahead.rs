@@ -6,8 +6,9 @@ use std::cell::Cell;
 use std::io;
 use std::ops::Range;
 
-/// The size of the read buffer in bytes: about four TLS records of the largest size.
-const BUFFER_LEN: usize = 64 * 1024;
+/// The size of the read buffer in bytes: four TLS records of the largest size, each with 22 bytes
+/// of header, type and tag.
+const BUFFER_LEN: usize = 4 * (16 * 1024 + 22);
 
 thread_local! {
     /// The buffer that the connections of this thread use in turn.
