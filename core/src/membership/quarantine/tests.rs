@@ -17,7 +17,7 @@ fn config() -> Config {
     Config { quarantine: true, ..Config::lan() }
 }
 
-/// What is between the bad member and the others.
+/// The kind of link between the bad member and the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Link {
     HearsNothing,

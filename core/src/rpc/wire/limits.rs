@@ -101,7 +101,7 @@ pub(crate) fn exceeds(len: usize, len_max: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! What is refused before anything is sent.
+    //! Tests of the size and name checks that run before a message is sent.
 
     use alloc::vec;
 

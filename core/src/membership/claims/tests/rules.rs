@@ -305,7 +305,7 @@ fn a_restart_with_an_earlier_clock_moves_past_its_old_run() {
     }));
 }
 
-/// What `observer` emitted about the death of `subject`, the last time.
+/// Returns the last death of `subject` that `observer` emitted.
 fn death(net: &Net, observer: usize, subject: usize) -> Option<Death> {
     let mut events = net.hosts[observer].events.iter().rev();
     events.find_map(|(_, event)| match event {
