@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A scratch copy of the repository with a target folder of its own, for `fuzz/planted/run` and
+# A scratch copy of the repository with a target folder of its own, for `tests/planted/run` and
 # `.ci/unchanged`. Source this file in the root of the repository.
 
 scratch=${CARGO_TARGET_DIR:-$PWD/target}/scratch

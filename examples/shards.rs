@@ -1,5 +1,291 @@
 //! A sharded cache over HTTP: `cargo run --example shards -- examples/shards.toml`.
+//!
+//! Each key belongs to two nodes (`docs/sharding.md`), so the death of one loses no key. Any node
+//! forwards a request to the key's owners. `src/web.rs` adds `/metrics` and `/ready`.
+//!
+//! ```text
+//!   curl -T cat.png 127.0.0.1:8001/cache/cat     any node -- Put --> both owners of "cat"
+//!   curl 127.0.0.1:8002/cache/cat                any node -- Get --> the first owner that has it
+//!   curl 127.0.0.1:8003/keys                     any node -- Scan -> every node, streamed
+//! ```
 
-fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    chinwag_examples::shards::main()
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+use std::fmt;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use chinwag::{
+    Code, Context, Group, Identity, Node, Outgoing, Picks, Status, View, WeakNode, message, service,
+};
+use chinwag_admin::Admin;
+use chinwag_examples::web::{self, Answer, answer};
+use chinwag_tokio::Secret;
+use clap::Parser;
+use http_body_util::{BodyExt, Limited};
+use hyper::{Method, Request, StatusCode};
+
+const COPIES: usize = 2; // nodes that have a key
+const VALUE_LEN_MAX: usize = 1 << 20; // bytes
+
+/// One node of a cache that is spread over a cluster.
+#[derive(Parser)]
+#[command(version, after_help = VARIABLES)]
+struct Args {
+    /// The file with the settings.
+    #[arg(default_value = "examples/shards.toml")]
+    file: String,
+}
+
+const VARIABLES: &str = "Variables go over the file: SHARDS_ID, SHARDS_ID_FROM_HOST, \
+    SHARDS_LISTEN, SHARDS_IP, SHARDS_HTTP, SHARDS_SEEDS, SHARDS_SECRET, and \
+    SHARDS_MEMBERSHIP__PRESET and the like.";
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Settings {
+    id: u64,
+    #[serde(default)]
+    id_from_host: bool, // names the node after its host, in place of `id`
+    listen: SocketAddr,
+    ip: Option<IpAddr>, // takes the place of the one in `listen`
+    http: SocketAddr,
+    secret: Option<PathBuf>, // a file; without one, nothing is encrypted
+    seeds: Vec<String>,
+    membership: chinwag::Config,
+}
+
+fn settings(file: &str) -> Result<Settings, config::ConfigError> {
+    let variables = config::Environment::with_prefix("SHARDS").prefix_separator("_");
+    let variables = variables.separator("__").try_parsing(true).list_separator(",");
+    let variables = variables.with_list_parse_key("seeds");
+    let file = config::File::with_name(file);
+    config::Config::builder().add_source(file).add_source(variables).build()?.try_deserialize()
+}
+
+/// Why a node did not do what it was asked.
+#[message(app_error = "shards")]
+#[derive(Debug, PartialEq)]
+pub(crate) enum ShardError {
+    /// As this node sees the cluster, the key belongs to others.
+    NotOwner,
+    /// The value has so many bytes.
+    TooLong(u64),
+}
+
+impl fmt::Display for ShardError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotOwner => f.write_str("the key belongs to other nodes"),
+            Self::TooLong(len) => write!(f, "{len} bytes are more than {VALUE_LEN_MAX}"),
+        }
+    }
+}
+
+/// When a value was written, and the value. The later write wins, in whatever order they arrive.
+#[message]
+#[derive(Clone, Default)]
+struct Entry(u64, Vec<u8>);
+
+#[message(name = "get", reply = Option<Entry>)]
+struct Get(String);
+
+#[message(name = "put")]
+struct Put(String, Entry);
+
+#[message(name = "scan", outgoing = String)]
+struct Scan;
+
+struct Shard {
+    entries: Mutex<BTreeMap<String, Entry>>,
+    group: Group, // the nodes that have keys
+}
+
+impl Shard {
+    fn with<T>(&self, change: impl FnOnce(&mut BTreeMap<String, Entry>) -> T) -> T {
+        change(&mut self.entries.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Fewer than `COPIES` while there are fewer nodes.
+    fn owners(&self, key: &str) -> Picks {
+        let nodes = self.group.topology();
+        let count = COPIES.min(nodes.len() + usize::from(nodes.has_local()));
+        self.group.owners(key, count).unwrap_or_default()
+    }
+
+    fn check_owner(&self, cx: &Context, key: &str) -> Result<(), ShardError> {
+        let is_owner = cx.node().is_some_and(|node| self.owners(key).contains(&node.id()));
+        if is_owner { Ok(()) } else { Err(ShardError::NotOwner) }
+    }
+}
+
+struct Shards(Arc<Shard>);
+
+#[service(name = "shards")]
+impl Shards {
+    async fn get(&self, cx: &Context, get: View<Get>) -> Result<Option<Entry>, Status> {
+        self.0.check_owner(cx, &get.0)?;
+        Ok(self.0.with(|entries| entries.get(get.0.as_str()).cloned()))
+    }
+
+    async fn put(&self, cx: &Context, put: View<Put>) -> Result<(), Status> {
+        let (key, stamp, value) = (put.0.as_str(), put.1.0.to_native(), &put.1.1);
+        self.0.check_owner(cx, key)?;
+        if value.len() > VALUE_LEN_MAX {
+            return Err(ShardError::TooLong(value.len() as u64).into());
+        }
+        self.0.with(|entries| {
+            let entry = entries.entry(key.into()).or_default();
+            if entry.0 < stamp {
+                *entry = Entry(stamp, value.to_vec());
+            }
+        });
+        Ok(())
+    }
+
+    async fn scan(&self, _: View<Scan>, mut keys: Outgoing<String>) -> Result<(), Status> {
+        for key in self.0.with(|entries| entries.keys().cloned().collect::<Vec<_>>()) {
+            keys.send(&key).await?; // waits for a slow reader
+        }
+        Ok(())
+    }
+}
+
+/// The cache, as a program uses it on each of its nodes.
+#[derive(Clone)]
+pub(crate) struct Cache {
+    node: WeakNode,
+    shard: Arc<Shard>,
+}
+
+impl Cache {
+    /// Makes `node` one of those that have keys. Fails if it is one already.
+    pub(crate) fn start(node: &Node) -> Result<Self, Box<dyn Error + Send + Sync>> {
+        let group = node.group(|member| member.has("role", "shards"));
+        let shard = Arc::new(Shard { entries: Mutex::default(), group });
+        let cache = Self { node: node.downgrade(), shard };
+        node.add_service(Shards(cache.shard.clone()))?;
+        node.set_metadata_entry("role", "shards")?;
+        let (mut events, mover) = (node.watch(), cache.clone());
+        node.spawn(async move {
+            while events.next().await.is_some() {
+                mover.move_keys().await;
+            }
+        });
+        Ok(cache)
+    }
+
+    fn node(&self) -> Result<Node, Status> {
+        self.node.upgrade().ok_or_else(|| Status::new(Code::Unavailable, "the node has ended"))
+    }
+
+    /// Writes `value` to the owners of `key`. Fails if none of them has taken it.
+    pub(crate) async fn put(&self, key: &str, value: Vec<u8>) -> Result<(), Status> {
+        let stamp = self.node()?.clock().now().get();
+        let results = self.place(&Put(key.into(), Entry(stamp, value))).await?;
+        if results.iter().any(Result::is_ok) { Ok(()) } else { results.into_iter().collect() }
+    }
+
+    /// What each owner of the key says.
+    async fn place(&self, put: &Put) -> Result<Vec<Result<(), Status>>, Status> {
+        let mut results = Vec::new();
+        for owner in self.shard.owners(&put.0) {
+            results.push(self.node()?.client::<Shards>(owner).call(put).await.map(drop));
+        }
+        Ok(results)
+    }
+
+    /// Members have changed: each entry goes to its owners. If this node is none of them, it drops
+    /// the entry once all owners have it, unless a newer one has come meanwhile.
+    async fn move_keys(&self) {
+        for (key, entry) in self.shard.with(|entries| entries.clone()) {
+            let stamp = entry.0;
+            let placed = self.place(&Put(key.clone(), entry)).await;
+            let is_own = self.node().is_ok_and(|node| self.shard.owners(&key).contains(&node.id()));
+            if !is_own && placed.is_ok_and(|results| results.iter().all(Result::is_ok)) {
+                let is_same = |stored: &Entry| stored.0 == stamp;
+                self.shard.with(|all| all.get(&key).is_some_and(is_same).then(|| all.remove(&key)));
+            }
+        }
+    }
+
+    /// The value of `key`, from the first owner that has it. Fails if the last one does not answer.
+    pub(crate) async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, Status> {
+        let mut result = Ok(None);
+        for owner in self.shard.owners(key) {
+            match self.node()?.client::<Shards>(owner).call(&Get(key.into())).await {
+                Ok(found) if found.is_some() => return Ok(found.as_ref().map(|of| of.1.to_vec())),
+                found => result = found.map(|_| None),
+            }
+        }
+        result
+    }
+
+    /// All keys, of all nodes. Fails if one of them does.
+    pub(crate) async fn keys(&self) -> Result<BTreeSet<String>, Status> {
+        let (node, mut all) = (self.node()?, BTreeSet::new());
+        for member in self.shard.group.topology().iter().chain([node.id()]) {
+            let mut keys = node.client::<Shards>(member).open(&Scan).await?;
+            while let Some(key) = keys.next().await {
+                all.insert(key?.as_str().into());
+            }
+        }
+        Ok(all)
+    }
+
+    async fn answer(&self, request: Request<hyper::body::Incoming>) -> Result<Answer, Status> {
+        let path = request.uri().path().to_owned();
+        let Some(key) = path.strip_prefix("/cache/") else {
+            let keys: Vec<_> = self.keys().await?.into_iter().collect();
+            return Ok(answer(StatusCode::OK, keys.join("\n")));
+        };
+        if request.method() == Method::PUT {
+            let body = Limited::new(request.into_body(), 2 * VALUE_LEN_MAX).collect().await;
+            let Ok(body) = body else { return Ok(answer(StatusCode::PAYLOAD_TOO_LARGE, "")) };
+            self.put(key, body.to_bytes().into()).await?;
+            return Ok(answer(StatusCode::CREATED, ""));
+        }
+        let value = self.get(key).await?;
+        Ok(value.map_or(answer(StatusCode::NOT_FOUND, ""), |value| answer(StatusCode::OK, value)))
+    }
+}
+
+fn refused(status: &Status) -> Answer {
+    let fits = !matches!(status.app_error(), Some(ShardError::TooLong(_)));
+    let code = if fits { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::PAYLOAD_TOO_LARGE };
+    answer(code, status.to_string())
+}
+
+/// Runs a node with the settings in the file that is the first argument, until it is asked to stop.
+#[tokio::main(flavor = "current_thread")]
+#[expect(clippy::print_stderr, reason = "ports can be the system's choice")]
+pub(crate) async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
+    let Settings { id, id_from_host, listen, ip, mut http, secret, seeds, membership } =
+        settings(&Args::parse().file)?;
+    let id = if id_from_host { Identity::of_host()? } else { id.into() };
+    let listen = SocketAddr::new(ip.unwrap_or(listen.ip()), listen.port());
+    if ip.is_some_and(|ip| ip.is_ipv6()) && http.ip().is_unspecified() {
+        http.set_ip(Ipv6Addr::UNSPECIFIED.into()); // probes come to the pod's address
+    }
+    let (stop, stopped) = async_channel::bounded(1);
+    ctrlc::set_handler(move || _ = stop.try_send(()))?; // SIGTERM, too
+    let seeds = seeds.into_iter().filter(|seed| !seed.is_empty()); // as of `SHARDS_SEEDS=`
+    let mut node = chinwag_tokio::Node::builder(id, listen).config(membership).seeds(seeds);
+    if let Some(file) = secret {
+        node = node.secret(Secret::from_file(file)?);
+    }
+    let node = node.start().await?;
+    node.add_extension(Admin::default()).await?; // for the tool `chinwag`
+    let cache = Cache::start(&node)?;
+    let http = web::serve(&node, http, move |request| {
+        let cache = cache.clone();
+        async move { cache.answer(request).await.unwrap_or_else(|status| refused(&status)) }
+    });
+    let (view, http) = (node.members(), http.await?);
+    eprintln!("node {} is at {} and serves http://{http}", view.local(), node.advertised_addr());
+    stopped.recv().await?;
+    node.leave().await?; // /ready says no from here on, and calls in flight end
+    node.shutdown().await;
+    Ok(())
 }

@@ -34,7 +34,7 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
         run: >
-          cargo test --locked --release -p chinwag-tests --test whole store::swarm
+          cargo test --locked --release -p chinwag-tests --test store swarm::
           -- --include-ignored
       - name: The store under an operator that makes several changes at once, on fresh seeds
         env:
@@ -55,8 +55,8 @@ jobs:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
           CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS: true
         run: >
-          cargo test --locked --release --manifest-path integrations/Cargo.toml --target-dir target
-          -p raft-kv --test raft -- --include-ignored clients_see admission:: failover::
+          cargo test --locked --release
+          -p chinwag-tests --test raft -- --include-ignored clients_see admission:: failover::
           acknowledged_entries histories::
       - name: The promises of calls and messages, on fresh seeds
         env:
@@ -79,9 +79,8 @@ jobs:
       - name: The job queue, on fresh seeds and through ten rollouts of real processes
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}049
-        run: >
-          cargo test --locked --release --manifest-path integrations/Cargo.toml --target-dir target
-          -p queue -- --ignored
+          QUEUE_ROLLOUTS: 10
+        run: cargo test --locked --release -p queue -- --ignored
       - name: The oracle of leases, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
@@ -109,9 +108,9 @@ jobs:
       - name: Toolchains
         run: .github/toolchains stable
       - name: The tests notice each planted defect
-        run: fuzz/planted/run
+        run: tests/planted/run
       - name: The same commands pass without a defect
-        run: fuzz/planted/run --control
+        run: tests/planted/run --control
       - name: Logs
         if: failure()
         uses: actions/upload-artifact@v6
@@ -176,10 +175,7 @@ jobs:
         run: .ci/repeat 20 4
       - name: Each crate builds from its package alone
         run: .ci/package
-      - name: Rustdoc of the other workspaces
+      - name: Rustdoc of the adapter for compio
         env:
           RUSTDOCFLAGS: -D warnings
-        run: |
-          for folder in adapters/compio integrations; do
-            cargo doc --locked --workspace --all-features --no-deps --manifest-path "$folder/Cargo.toml"
-          done
+        run: cargo doc --locked --all-features --no-deps --manifest-path adapters/compio/Cargo.toml

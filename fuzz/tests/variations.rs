@@ -23,6 +23,7 @@ macro_rules! tests {
         const _: () = assert!([$($count),*].len() == TARGETS.len(), "each target needs a test");
         $(
             #[test]
+            #[ignore = "slow"]
             fn $target() {
                 run_variations(stringify!($target), $count);
             }

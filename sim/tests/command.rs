@@ -163,7 +163,7 @@ fn reports_keep_the_keys_of_the_first_release() {
 
 #[test]
 fn a_replay_says_that_another_release_wrote_the_tape() {
-    let tape = concat!(env!("CARGO_MANIFEST_DIR"), "/../golden/f4f2c7d/tapes/minimised.json");
+    let tape = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/golden/f4f2c7d/tapes/minimised.json");
     let said = String::from_utf8(sim(&["replay", tape, "--json"]).stderr).expect("text");
     assert!(said.contains("written by an earlier release"), "{said}");
 }

@@ -19,9 +19,10 @@ mod workloads;
 use std::time::Duration;
 
 use chinwag::protocol::rpc;
-use chinwag::{Builder, Client, Code, Config, Guest, Node, OnRuntime, Secret, Status};
+use chinwag::{Builder, Client, Code, Config, Guest, Node, OnRuntime, Status};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::keys::secret;
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 
@@ -66,10 +67,6 @@ async fn disconnected_pair(
     (nodes, worker)
 }
 
-fn secret(number: u8) -> Secret {
-    Secret::from_bytes([number; 32])
-}
-
 fn encrypted(builder: Builder<OnRuntime>) -> Builder<OnRuntime> {
     builder.secret(secret(0))
 }
@@ -103,9 +100,7 @@ async fn reset(world: &World, time: Duration) {
 
 /// Installs a new secret on all nodes, and uses it.
 fn use_new_key(nodes: &[Node]) {
-    let keys: Vec<_> = nodes.iter().rev().map(|it| it.security().expect("encrypted")).collect();
-    let new: Vec<_> = keys.iter().map(|it| it.install(&secret(1)).expect("room")).collect();
-    keys.iter().for_each(|it| it.use_key(new[0]).expect("installed"));
+    chinwag_tests::keys::rotate(nodes.iter().rev(), 1);
 }
 
 /// Changes the secret in the three steps of `docs/security.md`.

@@ -9,3 +9,4 @@ mod oracles;
 mod planes;
 mod pods;
 mod rows;
+mod splits;

@@ -7,11 +7,10 @@ use std::time::Duration;
 use chinwag::{Config, Node, Status, service};
 use chinwag_sim::check::Handles;
 use chinwag_sim::{World, millis, secs};
+use chinwag_tests::life::desk::Peer;
+use chinwag_tests::life::parts::Parts;
+use chinwag_tests::life::{Error, Ledger, encrypt, lock};
 use futures_util::future::join;
-
-use crate::program::desk::Peer;
-use crate::program::parts::Parts;
-use crate::program::{Error, Ledger, encrypt, lock};
 
 type Job = Pin<Box<dyn Future<Output = Result<(), Status>> + Send>>;
 

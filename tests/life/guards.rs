@@ -6,12 +6,12 @@ use std::time::Duration;
 use chinwag::Consistency;
 use chinwag_share::Item;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::life::desk::{Peer, PeerClient};
+use chinwag_tests::life::lock;
 use chinwag_tests::log::Log;
 use futures_util::future::join;
 
 use crate::cluster::{bare, time_of_leave, with_extensions};
-use crate::program::desk::{Peer, PeerClient};
-use crate::program::lock;
 
 /// The work that a leave has besides a flush.
 #[derive(Clone, Copy)]

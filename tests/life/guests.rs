@@ -2,10 +2,10 @@
 
 use chinwag::{Config, Guest, Health, Node};
 use chinwag_sim::{World, check, secs};
+use chinwag_tests::keys::secret;
+use chinwag_tests::life::desk::PeerClient;
 
 use crate::cluster::bare;
-use crate::program::desk::PeerClient;
-use crate::program::secret;
 
 async fn guest(world: &World, host: u32, seeds: Vec<String>) -> Guest {
     let builder = Guest::builder(seeds).cluster(Config::lan().cluster).secret(secret(0));

@@ -8,9 +8,9 @@ use chinwag::{Config, Node, NodeRuntime, Raw, service};
 use chinwag_leases::Leases;
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{check, secs};
+use chinwag_tests::life::Error;
 
 use crate::cluster::{time_of_leave, with_extensions};
-use crate::program::Error;
 
 #[test]
 #[ignore = "slow"]

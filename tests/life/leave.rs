@@ -7,12 +7,13 @@ use std::time::Duration;
 use chinwag::{Consistency, Context, Event, Node, Status, View, message, service};
 use chinwag_share::Item;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::keys::rotate;
+use chinwag_tests::life::desk::{Peer, PeerClient};
+use chinwag_tests::life::parts::Parts;
+use chinwag_tests::life::scan_port;
 use futures_util::future::join;
 
 use crate::cluster::{bare, in_last_handler, time_of_leave, with_extensions};
-use crate::program::desk::{Peer, PeerClient};
-use crate::program::parts::Parts;
-use crate::program::{change_key, scan_port};
 
 /// Among three the leaver stays a voter, and among four it has given up its vote.
 #[test]
@@ -103,12 +104,12 @@ fn publications_that_are_queued_at_a_change_of_key_outlast_the_leave() {
             let boot = |node: Node| async move {
                 node.add_extension(chinwag_share::TopicsExtension::new()).await
             };
-            let (config, encrypt) = (chinwag::Config::lan(), crate::program::encrypt);
+            let (config, encrypt) = (chinwag::Config::lan(), chinwag_tests::life::encrypt);
             let (nodes, topics) = world.cluster_of_with(2, config, encrypt, boot).await;
             let [reader, leaver] = [0, 1].map(|host| topics.get(host).expect("it runs"));
             let mut numbers = reader.subscribe::<u64>("t").await.expect("subscribed");
             leaver.ready().await.expect("ready");
-            change_key(&nodes[1]);
+            rotate([&nodes[1]], 1);
             world.run_for(Duration::from_micros(pause_us)).await;
             for number in 0..10_u64 {
                 leaver.publish("t", &number).await.expect("queued");

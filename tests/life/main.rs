@@ -2,18 +2,18 @@
 
 mod cluster;
 mod endings;
-mod filling;
 mod guards;
 mod guests;
 mod hand_overs;
 mod leave;
 mod own_work;
-mod program;
 mod readiness;
 mod revocation;
+
+use chinwag_tests::{life, seeds};
 
 #[test]
 #[ignore = "slow"]
 fn overlapping_leaves_fail_no_handler_and_lose_nothing() {
-    chinwag_sim::check(0..1, program::run::<program::Bare>);
+    chinwag_sim::check(seeds!(quick: 1, whole: 12), life::run::<life::Bare>);
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use chinwag::{Code, Context, Incoming, Node, Outgoing, Raw, Status, message, service};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::life::desk::PeerClient;
 use futures_util::future::join;
 
 use crate::cluster::{bare, time_of_leave};
-use crate::program::desk::PeerClient;
 
 struct Source;
 

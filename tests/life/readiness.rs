@@ -8,13 +8,13 @@ use chinwag::{ConditionState, Consistency, Health, Node};
 use chinwag_leases::Leases;
 use chinwag_sim::{check, secs};
 use chinwag_store::{MemoryStorage, StoreExtension};
+use chinwag_tests::failing::{DiskFault, Failing};
+use chinwag_tests::life::Error;
+use chinwag_tests::life::parts::Parts;
 use futures_util::StreamExt as _;
 use futures_util::future::join;
 
 use crate::cluster::{bare, with_extensions};
-use crate::filling::Filling;
-use crate::program::Error;
-use crate::program::parts::Parts;
 
 fn unmet(node: &Node) -> Vec<(String, ConditionState)> {
     node.readiness().unmet.into_iter().map(|it| (it.name, it.state)).collect()
@@ -135,7 +135,10 @@ fn a_node_whose_store_has_retired_is_not_ready_until_it_has_another() {
 fn a_failed_storage_makes_its_node_unready_until_it_works_again() {
     check(0..1, |world| async move {
         let (node, is_full) = (bare(&world, 1).await.remove(0), Arc::<AtomicBool>::default());
-        let store = node.add_extension(StoreExtension::new(Filling::new(is_full.clone()))).await;
+        let flag = is_full.clone();
+        let fault = Box::new(move || flag.load(Ordering::SeqCst).then_some(DiskFault::Full));
+        let storage = Failing { below: MemoryStorage::new(), fault };
+        let store = node.add_extension(StoreExtension::new(storage)).await;
         let keyspace = store.expect("it opens").keyspace("k").expect("a good name");
         node.ready(secs(10)).await.expect("it is alone");
         is_full.store(true, SeqCst);

@@ -3,9 +3,9 @@
 use chinwag::{Config, Health, Node};
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::authority::{Authority, reload};
+use chinwag_tests::keys::secret;
 
 use crate::cluster::bare;
-use crate::program::secret;
 
 /// Starts four nodes on one host. The simulator does not judge them, so it accepts that the fourth
 /// takes the others for dead.

@@ -5,9 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use chinwag::cluster::{OnRuntime, WeakNode};
-use chinwag::{Builder, Config, Node, NodeId, Secret};
+use chinwag::{Builder, Config, Node, NodeId};
 use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
 use chinwag_sim::{World, millis, secs};
+use chinwag_tests::keys::secret;
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("nobody has panicked")
@@ -28,10 +29,6 @@ pub(crate) struct Cluster {
     processes: Arc<Mutex<BTreeMap<NodeId, Process>>>,
     /// The secret that a process starts with, and another that it accepts.
     secrets: Arc<Mutex<(u8, Option<u8>)>>,
-}
-
-fn secret(number: u8) -> Secret {
-    Secret::from_bytes([number; 32])
 }
 
 impl Cluster {

@@ -11,11 +11,11 @@ use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::ReplicaState::{Left, Removed};
 use chinwag_store::{ForgetError, StoreExtension, WriteError};
+use chinwag_tests::failing::{DiskFault, Failing};
 use futures_lite::future::{or, zip};
 
 use crate::cluster::{Disk, Disks, Stores, id};
 use crate::deployment::{Deployment, End, Shape};
-use crate::failing::{DiskFault, Failing};
 
 const MINUTE: Duration = secs(60);
 

@@ -1,4 +1,4 @@
-//! The store files of the releases (`golden/README.md`): they open whole, and the last release can
+//! The store files of the releases (`tests/golden/README.md`): they open whole, and the last release can
 //! read the roster that this build leaves in them.
 
 use std::fs;
@@ -34,7 +34,7 @@ struct Roster {
 }
 
 fn golden(release: &str, file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden").join(release).join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden").join(release).join(file)
 }
 
 /// Opens a copy of the release's file.

@@ -1,16 +1,17 @@
 //! The store in the simulator: stories, and swarms of faults with an oracle.
 
+mod catch_up;
 mod cluster;
 mod datacake;
 mod departures;
 mod deployment;
-mod failing;
 mod golden;
 mod growing;
 mod joining;
 mod leaks;
 mod levels;
 mod looking;
+mod mutants;
 mod on_disk;
 mod operator;
 mod oracle;

@@ -30,11 +30,8 @@
 //!   cut, and the write has not reached every replica since.
 //! - A site's write: each replica that acknowledged it has crashed or was cut off.
 
-#[path = "operator/changes.rs"]
 mod changes;
-#[path = "operator/sites.rs"]
 mod sites;
-#[path = "operator/users.rs"]
 mod users;
 
 use std::cell::{Cell, RefCell};

@@ -1,7 +1,6 @@
 //! What a store does, story by story.
 
 use crate::cluster::{Disk, Disks, Stores, contents, equal_within, id, quick};
-use crate::failing::{DiskFault, Failing};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -9,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use chinwag::Consistency;
 use chinwag_sim::{check, millis, secs};
 use chinwag_store::IsKept;
+use chinwag_tests::failing::{DiskFault, Failing};
 
 use Consistency::{All, None as Local, One, Quorum};
 

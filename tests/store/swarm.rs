@@ -9,10 +9,10 @@ use chinwag::protocol::rng::Rng;
 use chinwag::{Bytes, Consistency, Node, NodeId};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Document, Keyspace, Storage, StoreExtension};
+use chinwag_tests::failing::{DiskFault, Failing};
 use chinwag_tests::seeds;
 
 use super::cluster::{Disk, Disks, Stores, alike_within, quick};
-use super::failing::{DiskFault, Failing};
 use super::oracle::{Past, UserLog};
 
 const HOSTS: usize = 5;
@@ -303,7 +303,7 @@ fn nothing_that_all_have_had_is_lost_when_replicas_are_forgotten() {
 }
 
 /// Makes a disk fail in about a quarter of the seconds from the 10th to the 30th after its start.
-fn now_and_then(below: Disk) -> Failing {
+fn now_and_then(below: Disk) -> Failing<Disk> {
     let node = below.node.clone();
     let (start, seed) = node
         .upgrade()

@@ -1,11 +1,11 @@
-//! The services of the extensions keep every message of the releases (`golden/README.md`).
+//! The services of the extensions keep every message of the releases (`tests/golden/README.md`).
 //!
 //! Each crate checks its service against a layouts file, which a developer can write anew. That
 //! file may gain methods, but must keep all lines of the release's copy.
 
 use crate::{assert_none, read, root};
 
-/// The name of each copy in `golden/b9e977b3/layouts`, and the crate's present file.
+/// The name of each copy in `tests/golden/b9e977b3/layouts`, and the crate's present file.
 const FILES: [(&str, &str); 7] = [
     ("admin", "extensions/admin/src/service.layouts"),
     ("leases", "extensions/leases/src/service.layouts"),
@@ -20,7 +20,7 @@ const FILES: [(&str, &str); 7] = [
 fn services_keep_the_layouts_of_the_release() {
     let mut complaints = Vec::new();
     for (name, file) in FILES {
-        let released = read(&root().join(format!("golden/b9e977b3/layouts/{name}.layouts")));
+        let released = read(&root().join(format!("tests/golden/b9e977b3/layouts/{name}.layouts")));
         assert!(released.contains(": fingerprint "), "the copy of {name} lists no method");
         let present = read(&root().join(file));
         let lost = released.lines().filter(|line| !present.lines().any(|it| it == *line));

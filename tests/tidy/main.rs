@@ -149,3 +149,10 @@ fn packages_have_current_copies() {
     let homes = manifests.iter().filter_map(|manifest| manifest.parent());
     assert_none(&homes.flat_map(copies::stale).collect::<Vec<_>>());
 }
+
+#[test]
+fn the_example_hello_is_the_program_of_the_readme() {
+    let example = read(&root().join("examples/hello.rs"));
+    let program = &example[example.find("\nuse ").expect("it has imports")..];
+    assert!(read(&root().join("README.md")).contains(program));
+}

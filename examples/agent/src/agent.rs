@@ -68,8 +68,9 @@ pub mod args;
 pub mod commands;
 mod keys;
 pub mod output;
-mod services;
+pub mod services;
 
+use std::error::Error;
 use std::ffi::OsString;
 use std::future::Future;
 use std::io::{self, Write as _};
@@ -78,22 +79,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_channel::Receiver;
-use chinwag::{Certificates, Node, Runtime, Secret, SecurityMode, StartError, Watch};
-use chinwag_admin::Admin;
+use chinwag::{Node, Runtime, Secret, StartError, Watch};
 use futures_lite::future::or;
 use serde_json::Value;
 
 use args::{Args, Generate};
 use commands::Ended;
 use output::Output;
-use services::{Echo, Greeter};
+pub use services::{Echo, Greeter};
 
 /// Events that the end itself causes have this long to get out: a reader that has stalled must not
 /// keep the process.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The agent with these arguments, the program's own name first. Returns when it has ended.
-pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+/// A started node with a watch of all its events, or the cause of its failure.
+pub type Started = Result<(Node, Watch), Box<dyn Error>>;
+
+/// Parses the command line `args`, has `start` create the node, and serves commands until the end.
+pub fn main(
+    args: impl IntoIterator<Item = OsString>,
+    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started,
+) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
     match Generate::parse(&args) {
         Some(Ok(Generate { generate_secret })) => {
@@ -108,16 +114,17 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Err(exit) => return exit,
     };
     // It has no commands but its own.
-    run(args, async |_, _| Ok(async |_: &str| None))
+    run(args, start, async |_, _| Ok(async |_: &str| None))
 }
 
 /// An agent to which `begin` adds something once its node has started: it gives what answers lines
 /// that the agent itself does not know.
 pub fn run<M: AsyncFn(&str) -> Option<Value>>(
     args: Args,
+    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started,
     begin: impl AsyncFnOnce(&Node, &Output) -> Result<M, String>,
 ) -> ExitCode {
-    match args.runtime.block_on(|runtime| live(args, runtime, begin)) {
+    match args.runtime.block_on(|runtime| live(args, runtime, start, begin)) {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(reason)) => failed(&reason),
         Err(error) => failed(&format!("cannot start a runtime: {error}")),
@@ -133,6 +140,7 @@ fn failed(reason: &str) -> ExitCode {
 async fn live<M: AsyncFn(&str) -> Option<Value>>(
     args: Args,
     runtime: Arc<dyn Runtime>,
+    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started,
     begin: impl AsyncFnOnce(&Node, &Output) -> Result<M, String>,
 ) -> Result<(), String> {
     let termination =
@@ -140,7 +148,7 @@ async fn live<M: AsyncFn(&str) -> Option<Value>>(
     let is_asked = async || _ = termination.recv().await;
     let output = Arc::new(Output::new(args.json, runtime.clone()));
     let is_tethered = args.tethered;
-    let (node, watch) = start(args, runtime.clone()).await?;
+    let (node, watch) = start(args, runtime.clone()).await.map_err(|error| explain(&*error))?;
     output.listening(&node).await;
     let more = begin(&node, &output).await?;
     let reported = spawned(&*runtime, output::report(watch, output.clone()));
@@ -173,52 +181,15 @@ fn spawned(
     async move { _ = ended.recv().await }
 }
 
-/// The node, and a watch that misses nothing: conflicts and broadcasts are in no view, and reported
-/// but once.
-async fn start(args: Args, runtime: Arc<dyn Runtime>) -> Result<(Node, Watch), String> {
-    let mut builder = Node::builder(args.id, args.listen)
-        .cluster(args.cluster)
-        .config(args.preset.config())
-        .seeds(args.seeds);
-    if let Some(addr) = args.advertise {
-        builder = builder.advertise(addr);
+/// Returns the message for an error of the node's start.
+fn explain(error: &(dyn Error + 'static)) -> String {
+    match error.downcast_ref() {
+        Some(StartError::NoAddress(addr)) => format!(
+            "cannot listen on {addr}: others would not know where this node is; \
+             name one address of this host"
+        ),
+        _ => error.to_string(),
     }
-    if let Some(file) = args.secret {
-        builder = builder.secret(keys::read_secret(&file)?);
-        if let Some(file) = args.keyring {
-            builder = builder.keyring_file(file);
-        }
-        if args.transitional {
-            builder = builder.security(SecurityMode::Transitional);
-        }
-    }
-    if let (Some(cert), Some(key), Some(ca)) = (args.cert, args.key, args.ca) {
-        let certificates = Certificates::new(args.domain, cert, key, ca);
-        builder = builder.certificates(match args.transitional {
-            true => certificates.transitional(),
-            false => certificates,
-        });
-    }
-    for (key, value) in &args.metadata {
-        builder = builder.metadata_entry(key, value);
-    }
-    if let Some(name) = &args.data_center {
-        builder = builder.data_center(name);
-    }
-    let (node, watch) = builder.start_watched_on(runtime).await.map_err(|error| match error {
-        StartError::NoAddress(addr) => {
-            format!(
-                "cannot listen on {addr}: others would not know where this node is; \
-                 name one address of this host"
-            )
-        }
-        error => error.to_string(),
-    })?;
-    node.add_service(Echo::new(node.clock())).map_err(|error| error.to_string())?;
-    node.add_service(Greeter).map_err(|error| error.to_string())?;
-    // What the command-line tool `chinwag` asks.
-    node.add_extension(Admin::default()).await.map_err(|error| error.to_string())?;
-    Ok((node, watch))
 }
 
 /// The wish of the system or the user that the process ends, as often as it is said from now on.

@@ -1,7 +1,8 @@
-//! The `agent` example, where the tests find it.
+//! The example `agent` as a binary, whose path cargo gives to the tests.
 
-use std::process::ExitCode;
+#[path = "../../agent/main.rs"]
+mod agent;
 
-fn main() -> ExitCode {
-    chinwag_examples::agent::main(std::env::args_os())
+fn main() -> std::process::ExitCode {
+    agent::main()
 }

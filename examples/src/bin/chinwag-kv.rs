@@ -1,7 +1,8 @@
-//! The node of the `kv` example, where the tests find it.
+//! The example `kv` as a binary, whose path cargo gives to the tests.
 
-use std::process::ExitCode;
+#[path = "../../kv/main.rs"]
+mod kv;
 
-fn main() -> ExitCode {
-    chinwag_examples::kv::main(std::env::args_os())
+fn main() -> std::process::ExitCode {
+    kv::main()
 }

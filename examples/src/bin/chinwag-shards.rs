@@ -1,5 +1,8 @@
-//! The node of the `shards` example, where the tests find it.
+//! The example `shards` as a binary, whose path cargo gives to the tests.
+
+#[path = "../../shards.rs"]
+mod shards;
 
 fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    chinwag_examples::shards::main()
+    shards::main()
 }

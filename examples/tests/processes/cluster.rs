@@ -5,27 +5,32 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use crate::common::{ANY_PORT, Cluster, program, signal, within};
-use chinwag_examples::process::Program;
-use chinwag_examples::quickstart;
-use chinwag_examples::runtime::Kind;
+use chinwag_agent::process::Program;
+use chinwag_agent::runtime::Kind;
 use rustix::process::Signal;
 
+use crate::examples::quickstart;
+
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_quickstart_ends_well() {
-    quickstart::run_story(&program(), Kind::Tokio)
+    quickstart::run_once(&program(), Kind::Tokio, quickstart::Files::default())
         .await
         .unwrap_or_else(|shortfall| panic!("{shortfall}"));
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_story_that_falls_short_says_where() {
-    let shortfall = quickstart::run_story(&Program::at("true"), Kind::Tokio)
-        .await
-        .expect_err("that is no agent");
+    let shortfall =
+        quickstart::run_once(&Program::at("true"), Kind::Tokio, quickstart::Files::default())
+            .await
+            .expect_err("that is no agent");
     assert_eq!(shortfall.to_string(), "did not start three agents: agent 1 has ended");
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_process_stopped_for_two_seconds_is_not_reported_dead_and_reports_nobody() {
     let mut cluster = Cluster::of(5).await;
     signal(&cluster[2], Signal::STOP);
@@ -38,6 +43,7 @@ async fn a_process_stopped_for_two_seconds_is_not_reported_dead_and_reports_nobo
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn two_killed_at_once_are_both_reported_by_all_others_who_report_nobody_else() {
     let mut cluster = Cluster::of(5).await;
     let epochs = [(2, cluster[1].epoch()), (4, cluster[3].epoch())];
@@ -52,6 +58,7 @@ async fn two_killed_at_once_are_both_reported_by_all_others_who_report_nobody_el
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn agents_converge_in_whatever_order_they_start() {
     for order in [[1, 2, 3, 4, 5], [5, 4, 3, 2, 1], [3, 1, 5, 2, 4]] {
         let addrs = [free_addr(), free_addr()];
@@ -66,6 +73,7 @@ async fn agents_converge_in_whatever_order_they_start() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn all_but_one_die_and_come_back_elsewhere_through_the_one() {
     let mut cluster = Cluster::of(5).await;
     let epochs: Vec<_> = cluster.iter().skip(1).map(|agent| (agent.id(), agent.epoch())).collect();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chinwag::{NodeId, Secret, Status, View, message, service};
-use chinwag_examples::process::{Agent, Program};
+use chinwag_agent::process::{Agent, Program};
 use chinwag_tokio::Node;
 use serde_json::Value;
 use tokio::time::timeout;

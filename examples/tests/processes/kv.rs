@@ -1,10 +1,10 @@
 //! The story of the `kv` example on each runtime, and that it can fail.
 
-use chinwag_examples::kv::story;
-use chinwag_examples::process::Program;
-use chinwag_examples::runtime::Kind;
+use chinwag_agent::process::Program;
+use chinwag_agent::runtime::Kind;
 
 use super::common::AGENT;
+use crate::examples::kv;
 
 const KV: &str = env!("CARGO_BIN_EXE_chinwag-kv");
 
@@ -12,15 +12,14 @@ const KV: &str = env!("CARGO_BIN_EXE_chinwag-kv");
 #[ignore = "slow"]
 async fn the_kv_demo_ends_well_on_each_runtime() {
     for kind in Kind::EVERY {
-        let outcome = story::run_story(&Program::at(KV), kind).await;
+        let outcome = kv::run_story(&Program::at(KV), kind).await;
         outcome.unwrap_or_else(|shortfall| panic!("on {}: {shortfall}", kind.name()));
     }
 }
 
 #[tokio::test]
 async fn a_node_without_a_store_fails_it() {
-    let shortfall = story::run_story(&Program::at(AGENT), Kind::Tokio)
-        .await
-        .expect_err("an agent has no store");
+    let shortfall =
+        kv::run_story(&Program::at(AGENT), Kind::Tokio).await.expect_err("an agent has no store");
     assert!(shortfall.to_string().starts_with("did not start three nodes"), "{shortfall}");
 }

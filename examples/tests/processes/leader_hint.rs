@@ -1,8 +1,9 @@
 //! The extension of `docs/extensions.md` in the simulator.
 
 use chinwag::{Node, NodeId};
-use chinwag_examples::leader_hint::{Leader, LeaderHint};
 use chinwag_sim::{Handles, World, check, secs};
+
+use crate::examples::leader_hint::{Leader, LeaderHint};
 
 /// Host 0, whose node has the lowest id, does not run it.
 const BYSTANDER: u64 = 1;

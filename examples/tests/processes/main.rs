@@ -4,11 +4,14 @@
 #![cfg(unix)]
 
 mod agent;
-#[allow(dead_code, reason = "`whole` uses the rest")]
+mod cluster;
 mod common;
 mod crash;
 mod custom_driver;
 mod deploy;
+mod examples;
+#[cfg(target_os = "linux")]
+mod hosts;
 mod kv;
 mod leader_hint;
 mod mixed;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use chinwag_examples::quickstart;
-use chinwag_examples::runtime::Kind;
+use chinwag_agent::runtime::Kind;
 use serde_json::json;
 
 use crate::common::{ANY_PORT, Cluster, ask, program, within};
+use crate::examples::quickstart;
 
 /// Agents 1 to 3, one on each runtime, and agent 4 on the `fourth`: all have joined.
 async fn mixed(fourth: Kind) -> Cluster {
@@ -68,7 +68,7 @@ async fn agents_on_three_runtimes_make_one_cluster() {
 #[tokio::test]
 async fn the_quickstart_ends_well_on_the_other_runtimes_too() {
     for kind in [Kind::Smol, Kind::AsyncStd] {
-        let outcome = quickstart::run_story(&program(), kind).await;
+        let outcome = quickstart::run_once(&program(), kind, quickstart::Files::default()).await;
         outcome.unwrap_or_else(|shortfall| panic!("{}: {shortfall}", kind.name()));
     }
 }

@@ -1,4 +1,4 @@
-//! The dashboard and the alert rules of `monitoring/` use metrics that exist, and the JSON and the
+//! The dashboard and the alert rules of `deploy/monitoring/` use metrics that exist, and the JSON and the
 //! rules load. Where `promtool` is installed (Debian's package `prometheus`), it checks the rules
 //! and the queries, and the alerts fire when they should.
 
@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use chinwag::{Metric, MetricKind};
-use chinwag_examples::shards::Cache;
 use serde_json::Value;
 
+use crate::examples::shards::Cache;
+
 fn monitoring(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../monitoring").join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/monitoring").join(file)
 }
 
 fn read(file: &str) -> String {

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use chinwag::Secret;
-use chinwag_examples::process::Agent;
+use chinwag_agent::process::Agent;
 use chinwag_tests::authority::Authority;
 
 use crate::common::{ANY_PORT, Cluster, ask, within};

@@ -5,13 +5,15 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
 use chinwag::Node;
-use chinwag_examples::shards::{Cache, ShardError};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::child::KillOnDrop;
+
+use crate::examples::shards::{Cache, ShardError};
 
 fn value_of(key: u32) -> Vec<u8> {
     key.to_le_bytes().repeat(10)
@@ -68,7 +70,7 @@ fn all_stop_at_once_in_seconds() {
 
 /// One node as a process, killed when it is dropped.
 struct Process {
-    child: Child,
+    child: KillOnDrop,
     /// Where its node is, and where it serves HTTP.
     node: String,
     http: String,
@@ -91,7 +93,7 @@ impl Process {
         let mut words = said.split_whitespace();
         let node = words.find(|word| word.contains(':')).unwrap_or_else(|| panic!("{said}"));
         let http = words.find_map(|word| word.strip_prefix("http://")).expect("an address");
-        Self { child, node: node.into(), http: http.into() }
+        Self { child: KillOnDrop(child), node: node.into(), http: http.into() }
     }
 
     /// The status and the body of the answer.
@@ -111,13 +113,6 @@ impl Process {
     fn has_metric(&self, line: &str) -> bool {
         let (_, page) = self.ask("GET", "/metrics", b"");
         String::from_utf8_lossy(&page).lines().any(|other| other == line)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -185,9 +180,9 @@ fn of_three_processes_one_is_killed_and_comes_back() {
     #[cfg(unix)]
     {
         let mut two = two;
-        let pid = rustix::process::Pid::from_child(&two.child);
+        let pid = rustix::process::Pid::from_child(&two.child.0);
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("it runs");
-        assert!(two.child.wait().expect("a child").success(), "it leaves in good order");
+        assert!(two.child.0.wait().expect("a child").success(), "it leaves in good order");
         wait_until("all keys are there", || has_all(&one) && has_all(&three));
     }
 }

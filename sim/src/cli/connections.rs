@@ -53,7 +53,7 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
 /// Reruns this command line in a patched build that lacks `rule`, and returns whether it succeeded.
 /// Exits with code 2 if that build cannot run.
 fn command_without(rule: Defect) -> bool {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/planted/run");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/planted/run");
     let mut command = Command::new(script);
     command.args(["--with", &format!("credit/{rule:?}")]);
     command.args([

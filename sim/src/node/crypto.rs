@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use chinwag_core::rng::Rng;
 use ring::digest::{Context, SHA256};
-use rustls::crypto::ring::{cipher_suite, default_provider};
+use rustls::crypto::ring::cipher_suite;
 use rustls::crypto::{
     ActiveKeyExchange, CryptoProvider, GetRandomFailed, SecureRandom, SharedSecret,
     SupportedKxGroup,
@@ -26,13 +26,14 @@ thread_local! {
 const GROUP: NamedGroup = NamedGroup::Unknown(0xfe11);
 
 /// Returns the deterministic TLS provider, and reseeds this thread's generator with `seed`.
+#[allow(deprecated, reason = "rustls deprecates ring, which has no post-quantum key exchange")]
 pub(super) fn provider(seed: u64) -> Arc<CryptoProvider> {
     RANDOM.set(Rng::new(seed));
     Arc::new(CryptoProvider {
         cipher_suites: vec![cipher_suite::TLS13_AES_128_GCM_SHA256],
         kx_groups: vec![&NoExchange],
         secure_random: &Drawn,
-        ..default_provider()
+        ..rustls::crypto::ring::default_provider()
     })
 }
 

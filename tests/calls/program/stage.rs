@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use chinwag::{Builder, Config, Event, Guest, Node, OnRuntime, Role, Runtime, Secret};
+use chinwag::{Builder, Config, Event, Guest, Node, OnRuntime, Role, Runtime};
 use chinwag_sim::{World, secs};
+use chinwag_tests::keys::secret;
 use chinwag_tokio::Tokio;
 
 use super::op::{GUEST, Host, NODES, RunId, ServiceName, id_of};
@@ -49,10 +50,6 @@ pub(super) trait Stage {
 pub(super) struct Keyring {
     pub(super) in_use: u8,
     pub(super) other: Option<u8>,
-}
-
-pub(super) fn secret(number: u8) -> Secret {
-    Secret::from_bytes([number; 32])
 }
 
 /// What every process needs at its start, on either stage.

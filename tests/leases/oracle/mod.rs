@@ -6,10 +6,11 @@ mod ledger;
 use std::panic::catch_unwind;
 use std::time::Duration;
 
-use chinwag::{Builder, Config, Node, NodeRuntime, OnRuntime, Secret};
+use chinwag::{Builder, Config, Node, NodeRuntime, OnRuntime};
 use chinwag_leases::Leases;
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step};
+use chinwag_tests::keys::secret;
 use chinwag_tests::seeds;
 
 use self::continuity::Slow;
@@ -18,10 +19,6 @@ use self::ledger::{Ledger, OnEnding, SLOTS};
 const HOSTS: u32 = 5;
 
 /// Returns the `n`-th secret of the cluster.
-fn secret(n: u8) -> Secret {
-    Secret::from_bytes([n; 32])
-}
-
 /// Starts nodes that all compete, with the voters 1, 2 and 3.
 async fn cluster(world: &World) -> Ledger {
     let ledger = Ledger::default();

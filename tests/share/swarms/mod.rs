@@ -1,6 +1,6 @@
 //! The oracles of the registry and the topics, while every process uses them and things go wrong.
 //!
-//! `fuzz/planted/run sharing` shows that they detect defects.
+//! `tests/planted/run sharing` shows that they detect defects.
 
 mod registry;
 mod topics;

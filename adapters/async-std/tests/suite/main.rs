@@ -6,3 +6,7 @@ mod mixed;
 mod in_clear {
     chinwag_conformance::suite!(crate::hosts::host(false));
 }
+
+mod encrypted {
+    chinwag_conformance::suite!(crate::hosts::host(true));
+}

@@ -1,7 +1,34 @@
-//! smol passes the suite of all runtimes.
+//! smol passes the suite of all runtimes in clear, with encryption, and on a program's executor.
 
 mod hosts;
 
+use std::sync::Arc;
+
+use chinwag_conformance::{Host, Story};
+use chinwag_smol::{Runtime, Smol};
+use smol::Executor;
+
+/// An executor on the story's own thread.
+struct Own(Arc<Executor<'static>>);
+
+impl Host for Own {
+    fn runtime(&self) -> Arc<dyn Runtime> {
+        Arc::new(Smol::on(self.0.clone()))
+    }
+
+    fn block_on(&self, story: Story<'_>) {
+        smol::block_on(self.0.run(story));
+    }
+}
+
 mod on_the_global_executor {
     chinwag_conformance::suite!(crate::hosts::global(false));
+}
+
+mod encrypted {
+    chinwag_conformance::suite!(crate::hosts::global(true));
+}
+
+mod on_an_executor_of_its_own {
+    chinwag_conformance::suite!(crate::Own(std::sync::Arc::default()));
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use chinwag_conformance::probe::{Echo, PATIENCE, Probe, sees};
 use chinwag_conformance::tools::Tally;
 use chinwag_tests::authority::Authority;
+use chinwag_tests::keys::secret;
 use chinwag_tokio::chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::protocol::time::Now;
@@ -123,10 +124,6 @@ impl Stream for Tapped<dyn Stream> {
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.0.peer_addr()
     }
-}
-
-fn secret(seed: u8) -> Secret {
-    Secret::from_bytes([seed; 32])
 }
 
 /// A node of the cluster `whispers`, with or without a secret.

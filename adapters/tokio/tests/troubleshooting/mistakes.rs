@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::task::{Context as TaskContext, Poll, Waker};
 use std::time::Duration;
 
+use chinwag_tests::keys::secret;
 use chinwag_tests::log::Log;
 use chinwag_tokio::{
     Builder, Code, Consistency, Node, Secret, SecretError, StartError, Tokio, View, message,
@@ -141,10 +142,6 @@ pub(crate) async fn while_joining(lines: &mut Lines) {
     let said = logged(106, "chinwag::node", "encrypted").await;
     lines.insert("The nodes have no secret", said);
     exposed.shutdown().await;
-}
-
-fn secret(seed: u8) -> Secret {
-    Secret::from_bytes([seed; 32])
 }
 
 pub(crate) fn with_secrets(lines: &mut Lines) {

@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use chinwag::Config;
+use chinwag::{Builder, Certificates, Config, SecurityMode};
 use clap::error::ErrorKind;
 use clap::{Parser, ValueEnum};
 
+use super::keys;
 use crate::runtime::Kind;
 
 /// One node of a chinwag cluster, as a process.
@@ -23,19 +24,19 @@ use crate::runtime::Kind;
 pub struct Args {
     /// The node's id; no other live node may have it
     #[arg(long, value_name = "N")]
-    pub(super) id: u64,
+    pub id: u64,
     /// Where to listen, UDP and TCP; port 0 is the system's choice
     #[arg(long, value_name = "ADDR")]
-    pub(super) listen: SocketAddr,
+    pub listen: SocketAddr,
     /// Where others reach the node, if that is not where it listens
     #[arg(long, value_name = "ADDR")]
     pub(super) advertise: Option<SocketAddr>,
     /// A member to join through, there yet or not; several are separated by commas
     #[arg(long = "seed", value_name = "HOST:PORT", value_parser = seeds)]
-    pub(super) seeds: Vec<String>,
+    pub seeds: Vec<String>,
     /// The cluster's name: nodes of other clusters are not heard
     #[arg(long, value_name = "NAME", default_value = "chinwag")]
-    pub(super) cluster: String,
+    pub cluster: String,
     /// The file with the cluster's secret: everything is encrypted, and nobody without it is heard
     #[arg(long, value_name = "FILE")]
     pub(super) secret: Option<PathBuf>,
@@ -121,6 +122,40 @@ impl Preset {
 }
 
 impl Args {
+    /// Applies the preset, and the flags for the advertised address, encryption and metadata.
+    ///
+    /// # Errors
+    /// The secret's file cannot be read.
+    pub fn apply_options(self, mut builder: Builder) -> Result<Builder, String> {
+        builder = builder.config(self.preset.config());
+        if let Some(addr) = self.advertise {
+            builder = builder.advertise(addr);
+        }
+        if let Some(file) = self.secret {
+            builder = builder.secret(keys::read_secret(&file)?);
+            if let Some(file) = self.keyring {
+                builder = builder.keyring_file(file);
+            }
+            if self.transitional {
+                builder = builder.security(SecurityMode::Transitional);
+            }
+        }
+        if let (Some(cert), Some(key), Some(ca)) = (self.cert, self.key, self.ca) {
+            let certificates = Certificates::new(self.domain, cert, key, ca);
+            builder = builder.certificates(match self.transitional {
+                true => certificates.transitional(),
+                false => certificates,
+            });
+        }
+        for (key, value) in &self.metadata {
+            builder = builder.metadata_entry(key, value);
+        }
+        if let Some(name) = &self.data_center {
+            builder = builder.data_center(name);
+        }
+        Ok(builder)
+    }
+
     pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Self, ExitCode> {
         parsed(Self::try_parse_from(args))
     }

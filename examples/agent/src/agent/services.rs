@@ -3,23 +3,26 @@
 use chinwag::{Clock, Status, View, message, service};
 
 /// Returns the text that it receives, and the time of receipt.
-pub(super) struct Echo {
+pub struct Echo {
     clock: Clock,
 }
 
 impl Echo {
-    pub(super) fn new(clock: Clock) -> Self {
+    /// Creates the service, which reads the time from `clock`.
+    pub fn new(clock: Clock) -> Self {
         Self { clock }
     }
 }
 
+/// Asks for `text` back.
 #[message(name = "say", reply = SayReply)]
-pub(super) struct Say {
+pub struct Say {
     pub(super) text: String,
 }
 
+/// The answer to [`Say`].
 #[message]
-pub(super) struct SayReply {
+pub struct SayReply {
     pub(super) text: String,
     /// A [`Timestamp`](chinwag::Timestamp) of the member that was called.
     pub(super) stamp: u64,
@@ -34,12 +37,12 @@ impl Echo {
 
 /// Says hello to a name.
 #[message(name = "hello", reply = String)]
-pub(super) struct Hello {
+pub struct Hello {
     name: String,
 }
 
 /// The service that the README's first program calls.
-pub(super) struct Greeter;
+pub struct Greeter;
 
 #[service(name = "greeter")]
 impl Greeter {

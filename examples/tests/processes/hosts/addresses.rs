@@ -45,12 +45,14 @@ async fn is_sound(mut cluster: Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_socket_for_both_versions_is_as_good_as_one() {
     let Some(network) = Network::of(4) else { return };
     is_sound(advertising(&network, &format!("[::]:{PORT}")).await).await;
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn nodes_on_all_interfaces_find_their_own_addresses() {
     let Some(network) = Network::of(3) else { return };
     let (mut cluster, seed, named) = (Cluster::empty(), listen(1), ["--cluster", "hosts"]);
@@ -78,6 +80,7 @@ async fn nodes_on_all_interfaces_find_their_own_addresses() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn hosts_may_send_from_a_second_address() {
     let Some(network) = Network::of(4) else { return };
     for (place, at) in (1..5).enumerate() {
@@ -99,6 +102,7 @@ async fn hosts_may_send_from_a_second_address() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_translator_gives_a_host_another_source() {
     let Some(network) = Network::of(4) else { return };
     for at in 1..5 {
@@ -108,6 +112,7 @@ async fn a_translator_gives_a_host_another_source() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_address_changes_under_a_running_process() {
     let Some(network) = Network::of(3) else { return };
     let mut cluster = advertising(&network, &format!("0.0.0.0:{PORT}")).await;
@@ -136,6 +141,7 @@ async fn an_address_changes_under_a_running_process() {
 /// Each half of the hosts has an `/etc/hosts` of its own, in which the name of the seeds stands for
 /// that half. Once the files are right, the two clusters become one.
 #[tokio::test]
+#[ignore = "slow"]
 async fn islands_that_names_have_made_become_one() {
     let Some(network) = Network::of(4) else { return };
     let folder = tempfile::tempdir().expect("a folder");

@@ -16,7 +16,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use chinwag_examples::process::Program;
+use chinwag_agent::process::Program;
 use tokio::task::JoinSet;
 use tun_rs::{AsyncDevice, DeviceBuilder};
 

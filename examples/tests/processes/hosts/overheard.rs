@@ -33,6 +33,7 @@ async fn whispers(secret: &[&str]) -> Option<Vec<u8>> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn who_captures_all_packets_finds_no_word_in_clear() {
     let id = ID.to_le_bytes();
     let words: [&[u8]; 7] =

@@ -54,6 +54,7 @@ pub(super) async fn all_reach_all(cluster: &mut Cluster) {
 /// Says whether the host allows the others, past what the test harness captures: everybody who
 /// runs the tests is to see what was skipped.
 #[tokio::test]
+#[ignore = "slow"]
 async fn what_this_host_allows() {
     let said = match Network::make(2) {
         Ok(network) => {
@@ -69,6 +70,7 @@ async fn what_this_host_allows() {
 
 /// A host that has neither `ip` nor `nsenter` is one that does not.
 #[test]
+#[ignore = "slow"]
 fn where_a_host_does_not_allow_them_a_line_says_so() {
     let this = std::env::current_exe().expect("a test is a program");
     let args = ["--exact", "hosts::stories::what_this_host_allows"];
@@ -80,6 +82,7 @@ fn where_a_host_does_not_allow_them_a_line_says_so() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_partition_divides_and_heals() {
     let Some(network) = Network::of(5) else { return };
     let mut cluster = network.agents().await;
@@ -107,6 +110,7 @@ async fn a_partition_divides_and_heals() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_host_that_vanishes_is_found_dead_and_welcome_when_it_is_back() {
     let Some(network) = Network::of(4) else { return };
     let mut cluster = network.agents().await;
@@ -155,18 +159,21 @@ async fn nobody_dies_with(line: Line) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn one_percent_of_loss_kills_nobody() {
     let (delay, jitter) = (Duration::from_millis(10), Duration::from_millis(5));
     nobody_dies_with(Line { loss_percent: 1, delay, jitter, ..Line::default() }).await;
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn ten_percent_of_loss_kills_nobody() {
     let (delay, jitter) = (Duration::from_millis(10), Duration::from_millis(5));
     nobody_dies_with(Line { loss_percent: 10, delay, jitter, ..Line::default() }).await;
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn without_udp_the_streams_carry_everything() {
     let Some(network) = Network::of(4) else { return };
     let all = [1, 2, 3, 4];
@@ -186,6 +193,7 @@ async fn without_udp_the_streams_carry_everything() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn without_tcp_nobody_is_declared_dead() {
     let Some(network) = Network::of(4) else { return };
     let all = [1, 2, 3, 4];
@@ -202,6 +210,7 @@ async fn without_tcp_nobody_is_declared_dead() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_link_that_is_cut_one_way_kills_nobody() {
     let Some(network) = Network::of(4) else { return };
     let mut cluster = network.agents().await;
@@ -216,6 +225,7 @@ async fn a_link_that_is_cut_one_way_kills_nobody() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_host_comes_back_with_another_address() {
     let Some(network) = Network::of(3) else { return };
     let mut cluster = network.agents().await;

@@ -1,4 +1,4 @@
-//! `Replicated` against the messages and the files that b9e977b3 wrote (`golden/README.md`).
+//! `Replicated` against the messages and the files that b9e977b3 wrote (`tests/golden/README.md`).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl StateMachine for History {
 }
 
 fn golden(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden/b9e977b3/raft").join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/b9e977b3/raft").join(file)
 }
 
 fn decoded<T>(file: &str) -> T

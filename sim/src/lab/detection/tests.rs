@@ -20,6 +20,7 @@ fn preset(name: &str) -> Config {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_vanished_host_is_known_as_soon_as_promised() {
     for (name, config) in presets() {
         let (p50, p99) = promised(name);
@@ -33,6 +34,7 @@ fn a_vanished_host_is_known_as_soon_as_promised() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_pause_that_is_forgiven_kills_nobody() {
     for (name, config) in presets() {
         let still = |span| stand_still(&config, 16, 12, span, 7);
@@ -42,6 +44,7 @@ fn a_pause_that_is_forgiven_kills_nobody() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn killed_processes_are_known_to_all_at_once_also_if_there_are_several() {
     for at_once in [1, 2] {
         let ends = Ends { members: 4, at_once, are_killed: true, known_to_all: true };
@@ -53,6 +56,7 @@ fn killed_processes_are_known_to_all_at_once_also_if_there_are_several() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_at_rest_sends_what_the_table_says_at_most() {
     for (name, bytes_max) in [("lan", 100), ("fast", 120)] {
         let bytes = at_rest(&preset(name), 256);
@@ -61,6 +65,7 @@ fn a_node_at_rest_sends_what_the_table_says_at_most() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_hosts_that_vanish_together_are_known_nearly_as_soon_as_one() {
     let [one, many] = [1, 10].map(|at_once| {
         let ends = Ends { members: 10, at_once, ..Ends::default() };
@@ -70,6 +75,7 @@ fn many_hosts_that_vanish_together_are_known_nearly_as_soon_as_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn heavy_loss_kills_nobody_also_without_streams() {
     let (members, span) = (128, Duration::from_secs(120));
     // What a node tries to send over a blocked stream counts, too.

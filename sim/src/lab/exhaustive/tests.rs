@@ -5,6 +5,7 @@ use crate::base::choices::Seeded;
 use crate::checker::mutant::Defect;
 
 #[test]
+#[ignore = "slow"]
 fn every_order_of_two_nodes_holds_and_reaches_a_death_and_a_return() {
     let found = search(&Search { nodes: 2, depth: 7, ..Search::default() });
     assert_eq!(found.failure, None);
@@ -22,6 +23,7 @@ fn every_order_of_two_nodes_holds_and_reaches_a_death_and_a_return() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_order_of_three_nodes_holds() {
     let found = search(&Search { depth: 4, ..Search::default() });
     assert_eq!(found.failure, None);
@@ -29,6 +31,7 @@ fn every_order_of_three_nodes_holds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn long_orders_by_chance_hold_and_heal() {
     for seed in 0..20 {
         let walked = walk(&Search { depth: 300, ..Search::default() }, &mut Seeded::new(seed));
@@ -38,6 +41,7 @@ fn long_orders_by_chance_hold_and_heal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_defect_is_found_by_the_shortest_order_and_replayed() {
     for (defect, oracle) in [
         (Defect::Revives, "no_resurrection"),
@@ -56,6 +60,7 @@ fn a_defect_is_found_by_the_shortest_order_and_replayed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_that_hears_nothing_does_not_heal() {
     let mutant = Some(Mutant { defect: Defect::NeverForgives, node: Some(0), since: 0 });
     let broken = Search { nodes: 2, depth: 10, mutant, ..Search::default() };
@@ -65,6 +70,7 @@ fn one_that_hears_nothing_does_not_heal() {
 
 /// `docs/protocol.md` §4.15.
 #[test]
+#[ignore = "slow"]
 fn refusals_in_any_order_end_only_runs_that_have_ended() {
     for nodes in [2, 3] {
         let killing = Search { nodes, depth: 4, kills: true, ..Search::default() };

@@ -9,6 +9,7 @@ fn row<'a>(rows: &'a [(&'static str, Row)], wanted: &str) -> &'a Row {
 /// The margins are far inside what two seeds each of neighbouring combinations give: Buddy 87 to 92
 /// % of SWIM, LHA-Probe 9 to 12 %, LHA-Suspicion 1 to 3 %, Lifeguard 0.
 #[test]
+#[ignore = "slow"]
 fn false_positives_fall_in_the_published_order() {
     let rows = compare(&configurations(), &Grid::quick(Slowness::IoBlock), 2);
     let of = |name: &str| row(&rows, name).false_positives;
@@ -42,6 +43,7 @@ fn false_positives_fall_in_the_published_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_result_does_not_depend_on_the_number_of_threads() {
     let grid = Grid {
         slow: vec![2],
@@ -53,6 +55,7 @@ fn the_result_does_not_depend_on_the_number_of_threads() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_death_is_detected_by_the_first_and_reported_by_the_last_of_the_healthy() {
     let slow = BTreeSet::from([7, 9]);
     let declared = |at, observer, subject| DeclaredDeath { at, observer, subject, life: (1, 0) };
@@ -68,6 +71,7 @@ fn a_death_is_detected_by_the_first_and_reported_by_the_last_of_the_healthy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_part_alone_differs_from_swim_in_that_part() {
     let configurations = configurations();
     let of =
@@ -93,6 +97,7 @@ fn every_part_alone_differs_from_swim_in_that_part() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_table_has_a_row_a_configuration_and_shares_of_the_first() {
     let swim = Row {
         false_positives: 200,

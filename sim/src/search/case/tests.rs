@@ -20,6 +20,7 @@ fn planted() -> (Scenario, RunOutcome) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_planted_defect_is_left_with_what_it_needs_and_repeats_from_its_file() {
     let (scenario, outcome) = planted();
     let small = shrink_failure(&scenario, &outcome);
@@ -46,6 +47,7 @@ fn a_planted_defect_is_left_with_what_it_needs_and_repeats_from_its_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failure_leaves_its_files() {
     let cut = Fault::Cut { from: vec![0], to: vec![1, 2], one_way: false };
     let plan = Plan::default().with(Duration::from_secs(3), Duration::from_secs(4), cut);
@@ -66,6 +68,7 @@ fn a_failure_leaves_its_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_that_are_no_case_are_refused() {
     let good =
         Case::new(&Scenario { faults: Faults::These(Plan::default()), ..Scenario::default() })
@@ -87,6 +90,7 @@ fn files_that_are_no_case_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_tape_of_another_release_is_read_with_a_warning() {
     let own = Case::new(&Scenario::default()).to_json("lan");
     assert_eq!(release_warning(&own), None);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, millis, secs};
+use chinwag_tests::keys::secret;
 use futures_util::future::join_all;
 
 use super::{Hang, REDIAL, Story};
@@ -12,7 +13,7 @@ use crate::program::op::{GUEST, Host, NODES, ServiceName};
 use crate::program::party::Party;
 use crate::program::plan::Incident;
 use crate::program::record::Trouble;
-use crate::program::stage::{Keyring, Stage, secret};
+use crate::program::stage::{Keyring, Stage};
 
 /// More long polls than a connection has slots for short calls.
 const POLLS: usize = 1_100;

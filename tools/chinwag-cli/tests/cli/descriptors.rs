@@ -20,6 +20,7 @@ fn with_64_descriptors(tool: &std::process::Command) -> Command {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_hundred_members_are_listed_with_64_descriptors() {
     // The nodes are in this process, and connect to each other.
     let limit = getrlimit(Resource::Nofile);

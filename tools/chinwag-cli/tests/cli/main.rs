@@ -1,12 +1,17 @@
 //! The tool as a user has it: its binary beside a running cluster.
 
+mod browser;
 #[allow(dead_code, reason = "`whole` uses the rest")]
 mod cluster;
+#[cfg(unix)]
+mod descriptors;
 mod fleet;
 mod keys;
 mod leases;
 mod pods;
+mod serve;
 mod store;
+mod top;
 
 use std::process::Stdio;
 

@@ -26,6 +26,7 @@ async fn serve(cluster: &Cluster) -> (Child, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_page_shows_members_their_calls_and_what_happens_to_them() {
     let Some(mut browser) = Browser::start() else {
         // Past what the test harness captures.
@@ -70,6 +71,7 @@ async fn the_page_shows_members_their_calls_and_what_happens_to_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn without_the_extension_the_page_says_that_calls_are_unknown() {
     let Some(mut browser) = Browser::start() else { return };
     let cluster = Cluster::start(false, None).await;
@@ -86,6 +88,7 @@ async fn without_the_extension_the_page_says_that_calls_are_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_page_shows_long_names_whole() {
     let Some(mut browser) = Browser::start() else { return };
     let cluster = fleet(3, false).await;
@@ -106,6 +109,7 @@ async fn the_page_shows_long_names_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn only_a_local_name_gets_the_page() {
     let cluster = Cluster::start(true, Some(Admin::default())).await;
     let (_server, url) = serve(&cluster).await;

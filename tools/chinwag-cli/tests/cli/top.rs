@@ -47,6 +47,7 @@ impl Drop for Terminal {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_screen_is_live_and_the_terminal_is_as_before_afterwards() {
     if std::process::Command::new("tmux").arg("-V").stdout(Stdio::null()).status().is_err() {
         // Past what the test harness captures.
@@ -72,6 +73,7 @@ async fn the_screen_is_live_and_the_terminal_is_as_before_afterwards() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn without_a_terminal_top_says_so() {
     let (exit, line) = failure(tool(&["top"])).await;
     assert_eq!((exit, line.contains("draws in a terminal")), (1, true), "{line}");

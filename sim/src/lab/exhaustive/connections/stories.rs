@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chinwag_core::rpc::{Config, Side};
 
-/// A flow-control bug that the patch of the same name in `fuzz/planted/credit` plants.
+/// A flow-control bug that the patch of the same name in `tests/planted/credit` plants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Defect {
     /// A request that exceeds the receiver's budget waits there, instead of being refused.

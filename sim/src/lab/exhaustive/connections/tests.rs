@@ -1,10 +1,11 @@
 //! What the search over connections finds: that nothing gets stuck (`docs/protocol.md` §5.12.10).
-//! `fuzz/planted/run credit` shows that something does without any one rule of credit.
+//! `tests/planted/run credit` shows that something does without any one rule of credit.
 
 use super::*;
 
 /// §5.12.10: stories that are small enough are searched to their end, of the others a part.
 #[test]
+#[ignore = "slow"]
 fn no_order_of_any_story_gets_stuck() {
     let mut complete = 0;
     for story in stories() {
@@ -22,6 +23,7 @@ fn no_order_of_any_story_gets_stuck() {
 
 /// §5.12.10
 #[test]
+#[ignore = "slow"]
 fn the_story_of_each_rule_is_searched_to_its_end() {
     for defect in Defect::ALL {
         let of = |story: &Story| story.needs == Some(defect);
@@ -34,6 +36,7 @@ fn the_story_of_each_rule_is_searched_to_its_end() {
 
 /// A search repeats to the state.
 #[test]
+#[ignore = "slow"]
 fn a_search_is_the_same_again() {
     let story = &stories()[1];
     let wanted = Search { states_max: 300, ..Search::default() };
@@ -43,6 +46,7 @@ fn a_search_is_the_same_again() {
 
 /// The search trusts steps that it has seen before. Random ways show that it may.
 #[test]
+#[ignore = "slow"]
 fn a_remembered_step_is_what_the_machines_do() {
     let (search, mut rng) = (Search::default(), chinwag_core::rng::Rng::new(1));
     for story in stories() {

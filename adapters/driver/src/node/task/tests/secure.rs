@@ -280,6 +280,7 @@ fn with_certificates_a_datagram_does_not_say_who_has_left() {
 #[test]
 fn the_algorithms_of_the_caller_are_used() {
     for has_ciphers in [true, false] {
+        #[allow(deprecated, reason = "ring has no post-quantum key exchange")]
         let mut provider = rustls::crypto::ring::default_provider();
         provider.cipher_suites.retain(|_| has_ciphers);
         let runtime = Arc::<FakeRuntime>::default();

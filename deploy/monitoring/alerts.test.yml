@@ -1,0 +1,126 @@
+# An example of each alert, and of a healthy cluster: promtool test rules deploy/monitoring/alerts.test.yml
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'chinwag_view_hash{job="shop", instance="a"}', values: '7x60' }
+      - { series: 'chinwag_view_hash{job="shop", instance="b"}', values: '7x60' }
+      - { series: 'chinwag_refutations_total{job="shop", instance="a"}', values: '1x60' }
+      - { series: 'chinwag_awareness{job="shop", instance="a"}', values: '0 3 0 3 0 3x2 0x50' }
+      - { series: 'chinwag_stamps_refused_total{job="shop", instance="a"}', values: '0x60' }
+      - { series: 'chinwag_seal_plain_total{job="shop", instance="a"}', values: '0x60' }
+      - { series: 'chinwag_members_with_other_key{job="shop", instance="a"}', values: '2x20 0x40' }
+    alert_rule_test:
+      - { eval_time: 25m, alertname: ChinwagViewsDiffer }
+      - { eval_time: 25m, alertname: ChinwagFlapping }
+      - { eval_time: 9m, alertname: ChinwagAwarenessHigh }
+      - { eval_time: 25m, alertname: ChinwagStampsRefused }
+      - { eval_time: 25m, alertname: ChinwagUnencryptedRefused }
+      - { eval_time: 25m, alertname: ChinwagOverloaded }
+      - { eval_time: 45m, alertname: ChinwagKeyRotationHangs }
+
+  - interval: 1m
+    input_series:
+      - { series: 'chinwag_view_hash{job="shop", instance="a"}', values: '7x60' }
+      - { series: 'chinwag_view_hash{job="shop", instance="b"}', values: '8x60' }
+      - { series: 'chinwag_refutations_total{job="shop", instance="a"}', values: '0+1x60' }
+      - { series: 'chinwag_awareness{job="shop", instance="a"}', values: '4x60' }
+      - { series: 'chinwag_stamps_refused_total{job="shop", instance="a"}', values: '0+1x60' }
+      - { series: 'chinwag_seal_plain_total{job="shop", instance="a"}', values: '0+1x60' }
+      - series: >-
+          chinwag_method_errors_total{job="shop", instance="a", role="outbound", service="shop",
+          method="buy", code="Overloaded"}
+        values: '0+120x60'
+      - { series: 'chinwag_members_with_other_key{job="shop", instance="a"}', values: '2x60' }
+    promql_expr_test:
+      - expr: count(ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples: [{ value: 7 }]
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: ChinwagViewsDiffer
+        exp_alerts:
+          - exp_labels: { job: shop, severity: critical }
+            exp_annotations:
+              summary: "The nodes of shop do not see the same members"
+              description: "There are 2 views. Parts of the cluster may have lost each other."
+
+  # Node a has the hiccups of a restart. Each of the others has one lasting fault.
+  - interval: 1m
+    input_series:
+      - { series: 'chinwag_ready{job="shop", instance="a"}', values: '0x3 1x57' }
+      - { series: 'chinwag_cut_off{job="shop", instance="a"}', values: '0 1 0x58' }
+      - { series: 'chinwag_evicted{job="shop", instance="a"}', values: '0x60' }
+      - { series: 'chinwag_dials_failed_total{job="shop", instance="a"}', values: '0+4x60' }
+      - { series: 'chinwag_seed_dials_failed_total{job="shop", instance="a"}', values: '0+4x60' }
+      - { series: 'chinwag_handshakes_refused_total{job="shop", instance="a"}', values: '0x20 9x40' }
+      - { series: 'chinwag_seal_unknown_key_total{job="shop", instance="a"}', values: '0x20 9x40' }
+      - { series: 'chinwag_ready{job="shop", instance="b"}', values: '0x60' }
+      - { series: 'chinwag_cut_off{job="shop", instance="b"}', values: '1x60' }
+      - { series: 'chinwag_ready{job="shop", instance="c"}', values: '0x60' }
+      - { series: 'chinwag_evicted{job="shop", instance="c"}', values: '1x60' }
+      - { series: 'chinwag_ready{job="shop", instance="d"}', values: '0x60' }
+      - { series: 'chinwag_dials_failed_total{job="shop", instance="e"}', values: '0+30x60' }
+      - { series: 'chinwag_seed_dials_failed_total{job="shop", instance="e"}', values: '0x60' }
+      - { series: 'chinwag_handshakes_refused_total{job="shop", instance="f"}', values: '0+1x60' }
+      - { series: 'chinwag_seal_unknown_key_total{job="shop", instance="g"}', values: '0+1x60' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[45m]))
+        eval_time: 45m
+        exp_samples:
+          - { labels: '{alertname="ChinwagCutOff", instance="b"}', value: 1 }
+          - { labels: '{alertname="ChinwagEvicted", instance="c"}', value: 1 }
+          - { labels: '{alertname="ChinwagNotReady", instance="d"}', value: 1 }
+          - { labels: '{alertname="ChinwagDialsFail", instance="e"}', value: 1 }
+          - { labels: '{alertname="ChinwagHandshakesRefused", instance="f"}', value: 1 }
+          - { labels: '{alertname="ChinwagUnknownKey", instance="g"}', value: 1 }
+
+  # In the job "reused", a and b have addresses of dead members of other clusters, whose pings fade
+  # (docs/protocol.md §4.8.2). Its views differ for a minute, as in a rollout. Each other job gets
+  # the same datagrams, and has one further sign of a wrong secret.
+  - interval: 1m
+    input_series:
+      - series: 'chinwag_seal_plain_total{job="reused", instance="a"}'
+        values: &fading >-
+          0 240 480 720 960 1200 1400 1543 1650 1733 1800 1855 1900 1938 1971 2000 2025 2047 2067
+          2084 2100 2114 2127 2139 2150 2160 2169 2178 2186 2193 2200
+      - { series: 'chinwag_seal_unknown_key_total{job="reused", instance="b"}', values: *fading }
+      - { series: 'chinwag_view_hash{job="reused", instance="a"}', values: '7x14 8x15' }
+      - { series: 'chinwag_view_hash{job="reused", instance="b"}', values: '7x15 8x14' }
+      - { series: 'chinwag_handshakes_refused_total{job="reused", instance="a"}', values: '2x30' }
+      - { series: 'chinwag_members_with_other_key{job="reused", instance="a"}', values: '0x30' }
+      - { series: 'chinwag_seal_unknown_key_total{job="split", instance="a"}', values: *fading }
+      - { series: 'chinwag_view_hash{job="split", instance="a"}', values: '7x30' }
+      - { series: 'chinwag_view_hash{job="split", instance="b"}', values: '8x30' }
+      - { series: 'chinwag_seal_plain_total{job="no secret", instance="a"}', values: *fading }
+      - { series: 'chinwag_handshakes_refused_total{job="no secret", instance="b"}', values: '0+1x30' }
+      - { series: 'chinwag_seal_unknown_key_total{job="two keys", instance="a"}', values: *fading }
+      - { series: 'chinwag_members_with_other_key{job="two keys", instance="a"}', values: '1x30' }
+    promql_expr_test:
+      - expr: count by (job, alertname) (max_over_time(ALERTS{alertstate="firing"}[25m]))
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{job="split", alertname="ChinwagViewsDiffer"}', value: 1 }
+          - { labels: '{job="split", alertname="ChinwagUnknownKey"}', value: 1 }
+          - { labels: '{job="no secret", alertname="ChinwagHandshakesRefused"}', value: 1 }
+          - { labels: '{job="no secret", alertname="ChinwagUnencryptedRefused"}', value: 1 }
+          - { labels: '{job="two keys", alertname="ChinwagUnknownKey"}', value: 1 }
+
+  # At 2,700 s: a has no certificate, b has most of its time left, c a tenth, and d none.
+  - interval: 1m
+    input_series:
+      - { series: 'chinwag_certificate_not_before_seconds{job="shop", instance="a"}', values: '0x60' }
+      - { series: 'chinwag_certificate_not_after_seconds{job="shop", instance="a"}', values: '0x60' }
+      - { series: 'chinwag_certificate_not_before_seconds{job="shop", instance="b"}', values: '0x60' }
+      - { series: 'chinwag_certificate_not_after_seconds{job="shop", instance="b"}', values: '9000x60' }
+      - { series: 'chinwag_certificate_not_before_seconds{job="shop", instance="c"}', values: '0x60' }
+      - { series: 'chinwag_certificate_not_after_seconds{job="shop", instance="c"}', values: '3000x60' }
+      - { series: 'chinwag_certificate_not_before_seconds{job="shop", instance="d"}', values: '0x60' }
+      - { series: 'chinwag_certificate_not_after_seconds{job="shop", instance="d"}', values: '2000x60' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - { labels: '{alertname="ChinwagCertificateExpiresSoon", instance="c"}', value: 1 }
+          - { labels: '{alertname="ChinwagCertificateExpired", instance="d"}', value: 1 }

@@ -1,0 +1,107 @@
+//! One node of a replicated store: the example `agent` with the store extension.
+//! `cargo run --example kv -- --demo` runs three of them, through `kill -9` of one and of all.
+//!
+//! ```text
+//! kv --id N --listen ADDR [--seed HOST:PORT]... [--data FILE] [..as an agent]
+//! ```
+//!
+//! With `--data` the documents are in that file and survive the process, whatever its end; without
+//! it they are in memory. It says what an agent says, then `opened`, with `documents` and
+//! `tombstones`: what was there already. Besides the agent's commands it knows these, each answered
+//! by one line:
+//!
+//! | command | fields of the answer |
+//! |---|---|
+//! | `put KEY TEXT` | `replicas`: how many have it; `version` |
+//! | `get KEY` | `text`, null if there is none |
+//! | `delete KEY` | as `put` |
+//! | `fill COUNT` | writes so many documents, `fill-0` and on; `replicas` of the last batch |
+//! | `at LEVEL` | `level` for what follows: at first `quorum`. `none` is this replica alone |
+//! | `contents` | `documents`, `tombstones`, `digest`: the same on two replicas if they hold the same; `replicas`: ids of the other live ones |
+//!
+//! One that failed has `error`; of a write also `kept`: `no`, `yes` or `maybe`.
+
+mod args;
+mod commands;
+mod demo;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use chinwag::{Node, Runtime};
+use chinwag_admin::Admin;
+use chinwag_agent::agent::args::Args;
+use chinwag_agent::agent::output::Output;
+use chinwag_agent::agent::{self, Echo, Greeter, Started};
+use chinwag_agent::process::Program;
+use chinwag_store::{MemoryStorage, RedbError, RedbStorage, Storage, Store, StoreExtension};
+use serde_json::json;
+
+use args::Mode;
+use commands::Commands;
+
+/// Entries looked at in one step.
+const PAGE_LEN: usize = 1_024;
+
+/// Starts the node of this process. It joins its seeds in the background.
+async fn start(args: Args, runtime: Arc<dyn Runtime>) -> Started {
+    let builder = Node::builder(args.id, args.listen).cluster(&args.cluster).seeds(&args.seeds);
+    let (node, events) = args.apply_options(builder)?.start_watched_on(runtime).await?;
+    node.add_service(Echo::new(node.clock()))?;
+    node.add_service(Greeter)?;
+    node.add_extension(Admin::default()).await?; // answers the command-line tool `chinwag`
+    Ok((node, events))
+}
+
+/// What a storage held before its node announced that it has a store.
+#[derive(Default)]
+struct InitialContents {
+    documents: u64,
+    tombstones: u64,
+}
+
+async fn open(node: &Node, data: Option<PathBuf>) -> Result<(Store, InitialContents), String> {
+    let (extension, held) = match data {
+        Some(file) => {
+            let cannot = |error: RedbError| format!("cannot open {}: {error}", file.display());
+            let storage = RedbStorage::open(&file).await.map_err(cannot)?;
+            let held = held(&storage).await.map_err(cannot)?;
+            (StoreExtension::new(storage), held)
+        }
+        None => (StoreExtension::new(MemoryStorage::new()), InitialContents::default()),
+    };
+    let store = node.add_extension(extension).await.map_err(|error| error.to_string())?;
+    Ok((store, held))
+}
+
+async fn held<S: Storage>(storage: &S) -> Result<InitialContents, S::Error> {
+    let mut held = InitialContents::default();
+    let mut after = None;
+    loop {
+        let page = storage.scan(commands::KEYSPACE, after.as_ref(), PAGE_LEN).await?;
+        let tombstones = page.iter().filter(|entry| entry.is_tombstone).count();
+        held.tombstones += tombstones as u64;
+        held.documents += (page.len() - tombstones) as u64;
+        match page.last() {
+            Some(last) if page.len() == PAGE_LEN => after = Some(last.key.clone()),
+            _ => return Ok(held),
+        }
+    }
+}
+
+pub(crate) fn main() -> ExitCode {
+    let args = match args::parse() {
+        Ok(Mode::Node(args)) => *args,
+        Ok(Mode::Demo(args)) => return demo::main(Program::this_as("node"), args),
+        Err(exit) => return exit,
+    };
+    agent::run(args.agent, start, async |node: &Node, output: &Output| {
+        let (store, held) = open(node, args.data).await?;
+        output
+            .event("opened", json!({ "documents": held.documents, "tombstones": held.tombstones }))
+            .await;
+        let commands = Commands::new(store)?;
+        Ok(async move |line: &str| commands.answer(line).await)
+    })
+}

@@ -1,0 +1,145 @@
+//! Rollouts of three processes under load.
+
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use chinwag_tests::child::KillOnDrop;
+use chinwag_tokio::{Guest, Secret};
+use futures_util::future::{join, join_all};
+use queue::QueueClient;
+use tokio::time::{sleep, timeout};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+const PAUSE: Duration = Duration::from_millis(100);
+/// The callers that submit jobs at the same time.
+const CALLERS: u8 = 4;
+
+/// One of the three processes, which is killed when this is dropped.
+struct Process {
+    command: Command,
+    child: KillOnDrop,
+    http: SocketAddr,
+}
+
+impl Process {
+    fn start(id: usize, addrs: &[SocketAddr], folder: &Path) -> Self {
+        let seeds = Vec::from_iter(addrs[..3].iter().map(ToString::to_string)).join(",");
+        let (mut command, http) = (Command::new(env!("CARGO_BIN_EXE_queue")), addrs[id + 2]);
+        command
+            .env("QUEUE_ID", id.to_string())
+            .env("QUEUE_LISTEN", addrs[id - 1].to_string())
+            .env("QUEUE_HTTP", http.to_string())
+            .env("QUEUE_SEEDS", seeds)
+            .env("QUEUE_SECRET_FILE", folder.join("secret"))
+            .env("QUEUE_DATA", folder.join(id.to_string()))
+            .stdout(File::create(folder.join(format!("{id}.log"))).expect("a file"));
+        Self { child: KillOnDrop::spawn(&mut command), command, http }
+    }
+
+    fn get(&self, path: &str) -> std::io::Result<String> {
+        let (mut stream, mut answer) = (TcpStream::connect(self.http)?, String::new());
+        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+        stream.read_to_string(&mut answer).map(|_| answer)
+    }
+
+    async fn ready(&self) {
+        let is_ready = || self.get("/ready").is_ok_and(|it| it.starts_with("HTTP/1.0 200"));
+        let waited = until(async || is_ready()).await;
+        assert!(waited, "it is not ready: {:?}", self.get("/ready"));
+    }
+
+    async fn restart(&mut self) {
+        let sent = Command::new("kill").args(["-TERM", &self.child.0.id().to_string()]).status();
+        assert!(sent.expect("`kill` runs").success());
+        let has_ended = until(async || self.child.0.try_wait().expect("a child").is_some()).await;
+        assert!(has_ended && self.child.0.wait().expect("a child").success(), "it ends well");
+        self.child = KillOnDrop::spawn(&mut self.command);
+        self.ready().await;
+    }
+}
+
+/// Returns whether `is_so` became true in time.
+async fn until(mut is_so: impl AsyncFnMut() -> bool) -> bool {
+    let wait = async {
+        while !is_so().await {
+            sleep(PAUSE).await;
+        }
+    };
+    timeout(PATIENCE, wait).await.is_ok()
+}
+
+/// Submits jobs and changes limits until `is_over`. Returns the ids of the jobs.
+async fn make_calls(guest: &Guest, caller: u64, is_over: &AtomicBool) -> Vec<u64> {
+    let (queue, mut ids) = (QueueClient(guest.balanced().timeout(PATIENCE)), Vec::new());
+    for id in (caller..).step_by(CALLERS.into()) {
+        if is_over.load(Ordering::SeqCst) {
+            break;
+        }
+        let tenant = format!("tenant {caller}");
+        if id % 5 == 0 {
+            queue.set_limit(tenant.clone(), 10_000 + id).await.expect("no call fails");
+        }
+        queue.submit(id, tenant).await.expect("no call fails");
+        ids.push(id);
+        sleep(PAUSE).await;
+    }
+    ids
+}
+
+/// Restarts each process `rollouts` times under load. Returns the warnings that they have logged.
+async fn roll_out(rollouts: usize) -> Vec<String> {
+    let (folder, secret) = (tempfile::tempdir().expect("a folder"), Secret::generate());
+    let (folder, secret) = (folder.path(), secret.expect("a secret"));
+    secret.write_new(folder.join("secret")).expect("written");
+    // Linux gives other sockets the address 127.0.0.1, so none takes a port during a restart.
+    let ip = if cfg!(target_os = "linux") { "127.0.0.2" } else { "127.0.0.1" };
+    let free = [(); 6].map(|()| TcpListener::bind((ip, 0)).expect("a port"));
+    let addrs = free.map(|listener| listener.local_addr().expect("bound"));
+    let mut processes = [1, 2, 3].map(|id| Process::start(id, &addrs, folder));
+    join_all(processes.iter().map(Process::ready)).await;
+    let read_log = |id| fs::read_to_string(folder.join(format!("{id}.log"))).expect("a log");
+    // A node that starts before its seeds warns of them, which is no part of a rollout.
+    let start_lens = [1, 2, 3].map(|id| (id, read_log(id).len()));
+
+    let guest = Guest::builder(addrs[..3].iter().map(ToString::to_string)).cluster("queue");
+    let guest = guest.secret(secret).connect().await.expect("it connects");
+    let is_over = AtomicBool::new(false);
+    let restarts = async {
+        for turn in 0..3 * rollouts {
+            processes[turn % 3].restart().await;
+        }
+        is_over.store(true, Ordering::SeqCst);
+    };
+    let calls = join_all((0..CALLERS).map(|caller| make_calls(&guest, caller.into(), &is_over)));
+    let mut ids = join(calls, restarts).await.0.concat();
+    ids.sort_unstable();
+
+    let queue = QueueClient(guest.balanced().timeout(PATIENCE));
+    let done = async || queue.done().await.expect("answered").into_owned().expect("a list");
+    assert!(until(async || done().await == ids).await, "a job is lost");
+    assert!(ids.len() > 3 * rollouts, "there was load: {} jobs", ids.len());
+    let metrics = processes[0].get("/metrics").expect("answered");
+    assert!(metrics.contains("chinwag_condition_ready{condition=\"store\"} 1"), "{metrics}");
+    let logs = start_lens.map(|(id, len)| read_log(id).split_off(len)).concat();
+    let at_level = |level| logs.lines().filter(move |line| line.contains(level)).map(String::from);
+    assert_eq!(Vec::from_iter(at_level(" ERROR ")), [""; 0]);
+    at_level(" WARN ").collect()
+}
+
+/// Nodes rightly warn of a busy host, so this allows warnings. On an idle host, `QUEUE_ROLLOUTS=10`
+/// makes ten rollouts, and allows none.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
+#[expect(clippy::disallowed_methods, reason = "the variable only makes the test stricter")]
+async fn a_rollout_fails_no_call_and_loses_no_job() {
+    match std::env::var("QUEUE_ROLLOUTS") {
+        Ok(count) => assert_eq!(roll_out(count.parse().expect("a number")).await, [""; 0]),
+        Err(_) => _ = roll_out(1).await,
+    }
+}

@@ -1,0 +1,138 @@
+//! The program `raft-kv`, as processes on real sockets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use chinwag::Codec;
+use chinwag::codec::CborCodec;
+use chinwag_tests::child::KillOnDrop;
+use openraft::testing::log_id;
+use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
+use openraft::{Membership, StoredMembership, Vote};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+type Types = chinwag_openraft::bridge::Types<raft_kv::Kv>;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_raft-kv");
+
+/// A process, and its address.
+type Replica = (KillOnDrop, String);
+
+fn serve(ids: &[&str], folder: &Path, flags: &[&str]) -> Vec<Replica> {
+    let mut replicas: Vec<Replica> = Vec::new();
+    for id in ids {
+        let mut command = Command::new(PROGRAM);
+        command.args(["serve", id, "127.0.0.1:0", "--data"]).arg(folder.join(format!("kv.{id}")));
+        command.args(flags).args(replicas.iter().flat_map(|replica| ["--seed", &replica.1]));
+        let mut child = KillOnDrop::spawn(command.stdout(Stdio::piped()));
+        let mut lines = BufReader::new(child.0.stdout.take().expect("piped")).lines();
+        replicas.push((child, lines.next().expect("an address").expect("text")));
+    }
+    replicas
+}
+
+/// Returns the output of the program, or its error message.
+fn try_run(arguments: &[&str]) -> Result<String, String> {
+    let output = Command::new(PROGRAM).args(arguments).output().expect("it runs");
+    let text = |bytes| String::from_utf8(bytes).expect("text");
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+fn run(arguments: &[&str]) -> String {
+    try_run(arguments).expect("it succeeds")
+}
+
+fn put(seed: &str, key: &str, value: &str) {
+    // On a busy host, an election can fail a write that is under way.
+    assert!((0..5).any(|_| try_run(&["put", seed, key, value]).is_ok()), "no write is confirmed");
+}
+
+#[test]
+fn a_write_outlives_a_kill_of_every_replica() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let replicas = serve(&["1", "2", "3"], folder.path(), &[]);
+    // A read waits for a leader that a majority confirms, and can be repeated.
+    let absent = Command::new(PROGRAM).args(["get", &replicas[0].1, "colour"]).output();
+    assert!(String::from_utf8_lossy(&absent.expect("it runs").stderr).contains("no such key"));
+    put(&replicas[0].1, "colour", "green");
+    drop(replicas);
+    let files = folder.path().read_dir().expect("listed").map(|it| it.expect("a file").file_name());
+    assert!(files.collect::<BTreeSet<_>>().iter().eq(["kv.1", "kv.2", "kv.3"]));
+    let replicas = serve(&["2", "3"], folder.path(), &[]);
+    assert_eq!(run(&["get", &replicas[0].1, "colour"]).trim(), "green");
+}
+
+#[test]
+fn the_files_of_release_0_1_2_are_converted() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let at = |index: u64| json!({ "leader_id": { "term": 1, "node_id": 1 }, "index": index });
+    let entry = |index, key| {
+        let payload = json!({ "Normal": { "key": key, "value": "logged" } });
+        (index, json!({ "log_id": at(index), "payload": payload }))
+    };
+    let voters = Membership::new_with_defaults(vec![BTreeSet::from([1, 2, 3])], []);
+    let meta = SnapshotMetaOf::<Types> {
+        last_log_id: Some(log_id::<Types>(1, 1, 5)),
+        last_membership: StoredMembership::new(Some(log_id::<Types>(0, 1, 0)), voters),
+    };
+    let old = OldFile {
+        vote: Vote::new_committed(1, 1),
+        purged: at(4),
+        log: [entry(5, "a"), entry(6, "b")].into(),
+        snapshot: OldSnapshot { meta, map: json!({ "a": "logged", "c": "in the snapshot" }) },
+    };
+    for name in ["kv.1", "kv.2"] {
+        let bytes = CborCodec::encode(&old).expect("encoded");
+        std::fs::write(folder.path().join(name), bytes).expect("written");
+    }
+    let replicas = serve(&["1", "2"], folder.path(), &[]);
+    assert_eq!(run(&["get", &replicas[0].1, "b"]).trim(), "logged");
+    assert_eq!(run(&["get", &replicas[0].1, "c"]).trim(), "in the snapshot");
+}
+
+/// The data file of 0.1.2.
+#[derive(Serialize, Deserialize)]
+struct OldFile {
+    vote: VoteOf<Types>,
+    purged: Value,
+    log: BTreeMap<u64, Value>,
+    snapshot: OldSnapshot,
+}
+
+#[derive(Serialize, Deserialize)]
+struct OldSnapshot {
+    meta: SnapshotMetaOf<Types>,
+    map: Value,
+}
+
+/// The drill of the guide.
+#[test]
+fn a_backup_revives_a_group_that_has_lost_all_its_files() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = |id| folder.path().join(format!("kv.{id}")).to_str().expect("text").to_owned();
+    let replicas = serve(&["1", "2", "3"], folder.path(), &[]);
+    put(&replicas[0].1, "colour", "green");
+    // A follower may not have applied the write yet, but the leader has.
+    let backups = ["1", "2", "3"].map(|id| try_run(&["backup", &replicas[0].1, id]));
+    drop(replicas);
+    for id in 1..=3 {
+        std::fs::remove_file(file(id)).expect("it was there");
+    }
+
+    let recover = |backup: &String| {
+        let to = format!("{}.recovered", backup.trim());
+        let end = run(&["recover", "1", backup.trim(), &to]);
+        let term_and_index = end.split_whitespace().map(|it| it.parse::<u64>().expect("a number"));
+        (Vec::from_iter(term_and_index), to)
+    };
+    let (_, newest) = backups.iter().flatten().map(recover).max().expect("a backup");
+    std::fs::rename(newest, file(1)).expect("renamed");
+    let mut replicas = serve(&["1", "2", "3"], folder.path(), &["--join"]);
+    run(&["voters", &replicas[0].1, "1", "2", "3"]);
+    put(&replicas[0].1, "shape", "round");
+    replicas.remove(0);
+    assert_eq!(run(&["get", &replicas[0].1, "colour"]).trim(), "green");
+}

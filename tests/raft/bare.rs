@@ -1,0 +1,181 @@
+//! `start`, with openraft's own handle.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chinwag::Codec;
+use chinwag::Node;
+use chinwag::codec::CborCodec;
+use chinwag_openraft::bridge::{self, Machine, Proposal};
+use chinwag_openraft::{RedbLog, StartError};
+use chinwag_sim::{Handles, World, check, millis, secs};
+use chinwag_tokio::Guest;
+use openraft::async_runtime::WatchReceiver;
+use openraft::entry::RaftEntry;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::testing::log_id;
+use openraft::type_config::alias::{EntryOf, SnapshotMetaOf};
+use openraft::{Config, Membership, ReadPolicy, Snapshot, StoredMembership, Vote};
+
+use crate::group::{FILE, VOTERS, restart_empty};
+use crate::machine::{Map, put};
+
+pub(crate) type Types = bridge::Types<Map>;
+pub(crate) type Raft = openraft::Raft<Types, Machine<Map>>;
+
+pub(crate) fn config() -> Config {
+    let (election_timeout_min, election_timeout_max) = (1_000, 2_000);
+    Config {
+        heartbeat_interval: 100,
+        election_timeout_min,
+        election_timeout_max,
+        ..Config::default()
+    }
+}
+
+pub(crate) async fn start(
+    node: &Node,
+    config: Config,
+    log: RedbLog,
+) -> Result<(Raft, Map), StartError<Types>> {
+    let map = Map::default();
+    let machine = Machine::new(map.clone(), log.clone());
+    Ok((chinwag_openraft::start(node, config, log, machine).await?, map))
+}
+
+/// Members that are in no group yet. `config` gets the id of each.
+async fn members(world: &World, count: usize, config: fn(u64) -> Config) -> Handles<(Raft, Map)> {
+    let own = world.clone();
+    let boot = move |node: Node| {
+        let log = RedbLog::open_simulated(&own.disk_of(&node), FILE).expect("it opens");
+        async move { start(&node, config(node.id().get()), log).await }
+    };
+    world.cluster_of(count, boot).await.1
+}
+
+/// Three voters, of which host 0 leads and has written `a`.
+async fn group(world: &World, config: fn(u64) -> Config) -> Handles<(Raft, Map)> {
+    let members = members(world, 3, config).await;
+    let raft = members.get(0).expect("it runs").0;
+    raft.initialize(BTreeSet::from(VOTERS)).await.expect("a new group");
+    world.run_for(secs(1)).await;
+    raft.client_write(Proposal(put("a", "1"))).await.expect("it leads");
+    world.run_for(secs(1)).await;
+    members
+}
+
+#[test]
+fn a_follower_with_an_empty_disk_catches_up() {
+    check(0..1, |world| async move {
+        let members = group(&world, |_| config()).await;
+        restart_empty(&world, 1).await;
+        world.run_for(secs(3)).await;
+        assert_eq!(members.get(1).expect("it runs").1.get("a").as_deref(), Some("1"));
+    });
+}
+
+#[test]
+fn a_voter_that_must_not_lead_helps_another_one() {
+    check(0..2, |world| async move {
+        let members = group(&world, |id| Config { enable_elect: id != 2, ..config() }).await;
+        match world.seed() % 2 {
+            0 => world.now_goes_wrong().kill(0),
+            _ => world.now_goes_wrong().leave(0),
+        }
+        world.run_for(millis(200)).await;
+        let metrics = members.get(1).expect("it runs").0.metrics().borrow_watched().clone();
+        assert_eq!((metrics.current_leader, metrics.current_term), (Some(3), 2));
+    });
+}
+
+#[test]
+fn a_leader_that_leaves_reads_by_its_lease_no_more() {
+    check(0..2, |world| async move {
+        let members = group(&world, |_| config()).await;
+        let (old, _) = members.get(0).expect("it runs");
+        old.ensure_linearizable(ReadPolicy::LeaseRead).await.expect("it has the lease");
+        // The guard keeps the node running, as an open call would.
+        let _guard = world.node(0).expect("it runs").leave_guard("test").expect("not leaving");
+        world.now_goes_wrong().leave(0);
+        while !(1..3).any(|host| members.get(host).expect("it runs").0.is_leader()) {
+            world.run_for(millis(1)).await;
+        }
+        let read = old.ensure_linearizable(ReadPolicy::LeaseRead).await;
+        let refused = read.expect_err("another one leads");
+        assert!(refused.forward_to_leader().is_some(), "it runs, and knows: {refused}");
+    });
+}
+
+/// The entries come from a leader that is then replaced. The seeds differ in whether a commit index
+/// is saved, and whether the voters change.
+#[test]
+fn a_snapshot_installs_over_conflicting_entries_after_a_restart() {
+    check(0..4, |world| async move {
+        let members = members(&world, 1, |_| config()).await;
+        let voters = |ids: [u64; 3]| Membership::new_with_defaults(vec![BTreeSet::from(ids)], []);
+        let at = |index| log_id::<Types>(1, 2, index);
+        let mut entries =
+            vec![EntryOf::<Types>::new_membership(log_id::<Types>(0, 2, 0), voters(VOTERS))];
+        entries.extend((1..6).map(|index| EntryOf::<Types>::new_blank(at(index))));
+        if world.seed() % 2 == 1 {
+            entries.push(EntryOf::<Types>::new_membership(at(6), voters(VOTERS)));
+        }
+        let knows_commit = world.seed() / 2 % 2 == 1;
+        let (vote, leader_commit) = (Vote::new_committed(1, 2), knows_commit.then(|| at(1)));
+        let raft = members.get(0).expect("it runs").0;
+        let append = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit };
+        assert!(raft.append_entries(append).await.expect("it runs").is_success());
+        if knows_commit {
+            chinwag_openraft::stop(&world.node(0).expect("it runs"), &raft).await;
+        }
+        drop(raft);
+        world.restart(0).await;
+        world.run_for(millis(100)).await;
+
+        let (raft, map) = members.get(0).expect("it runs");
+        let last_membership = StoredMembership::new(Some(log_id::<Types>(0, 2, 0)), voters(VOTERS));
+        let meta = SnapshotMetaOf::<Types> {
+            last_log_id: Some(log_id::<Types>(2, 3, 4)),
+            last_membership,
+        };
+        let data = CborCodec::encode(&BTreeMap::from([("a".to_owned(), "1".to_owned())]));
+        let snapshot = Snapshot { meta, snapshot: data.expect("encoded").into() };
+        raft.install_full_snapshot(Vote::new_committed(2, 3), snapshot).await.expect("installed");
+        assert_eq!(map.get("a").as_deref(), Some("1"));
+    });
+}
+
+#[test]
+fn a_member_stops_and_starts_again_on_its_node() {
+    check(0..1, |world| async move {
+        let members = group(&world, |_| config()).await;
+        let (node, (raft, _)) = (world.node(1).expect("it runs"), members.get(1).expect("it runs"));
+        let refusal =
+            async |config| start(&node, config, RedbLog::in_memory()).await.err().expect("no");
+        let twice = refusal(config()).await;
+        assert!(matches!(twice, StartError::Service(_)), "{twice}");
+        let invalid = refusal(Config { election_timeout_max: 1, ..config() }).await;
+        assert!(invalid.to_string().contains("election timeout"), "{invalid}");
+
+        chinwag_openraft::stop(&node, &raft).await;
+        world.run_for(millis(1)).await;
+        let log = RedbLog::open_simulated(&world.disk(1), FILE).expect("it was closed");
+        let (_, map) = start(&node, config(), log).await.expect("the name is free");
+        world.run_for(secs(1)).await;
+        assert_eq!(map.get("a").as_deref(), Some("1"));
+        // This fails if a task of openraft outlives its node.
+        world.shut_down(1).await;
+    });
+}
+
+#[tokio::test]
+async fn a_guest_cannot_stand_for_election() {
+    let node =
+        chinwag_tokio::Node::builder(1, ([127, 0, 0, 1], 0).into()).cluster("test").start().await;
+    let node = node.expect("starts");
+    start(&node, config(), RedbLog::in_memory()).await.expect("starts");
+    let guest = Guest::builder([node.local_addr().to_string()]).cluster("test").connect().await;
+    let request = CborCodec::encode(&VoteRequest::<Types>::new(Vote::new(9, 2), None));
+    let (guest, request) = (guest.expect("connects"), request.expect("encoded"));
+    let refused = guest.call_raw(1, ("map", "vote"), request, secs(60)).await;
+    assert!(refused.expect_err("a guest").message.contains("a guest cannot take part"));
+}

@@ -1,0 +1,19 @@
+//! `chinwag-openraft`, tested through a key/value service.
+
+mod admission;
+mod bare;
+mod failover;
+mod founding;
+mod golden;
+mod group;
+mod handle;
+mod histories;
+mod ledger;
+mod linearizable;
+mod log;
+mod machine;
+mod recovery;
+mod rollout;
+mod runtime;
+mod transfers;
+mod watching;

@@ -1,0 +1,149 @@
+//! An operator's view of a group: its report, its metrics and its log.
+
+use chinwag::{CallInfo, Health, Role};
+use chinwag_openraft::Settings;
+use chinwag_sim::fault::DiskFault;
+use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::log::Log;
+
+use crate::group::{Group, Refuse, VOTERS, drop_entries};
+use crate::machine::{Command, put};
+
+fn metric(world: &World, host: u32, name: &str) -> u64 {
+    let (stats, name) =
+        (world.node(host).expect("it runs").stats(), format!("chinwag_raft_{name}"));
+    stats.extensions.iter().find(|it| it.name == name).expect("a metric").value
+}
+
+fn id(host: u32) -> u64 {
+    u64::from(host) + 1
+}
+
+#[test]
+fn a_replica_whose_state_differs_shows_in_the_log_the_report_and_a_gauge() {
+    check(0..1, |world| async move {
+        let lines = Log::infos();
+        let group = Group::start(&world, 3, Settings::default().snapshot_every(2)).await;
+        let [leader, odd, other] = group.hosts().await;
+        let differing_after = async |command: Command| {
+            for _ in 0..2 {
+                group.on(leader).write(command.clone()).await.expect("written");
+            }
+            world.run_for(secs(1)).await;
+            let gauges = [odd, other].map(|it| metric(&world, it, "replicas_differing"));
+            let report = group.on(leader).report().await.expect("a leader");
+            (Vec::from_iter(report.differing), gauges, lines.take("ERROR").len())
+        };
+        lines.take("");
+        assert_eq!(differing_after(put("a", "1")).await, (vec![], [0, 0], 0));
+        assert_eq!(differing_after(Command::OnlyOn(id(odd))).await, (vec![id(odd)], [1, 0], 1));
+        assert_eq!(differing_after(put("a", "2")).await, (vec![id(odd)], [1, 0], 0));
+        assert_eq!(differing_after(Command::Delete("odd".into())).await, (vec![], [0, 0], 0));
+        assert_eq!(metric(&world, odd, "snapshots_total"), 4);
+    });
+}
+
+#[test]
+fn a_replica_is_ready_only_when_it_has_caught_up() {
+    check(0..1, |world| async move {
+        let (group, [leader, late, _]) = Group::formed(&world).await;
+        drop_entries(&world, leader, late);
+        for _ in 0..3 {
+            group.on(leader).write(put("a", "1")).await.expect("two of three");
+        }
+        let report = group.on(leader).report().await.expect("a leader");
+        assert!(report.ready.len() == 2 && !report.ready.contains(&id(late)), "{report:?}");
+        assert_eq!((report.behind[&id(late)], metric(&world, leader, "entries_behind")), (3, 3));
+        world.restart(late).await;
+        world.run_for(secs(1)).await;
+        assert!(group.on(leader).report().await.expect("a leader").ready.iter().eq(&VOTERS));
+    });
+}
+
+#[test]
+fn the_metrics_follow_the_leader_and_a_failure() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world, 4, Settings::default()).await;
+        let [first, one, other] = group.hosts().await;
+        let names = ["replicas", "replicas_leading", "replicas_leaderless", "failures_total"];
+        let metrics = |host| names.map(|name| metric(&world, host, name));
+        assert_eq!([first, one, 3].map(metrics), [[1, 1, 0, 0], [1, 0, 0, 0], [1, 0, 0, 0]]);
+
+        world.now_goes_wrong().disk(first, DiskFault::Failing);
+        world.run_for(millis(1)).await;
+        let _may_fail = group.on(one).write(put("a", "1")).await;
+        group.on(first).stopped().await;
+        let [second, ..] = group.hosts_from(one).await;
+        assert_eq!([first, second].map(metrics), [[0, 0, 0, 1], [1, 1, 0, 0]]);
+        assert_eq!([one, other].map(|it| metric(&world, it, "leader_changes_total")), [1, 1]);
+
+        world.now_goes_wrong().power_off(second);
+        world.run_for(secs(3)).await;
+        assert_eq!(metrics(one + other - second), [1, 0, 1, 0]);
+    });
+}
+
+#[test]
+fn a_lost_voter_is_logged_once_and_a_rollout_logs_no_error() {
+    check(0..1, |world| async move {
+        let lines = Log::infos();
+        let (group, [leader, away, _]) = Group::formed(&world).await;
+        lines.take("");
+        world.now_goes_wrong().kill(away);
+        group.on(leader).write(put("a", "1")).await.expect("two of three");
+        world.run_for(secs(6)).await;
+        world.start(away).await;
+        world.run_for(secs(2)).await;
+        let line = |level, text| {
+            let (local, voter) = (id(leader), id(away));
+            format!(
+                "{level} chinwag::raft: local={local} message={text} group=\"map\" voter={voter}"
+            )
+        };
+        let mut logged = lines.take("raft");
+        logged.retain(|line| !line.contains("the group has a leader"));
+        let expected =
+            [line("WARN", "a voter does not answer"), line("INFO", "a voter answers again")];
+        assert_eq!(logged, expected);
+
+        for host in 0..3 {
+            match host {
+                0 => group.on(host).stop().await,
+                _ => world.now_goes_wrong().leave(host),
+            }
+            world.run_for(millis(500)).await;
+            world.restart(host).await;
+            world.run_for(secs(1)).await;
+        }
+        world.shut_down(0).await;
+        assert_eq!(lines.take("ERROR"), [""; 0]);
+    });
+}
+
+#[test]
+fn a_node_is_ready_when_its_replica_has_a_leader_and_the_log() {
+    check(0..1, |world| async move {
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        let readiness = |host| world.node(host).expect("it runs").readiness();
+        let reasons = |host| Vec::from_iter(readiness(host).unmet.into_iter().map(|it| it.reason));
+        assert!([leader, one, other].map(readiness).iter().all(|it| it.is_ready()));
+
+        world.now_goes_wrong().kill(one);
+        world.run_for(millis(1)).await;
+        group.on(leader).write(put("a", "1")).await.expect("two of three");
+        let only_heartbeats = Refuse(|call: &CallInfo| call.method() == "append verbatim");
+        world.start(one).await.add_interceptor(Role::Inbound, only_heartbeats);
+        world.run_for(secs(1)).await;
+        assert_eq!(reasons(one), ["the replica is copying the leader's log"]);
+
+        world.now_goes_wrong().disk(other, DiskFault::Failing);
+        world.run_for(millis(1)).await;
+        group.on(leader).timeout(secs(4)).write(put("a", "2")).await.expect_err("one of three");
+        assert_eq!(readiness(other).health, Health::Failed);
+        group.on(one).stop().await;
+        assert_eq!(reasons(one), ["the replica was stopped, and not started again"]);
+        world.run_for(secs(3)).await;
+        assert_eq!(reasons(leader), ["the replica hears no leader"]);
+        assert_eq!(readiness(leader).health, readiness(one).health);
+    });
+}

@@ -1,0 +1,8 @@
+//! Membership of whole nodes: seeds, identities, guests, health and refused connections.
+
+mod guests;
+mod health;
+mod identity;
+mod refusal;
+mod seeds;
+mod unreachable;

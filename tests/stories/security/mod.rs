@@ -1,0 +1,6 @@
+//! Clusters with secrets and certificates: attacks, rotation and renewal.
+
+mod attacks;
+mod encrypted;
+mod renewal;
+mod rollout;

@@ -1,0 +1,13 @@
+//! The simulator itself: its reports, faults, searches and oracles.
+
+mod check;
+mod endings;
+mod frames;
+mod hosts;
+mod mistakes;
+mod mutants;
+mod node;
+mod protocol;
+mod register;
+mod suite;
+mod swarms;

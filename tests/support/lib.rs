@@ -1,0 +1,16 @@
+//! Helpers that the integration tests of the workspace share.
+
+pub mod authority;
+pub mod child;
+pub mod failing;
+pub mod keys;
+pub mod life;
+pub mod log;
+
+/// Returns the seeds of a test: `whole` of them if `TEST_ALL_SEEDS` is set, and otherwise `quick`.
+#[macro_export]
+macro_rules! seeds {
+    (quick: $quick:expr, whole: $whole:expr) => {
+        0..if std::env::var_os("TEST_ALL_SEEDS").is_some() { $whole } else { $quick }
+    };
+}
