@@ -136,7 +136,7 @@ fn a_failed_storage_makes_its_node_unready_until_it_works_again() {
     check(0..1, |world| async move {
         let (node, is_full) = (bare(&world, 1).await.remove(0), Arc::<AtomicBool>::default());
         let flag = is_full.clone();
-        let fault = Box::new(move || flag.load(Ordering::SeqCst).then_some(DiskFault::Full));
+        let fault = Box::new(move || flag.load(SeqCst).then_some(DiskFault::Full));
         let storage = Failing { below: MemoryStorage::new(), fault };
         let store = node.add_extension(StoreExtension::new(storage)).await;
         let keyspace = store.expect("it opens").keyspace("k").expect("a good name");
