@@ -101,14 +101,23 @@ pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let _missing = fs::remove_file(&fresh);
     write_new(fresh.as_ref(), text, mode)?;
     fs::rename(&fresh, path)?;
-    let folder = path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
-    if cfg!(unix) { sync_folder(folder) } else { Ok(()) }
+    sync_folder_of(path)
 }
 
-/// Syncs the directory `folder` to disk, so that a rename in it is durable. Ignores the error if
-/// the file system cannot sync directories, or if the process may not read this one.
-fn sync_folder(folder: &Path) -> io::Result<()> {
+/// Syncs the directory that holds `path`, so that the file's new name survives a power cut.
+///
+/// It does nothing where that is impossible: on systems other than Unix, on a file system that
+/// cannot sync directories, and in a directory that the process may not read. A power cut can undo
+/// the name there.
+///
+/// # Errors
+/// The operating system's other errors. They do not name the path.
+pub fn sync_folder_of(path: &Path) -> io::Result<()> {
     use ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    if !cfg!(unix) {
+        return Ok(());
+    }
+    let folder = path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
     match File::open(folder).and_then(|folder| folder.sync_all()) {
         Err(error) if matches!(error.kind(), InvalidInput | PermissionDenied | Unsupported) => {
             Ok(())
@@ -170,6 +179,18 @@ pub(crate) mod tests {
         assert_eq!(error.to_string(), "the file is too large: the limit is 1 MiB");
         #[cfg(unix)]
         assert_eq!(read("/dev/zero", 100).expect_err("endless").kind(), ErrorKind::FileTooLarge);
+    }
+
+    /// procfs refuses to sync a directory, as some shared folders do.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn only_a_folder_that_cannot_be_synced_is_tolerated() {
+        let refusal = File::open("/proc").and_then(|it| it.sync_all()).expect_err("refused");
+        assert_eq!(refusal.kind(), ErrorKind::InvalidInput);
+        sync_folder_of(Path::new("/proc/version")).expect("tolerated");
+        sync_folder_of(Path::new("in the working directory")).expect("synced");
+        let error = sync_folder_of(Path::new("no such folder/file")).expect_err("missing");
+        assert_eq!(error.kind(), ErrorKind::NotFound);
     }
 
     #[test]
