@@ -16,7 +16,7 @@ use chinwag_core::membership::{
 use chinwag_core::rpc;
 #[cfg(feature = "secure")]
 use chinwag_core::seal::Mode as SecurityMode;
-use chinwag_core::select::{NodeSelector, Spread};
+use chinwag_core::select::NodeSelector;
 
 use crate::base::limits::{CALL_TIMEOUT_DEFAULT, CONNECTIONS_MAX, HELD_MAX_DEFAULT};
 use crate::base::runtime::{Ambient, Runtime};
@@ -51,7 +51,7 @@ pub struct Builder<R = OnRuntime> {
     pub(super) seeds: Vec<(String, Option<Source>)>,
     member_file: Option<MemberFile>,
     pub(super) rpc: rpc::Config,
-    pub(super) selector: Box<dyn NodeSelector>,
+    pub(super) selector: Option<Box<dyn NodeSelector>>,
     pub(super) drift_max: Duration,
     pub(super) clock_floor: Timestamp,
     pub(super) call_timeout: Duration,
@@ -84,7 +84,7 @@ impl<R> Builder<R> {
             seeds: Vec::new(),
             member_file: None,
             rpc: rpc::Config::default(),
-            selector: Box::new(Spread),
+            selector: None,
             drift_max: DRIFT_MAX_DEFAULT,
             clock_floor: Timestamp::default(),
             call_timeout: CALL_TIMEOUT_DEFAULT,
@@ -293,10 +293,11 @@ impl<R> Builder<R> {
         self
     }
 
-    /// Sets the selector that [`Node::select`] uses. The default is [`Spread`].
+    /// Sets the selector that [`Node::select`] uses. The default is
+    /// [`Spread`](crate::select::Spread).
     #[must_use]
     pub fn selector(mut self, selector: impl NodeSelector + 'static) -> Self {
-        self.selector = Box::new(selector);
+        self.selector = Some(Box::new(selector));
         self
     }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chinwag_core::id::{Epoch, NodeId};
@@ -188,6 +189,13 @@ impl Node {
     /// Replaces the selector that [`Node::select`] uses.
     pub fn set_selector(&self, selector: impl NodeSelector + 'static) {
         self.shared().selector.store(Arc::new(Box::new(selector)));
+        self.shared().has_selector.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the program has given this node a selector. Otherwise an extension is free
+    /// to prefer other members than the default selector does.
+    pub fn has_selector(&self) -> bool {
+        self.shared().has_selector.load(Ordering::Relaxed)
     }
 
     // ---- time, tasks, extensions ----

@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use arc_swap::ArcSwap;
 use chinwag_core::endpoint::{self, Access, Table};
 use chinwag_core::membership::{Certified, Event, Membership, Snapshot};
 use chinwag_core::seal::Seal;
-use chinwag_core::select::NodeSelector;
+use chinwag_core::select::{NodeSelector, Spread};
 
 use crate::base::leave_hook::Stage;
 use crate::base::life::Ending;
@@ -59,6 +60,8 @@ pub(crate) struct Shared {
     endpoint: Option<Mutex<Endpoint>>,
     pub(crate) view: SharedView,
     pub(crate) selector: ArcSwap<Box<dyn NodeSelector>>,
+    /// Whether the program has chosen `selector`.
+    pub(crate) has_selector: AtomicBool,
     pub(crate) registry: Registry,
     /// One-way messages that wait for their handlers.
     pub(crate) mailboxes: Mailboxes,
@@ -135,7 +138,7 @@ pub(crate) struct Parts {
     /// The membership state machine; `None` for a guest, which is not a member.
     pub(crate) membership: Option<Membership>,
     pub(crate) view: Snapshot,
-    pub(crate) selector: Box<dyn NodeSelector>,
+    pub(crate) selector: Option<Box<dyn NodeSelector>>,
     pub(crate) seed: u64,
     pub(crate) call_timeout: Duration,
     pub(crate) connections_max: usize,
@@ -161,7 +164,8 @@ impl Shared {
                 endpoint: membership.map(|it| Mutex::new(Endpoint::with_parts(it, seal, table))),
                 links,
                 view: SharedView::new(view, seed),
-                selector: ArcSwap::from_pointee(selector),
+                has_selector: selector.is_some().into(),
+                selector: ArcSwap::from_pointee(selector.unwrap_or_else(|| Box::new(Spread))),
                 registry,
                 mailboxes: Mailboxes::new(&node, node.nonce),
                 meters: Meters::default(),
