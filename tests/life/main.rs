@@ -2,6 +2,7 @@
 
 mod cluster;
 mod endings;
+mod golden;
 mod guards;
 mod guests;
 mod hand_overs;

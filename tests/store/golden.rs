@@ -13,6 +13,8 @@ use tempfile::TempDir;
 
 /// The releases whose replicas each kept a roster of their own.
 const RELEASES: [&str; 3] = ["f4f2c7d", "f48584e1", "344bef83"];
+/// The releases whose replicas agree on a roster.
+const AGREEING: [&str; 2] = ["b9e977b3", "c5a69bc1"];
 const PATIENCE: Duration = Duration::from_secs(60);
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 /// The flag of a replica that has left.
@@ -89,7 +91,7 @@ async fn documents(storage: &RedbStorage) -> String {
 
 #[tokio::test]
 async fn files_open_with_all_versions_values_and_digests() {
-    for release in RELEASES.into_iter().chain(["b9e977b3"]) {
+    for release in RELEASES.into_iter().chain(AGREEING) {
         let ((_folder, storage), node) = (open(release).await, start(1, None).await);
         let held =
             format!("{}roster = {:?}\n", documents(&storage).await, &roster(&storage).await[..]);
@@ -137,19 +139,18 @@ async fn the_marks_of_344bef83_keep_their_meaning() {
     assert_eq!(format!("{:?}\nmissing {:?}\n", store.roster(), store.missing()), recorded);
 }
 
-/// In the recorded roster, replica 2 runs, 3 was forgotten, 4 has left, and 5 has stopped.
+/// In the recorded rosters, replica 2 runs, 3 was forgotten, 4 has left, and the last one has
+/// stopped. Under c5a69bc1, a tombstone was purged, and 5 has left as the last of its data centre.
 #[tokio::test]
-async fn the_agreed_roster_of_b9e977b3_keeps_its_meaning() {
-    let ((_folder, storage), node) = (open("b9e977b3").await, start(1, None).await);
-    let agreed = storage.load_mark("v1.roster").await.expect("read").expect("an agreed roster");
-    let store = node.add_extension(replica(storage)).await.expect("it opens");
-    let read = format!(
-        "{:?}\nmissing {:?}\nv1.roster = {:?}\n",
-        store.roster(),
-        store.missing(),
-        &agreed[..]
-    );
-    assert_eq!(read, fs::read_to_string(golden("b9e977b3", "roster.txt")).expect("golden"));
+async fn an_agreed_roster_keeps_its_meaning() {
+    for release in AGREEING {
+        let ((_folder, storage), node) = (open(release).await, start(1, None).await);
+        let agreed = storage.load_mark("v1.roster").await.expect("read").expect("a roster");
+        let store = node.add_extension(replica(storage)).await.expect("it opens");
+        let (roster, missing) = (store.roster(), store.missing());
+        let read = format!("{roster:?}\nmissing {missing:?}\nv1.roster = {:?}\n", &agreed[..]);
+        assert_eq!(read, fs::read_to_string(golden(release, "roster.txt")).expect("golden"));
+    }
 }
 
 /// Of the replicas 1, 2 and 3, the host of 3 has died. Replica 4 has replaced it, and the release

@@ -1,0 +1,37 @@
+//! The metadata entries by which the extensions of the releases find each other
+//! (`tests/golden/README.md`).
+
+use std::convert::Infallible;
+
+use chinwag::Node;
+use chinwag_leases::Leases;
+use chinwag_share::{RegistryExtension, TopicsExtension};
+use chinwag_sim::{check, millis, secs};
+use chinwag_store::{Consistency, MemoryStorage, StoreExtension};
+
+fn entries(node: &Node, when: &str) -> String {
+    let view = node.members();
+    view.local().metadata.iter().map(|(key, value)| format!("{when}: {key} = {value}\n")).collect()
+}
+
+#[test]
+fn extensions_announce_themselves_as_in_c5a69bc1() {
+    check(0..1, |world| async move {
+        let node = world.cluster(1, |_: &Node| Ok::<(), Infallible>(())).await.remove(0);
+        let _registry = node.add_extension(RegistryExtension::new()).await.expect("added");
+        let _topics = node.add_extension(TopicsExtension::new()).await.expect("added");
+        let store = node.add_extension(StoreExtension::new(MemoryStorage::new())).await;
+        let leases = node.add_extension(Leases::voters([1])).await.expect("added");
+        let _shards = leases.spread("shards", 4).expect("a name");
+        let election = leases.elect("cleaner").expect("a name");
+        world.run_for(millis(10)).await;
+        let mut text = entries(&node, "starting");
+
+        let _lease = election.next().await.expect("it is alone");
+        let keyspace = store.expect("added").keyspace("k").expect("a name");
+        keyspace.put(1, "x", Consistency::Quorum).await.expect("it is alone");
+        world.run_for(secs(5)).await;
+        text += &entries(&node, "leading");
+        assert_eq!(text, include_str!("../golden/c5a69bc1/metadata.txt"));
+    });
+}
