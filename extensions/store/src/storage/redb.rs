@@ -26,6 +26,7 @@ use std::{fmt, fs, io};
 
 use async_channel::{Receiver, Sender};
 use blocking::unblock;
+use chinwag::text::sync_folder_of;
 use chinwag::Bytes;
 use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError};
@@ -115,13 +116,11 @@ impl RedbStorage {
     pub async fn open_with(path: impl Into<PathBuf>, cache_len: usize) -> Result<Self, RedbError> {
         let path = path.into();
         unblock(move || {
-            if !path.exists() {
-                create(&path)?;
-            } else if let Err(error) = sync_directory_of(&path)
-                && error.kind() != io::ErrorKind::PermissionDenied
-            {
+            if path.exists() {
                 // The process that created the file may have died before it synced the directory.
-                return Err(error.into());
+                sync_folder_of(&path)?;
+            } else {
+                create(&path)?;
             }
             let file = fs::OpenOptions::new().read(true).write(true).open(&path)?;
             if file.metadata()?.len() == 0 {
@@ -271,7 +270,7 @@ fn create(path: &Path) -> Result<(), RedbError> {
         Err(_) => fs::rename(&new, path)?,
     }
     ignore_missing(fs::remove_file(&new))?;
-    Ok(sync_directory_of(path)?)
+    Ok(sync_folder_of(path)?)
 }
 
 fn ignore_missing(done: io::Result<()>) -> io::Result<()> {
@@ -279,14 +278,6 @@ fn ignore_missing(done: io::Result<()>) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         done => done,
     }
-}
-
-/// Syncs the directory that contains `path`, so that a newly created file survives power loss. Does
-/// nothing on systems other than Unix.
-fn sync_directory_of(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    // Only Unix can open a directory to sync it.
-    if cfg!(unix) { fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all() } else { Ok(()) }
 }
 
 #[cfg(test)]
