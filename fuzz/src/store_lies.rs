@@ -1,6 +1,6 @@
 //! Target `store_lies`: three honest replicas of the store take writes in the simulator. A fourth
-//! replica lies: each field of its requests and answers comes from the input (`docs/protocol.md`
-//! §6.6).
+//! replica lies: each field of its requests and answers comes from the input (the store's
+//! `PROTOCOL.md` §6.6).
 
 use chinwag::{AddServiceError, Bytes, Consistency, Node};
 use chinwag_sim::{World, check_bytes, millis};

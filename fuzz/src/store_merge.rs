@@ -1,6 +1,6 @@
 //! Target `store_merge`: three replicas of the store apply one history of writes, deletes and
 //! purges, each in its own order and batches, and with its own repetitions. They must equal a plain
-//! map that follows `docs/protocol.md` §6.2.1, §6.4.1 and §6.5.1.
+//! map that follows the store's `PROTOCOL.md` §6.2.1, §6.4.1 and §6.5.1.
 //!
 //! A history has rounds. Each write reaches every replica within its round, and only then are
 //! tombstones purged, as §6.5.1 requires. A write may be repeated in a later round, and then

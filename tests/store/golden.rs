@@ -120,7 +120,7 @@ async fn the_roster_is_kept_in_the_layout_of_the_release() {
         until_listed(&storage, (5, 0)).await;
         other.leave().await.expect("it leaves");
         until_listed(&storage, (5, LEFT | WAITING)).await;
-        // docs/protocol.md §6.9.2: whoever had left before the upgrade is removed.
+        // PROTOCOL.md §6.9.2: whoever had left before the upgrade is removed.
         expected.iter_mut().filter(|(_, flags)| *flags == LEFT).for_each(|it| it.1 |= LOST);
         expected.push((5, LEFT | WAITING));
         assert_eq!(standings(&storage).await, expected, "{release}");
@@ -154,7 +154,7 @@ async fn an_agreed_roster_keeps_its_meaning() {
 }
 
 /// Of the replicas 1, 2 and 3, the host of 3 has died. Replica 4 has replaced it, and the release
-/// has forgotten 3 after `forget_after` (docs/protocol.md §6.9.2).
+/// has forgotten 3 after `forget_after` (PROTOCOL.md §6.9.2).
 #[tokio::test]
 async fn a_host_that_f48584e1_has_forgotten_does_not_count() {
     let (mut replicas, mut stores) = (Vec::new(), Vec::new());

@@ -10,7 +10,7 @@ use chinwag_store::limits::{TAKEN_LEN_MAX, VALUE_LEN_MAX};
 
 use crate::cluster::{Disk, Disks, Stores, UnderWay, id, quick};
 
-/// docs/protocol.md §6.5.3: a round of purges takes all that is old enough, however fast deletes
+/// PROTOCOL.md §6.5.3: a round of purges takes all that is old enough, however fast deletes
 /// come.
 #[test]
 #[ignore = "slow"]
@@ -37,7 +37,7 @@ fn deletes_do_not_pile_up() {
     });
 }
 
-/// docs/protocol.md §6.6: a storage that stalls does not pile up what others send again and again.
+/// PROTOCOL.md §6.6: a storage that stalls does not pile up what others send again and again.
 #[test]
 #[ignore = "slow"]
 fn a_storage_that_stalls_piles_up_nothing() {

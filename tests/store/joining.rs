@@ -1,4 +1,4 @@
-//! Replicas that begin with an empty storage (docs/protocol.md §6.4.6, §6.8.5).
+//! Replicas that begin with an empty storage (PROTOCOL.md §6.4.6, §6.8.5).
 
 use std::sync::{Arc, Mutex};
 
@@ -338,7 +338,7 @@ fn a_copy_goes_on_after_a_restart_and_from_another_peer() {
     });
 }
 
-/// docs/protocol.md §6.4.5. Each replica has a keyspace for which the other one has no room.
+/// PROTOCOL.md §6.4.5. Each replica has a keyspace for which the other one has no room.
 #[test]
 fn a_keyspace_that_is_refused_holds_up_no_other() {
     check(0..1, |world| async move {
@@ -358,7 +358,7 @@ fn a_keyspace_that_is_refused_holds_up_no_other() {
     });
 }
 
-/// docs/protocol.md §6.1.1.
+/// PROTOCOL.md §6.1.1.
 #[test]
 fn a_store_restores_its_entry_in_the_metadata() {
     check(0..1, |world| async move {

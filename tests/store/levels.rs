@@ -1,4 +1,4 @@
-//! What levels count, and who stands in (docs/protocol.md §6.3.8 to §6.3.10).
+//! What levels count, and who stands in (PROTOCOL.md §6.3.8 to §6.3.10).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -168,7 +168,7 @@ fn a_slow_replica_gets_the_write_in_the_background() {
     });
 }
 
-/// docs/protocol.md §6.4.3: a replica that comes does not wait for its turn, nor do six that come
+/// PROTOCOL.md §6.4.3: a replica that comes does not wait for its turn, nor do six that come
 /// at once.
 #[test]
 #[ignore = "slow"]
@@ -290,7 +290,7 @@ async fn three_that_forget(world: &World) -> Stores {
     Stores::start(world, 3, open, |extension| quick(extension).forget_after(secs(20))).await
 }
 
-/// docs/protocol.md §6.8.6: a restart does not begin the wait for a replica anew that was
+/// PROTOCOL.md §6.8.6: a restart does not begin the wait for a replica anew that was
 /// forgotten.
 #[test]
 #[ignore = "slow"]
@@ -315,7 +315,7 @@ fn who_was_forgotten_stays_so_when_others_restart() {
     });
 }
 
-/// docs/protocol.md §6.3.8: a replica that was forgotten and has come back counts when it dies
+/// PROTOCOL.md §6.3.8: a replica that was forgotten and has come back counts when it dies
 /// again.
 #[test]
 #[ignore = "slow"]
@@ -342,7 +342,7 @@ fn who_was_forgotten_and_came_back_counts_again() {
     });
 }
 
-/// docs/protocol.md §6.3.8: a member that says that it is a replica, and has never spoken as one,
+/// PROTOCOL.md §6.3.8: a member that says that it is a replica, and has never spoken as one,
 /// counts for `All` as long as it is live, and holds back no purge when it has died. A damaged
 /// datagram can make up such a member, or one that is back after it has left.
 #[test]

@@ -1,4 +1,4 @@
-//! Looking into what a replica holds (docs/protocol.md §6.3.7).
+//! Looking into what a replica holds (PROTOCOL.md §6.3.7).
 
 use std::ops::Bound;
 use std::sync::Arc;

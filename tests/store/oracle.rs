@@ -1,5 +1,5 @@
 //! The results that users of stores got, and what must hold of them in the end
-//! (docs/protocol.md §6.3.2, §6.3.6, §6.5).
+//! (PROTOCOL.md §6.3.2, §6.3.6, §6.5).
 //!
 //! For each key:
 //!

@@ -1,4 +1,4 @@
-//! Replicas that leave, die and are forgotten (docs/protocol.md §6.8.4, §6.8.6).
+//! Replicas that leave, die and are forgotten (PROTOCOL.md §6.8.4, §6.8.6).
 
 use chinwag::Consistency::{All, Quorum};
 use chinwag_sim::{check, secs};

@@ -1,4 +1,4 @@
-//! Changes of the replicas after which `Quorum` must still hold (docs/protocol.md §6.8).
+//! Changes of the replicas after which `Quorum` must still hold (PROTOCOL.md §6.8).
 
 use chinwag::Bytes;
 use chinwag::Consistency::{All, EachQuorum, LocalQuorum, None as Local, Quorum};
@@ -358,7 +358,7 @@ fn retiring_waits_for_a_majority_and_can_be_given_up() {
     });
 }
 
-/// docs/protocol.md §6.8.7.
+/// PROTOCOL.md §6.8.7.
 #[test]
 #[ignore = "slow"]
 fn two_stores_that_were_founded_apart_merge_and_lose_nothing() {

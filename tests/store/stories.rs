@@ -103,7 +103,7 @@ fn a_failed_write_says_what_is_left_of_it() {
     });
 }
 
-/// docs/protocol.md §6.3.3: also a write whose caller gives up while the local disk is busy reaches
+/// PROTOCOL.md §6.3.3: also a write whose caller gives up while the local disk is busy reaches
 /// the others, and does not wait for an exchange.
 #[test]
 fn a_write_that_nobody_waits_for_spreads() {
@@ -214,7 +214,7 @@ fn a_forgotten_replica_is_cleansed() {
     });
 }
 
-/// docs/protocol.md §6.5.3: when most replicas are restarted together, the one that is left purges
+/// PROTOCOL.md §6.5.3: when most replicas are restarted together, the one that is left purges
 /// nothing without them. They would be a majority that knows nothing of it, and the two sides would
 /// refuse each other for ever.
 #[test]
@@ -241,7 +241,7 @@ fn nobody_is_forgotten_while_most_restart() {
     });
 }
 
-/// docs/protocol.md §6.8.6: a store that has shrunk to two replicas purges again after a while.
+/// PROTOCOL.md §6.8.6: a store that has shrunk to two replicas purges again after a while.
 #[test]
 #[ignore = "slow"]
 fn a_leaver_among_three_holds_back_purges_until_forget_after() {
@@ -259,7 +259,7 @@ fn a_leaver_among_three_holds_back_purges_until_forget_after() {
     });
 }
 
-/// docs/protocol.md §6.5.3: a purge without replicas that restart fails, because only replicas
+/// PROTOCOL.md §6.5.3: a purge without replicas that restart fails, because only replicas
 /// whose clocks are ahead confirm it. What these have noted keeps nobody out, however many they
 /// are.
 #[test]
@@ -317,7 +317,7 @@ fn a_clock_that_was_set_back_loses_no_write() {
 }
 
 /// After an error it is not known what the disk has done: the store says so, and looks before it
-/// goes on (docs/protocol.md §6.1.3).
+/// goes on (PROTOCOL.md §6.1.3).
 #[test]
 #[ignore = "slow"]
 fn a_disk_that_fails_is_believed_nothing() {
@@ -357,7 +357,7 @@ fn a_disk_that_fails_is_believed_nothing() {
 }
 
 /// A host whose clock is decades behind says so at its first write, although it can believe nothing
-/// else that the others say: their writes seem to come from the future (docs/protocol.md §6.2.5).
+/// else that the others say: their writes seem to come from the future (PROTOCOL.md §6.2.5).
 #[test]
 #[ignore = "slow"]
 fn a_clock_that_is_decades_behind_writes_nothing() {

@@ -111,7 +111,7 @@ pub(crate) struct Scene<S> {
     pub(crate) loses_disks: bool,
     /// In what all are to be alike in the end.
     pub(crate) looked_at: fn(&Document) -> bool,
-    /// Whether replicas that are away for some seconds, or leave, are forgotten (docs/protocol.md
+    /// Whether replicas that are away for some seconds, or leave, are forgotten (PROTOCOL.md
     /// §6.8.6).
     pub(crate) forgets: bool,
 }
@@ -282,7 +282,7 @@ fn nothing_acknowledged_is_lost_when_the_power_fails() {
     });
 }
 
-/// docs/protocol.md §6.5.6, §6.8.6: what all replicas have had is kept, and all become equal and
+/// PROTOCOL.md §6.5.6, §6.8.6: what all replicas have had is kept, and all become equal and
 /// take writes again.
 #[test]
 #[ignore = "slow"]
@@ -317,7 +317,7 @@ fn now_and_then(below: Disk) -> Failing<Disk> {
     Failing { below, fault: Box::new(fault) }
 }
 
-/// docs/protocol.md §6.1.3.
+/// PROTOCOL.md §6.1.3.
 #[test]
 #[ignore = "slow"]
 fn nothing_acknowledged_is_lost_when_disks_fail_and_fill() {

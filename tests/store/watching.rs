@@ -1,4 +1,4 @@
-//! `Keyspace::watch` (docs/protocol.md §6.3.11).
+//! `Keyspace::watch` (PROTOCOL.md §6.3.11).
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,14 @@
-//! Rule numbers: those that `docs/protocol.md` has, and those that code cites.
+//! Rule numbers: those that the protocols have, and those that code cites.
 
 use std::collections::BTreeSet;
+
+use crate::{assert_none, read, root, walk};
+
+/// Each protocol, and the folders whose code cites it.
+const PROTOCOLS: [(&str, [&str; 2]); 2] = [
+    ("docs/protocol.md", ["core/src", "adapters"]),
+    ("extensions/store/PROTOCOL.md", ["extensions/store/src", "tests/store"]),
+];
 
 /// Whose sections are not the protocol's, when named right before the sign.
 const PAPERS: [&str; 2] = ["SWIM", "Lifeguard"];
@@ -8,7 +16,7 @@ const PAPERS: [&str; 2] = ["SWIM", "Lifeguard"];
 /// Every rule of the protocol: `## 4.` and `### 4.3` as headings, `**§4.3.1 …**` or `§4.3.1` at the
 /// start of a line, and the items of a numbered list under a heading (`2.` under `### 5.4` is
 /// 5.4.2).
-pub(crate) fn rules(text: &str) -> BTreeSet<String> {
+fn rules(text: &str) -> BTreeSet<String> {
     let mut rules = BTreeSet::new();
     let mut heading = None;
     for line in text.lines() {
@@ -28,7 +36,7 @@ pub(crate) fn rules(text: &str) -> BTreeSet<String> {
 
 /// Every citation in `text`: its line, from 1, and the rule's number. Papers' sections are left
 /// out.
-pub(crate) fn citations(text: &str) -> Vec<(usize, String)> {
+fn citations(text: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     for (at, line) in text.lines().enumerate() {
         for (sign, _) in line.match_indices('§') {
@@ -49,6 +57,29 @@ fn number(text: &str) -> Option<String> {
     let parts = text[..end].split('.').take_while(|part| !part.is_empty());
     let number = parts.collect::<Vec<_>>().join(".");
     (!number.is_empty()).then_some(number)
+}
+
+#[test]
+fn every_cited_rule_exists() {
+    let mut complaints = Vec::new();
+    for (protocol, folders) in PROTOCOLS {
+        let (rules, mut files, mut count) = (rules(&read(&root().join(protocol))), Vec::new(), 0);
+        folders.iter().for_each(|folder| walk(&root().join(folder), &mut files, &[".rs"]));
+        files.sort();
+        for file in &files {
+            let (text, file) = (read(file), file.display());
+            for (line, cited) in citations(&text) {
+                count += 1;
+                if !rules.contains(&cited) {
+                    complaints.push(format!("{file}:{line}: {protocol} has no §{cited}"));
+                }
+            }
+            let others = PROTOCOLS.iter().filter(|it| it.0 != protocol && text.contains(it.0));
+            complaints.extend(others.map(|it| format!("{file} cites {}, not {protocol}", it.0)));
+        }
+        assert!(count > 50, "citations of {protocol} were found: {count}");
+    }
+    assert_none(&complaints);
 }
 
 #[test]

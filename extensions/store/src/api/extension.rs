@@ -72,7 +72,7 @@ impl StoreExtension {
 
     /// Sets how long a voter may be absent before it is removed. This also applies to a leaver that
     /// stays in the roster. Until then the voter counts for quorums and blocks all purges
-    /// (docs/protocol.md §6.8.6), unless [`Store::forget`] removes it sooner. Default one week.
+    /// (PROTOCOL.md §6.8.6), unless [`Store::forget`] removes it sooner. Default one week.
     #[must_use]
     pub fn forget_after(mut self, time: Duration) -> Self {
         self.config.forget_after = time;
@@ -90,7 +90,7 @@ impl StoreExtension {
     }
 
     /// Sets the minimum number of replicas, this one included. `Quorum` and `All` assume at least
-    /// `count` replicas, even if fewer have joined (docs/protocol.md §6.3.8).
+    /// `count` replicas, even if fewer have joined (PROTOCOL.md §6.3.8).
     ///
     /// Default 1: a replica that starts first and alone is a quorum by itself.
     #[must_use]

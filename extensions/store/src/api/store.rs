@@ -113,7 +113,7 @@ impl Store {
     }
 
     /// Waits until this replica has caught up once since it started. It then has every write
-    /// acknowledged at `Quorum` before its start, even if its storage was empty (docs/protocol.md
+    /// acknowledged at `Quorum` before its start, even if its storage was empty (PROTOCOL.md
     /// §6.3.10).
     ///
     /// A replica that finds no other replica is also ready: at once if its node has no seeds,
@@ -156,7 +156,7 @@ impl Store {
     /// switch to another one.
     ///
     /// Operations in progress finish or are abandoned. The other replicas treat this one as absent
-    /// (docs/protocol.md §6.3.8). When this returns, the storage has been dropped, so its file is
+    /// (PROTOCOL.md §6.3.8). When this returns, the storage has been dropped, so its file is
     /// free and `add_extension` may add a store again. Other handles of this store return
     /// [`ReadError::Closed`] and [`WriteError::Closed`](crate::WriteError::Closed).
     pub async fn close(self) {
@@ -192,7 +192,7 @@ impl Store {
     }
 
     /// Returns the name and checksum of each non-empty local keyspace. Equal checksums on two
-    /// replicas mean equal contents (docs/protocol.md §6.4.1).
+    /// replicas mean equal contents (PROTOCOL.md §6.4.1).
     pub fn digests(&self) -> Vec<(String, u64)> {
         self.shared.replica.roots().into_iter().collect()
     }

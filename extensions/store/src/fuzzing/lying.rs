@@ -1,5 +1,5 @@
 //! [`Liar`]: a fake replica that sends arbitrary values in every field of every message
-//! (docs/protocol.md §6.6). The values come from a seed in the tests here, and from the fuzzer's
+//! (PROTOCOL.md §6.6). The values come from a seed in the tests here, and from the fuzzer's
 //! input in the target `store_lies`.
 
 use std::sync::{Arc, Mutex};
@@ -204,7 +204,7 @@ impl Lies {
     }
 
     /// Returns a random document. Its value is derived from its version, because replicas cannot
-    /// detect two values under one version (docs/protocol.md §6.6.3).
+    /// detect two values under one version (PROTOCOL.md §6.6.3).
     ///
     /// Only the three keys from `DELETED_KEYS` on get tombstones, so the test can require that the
     /// other keys survive.
@@ -381,7 +381,7 @@ fn purge(lies: &mut Lies, keyspace: String) -> Purge {
 
 #[cfg(test)]
 mod tests {
-    //! An honest majority beside a replica whose lies are drawn from the seed (docs/protocol.md
+    //! An honest majority beside a replica whose lies are drawn from the seed (PROTOCOL.md
     //! §6.6).
 
     use std::sync::Mutex;
@@ -411,7 +411,7 @@ mod tests {
     }
 
     /// The honest four keep every write that was acknowledged, become equal, and stay writable,
-    /// while the fifth lies; docs/protocol.md §6.6.
+    /// while the fifth lies; PROTOCOL.md §6.6.
     #[test]
     #[ignore = "slow"]
     fn honest_replicas_outlive_a_liar() {

@@ -1,4 +1,4 @@
-//! Entry points for fuzzing only: a keyspace's index without a replica (docs/protocol.md §6.4.1),
+//! Entry points for fuzzing only: a keyspace's index without a replica (PROTOCOL.md §6.4.1),
 //! and a cluster of honest replicas with one lying replica (§6.6).
 
 mod lying;

@@ -7,7 +7,7 @@ use chinwag::{Bytes, NodeId, Timestamp};
 use crate::model::key::Key;
 
 /// The version of a write: its timestamp, then the writer's id to break ties. Of two writes to one
-/// key, the greater version wins (docs/protocol.md §6.2.1). Every write has a unique version.
+/// key, the greater version wins (PROTOCOL.md §6.2.1). Every write has a unique version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version {
     /// The time of the write by the clock of `node`, raised if necessary to exceed earlier

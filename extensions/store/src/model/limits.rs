@@ -1,5 +1,5 @@
 //! The store's limits, each with its reason. Input that exceeds a limit is either refused with an
-//! error, or counted and dropped; `docs/protocol.md` §6.6 says which.
+//! error, or counted and dropped; `PROTOCOL.md` §6.6 says which.
 
 use std::time::Duration;
 

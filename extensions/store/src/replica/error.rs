@@ -69,11 +69,11 @@ pub enum WriteError {
     /// [`Store::missing`](crate::Store::missing) names the absent ones.
     Select(SelectError),
     /// One of the keys already has the greatest possible timestamp, so it cannot be written again
-    /// (docs/protocol.md §6.2.3).
+    /// (PROTOCOL.md §6.2.3).
     Exhausted,
     /// The wall clock of this node is wrong: it is past the year 2100, or more than
     /// [`CLOCK_APART_MAX`](crate::limits::CLOCK_APART_MAX) from the clocks of most other replicas
-    /// (docs/protocol.md §6.2.5).
+    /// (PROTOCOL.md §6.2.5).
     Clock,
     /// The local storage failed. The write may or may not be stored.
     Storage(StorageError),

@@ -1,5 +1,5 @@
 //! [`Gate`]: refuses messages that were composed before a purge, because they could revive deleted
-//! keys (docs/protocol.md §6.5.2).
+//! keys (PROTOCOL.md §6.5.2).
 
 use std::collections::BTreeMap;
 
@@ -70,7 +70,7 @@ mod tests {
         Origin { turn: ReadTurn { epoch: 1, count }, cleansed: 0, ticket }
     }
 
-    /// docs/protocol.md §6.5.2.
+    /// PROTOCOL.md §6.5.2.
     #[test]
     fn a_ticket_is_as_good_as_a_turn() {
         let (node, other) = (NodeId::new(1), NodeId::new(2));

@@ -114,7 +114,7 @@ impl Replica {
     }
 
     /// Returns whether the local wall clock is wrong: past `CLOCK_LAST`, or far from the clocks of
-    /// most other replicas (docs/protocol.md §6.2.5). Logs a warning when it becomes wrong.
+    /// most other replicas (PROTOCOL.md §6.2.5). Logs a warning when it becomes wrong.
     pub(crate) fn is_clock_wrong(&self) -> Result<bool, Failure> {
         let now = self.node()?.now();
         let witnesses = lock(&self.clocks).contradicting(now.mono, now.wall);
@@ -135,7 +135,7 @@ impl Replica {
     }
 
     /// Returns the latest tombstone timestamp that this replica agrees to purge: half of its
-    /// `purge_after` ago (docs/protocol.md §6.5.3). The other half allows for clock differences.
+    /// `purge_after` ago (PROTOCOL.md §6.5.3). The other half allows for clock differences.
     pub(crate) fn purged_before(&self) -> Result<Timestamp, Failure> {
         let wall = self.node()?.now().wall.as_nanos();
         let age = nanos(self.config.purge_after / 2);
@@ -143,7 +143,7 @@ impl Replica {
     }
 
     /// Returns the current ticket (purge counter). Taken before a request is sent, it proves that
-    /// the reply's documents were read after all purges so far (docs/protocol.md §6.5.2).
+    /// the reply's documents were read after all purges so far (PROTOCOL.md §6.5.2).
     pub(crate) fn ticket(&self) -> Result<Ticket, Failure> {
         let purges = self.purges.load(std::sync::atomic::Ordering::Acquire);
         Ok(Ticket { epoch: self.node()?.epoch().get(), purges })

@@ -1,5 +1,5 @@
 //! [`Index`]: the keys and versions of one keyspace in memory, with a Merkle tree of hash sums for
-//! comparing replicas (docs/protocol.md §6.4.1).
+//! comparing replicas (PROTOCOL.md §6.4.1).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -162,7 +162,7 @@ impl Index {
     }
 
     /// Describes `range` for a peer whose sum differs: lists the entries if they are few or the
-    /// range cannot be split, and otherwise gives the subranges' sums (docs/protocol.md §6.4.2).
+    /// range cannot be split, and otherwise gives the subranges' sums (PROTOCOL.md §6.4.2).
     pub(crate) fn contents(&self, range: Range) -> Contents {
         if range.depth >= DEPTH_MAX || self.sum(range).count <= LISTED_MAX as u64 {
             let mut list = self.list(range);

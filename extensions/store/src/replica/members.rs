@@ -1,4 +1,4 @@
-//! Finds the cluster members that are replicas, by their metadata (docs/protocol.md §6.1.1).
+//! Finds the cluster members that are replicas, by their metadata (PROTOCOL.md §6.1.1).
 
 use std::collections::BTreeMap;
 

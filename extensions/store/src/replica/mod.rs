@@ -234,7 +234,7 @@ impl Replica {
     }
 
     /// Counts an invalid message from a peer, and returns an error that names the invalid `field`
-    /// (docs/protocol.md §6.6.1).
+    /// (PROTOCOL.md §6.6.1).
     pub(crate) fn refuse(&self, field: &'static str) -> Status {
         self.counters().refused += 1;
         Invalid(field).into()
@@ -248,7 +248,7 @@ impl Replica {
 
     /// Returns the sender information for an outgoing message with documents, with a new turn
     /// (sequence number). Call it before reading the documents or choosing their versions
-    /// (docs/protocol.md §6.5.2). `ticket` comes from the receiver's `Stale` reply, if there was
+    /// (PROTOCOL.md §6.5.2). `ticket` comes from the receiver's `Stale` reply, if there was
     /// one.
     pub(crate) fn origin(&self, ticket: Option<Ticket>) -> Result<OriginClaim, Failure> {
         let turn = self.turn()?;
@@ -337,7 +337,7 @@ impl Replica {
 
     /// Converts `got` to wire documents for background replication and exchanges, skipping missing
     /// keys. It also skips documents stamped near the future limit of receivers: a receiver with a
-    /// slightly slower clock would refuse the whole batch (docs/protocol.md §6.2.3).
+    /// slightly slower clock would refuse the whole batch (PROTOCOL.md §6.2.3).
     pub(crate) fn docs(&self, got: &[(Key, Option<Document>)]) -> Result<Vec<Doc>, Failure> {
         let latest = later(self.node()?.now().wall, STAMP_SENT_MAX);
         let is_sent = |document: &Document| document.version.stamp <= latest;

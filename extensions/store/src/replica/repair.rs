@@ -1,4 +1,4 @@
-//! [`repair`]: fixes a storage that holds timestamps from a very wrong clock (docs/protocol.md
+//! [`repair`]: fixes a storage that holds timestamps from a very wrong clock (PROTOCOL.md
 //! §6.7).
 
 use std::collections::BTreeSet;

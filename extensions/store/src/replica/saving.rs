@@ -131,7 +131,7 @@ impl Replica {
         }
     }
 
-    /// Adopts a roster if it is newer than the saved one (docs/protocol.md §6.8.1).
+    /// Adopts a roster if it is newer than the saved one (PROTOCOL.md §6.8.1).
     pub(crate) async fn adopt(&self, roster: &Roster) -> Result<(), Failure> {
         if roster.id() <= self.state().roster().id() {
             return Ok(());
@@ -140,7 +140,7 @@ impl Replica {
     }
 
     /// Adds the entry `store` to the metadata of `node`, which marks the node as a replica
-    /// (docs/protocol.md §6.1.1).
+    /// (PROTOCOL.md §6.1.1).
     pub(crate) fn advertise(&self, node: &Node) -> Result<(), MetadataError> {
         let mut is_advertised = lock(&self.is_advertised);
         node.set_metadata_entry(members::KEY, members::value(self.is_joining()))?;

@@ -13,7 +13,7 @@ use crate::replica::index::Index;
 pub(crate) struct Shelf {
     pub(crate) index: Index,
     /// Whether a storage call failed with an unknown effect, so that the index must be rebuilt
-    /// (docs/protocol.md §6.1.3).
+    /// (PROTOCOL.md §6.1.3).
     pub(crate) is_doubtful: bool,
     /// The latest timestamp of each key's local writes in progress. The key's next write gets a
     /// later one.
@@ -27,7 +27,7 @@ impl Shelf {
 
     /// Chooses the version for a new write of `key` by `node`, and reserves it until
     /// [`Shelf::release`]. The timestamp is at least `now`, and after `floor` (the greatest purged
-    /// timestamp) and every known version of the key (docs/protocol.md §6.2.2). Returns `None` if
+    /// timestamp) and every known version of the key (PROTOCOL.md §6.2.2). Returns `None` if
     /// it would exceed `Timestamp::MAX` (§6.2.3).
     pub(crate) fn reserve(
         &mut self,

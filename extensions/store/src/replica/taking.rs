@@ -44,7 +44,7 @@ fn room_for<'a>(documents: impl Iterator<Item = (&'a Key, usize)>) -> u32 {
 
 impl Replica {
     /// Stores documents from another replica, unless they are stale or could revive purged keys,
-    /// and returns the reply (docs/protocol.md §6.5.2, §6.5.5). Once begun, the write finishes even
+    /// and returns the reply (PROTOCOL.md §6.5.2, §6.5.5). Once begun, the write finishes even
     /// if the caller stops waiting.
     pub(crate) async fn take(
         self: &Arc<Self>,
@@ -91,7 +91,7 @@ impl Replica {
         Ok(ReplicateReply::Kept { newer: u32::try_from(newer).unwrap_or(u32::MAX) })
     }
 
-    /// Assigns versions to a local user's `values`, and stores them durably (docs/protocol.md
+    /// Assigns versions to a local user's `values`, and stores them durably (PROTOCOL.md
     /// §6.2.2). Then calls `kept` with the documents, even if the user has stopped waiting. In that
     /// case the result of `kept` is dropped.
     pub(crate) async fn write<T: Send + 'static>(
@@ -107,7 +107,7 @@ impl Replica {
         self.with_room(len, written).await?
     }
 
-    /// Reserves `len` bytes of the memory for pending writes (docs/protocol.md §6.6), waiting if
+    /// Reserves `len` bytes of the memory for pending writes (PROTOCOL.md §6.6), waiting if
     /// necessary, and then runs `work` to completion. If the caller is dropped before the bytes are
     /// reserved, `work` never starts.
     async fn with_room<T: Send + 'static>(
@@ -170,7 +170,7 @@ impl Replica {
         for (key, value) in values {
             // The hybrid logical clock never runs backwards. If the wall clock jumped far ahead and
             // back, that clock stays ahead until a restart, so use the wall clock instead
-            // (docs/protocol.md §6.2.5).
+            // (PROTOCOL.md §6.2.5).
             let causal = self.clock.now();
             let now =
                 if causal > later(wall, CLOCK_APART_MAX) { Timestamp::at(wall) } else { causal };
@@ -207,7 +207,7 @@ impl Replica {
     }
 
     /// Purges tombstones that all voters have confirmed. From now on, a node's messages are refused
-    /// as stale if their sequence number is below its entry in `turns` (docs/protocol.md §6.5.3).
+    /// as stale if their sequence number is below its entry in `turns` (PROTOCOL.md §6.5.3).
     ///
     /// Returns the number purged, or `None` without purging if there are too many nodes to track.
     pub(crate) async fn purge(
@@ -236,7 +236,7 @@ impl Replica {
 
     /// Raises the floor (the greatest purged timestamp) before a joining replica drops outdated
     /// documents. Then waits for the writes that were admitted under the old floor
-    /// (docs/protocol.md §6.5.6).
+    /// (PROTOCOL.md §6.5.6).
     pub(crate) async fn raise_floor(&self, floor: Timestamp) -> Result<(), Failure> {
         self.amend(|state| state.raise_floor(floor)).await?;
         drop(self.gate.write().await);
@@ -244,7 +244,7 @@ impl Replica {
     }
 
     /// Drops the `documents` stamped at or before `horizon`, which others may have deleted and
-    /// purged while this replica was not a voter (docs/protocol.md §6.5.6). Drops nothing unless
+    /// purged while this replica was not a voter (PROTOCOL.md §6.5.6). Drops nothing unless
     /// the replica is still joining. Returns the number dropped.
     pub(crate) async fn cleanse(
         self: &Arc<Self>,
@@ -309,7 +309,7 @@ impl Replica {
     }
 
     /// Rebuilds the index of `keyspace` from the storage if a storage error has made it unreliable
-    /// (docs/protocol.md §6.1.3).
+    /// (PROTOCOL.md §6.1.3).
     pub(crate) async fn make_sure(&self, keyspace: &str) -> Result<(), StorageError> {
         if !self.is_doubtful(keyspace) {
             return Ok(());

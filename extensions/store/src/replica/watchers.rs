@@ -1,4 +1,4 @@
-//! [`Watchers`]: tracks the changed keys that each watcher has yet to receive (docs/protocol.md
+//! [`Watchers`]: tracks the changed keys that each watcher has yet to receive (PROTOCOL.md
 //! §6.3.11).
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The messages between replicas, and the validation of received ones (docs/protocol.md §6.6.1).
+//! The messages between replicas, and the validation of received ones (PROTOCOL.md §6.6.1).
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ pub(crate) struct OriginClaim {
 }
 
 /// A replica's purge counter, with the epoch of its process. A sender echoes the ticket to prove
-/// that it read its documents after all of those purges (docs/protocol.md §6.5.2).
+/// that it read its documents after all of those purges (PROTOCOL.md §6.5.2).
 #[message]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ticket {
@@ -155,7 +155,7 @@ pub(crate) struct Fetched {
 }
 
 /// A request for the next page of a keyspace's documents, in key order. A joining replica copies
-/// with it (docs/protocol.md §6.4.6).
+/// with it (PROTOCOL.md §6.4.6).
 #[message(name = "scan", reply = Scanned, idempotent)]
 pub(crate) struct Scan {
     pub(crate) keyspace: String,
@@ -177,7 +177,7 @@ pub(crate) struct Scanned {
 }
 
 /// The first phase of a purge: a request to store these tombstones durably, and to confirm that
-/// they may be purged (docs/protocol.md §6.5.3).
+/// they may be purged (PROTOCOL.md §6.5.3).
 #[message(name = "confirm", reply = Confirmed)]
 #[derive(Clone)]
 pub(crate) struct Confirm {
@@ -210,7 +210,7 @@ pub(crate) struct Purge {
 }
 
 /// A request to adopt `roster` if it is newer, and to vote on the next roster as `motion` asks
-/// (docs/protocol.md §6.8.3).
+/// (PROTOCOL.md §6.8.3).
 #[message(name = "agree", reply = Agreed, idempotent)]
 pub(crate) struct Agree {
     pub(crate) roster: RosterClaim,

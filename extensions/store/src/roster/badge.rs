@@ -1,5 +1,5 @@
 //! [`Badge`]: the sender's phase, storage id and roster id, sent in a message header
-//! (docs/protocol.md §6.8.2).
+//! (PROTOCOL.md §6.8.2).
 
 use chinwag::{Headers, NodeId};
 

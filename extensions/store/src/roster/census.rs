@@ -1,4 +1,4 @@
-//! [`Census`]: a replica's saved state combined with the list of live replicas (docs/protocol.md
+//! [`Census`]: a replica's saved state combined with the list of live replicas (PROTOCOL.md
 //! §6.8.4).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -221,7 +221,7 @@ impl<'a> Census<'a> {
     }
 
     /// Returns the purges that the local replica has missed, as the median of the other live
-    /// voters' reports (docs/protocol.md §6.9.5).
+    /// voters' reports (PROTOCOL.md §6.9.5).
     pub(crate) fn own_absence(&self) -> Absence {
         let (roster, me) = (self.roster(), self.state.me);
         let stated = |peer: &Peer<'_>| {
@@ -298,7 +298,7 @@ impl<'a> Census<'a> {
     }
 
     /// Returns the absent voter that was the last of the local data centre until this joining
-    /// replica was added (docs/protocol.md §6.8.5).
+    /// replica was added (PROTOCOL.md §6.8.5).
     fn predecessor(&self) -> Option<NodeId> {
         if !self.state.join.is_joining || !self.state.is_seated() {
             return None;

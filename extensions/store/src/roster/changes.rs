@@ -1,5 +1,5 @@
 //! Decides which roster change a replica proposes next, and which votes are enough to agree on it
-//! (docs/protocol.md §6.8.3 to §6.8.7).
+//! (PROTOCOL.md §6.8.3 to §6.8.7).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -228,7 +228,7 @@ impl Census<'_> {
     }
 
     /// Returns the first roster for a store that was created by an earlier release, or `None` until
-    /// that release would have a quorum (docs/protocol.md §6.9.2).
+    /// that release would have a quorum (PROTOCOL.md §6.9.2).
     fn upgrade(&self) -> Option<Roster> {
         let own = (!self.state.join.is_joining).then(|| (self.state.me, self.own_voter()));
         let peers = self.peers.iter().filter(|peer| peer.has_store());

@@ -1,4 +1,4 @@
-//! Wrappers for numbers from a peer, which cannot be used before validation (docs/protocol.md
+//! Wrappers for numbers from a peer, which cannot be used before validation (PROTOCOL.md
 //! §6.6.2).
 //!
 //! Each claim type keeps its number in a private field, which only its methods release. They
@@ -12,7 +12,7 @@ use chinwag::{Epoch, Status, Timestamp, message};
 use crate::model::limits::{CLOCK_APART_MAX, GENERATION_MAX, STAMP_AHEAD_MAX};
 
 /// A turn: the sequence number that a replica takes before it reads the documents of a message. The
-/// message is refused if its turn precedes the sender's confirmation of a purge (docs/protocol.md
+/// message is refused if its turn precedes the sender's confirmation of a purge (PROTOCOL.md
 /// §6.5.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReadTurn {
@@ -149,7 +149,7 @@ impl ArchivedTurnClaim {
     }
 
     /// Returns a turn that the sender reports for a third node, without validation. Too large a
-    /// turn is harmless: the third node overrides it by retrying with a ticket (docs/protocol.md
+    /// turn is harmless: the third node overrides it by retrying with a ticket (PROTOCOL.md
     /// §6.5.2).
     pub(crate) fn of_third(&self) -> ReadTurn {
         self.of_answer()
@@ -157,7 +157,7 @@ impl ArchivedTurnClaim {
 }
 
 /// A peer's wall clock time, in microseconds. The local clock is judged wrong only if most peers'
-/// clocks contradict it (docs/protocol.md §6.2.5).
+/// clocks contradict it (PROTOCOL.md §6.2.5).
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClockClaim(u64);

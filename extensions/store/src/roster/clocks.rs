@@ -1,5 +1,5 @@
 //! [`Clocks`]: the other replicas' wall clock readings, for detecting a wrong local clock
-//! (docs/protocol.md §6.2.5).
+//! (PROTOCOL.md §6.2.5).
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ impl Clocks {
 mod tests {
     use super::*;
 
-    /// docs/protocol.md §6.2.5.
+    /// PROTOCOL.md §6.2.5.
     #[test]
     fn a_clock_is_wrong_if_most_others_are_far_from_it() {
         let mut clocks = Clocks::default();

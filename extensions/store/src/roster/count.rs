@@ -1,4 +1,4 @@
-//! [`Group`]: how many answers a consistency level needs, and from which replicas (docs/protocol.md
+//! [`Group`]: how many answers a consistency level needs, and from which replicas (PROTOCOL.md
 //! §6.3.8).
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! [`JoinMark`]: whether a replica is joining, and how far it has copied (docs/protocol.md §6.4.6).
+//! [`JoinMark`]: whether a replica is joining, and how far it has copied (PROTOCOL.md §6.4.6).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! [`Ledger`]: a replica's saved record of the other replicas, and of past purges (docs/protocol.md
+//! [`Ledger`]: a replica's saved record of the other replicas, and of past purges (PROTOCOL.md
 //! §6.1.4).
 //!
 //! Releases 0.1.1 and 0.1.2 compute quorums from the ledger, so it keeps their layout and their
@@ -47,7 +47,7 @@ impl Standing {
     }
 }
 
-/// A summary of the purges that happened without a node (docs/protocol.md §6.9.5).
+/// A summary of the purges that happened without a node (PROTOCOL.md §6.9.5).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Absence {
     /// A counter that rises with each known purge that the node has missed.
@@ -254,7 +254,7 @@ impl Ledger {
     }
 
     /// Returns the entry for `node`, adding it if necessary. A full ledger evicts another node
-    /// first, preferably a removed one (docs/protocol.md §6.6).
+    /// first, preferably a removed one (PROTOCOL.md §6.6).
     pub(crate) fn entry(&mut self, node: NodeId) -> &mut Standing {
         if self.members.len() >= ROSTER_MAX && !self.members.contains_key(&node) {
             let order = |it: &Standing| (!it.is_removed(), !it.has_left, it.absence.horizon);
@@ -269,7 +269,7 @@ impl Ledger {
 
     /// Raises the floor (the greatest purged timestamp), and records a missed purge for each node
     /// that is not a voter. An earlier release that opens this storage then makes such a node drop
-    /// its outdated documents (docs/protocol.md §6.9.5). Does nothing if `floor` is not higher.
+    /// its outdated documents (PROTOCOL.md §6.9.5). Does nothing if `floor` is not higher.
     pub(crate) fn raise_floor(&mut self, floor: Timestamp, is_voter: impl Fn(NodeId) -> bool) {
         if floor <= self.floor {
             return;
@@ -283,7 +283,7 @@ impl Ledger {
     }
 
     /// Resets timestamps more than `CLOCK_APART_MAX` after `wall`, and counters that have reached
-    /// `GENERATION_MAX`. Returns whether anything changed (docs/protocol.md §6.7).
+    /// `GENERATION_MAX`. Returns whether anything changed (PROTOCOL.md §6.7).
     pub(crate) fn put_right(&mut self, wall: WallTime) -> bool {
         let latest = later(wall, CLOCK_APART_MAX);
         let before = self.clone();

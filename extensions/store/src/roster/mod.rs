@@ -1,4 +1,4 @@
-//! Decides which replicas are voters, whose answers count for a quorum (docs/protocol.md §6.8).
+//! Decides which replicas are voters, whose answers count for a quorum (PROTOCOL.md §6.8).
 //! This layer has no clock and does no I/O.
 //!
 //! | type | job |

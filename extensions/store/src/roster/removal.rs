@@ -1,4 +1,4 @@
-//! Decides which voters are removed from the roster, and which leavers it keeps (docs/protocol.md
+//! Decides which voters are removed from the roster, and which leavers it keeps (PROTOCOL.md
 //! §6.8.6).
 
 use std::collections::BTreeSet;

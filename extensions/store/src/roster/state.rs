@@ -1,5 +1,5 @@
 //! [`State`]: the cluster state that a replica saves besides its documents, and the rules for
-//! changing it (docs/protocol.md §6.8.1, §6.8.3).
+//! changing it (PROTOCOL.md §6.8.1, §6.8.3).
 
 use std::collections::BTreeMap;
 
@@ -90,7 +90,7 @@ impl State {
     }
 
     /// Returns the timestamp up to which documents from the sender `id` are refused because they
-    /// could revive purged keys, or `None` if all are accepted (docs/protocol.md §6.5.5).
+    /// could revive purged keys, or `None` if all are accepted (PROTOCOL.md §6.5.5).
     /// `cleansed` numbers the latest missed purge that the sender has cleaned up after.
     pub(crate) fn floor_for(&self, id: NodeId, badge: &Badge, cleansed: u64) -> Option<Timestamp> {
         let (roster, absence) = (self.roster(), self.ledger.standing(id).absence);
@@ -101,7 +101,7 @@ impl State {
     }
 
     /// Adopts `roster` if it is newer than the current one, and resets the Paxos state. The replica
-    /// becomes joining if `roster` does not list it (docs/protocol.md §6.8.1).
+    /// becomes joining if `roster` does not list it (PROTOCOL.md §6.8.1).
     pub(crate) fn handle_roster(&mut self, roster: &Roster) {
         if roster.id() <= self.roster().id() {
             return;

@@ -113,7 +113,7 @@ fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Cens
     ask(&Census { state: &state, config: &config, data_center: site(1), peers: peers() })
 }
 
-/// docs/protocol.md §6.8.1.
+/// PROTOCOL.md §6.8.1.
 #[test]
 fn a_replica_outside_a_newer_roster_is_joining() {
     let mut state = holding(&[1, 2, 3]);
@@ -132,7 +132,7 @@ fn a_replica_outside_a_newer_roster_is_joining() {
     assert!(reopened.join.is_joining && reopened.agreement.storage == voter(1).storage);
 }
 
-/// docs/protocol.md §6.8.3.
+/// PROTOCOL.md §6.8.3.
 #[test]
 fn a_ballot_is_promised_once_and_binds_until_the_next_roster() {
     let mut state = holding(&[1, 2, 3]);
@@ -152,7 +152,7 @@ fn a_ballot_is_promised_once_and_binds_until_the_next_roster() {
     );
 }
 
-/// docs/protocol.md §6.3.8: the voters, the others, `replicas_at_least`, the level, and of each
+/// PROTOCOL.md §6.3.8: the voters, the others, `replicas_at_least`, the level, and of each
 /// group the answers that are needed of others and those that can be had.
 #[test]
 fn levels_count_voters() {
@@ -180,7 +180,7 @@ fn levels_count_voters() {
     }
 }
 
-/// docs/protocol.md §6.8.4 to §6.8.6, §6.9.3: the voters, the others, the intent of replica 1, the
+/// PROTOCOL.md §6.8.4 to §6.8.6, §6.9.3: the voters, the others, the intent of replica 1, the
 /// hours that have passed, and the change that it proposes.
 #[test]
 fn a_replica_proposes_one_change() {
@@ -249,7 +249,7 @@ fn a_replica_proposes_one_change() {
     assert_eq!(change, None, "one replica would be no quorum anyway");
 }
 
-/// docs/protocol.md §6.8.4.
+/// PROTOCOL.md §6.8.4.
 #[test]
 fn a_change_by_a_minority_draws_an_origin() {
     let origin = |voters: &[u64], others: &[Other]| {
@@ -270,7 +270,7 @@ fn a_change_by_a_minority_draws_an_origin() {
     });
 }
 
-/// docs/protocol.md §6.8.7, §6.9.2.
+/// PROTOCOL.md §6.8.7, §6.9.2.
 #[test]
 fn a_store_is_founded_only_where_none_can_be() {
     let founded = |state: &State, others: &[Other], least| {
@@ -293,7 +293,7 @@ fn a_store_is_founded_only_where_none_can_be() {
     assert_eq!(founded(&upgraded, &[Lost(2), Lost(3)], 1), None, "it may be the minority");
 }
 
-/// docs/protocol.md §6.5.5.
+/// PROTOCOL.md §6.5.5.
 #[test]
 fn old_documents_are_taken_only_from_voters_of_the_same_roster() {
     let (mut state, floor) = (holding(&[1, 2]), Timestamp::from_raw(9));
@@ -345,7 +345,7 @@ fn the_mark_is_read_as_it_was_written() {
     }
 }
 
-/// docs/protocol.md §6.6.2.
+/// PROTOCOL.md §6.6.2.
 #[test]
 fn a_roster_beyond_the_limits_is_refused() {
     let fair = || roster(1, ORIGIN, &[1]).to_claim();

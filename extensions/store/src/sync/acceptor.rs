@@ -1,4 +1,4 @@
-//! The Paxos acceptor: votes on proposals for the next roster (docs/protocol.md §6.8.3).
+//! The Paxos acceptor: votes on proposals for the next roster (PROTOCOL.md §6.8.3).
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
 //! The three ways in which a replica departs: its node leaves, it retires, or an operator forgets
-//! it (docs/protocol.md §6.8.4, §6.8.6).
+//! it (PROTOCOL.md §6.8.4, §6.8.6).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! An anti-entropy exchange: compares the local replica with one peer, and transfers only the
-//! differences (docs/protocol.md §6.4).
+//! differences (PROTOCOL.md §6.4).
 
 mod bootstrap;
 
@@ -98,7 +98,7 @@ enum Surplus {
 }
 
 /// The progress of an exchange with one peer, kept so that the next exchange can resume there
-/// (docs/protocol.md §6.4.5). Keyspaces are compared in name order, each from its greatest hash
+/// (PROTOCOL.md §6.4.5). Keyspaces are compared in name order, each from its greatest hash
 /// down.
 #[derive(Debug)]
 pub(crate) struct Walk {
@@ -184,7 +184,7 @@ impl<'a> Exchange<'a> {
 
     /// Cleans up after missed purges: adopts the peer's floor (its greatest purged timestamp), and
     /// drops the local documents up to that floor that the peer lacks or holds in an older version
-    /// (docs/protocol.md §6.5.6).
+    /// (PROTOCOL.md §6.5.6).
     async fn cleanse(
         &mut self,
         state: &State,
@@ -522,7 +522,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// Counts one request. Fails if the exchange is past its deadline or has sent too many requests
-    /// without progress, so that a peer cannot prolong it forever (docs/protocol.md §6.4.5).
+    /// without progress, so that a peer cannot prolong it forever (PROTOCOL.md §6.4.5).
     fn may_ask(&self) -> Result<(), Status> {
         if self.replica.node()?.now().mono >= self.deadline {
             return Err(Status::new(Code::AppError, TOO_LONG));

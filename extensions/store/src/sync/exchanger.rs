@@ -1,5 +1,5 @@
 //! [`Exchanger`]: decides when, and with which peer, a replica runs an anti-entropy exchange
-//! (docs/protocol.md §6.4.3).
+//! (PROTOCOL.md §6.4.3).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -66,7 +66,7 @@ impl Exchanger {
     }
 
     /// Spawns a task that runs an exchange with `peer`, concurrently with other exchanges
-    /// (docs/protocol.md §6.4.3).
+    /// (PROTOCOL.md §6.4.3).
     fn begin(&self, peer: NodeId) -> Result<(), Failure> {
         let node = self.shared.replica.node()?;
         lock(&self.running).insert(peer);
@@ -142,7 +142,7 @@ impl Exchanger {
 
     /// Returns the peers with which no exchange may start now: those that already have one running.
     /// While the local replica catches up, peers in other data centres are included as long as an
-    /// exchange with a nearby voter is running or requested (docs/protocol.md §6.4.6).
+    /// exchange with a nearby voter is running or requested (PROTOCOL.md §6.4.6).
     fn held_back(&self) -> BTreeSet<NodeId> {
         let (mut held, replica) = (lock(&self.running).clone(), &self.shared.replica);
         if replica.badge().phase == Phase::Ready {

@@ -1,5 +1,5 @@
 //! [`gather`]: asks replicas until a consistency level is met, and asks additional ones when some
-//! fail or are slow (docs/protocol.md §6.3.9).
+//! fail or are slow (PROTOCOL.md §6.3.9).
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};

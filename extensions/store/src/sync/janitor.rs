@@ -1,4 +1,4 @@
-//! [`Janitor`]: purges old tombstones once every voter has confirmed them (docs/protocol.md §6.5).
+//! [`Janitor`]: purges old tombstones once every voter has confirmed them (PROTOCOL.md §6.5).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

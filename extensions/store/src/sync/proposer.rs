@@ -1,5 +1,5 @@
 //! [`Proposer`]: creates the first roster, and proposes each change to the voters by Paxos
-//! (docs/protocol.md §6.8.3, §6.8.7).
+//! (PROTOCOL.md §6.8.3, §6.8.7).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! [`Readiness`]: tracks the voters with which a replica has synchronized, to decide when it may
-//! vote and when it is ready (docs/protocol.md §6.3.10, §6.8.3, §6.8.5).
+//! vote and when it is ready (PROTOCOL.md §6.3.10, §6.8.3, §6.8.5).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! [`Selection`]: which replicas a read or write asks, and whose answers count (docs/protocol.md
+//! [`Selection`]: which replicas a read or write asks, and whose answers count (PROTOCOL.md
 //! §6.3.1, §6.3.8).
 
 use std::collections::BTreeSet;
@@ -64,7 +64,7 @@ impl Plan {
     }
 
     /// Checks by its badge that the answer of `peer` counts for the consistency level
-    /// (docs/protocol.md §6.8.2). If it does not and the rosters differ, both replicas adopt the
+    /// (PROTOCOL.md §6.8.2). If it does not and the rosters differ, both replicas adopt the
     /// newer roster before the error is returned.
     pub(crate) async fn check(
         &self,

@@ -49,7 +49,7 @@ impl StoreService {
         Self { replica: shared.replica.clone(), shared }
     }
 
-    /// Refuses a caller that the local member table does not list as a replica (docs/protocol.md
+    /// Refuses a caller that the local member table does not list as a replica (PROTOCOL.md
     /// §6.6.1). Otherwise returns the timestamp bounds for validating the request. A replica that
     /// has left still reads, writes and hands over until its process ends.
     fn admit(&self, cx: &Context) -> Result<Bounds, Status> {
@@ -76,7 +76,7 @@ impl StoreService {
     }
 
     /// Checks the caller of a read-only request like `admit`, and sets the local badge (phase and
-    /// roster id) on the reply before any data is read (docs/protocol.md §6.8.2).
+    /// roster id) on the reply before any data is read (PROTOCOL.md §6.8.2).
     fn admit_question(&self, cx: &Context) -> Result<Bounds, Status> {
         let bounds = self.admit(cx)?;
         if self.show_badge(cx)?.is_joining() {
@@ -286,7 +286,7 @@ impl Handler<Confirm> for StoreService {
 impl StoreService {
     /// Confirms a purge by raising the floor (the greatest purged timestamp) to `horizon`, and
     /// returns whether it did. The sender `janitor` and this replica must vote in the same roster,
-    /// and no replica of an earlier release may be live (docs/protocol.md §6.5.3).
+    /// and no replica of an earlier release may be live (PROTOCOL.md §6.5.3).
     async fn confirm(&self, janitor: Sender, horizon: Timestamp) -> Result<bool, Failure> {
         let Some(holder) = janitor.badge.holder else { return Ok(false) };
         let may_ask = self.replica.census(|census| {

@@ -80,7 +80,7 @@ impl Shared {
 
     /// Plans which replicas a read or write at `level` asks. Shortly after the start, or while the
     /// roster is about to change, waits up to `until` for enough replicas instead of failing
-    /// (docs/protocol.md §6.3.8).
+    /// (PROTOCOL.md §6.3.8).
     pub(crate) async fn plan(
         &self,
         node: &Node,

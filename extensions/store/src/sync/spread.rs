@@ -1,5 +1,5 @@
 //! [`Spread`]: background replication of writes to the replicas that the writer does not wait for
-//! (docs/protocol.md §6.3.3).
+//! (PROTOCOL.md §6.3.3).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     /// A peer whose exchanges fail is requested again at once, but must not starve other peers
-    /// (docs/protocol.md §6.4.3).
+    /// (PROTOCOL.md §6.4.3).
     #[test]
     fn those_that_are_due_take_turns() {
         let (spread, _wakeups) = Spread::new(Duration::ZERO);

@@ -1,5 +1,5 @@
 //! [`Survey`]: a newly started replica asks every member whether it runs a store, because gossip
-//! may not have delivered that metadata yet (docs/protocol.md §6.3.8).
+//! may not have delivered that metadata yet (PROTOCOL.md §6.3.8).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,6 +1,6 @@
 //! The maintenance task. Whenever the saved state or the live replicas change, it saves which
 //! voters are absent, contacts replicas that may hold another roster, and requests the exchanges
-//! needed to catch up (docs/protocol.md §6.8.1).
+//! needed to catch up (PROTOCOL.md §6.8.1).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

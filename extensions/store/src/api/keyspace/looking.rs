@@ -1,4 +1,4 @@
-//! Counts and lists the documents of the local replica (docs/protocol.md §6.3.7).
+//! Counts and lists the documents of the local replica (PROTOCOL.md §6.3.7).
 
 use std::ops::{Bound, RangeBounds};
 

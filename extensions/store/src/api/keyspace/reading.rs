@@ -1,4 +1,4 @@
-//! Reads at a consistency level, with read repair (docs/protocol.md §6.3.5).
+//! Reads at a consistency level, with read repair (PROTOCOL.md §6.3.5).
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ struct Reading<'a> {
     asked: &'a [(Key, Option<Version>)],
     /// Whether the result ignores the local storage and uses only the replies of voters (replicas
     /// that count for quorums). Set on a joining replica, which may still hold documents that were
-    /// deleted elsewhere (docs/protocol.md §6.8.2).
+    /// deleted elsewhere (PROTOCOL.md §6.8.2).
     is_remote: bool,
 }
 
@@ -137,7 +137,7 @@ impl Keyspace {
 impl Reading<'_> {
     /// Requests from `peer` the documents that are newer than the local ones, and stores them
     /// locally. If `is_remote` is set, returns them instead, provided that `peer` is a voter. Keys
-    /// that are older on `peer` are queued for sending to it (docs/protocol.md §6.3.5).
+    /// that are older on `peer` are queued for sending to it (PROTOCOL.md §6.3.5).
     async fn ask(&self, peer: NodeId) -> Result<Answer, Status> {
         let Self { keyspace: Keyspace { shared, name }, node, plan, until, asked, .. } = *self;
         let (client, replica) = (node.client::<StoreService>(peer).until(until), &shared.replica);

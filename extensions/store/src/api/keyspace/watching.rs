@@ -1,4 +1,4 @@
-//! Watches the local replica for changes (docs/protocol.md §6.3.11).
+//! Watches the local replica for changes (PROTOCOL.md §6.3.11).
 
 use std::fmt;
 use std::future::poll_fn;

@@ -1,4 +1,4 @@
-//! Writes at a consistency level (docs/protocol.md §6.3.1 to §6.3.4).
+//! Writes at a consistency level (PROTOCOL.md §6.3.1 to §6.3.4).
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Consistency, Node, NodeId, Status};
@@ -40,7 +40,7 @@ impl Written {
 }
 
 /// A guard that holds the peers that have not acknowledged a write. On drop it queues the written
-/// keys for background sending to them (docs/protocol.md §6.3.3), whether the write has finished or
+/// keys for background sending to them (PROTOCOL.md §6.3.3), whether the write has finished or
 /// its caller has stopped waiting.
 struct Rest {
     keyspace: Keyspace,
@@ -196,7 +196,7 @@ impl Sending<'_> {
     /// Rebuilds the message from the current local documents of the written keys, after a peer has
     /// refused it as stale. The original documents may predate a purge that this replica has
     /// confirmed, with or without that peer. `ticket` comes from the refusal, and proves that the
-    /// documents were read after it (docs/protocol.md §6.5.2).
+    /// documents were read after it (PROTOCOL.md §6.5.2).
     async fn read_again(&self, ticket: Ticket) -> Result<Replicate, Status> {
         let replica = &self.keyspace.shared.replica;
         let origin = replica.origin(Some(ticket))?;

@@ -1,5 +1,5 @@
 //! [`Honest`]: real replicas that run beside a [`Liar`], and the checks that they must pass
-//! (docs/protocol.md §6.6).
+//! (PROTOCOL.md §6.6).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -162,7 +162,7 @@ fn latest(held: Vec<BTreeMap<Key, Document>>) -> BTreeMap<Key, Document> {
 
 /// Returns whether all replicas' contents in `held` are equal. Ignores a key with a timestamp more
 /// than `STAMP_SENT_MAX` ahead of `wall`, because replicas do not forward such a document yet
-/// (docs/protocol.md §6.2.3).
+/// (PROTOCOL.md §6.2.3).
 fn are_equal(held: &[BTreeMap<Key, Document>], wall: WallTime) -> bool {
     let latest = later(wall, STAMP_SENT_MAX);
     let waits =

@@ -59,7 +59,7 @@ fn a_poisoned_store_in_memory_is_put_right() {
     block_on(is_repaired(&MemoryStorage::new()));
 }
 
-/// docs/protocol.md §6.7: replicas on repaired storages take writes again, with stamps of the
+/// PROTOCOL.md §6.7: replicas on repaired storages take writes again, with stamps of the
 /// present.
 #[test]
 fn repaired_replicas_take_writes() {

@@ -31,7 +31,7 @@ fn a_mark_is_read_as_it_was_written() {
     assert_eq!(Ledger::from_mark(Bytes::new()), None);
 }
 
-/// docs/protocol.md §6.6.2: others refuse a statement with a generation past the last one, so a
+/// PROTOCOL.md §6.6.2: others refuse a statement with a generation past the last one, so a
 /// replica that noted one could exchange with nobody.
 #[test]
 fn no_generation_is_past_the_last_one() {
@@ -55,7 +55,7 @@ fn a_full_ledger_makes_room() {
     assert_eq!((ledger.members.len(), ledger.standing(node(8)).absence), (ROSTER_MAX, absence));
 }
 
-/// docs/protocol.md §6.9.4.
+/// PROTOCOL.md §6.9.4.
 #[test]
 fn a_header_tells_waiting_leavers_from_removed_ones() {
     let left: BTreeSet<NodeId> = (1..=20).map(node).collect();

@@ -346,7 +346,7 @@ fn a_disk_that_goes_away_at_any_moment_loses_nothing_acknowledged_and_tears_noth
     assert!(was_cut > 20, "cut in {was_cut} places");
 }
 
-/// docs/protocol.md §6.4.6: batches in the order of keys, as a joining replica stores them.
+/// PROTOCOL.md §6.4.6: batches in the order of keys, as a joining replica stores them.
 #[test]
 fn a_copy_in_the_order_of_keys_writes_little() {
     let disk = Disk::new();

@@ -1,4 +1,4 @@
-//! The initial copy of a keyspace to a joining replica, in key order (docs/protocol.md §6.4.6). In
+//! The initial copy of a keyspace to a joining replica, in key order (PROTOCOL.md §6.4.6). In
 //! hash order, each document would dirty a different page of a B-tree.
 
 use std::time::Duration;

@@ -145,7 +145,7 @@ impl Handler<Roots> for Refusing {
     }
 }
 
-/// docs/protocol.md §6.4.3: others are compared with all the same. What only one replica was given
+/// PROTOCOL.md §6.4.3: others are compared with all the same. What only one replica was given
 /// reaches the next one.
 #[test]
 #[ignore = "slow"]
@@ -172,7 +172,7 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
     });
 }
 
-/// docs/protocol.md §6.2.3: a document at the end of what is allowed does not hold up those beside
+/// PROTOCOL.md §6.2.3: a document at the end of what is allowed does not hold up those beside
 /// it.
 #[test]
 #[ignore = "slow"]
@@ -242,7 +242,7 @@ impl Handler<Fetch> for Dripping {
     }
 }
 
-/// docs/protocol.md §6.4.5: an exchange has an end, also with a peer that always has something new.
+/// PROTOCOL.md §6.4.5: an exchange has an end, also with a peer that always has something new.
 #[test]
 #[ignore = "slow"]
 fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
@@ -287,7 +287,7 @@ async fn forgotten_and_other(world: &World, storages: [MemoryStorage; 2]) -> [St
     [open(0).await, open(1).await]
 }
 
-/// docs/protocol.md §6.5.6, §6.9.5.
+/// PROTOCOL.md §6.5.6, §6.9.5.
 #[test]
 fn an_upgraded_replica_drops_what_was_purged_without_it() {
     check(0..3, |world| async move {
@@ -304,7 +304,7 @@ fn an_upgraded_replica_drops_what_was_purged_without_it() {
     });
 }
 
-/// docs/protocol.md §6.4.5: while a replica cleanses itself, its own writes stay as differences.
+/// PROTOCOL.md §6.4.5: while a replica cleanses itself, its own writes stay as differences.
 /// Here they take longer to compare than one exchange may.
 #[test]
 #[ignore = "slow"]
@@ -322,7 +322,7 @@ fn an_exchange_goes_on_where_the_last_one_has_stopped() {
     });
 }
 
-/// docs/protocol.md §6.4.5: the empty answers of a peer that has lost its storage are not those of
+/// PROTOCOL.md §6.4.5: the empty answers of a peer that has lost its storage are not those of
 /// the voter that the exchange began with.
 #[test]
 fn a_peer_that_is_emptied_meanwhile_ends_the_exchange() {

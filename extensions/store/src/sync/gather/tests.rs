@@ -61,7 +61,7 @@ async fn ask(world: &World, node: &Node, needs: &[usize], does: &[(usize, Does)]
     Asked { asked: asked.into_inner().expect("whole"), gathered, took }
 }
 
-/// docs/protocol.md §6.3.1, §6.3.9.
+/// PROTOCOL.md §6.3.1, §6.3.9.
 #[test]
 fn another_stands_in_for_one_that_fails_or_is_slow() {
     check(0..1, |world| async move {

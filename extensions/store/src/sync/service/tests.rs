@@ -96,7 +96,7 @@ async fn nothing_has_changed(keyspace: &Keyspace, store: &Store, refused: u64) {
     assert_eq!(value.as_deref(), Some(&b"to stay"[..]));
 }
 
-/// docs/protocol.md §6.6.1.
+/// PROTOCOL.md §6.6.1.
 #[test]
 #[ignore = "slow"]
 fn what_is_not_allowed_is_refused_whole() {
@@ -193,7 +193,7 @@ fn documents_and_the_future_are_not_purged() {
 }
 
 /// A message that was read before its sender confirmed is refused, unless it shows a ticket that
-/// was given after the purge: so a turn that somebody makes up keeps nobody out. docs/protocol.md
+/// was given after the purge: so a turn that somebody makes up keeps nobody out. PROTOCOL.md
 /// §6.5.2.
 #[test]
 fn turns_order_messages_and_purges() {
@@ -239,7 +239,7 @@ fn turns_order_messages_and_purges() {
     });
 }
 
-/// docs/protocol.md §6.5.2: a ticket of a store that was closed is none of the one that is opened
+/// PROTOCOL.md §6.5.2: a ticket of a store that was closed is none of the one that is opened
 /// after it in the same run.
 #[test]
 fn a_ticket_ends_with_the_store_that_gave_it() {
@@ -271,7 +271,7 @@ fn a_ticket_ends_with_the_store_that_gave_it() {
 }
 
 /// The turn of a message is not of a run before the one that its connection was opened by. A node
-/// that came back with a clock that is behind has a later epoch after a while; docs/protocol.md
+/// that came back with a clock that is behind has a later epoch after a while; PROTOCOL.md
 /// §6.6.2.
 #[test]
 fn the_turn_of_an_earlier_run_is_refused() {
@@ -292,7 +292,7 @@ fn the_turn_of_an_earlier_run_is_refused() {
     });
 }
 
-/// What a peer says of itself, with one thing that is not allowed; docs/protocol.md §6.6.2.
+/// What a peer says of itself, with one thing that is not allowed; PROTOCOL.md §6.6.2.
 fn poisoned() -> Vec<(&'static str, LedgerClaim)> {
     let fair = || Ledger::default().to_claim(WallTime::from_nanos(0));
     let absence = |generation: u64, horizon: u64| AbsenceClaim {
@@ -315,7 +315,7 @@ fn poisoned() -> Vec<(&'static str, LedgerClaim)> {
     ]
 }
 
-/// One message of one member, replica or not, keeps nobody from writing; docs/protocol.md §6.5.8.
+/// One message of one member, replica or not, keeps nobody from writing; PROTOCOL.md §6.5.8.
 #[test]
 #[ignore = "slow"]
 fn a_poisoned_roster_changes_nothing() {
@@ -363,7 +363,7 @@ fn a_poisoned_roster_changes_nothing() {
     }
 }
 
-/// A clock in the next century writes nothing that could never be written again; docs/protocol.md
+/// A clock in the next century writes nothing that could never be written again; PROTOCOL.md
 /// §6.2.5.
 #[test]
 fn a_write_of_an_absurd_clock_is_refused() {
@@ -445,7 +445,7 @@ fn long_answers_come_in_parts() {
 }
 
 /// A turn that somebody has made up holds back purges no longer than it takes to ask again;
-/// docs/protocol.md §6.5.2.
+/// PROTOCOL.md §6.5.2.
 #[test]
 #[ignore = "slow"]
 fn a_turn_that_was_made_up_holds_back_no_purge() {
@@ -468,7 +468,7 @@ fn a_turn_that_was_made_up_holds_back_no_purge() {
     });
 }
 
-/// Two replicas that have something newer for one key are one key; docs/protocol.md §6.3.4.
+/// Two replicas that have something newer for one key are one key; PROTOCOL.md §6.3.4.
 #[test]
 fn a_key_is_superseded_once() {
     check(0..1, |world| async move {
@@ -492,7 +492,7 @@ fn a_key_is_superseded_once() {
     });
 }
 
-/// docs/protocol.md §6.5.3: only a voter under the same roster has a purge confirmed.
+/// PROTOCOL.md §6.5.3: only a voter under the same roster has a purge confirmed.
 #[test]
 fn a_replica_of_an_earlier_release_has_no_purge_confirmed() {
     check(0..1, |world| async move {
@@ -510,7 +510,7 @@ fn a_replica_of_an_earlier_release_has_no_purge_confirmed() {
     });
 }
 
-/// docs/protocol.md §6.6.2.
+/// PROTOCOL.md §6.6.2.
 #[test]
 fn a_motion_beyond_the_limits_changes_nothing() {
     check(0..1, |world| async move {
@@ -539,7 +539,7 @@ fn a_motion_beyond_the_limits_changes_nothing() {
     });
 }
 
-/// docs/protocol.md §6.2.5: of two replicas whose clocks are far apart, the one that is left
+/// PROTOCOL.md §6.2.5: of two replicas whose clocks are far apart, the one that is left
 /// writes.
 #[test]
 fn the_clock_of_the_only_other_replica_counts_while_it_lives() {
