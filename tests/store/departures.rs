@@ -1,5 +1,5 @@
 //! Replicas that leave or are forgotten, and the acknowledged writes that must outlast them
-//! (docs/protocol.md §6.8.4 to §6.8.7).
+//! (PROTOCOL.md §6.8.4 to §6.8.7).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -17,20 +17,20 @@ use futures_lite::future::{or, zip};
 use crate::cluster::{Disk, Disks, Stores, id};
 use crate::deployment::{Deployment, End, Shape};
 
-const MINUTE: Duration = secs(60);
+pub(crate) const MINUTE: Duration = secs(60);
 
 /// The first three hosts are in one data centre.
-fn two_sites(host: u32) -> &'static str {
+pub(crate) fn two_sites(host: u32) -> &'static str {
     if host < 3 { "near" } else { "far" }
 }
 
 /// Makes the hours in a test cheaper to simulate.
-fn seldom_comparing(extension: StoreExtension) -> StoreExtension {
+pub(crate) fn seldom_comparing(extension: StoreExtension) -> StoreExtension {
     extension.exchange_interval(MINUTE)
 }
 
 /// Writes the keys below `count`, with 1,000 bytes each.
-async fn write(deployment: &Deployment, host: u32, count: u64, level: Consistency) {
+pub(crate) async fn write(deployment: &Deployment, host: u32, count: u64, level: Consistency) {
     for keys in Vec::from_iter(0..count).chunks(500) {
         let documents = keys.iter().map(|key| (*key, Bytes::from(vec![7; 1_000])));
         deployment.keyspace(host).put_many(documents, level).await.expect("enough are live");
@@ -38,7 +38,12 @@ async fn write(deployment: &Deployment, host: u32, count: u64, level: Consistenc
 }
 
 /// Returns how many of the keys below `count` a read finds.
-async fn found(deployment: &Deployment, host: u32, count: u64, level: Consistency) -> usize {
+pub(crate) async fn found(
+    deployment: &Deployment,
+    host: u32,
+    count: u64,
+    level: Consistency,
+) -> usize {
     let mut found = 0;
     for keys in Vec::from_iter(0..count).chunks(500) {
         let values = deployment.keyspace(host).get_many(keys.iter().copied(), level).await;
@@ -48,13 +53,13 @@ async fn found(deployment: &Deployment, host: u32, count: u64, level: Consistenc
 }
 
 /// Returns a link that carries `bandwidth` bytes a second.
-fn narrow(from: &[u32], to: &[u32], bandwidth: u32) -> Fault {
+pub(crate) fn narrow(from: &[u32], to: &[u32], bandwidth: u32) -> Fault {
     let quality = Quality { bandwidth: Some(bandwidth), ..Quality::default() };
     Fault::Link { from: from.to_vec(), to: to.to_vec(), quality }
 }
 
 /// Has the replica on `host` leave, and waits until `witness` has seen that.
-async fn leave(deployment: &Deployment, host: u32, witness: u32) -> NodeId {
+pub(crate) async fn leave(deployment: &Deployment, host: u32, witness: u32) -> NodeId {
     let leaver = id(host as usize);
     deployment.down([host], End::Leave).await;
     let is_seen = || !deployment.store(witness).replicas().contains(&leaver);
@@ -62,7 +67,7 @@ async fn leave(deployment: &Deployment, host: u32, witness: u32) -> NodeId {
     leaver
 }
 
-async fn wait(world: &World, minutes: u32) {
+pub(crate) async fn wait(world: &World, minutes: u32) {
     for _ in 0..minutes {
         world.run_for(MINUTE).await;
     }
@@ -93,6 +98,24 @@ fn shrinking_to_one_by_leave_and_forget_loses_no_write() {
             deployment.store(survivor).forget(leaver).await.expect("it has left");
         }
         assert_eq!(found(&deployment, 0, 3_000, Quorum).await, 3_000);
+    });
+}
+
+/// The survivor has compared itself with both others, but before the writes.
+#[test]
+#[ignore = "slow"]
+fn forget_waits_for_a_survivor_that_is_behind_without_a_restart() {
+    check(0..2, |world| async move {
+        let deployment = Deployment::start(&world, Shape::new(3, 3)).await;
+        wait(&world, 1).await;
+        world.now_goes_wrong().fault(narrow(&[1, 2], &[0], 250_000));
+        write(&deployment, 2, 10_000, Quorum).await;
+        assert!(deployment.keyspace(0).len() < 1_000, "there is no backlog");
+        for (host, survivor) in [(2, u32::from(world.seed() == 1)), (1, 0)] {
+            let leaver = leave(&deployment, host, survivor).await;
+            deployment.store(survivor).forget(leaver).await.expect("it has left");
+        }
+        assert_eq!(found(&deployment, 0, 10_000, Quorum).await, 10_000);
     });
 }
 

@@ -26,8 +26,8 @@ use std::{fmt, fs, io};
 
 use async_channel::{Receiver, Sender};
 use blocking::unblock;
-use chinwag::text::sync_folder_of;
 use chinwag::Bytes;
+use chinwag::text::sync_folder_of;
 use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError};
 

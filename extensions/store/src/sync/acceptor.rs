@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use chinwag::NodeId;
 
+use super::evidence::{RequestId, Tick};
 use super::shared::Shared;
 use crate::replica::Failure;
 use crate::replica::wire::{Motion, Vote};
@@ -14,7 +15,7 @@ use crate::roster::state::State;
 /// acceptance is saved before the vote is returned.
 pub(crate) async fn vote(
     shared: &Shared,
-    proposer: NodeId,
+    (proposer, request): (NodeId, RequestId),
     under: RosterId,
     motion: Motion,
 ) -> Result<Vote, Failure> {
@@ -23,15 +24,23 @@ pub(crate) async fn vote(
         let agreement = &state.agreement;
         Vote { is_granted, promised: agreement.promised, accepted: agreement.accepted.clone() }
     };
+    // This starts the exchanges that the replica needs before it may accept.
+    let note_request = || {
+        let arrived = shared.readiness.evidence().note_request(under, proposer, request);
+        replica.stir();
+        arrived
+    };
     match motion {
         Motion::Prepare { ballot, removes } => {
             if replica.census(|census| removes.is_some_and(|id| census.objects(proposer, id)))? {
                 return Ok(Vote::default());
             }
-            shared.readiness.note_asked(under);
+            note_request();
             replica.amend(|state| vote(state.handle_prepare(under, ballot), state)).await
         }
-        Motion::Accept { ballot, next, gone } if catch_up(shared, under, &gone).await? => {
+        Motion::Accept { ballot, next, gone }
+            if catch_up(shared, under, note_request(), &gone).await? =>
+        {
             replica.amend(|state| vote(state.handle_accept(under, ballot, next), state)).await
         }
         Motion::Accept { .. } | Motion::Greet => Ok(Vote::default()),
@@ -39,17 +48,18 @@ pub(crate) async fn vote(
 }
 
 /// Waits up to `timeout` until the replica has synchronized with enough voters of the roster
-/// `under` to have every `Quorum` write of earlier rosters. Absent voters in `gone` are not needed.
-/// Returns `false` on timeout, or if the replica does not vote in that roster.
+/// `under` to have every `Quorum` write from before `asked`. Absent voters in `gone` are not
+/// needed. Returns `false` on timeout, or if the replica does not vote in that roster.
 async fn catch_up(
     shared: &Shared,
     under: RosterId,
+    asked: Tick,
     gone: &BTreeSet<NodeId>,
 ) -> Result<bool, Failure> {
     let until = shared.replica.node()?.now().mono + shared.config.timeout;
-    shared.readiness.note_asked(under);
     let outcome = shared.wait_for(until, |census| {
-        let has_caught_up = || census.may_accept(&shared.readiness.compared(census.state), gone);
+        let compared = shared.readiness.evidence().compared(under, asked);
+        let has_caught_up = || census.may_accept(&compared, gone);
         if census.state.votes_under(under) { has_caught_up().then_some(true) } else { Some(false) }
     });
     Ok(outcome.await?.unwrap_or(false))

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
 use chinwag::protocol::time::Instant;
-use chinwag::{NodeId, WorkGuard};
+use chinwag::{NodeId, Status, WorkGuard};
 use futures_lite::future::{or, zip};
+use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{StreamExt as _, TryFutureExt as _};
 
 use super::exchange::{Exchange, Purpose};
 use super::shared::{Shared, UPKEEP_EVERY};
@@ -84,7 +84,12 @@ async fn hand_over(shared: &Shared) -> Result<bool, Failure> {
     let (voters, (local, mut lacking)) = shared.replica.census(|census| {
         (census.voting_peers().map(|peer| peer.id).collect::<Vec<_>>(), census.local_recipients())
     })?;
-    let push = |peer| Exchange::run(shared, peer, Purpose::HandOver).map_ok(move |()| peer);
+    let asked = shared.readiness.evidence().tick();
+    let push = |peer| async move {
+        // An exchange that resumes an earlier one can miss the writes since then.
+        while Exchange::run(shared, peer, Purpose::HandOver).await? < asked {}
+        Ok::<_, Status>(peer)
+    };
     let mut pushes: FuturesUnordered<_> = voters.into_iter().map(push).collect();
     while let Some(pushed) = pushes.next().await {
         let Ok(peer) = pushed else { continue };
@@ -156,6 +161,7 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
     let replica = &shared.replica;
     // A replica that has just started may not know yet which voters are live.
     shared.survey.ask().await?;
+    shared.note_command();
     let own = replica.clone();
     replica.to_the_end(async move { mark_forgotten(&own, id).await }).await??;
     if replica.census(|census| census.may_change_soon())? {

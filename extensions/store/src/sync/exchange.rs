@@ -29,6 +29,7 @@ use crate::replica::{Failure, Replica};
 use crate::roster::badge::{Badge, Phase};
 use crate::roster::ledger::Statement;
 use crate::roster::state::State;
+use crate::sync::evidence::Tick;
 use crate::sync::peers::{self, NOT_A_REPLICA};
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
@@ -68,6 +69,7 @@ pub(crate) struct Exchange<'a> {
     client: Client<StoreService>,
     peer: NodeId,
     terms: Terms,
+    begun: Tick,
     /// The time after which the exchange sends no more requests.
     deadline: Instant,
     /// The number of requests since a transfer last gave either side a newer document.
@@ -103,6 +105,8 @@ enum Surplus {
 #[derive(Debug)]
 pub(crate) struct Walk {
     terms: Terms,
+    /// The start of the first exchange of this walk. Later writes may be missed.
+    begun: Tick,
     keyspace: String,
     /// The greatest key hash in `keyspace` that remains to be compared.
     last: u64,
@@ -131,12 +135,14 @@ impl Differences {
 
 impl<'a> Exchange<'a> {
     /// Runs one exchange with `peer`: compares all keyspaces, and transfers the differences as
-    /// `purpose` and the two replicas' phases allow. Concurrent writes may be missed.
+    /// `purpose` and the two replicas' phases allow. Returns the tick after which writes may have
+    /// been missed. That precedes the call if an interrupted exchange was resumed.
     pub(crate) async fn run(
         shared: &'a Shared,
         peer: NodeId,
         purpose: Purpose,
-    ) -> Result<(), Status> {
+    ) -> Result<Tick, Status> {
+        let begun = shared.readiness.evidence().tick();
         let (replica, timeout) = (&shared.replica, shared.config.timeout);
         let client = replica.node()?.client::<StoreService>(peer).timeout(timeout);
         let (mut reply, mut theirs, mut badge) = peers::ask_roots(replica, &client).await?;
@@ -157,7 +163,7 @@ impl<'a> Exchange<'a> {
         }
         if badge.is_joining() && replica.census(|census| !census.voting().is_empty())? {
             // A joining peer fetches and sends documents in the exchanges that it starts itself.
-            return Ok(());
+            return Ok(begun);
         }
         let surplus = match badge.phase == Phase::Ready || is_handing_over {
             true if state.join.is_joining => Surplus::Sent(theirs.floor),
@@ -171,15 +177,16 @@ impl<'a> Exchange<'a> {
         let epoch = node.members().get(peer).map(|member| member.epoch.get());
         drop(node);
         let (terms, idle) = (Terms { epoch, badge, fetches: !is_handing_over, surplus }, 0.into());
-        let mut exchange = Self { shared, replica, client, peer, terms, deadline, idle };
+        let mut exchange = Self { shared, replica, client, peer, terms, begun, deadline, idle };
         if is_voter && is_behind && shared.readiness.must_cleanse(&state) {
             exchange.cleanse(&state, &theirs, &roots).await?;
         }
-        exchange.keyspaces(&roots).await?;
+        let begun = exchange.keyspaces(&roots).await?;
         if is_voter && !is_handing_over {
-            shared.readiness.note_compared(peer, state.roster().id());
+            shared.readiness.evidence().note_compared(state.roster().id(), peer, begun);
+            replica.stir();
         }
-        Ok(())
+        Ok(begun)
     }
 
     /// Cleans up after missed purges: adopts the peer's floor (its greatest purged timestamp), and
@@ -211,12 +218,13 @@ impl<'a> Exchange<'a> {
 
     /// Synchronizes all keyspaces with the peer, resuming an interrupted exchange if possible.
     /// `roots` has the peer's root hashes. A refused keyspace is skipped, and its error returned
-    /// last.
-    async fn keyspaces(&self, roots: &BTreeMap<String, u64>) -> Result<(), Status> {
+    /// last. Otherwise returns the start of the walk.
+    async fn keyspaces(&self, roots: &BTreeMap<String, u64>) -> Result<Tick, Status> {
         let (own, terms) = (self.replica.keyspaces(), self.terms);
         let stopped = lock(&self.shared.walks).remove(&self.peer).filter(|it| it.terms == terms);
         let mut walk = stopped.unwrap_or(Walk {
             terms,
+            begun: self.begun,
             keyspace: String::new(),
             last: u64::MAX,
             refusal: None,
@@ -240,7 +248,7 @@ impl<'a> Exchange<'a> {
                 }
             }
         }
-        walk.refusal.map_or(Ok(()), Err)
+        walk.refusal.map_or(Ok(walk.begun), Err)
     }
 
     /// Synchronizes the keyspace `name`, whose root hash at the peer is `theirs`, by descending

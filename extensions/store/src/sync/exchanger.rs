@@ -75,7 +75,7 @@ impl Exchanger {
         node.spawn(async move {
             let shared = &under_way.shared;
             match Exchange::run(shared, peer, Purpose::Equalise).await {
-                Ok(()) => shared.replica.counters().exchanges += 1,
+                Ok(_) => shared.replica.counters().exchanges += 1,
                 Err(status) => {
                     shared.replica.counters().exchanges_failed += 1;
                     if is_unfinished(&status) {

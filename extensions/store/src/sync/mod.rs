@@ -3,6 +3,7 @@
 
 mod acceptor;
 pub(crate) mod departure;
+mod evidence;
 pub(crate) mod exchange;
 pub(crate) mod exchanger;
 pub(crate) mod gather;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chinwag::protocol::time::{Instant, WallTime};
 use chinwag::{Client, Code, Handler, HeadersError, Message, NodeId, Reply, State, Status};
 
+use super::evidence::{self, RequestId};
 use super::service::StoreService;
 use crate::model::limits::ROSTER_MAX;
 use crate::replica::Replica;
@@ -97,7 +98,8 @@ pub(crate) async fn ask_roots(
 
 /// Exchanges rosters with `peer`, so that both adopt the newer one. `until` is the deadline.
 pub(crate) async fn greet(replica: &Replica, peer: NodeId, until: Instant) -> Result<(), Status> {
-    agree(replica, peer, replica.state().roster(), &Motion::Greet, until).await.map(drop)
+    let greeting = (&Motion::Greet, RequestId::default());
+    agree(replica, peer, replica.state().roster(), greeting, until).await.map(drop)
 }
 
 /// Sends `roster` and the Paxos request `motion` to `peer`, and adopts the peer's roster if it is
@@ -106,12 +108,17 @@ pub(crate) async fn agree(
     replica: &Replica,
     peer: NodeId,
     roster: &Roster,
-    motion: &Motion,
+    (motion, request): (&Motion, RequestId),
     until: Instant,
 ) -> Result<(Vote, Badge), Status> {
     let client = replica.node()?.client::<StoreService>(peer).until(until);
     let message = Agree { roster: roster.to_claim(), motion: motion.into() };
-    let reply = until_admitted(replica, || send(&client, &message, replica.badge())).await?;
+    let ask = || async {
+        let call = client.request::<Agree>(&message);
+        let call = call.header(evidence::HEADER, &request.0.to_le_bytes()).map_err(unsent)?;
+        call.header(badge::HEADER, &replica.badge().to_header()).map_err(unsent)?.send().await
+    };
+    let reply = until_admitted(replica, ask).await?;
     let (theirs, vote) = replica.checked(reply.body.check())?;
     let badge = replica.checked(Badge::of(&reply.headers))?;
     replica.adopt(&theirs).await?;

@@ -11,6 +11,7 @@ use chinwag::{NodeId, Status};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
+use super::evidence::RequestId;
 use super::shared::{Shared, UPKEEP_EVERY};
 use super::{acceptor, peers};
 use crate::replica::Failure;
@@ -41,13 +42,18 @@ pub(crate) struct Proposer {
     /// The highest Paxos ballot number that this proposer has used or seen.
     ballot: u64,
     failures: u32,
+    /// The change that was due at the last step, and the number of the user's commands by then.
+    due: Option<(Change, u64)>,
+    /// The id under which `due` is requested of the voters.
+    request: RequestId,
     /// The time at which the replica began its delay before creating a first roster.
     founds_since: Option<Instant>,
 }
 
 impl Proposer {
     pub(crate) fn new(shared: Arc<Shared>, rng: Rng) -> Self {
-        Self { shared, rng, under: RosterId::default(), ballot: 0, failures: 0, founds_since: None }
+        let (under, due, request) = Default::default();
+        Self { shared, rng, under, due, request, ballot: 0, failures: 0, founds_since: None }
     }
 
     /// Creates the roster and proposes changes to it as they become due, until the store is closed.
@@ -81,16 +87,19 @@ impl Proposer {
         let drawn = Lineage::drawn(self.rng.next_u64());
         let (under, proposal, may_found) = replica.census(|census| {
             let has_copied = !shared.readiness.compared(census.state).is_empty();
-            let proposal = census.change(intent, now.wall, has_copied).map(|change| {
-                let removes = if let Change::Remove(id) = change { Some(id) } else { None };
-                (removes, census.proposal(change, drawn))
-            });
+            let change = census.change(intent, now.wall, has_copied);
+            let proposal = change.map(|change| (change.clone(), census.proposal(change, drawn)));
             (census.roster().id(), proposal, census.founding(drawn).is_some())
         })?;
+        let due = proposal.as_ref().map(|(change, _)| (change.clone(), shared.commands()));
+        if due != self.due {
+            (self.due, self.request) = (due, RequestId(self.rng.next_u64()));
+        }
         if may_found && intent == Intent::Stay {
             return self.found(drawn).await;
         }
-        let Some((removes, next)) = proposal else { return Ok(idle) };
+        let Some((change, next)) = proposal else { return Ok(idle) };
+        let removes = if let Change::Remove(id) = change { Some(id) } else { None };
         if std::mem::replace(&mut self.under, under) != under {
             (self.ballot, self.failures) = (0, 0);
         }
@@ -149,16 +158,18 @@ impl Proposer {
     /// Returns `None` if too few grant it, a competing ballot is seen, or the roster changes.
     async fn poll(&mut self, motion: Motion) -> Result<Option<Vec<Vote>>, Failure> {
         let (shared, state, motion) = (&*self.shared, self.shared.replica.state(), &motion);
-        let (replica, roster) = (&shared.replica, state.roster());
+        let (replica, roster, request) = (&shared.replica, state.roster(), self.request);
         if roster.id() != self.under {
             return Ok(None);
         }
         let until = replica.node()?.now().mono + shared.config.timeout;
         let ask = |id: NodeId| async move {
             if id == replica.me {
-                return Ok((id, acceptor::vote(shared, id, roster.id(), motion.clone()).await?));
+                let vote = acceptor::vote(shared, (id, request), roster.id(), motion.clone());
+                return Ok((id, vote.await?));
             }
-            let (mut vote, badge) = peers::agree(replica, id, roster, motion, until).await?;
+            let (mut vote, badge) =
+                peers::agree(replica, id, roster, (motion, request), until).await?;
             vote.is_granted &= badge.votes_in(roster, id);
             Ok::<_, Status>((id, vote))
         };

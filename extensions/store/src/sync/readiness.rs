@@ -1,11 +1,12 @@
 //! [`Readiness`]: tracks the voters with which a replica has synchronized, to decide when it may
 //! vote and when it is ready (PROTOCOL.md §6.3.10, §6.8.3, §6.8.5).
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use chinwag::NodeId;
 
+use super::evidence::{Evidence, Tick};
 use super::survey::Survey;
 use crate::model::lock;
 use crate::replica::{Failure, Replica};
@@ -16,62 +17,38 @@ use crate::roster::state::State;
 pub(crate) struct Readiness {
     replica: Arc<Replica>,
     survey: Arc<Survey>,
-    progress: Mutex<Progress>,
-}
-
-/// The replica's catch-up progress since it started. Each item is valid only under the roster that
-/// it names.
-#[derive(Default)]
-struct Progress {
-    /// The voters with which a full exchange has completed, each with the roster in force then.
-    compared: BTreeMap<NodeId, RosterId>,
+    evidence: Mutex<Evidence>,
     /// The roster under which the replica has dropped the documents that were purged in its
     /// absence.
-    cleansed: Option<RosterId>,
-    /// The roster under which the replica was last asked to vote on a change, and so must catch up.
-    asked: Option<RosterId>,
+    cleansed: Mutex<Option<RosterId>>,
 }
 
 impl Readiness {
     pub(crate) fn new(replica: Arc<Replica>, survey: Arc<Survey>) -> Self {
-        Self { replica, survey, progress: Mutex::default() }
+        Self { replica, survey, evidence: Mutex::default(), cleansed: Mutex::default() }
     }
 
-    /// Records that a full exchange with the voter `peer` has completed under `roster`, and wakes
-    /// waiting tasks.
-    pub(crate) fn note_compared(&self, peer: NodeId, roster: RosterId) {
-        let mut progress = lock(&self.progress);
-        progress.compared.retain(|_, under| *under >= roster);
-        progress.compared.entry(peer).or_insert(roster);
-        drop(progress);
-        self.replica.stir();
+    /// Locks the record of comparisons. No other lock is taken while this one is held.
+    pub(crate) fn evidence(&self) -> MutexGuard<'_, Evidence> {
+        lock(&self.evidence)
     }
 
     /// Records that the replica has dropped its outdated documents under `roster`. Earlier
     /// exchanges no longer count, because documents that they brought may have been dropped too.
     pub(crate) fn note_cleansed(&self, roster: RosterId) {
-        let mut progress = lock(&self.progress);
-        progress.compared.clear();
-        progress.cleansed = Some(roster);
-    }
-
-    /// Records that a ballot under `roster` has begun. This triggers the exchanges that the replica
-    /// needs before it may accept the proposal.
-    pub(crate) fn note_asked(&self, roster: RosterId) {
-        lock(&self.progress).asked = Some(roster);
-        self.replica.stir();
+        self.evidence().discard_comparisons();
+        *lock(&self.cleansed) = Some(roster);
     }
 
     /// Returns the voters with which a full exchange has completed under the roster of `state`.
     pub(crate) fn compared(&self, state: &State) -> BTreeSet<NodeId> {
-        let (progress, roster) = (lock(&self.progress), state.roster().id());
-        progress.compared.iter().filter(|(_, under)| **under == roster).map(|(id, _)| *id).collect()
+        self.evidence().compared(state.roster().id(), Tick::default())
     }
 
     /// Returns whether the replica is in the roster but still joining, and has yet to drop the
     /// documents that were purged in its absence.
     pub(crate) fn must_cleanse(&self, state: &State) -> bool {
-        let is_done = || lock(&self.progress).cleansed == Some(state.roster().id());
+        let is_done = || *lock(&self.cleansed) == Some(state.roster().id());
         state.join.is_joining && state.is_seated() && !(is_done() && state.ledger.is_cleansed())
     }
 
@@ -79,14 +56,15 @@ impl Readiness {
     /// become ready, or to accept a proposed roster.
     pub(crate) fn wanted(&self) -> Vec<NodeId> {
         let wanted = self.replica.census(|census| {
-            let (state, mut compared) = (census.state, self.compared(census.state));
+            let (state, roster) = (census.state, census.roster().id());
+            let asked = self.evidence().latest_request(roster).filter(|_| state.is_voting());
+            let mut compared = self.evidence().compared(roster, asked.unwrap_or_default());
             if self.must_cleanse(state) {
                 compared.clear();
             }
-            let is_asked = lock(&self.progress).asked == Some(state.roster().id());
             let lacks = if state.is_voting() {
                 !self.replica.is_ready()
-                    || is_asked && !census.may_accept(&compared, &BTreeSet::new())
+                    || asked.is_some() && !census.may_accept(&compared, &BTreeSet::new())
             } else {
                 state.is_seated() || compared.is_empty()
             };

@@ -25,6 +25,7 @@ use crate::roster::claims::Bounds;
 use crate::roster::ledger::{self, LedgerClaim};
 use crate::storage::any::StorageError;
 use crate::sync::acceptor;
+use crate::sync::evidence::RequestId;
 use crate::sync::peers::{NOT_A_REPLICA, unsent};
 use crate::sync::shared::Shared;
 
@@ -307,9 +308,10 @@ impl Handler<Agree> for StoreService {
             self.admit_live(cx)?;
         }
         let badge = replica.checked(Badge::of(cx.headers()))?;
+        let request = replica.checked(RequestId::of(cx.headers()))?;
         replica.adopt(&roster).await?;
         replica.hear(caller, badge, None)?;
-        let vote = acceptor::vote(&self.shared, caller, roster.id(), motion).await?;
+        let vote = acceptor::vote(&self.shared, (caller, request), roster.id(), motion).await?;
         self.show_badge(cx)?;
         let state = replica.state();
         let away = state.agreement.away.iter().map(|(id, away)| (id.get(), away.since.into()));

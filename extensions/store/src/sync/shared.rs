@@ -1,7 +1,7 @@
 //! [`Shared`]: the state shared by a store's handles and background tasks.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -41,6 +41,8 @@ pub(crate) struct Shared {
     pub(crate) catching_up: tokio::sync::Mutex<()>,
     pub(crate) survey: Arc<Survey>,
     intent: Mutex<Intent>,
+    /// The number of the user's commands that can change the roster.
+    commands: AtomicU64,
     /// Whether a write has needed a roster. Until then, a new, empty replica that is alone creates
     /// none.
     is_roster_wanted: AtomicBool,
@@ -61,6 +63,7 @@ impl Shared {
             catching_up: tokio::sync::Mutex::default(),
             survey,
             intent: Mutex::default(),
+            commands: AtomicU64::new(0),
             is_roster_wanted: AtomicBool::new(false),
         }
     }
@@ -70,8 +73,18 @@ impl Shared {
     }
 
     pub(crate) fn set_intent(&self, intent: Intent) {
+        self.note_command();
         *lock(&self.intent) = intent;
         self.replica.stir();
+    }
+
+    /// Counts a command of the user. Ballots from now on rely on no earlier comparison.
+    pub(crate) fn note_command(&self) {
+        self.commands.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(crate) fn commands(&self) -> u64 {
+        self.commands.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_roster_wanted(&self) -> bool {

@@ -1,0 +1,117 @@
+//! [`Evidence`]: the finished comparisons with voters, and whether they began after a roster change
+//! was asked for (PROTOCOL.md §6.8.3).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chinwag::{Headers, NodeId};
+
+use crate::roster::RosterId;
+use crate::roster::claims::Invalid;
+
+/// The name of the message header that carries a [`RequestId`].
+pub(crate) const HEADER: &str = "request";
+
+/// A position in the order of one replica's events.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Tick(u64);
+
+/// The random id of a request for a roster change. All ballots for that request carry it, so that a
+/// comparison may take longer than one ballot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RequestId(pub(crate) u64);
+
+impl RequestId {
+    /// Reads the id from a message's headers. Releases up to 0.1.4 send none, and get the default.
+    pub(crate) fn of(headers: &Headers) -> Result<Self, Invalid> {
+        let Some(header) = headers.get(HEADER) else { return Ok(Self::default()) };
+        let bytes = header.first_chunk().ok_or(Invalid("the header `request`"))?;
+        Ok(Self(u64::from_le_bytes(*bytes)))
+    }
+}
+
+/// A replica's comparisons and the requests that it has received. Only those under the latest
+/// roster are kept.
+#[derive(Default)]
+pub(crate) struct Evidence {
+    now: Tick,
+    roster: RosterId,
+    /// The start of the latest finished comparison with each voter.
+    compared: BTreeMap<NodeId, Tick>,
+    /// The latest request of each proposer, and its first arrival.
+    requests: BTreeMap<NodeId, (RequestId, Tick)>,
+}
+
+impl Evidence {
+    /// Returns a tick that is later than all earlier ones.
+    pub(crate) const fn tick(&mut self) -> Tick {
+        self.now.0 += 1;
+        self.now
+    }
+
+    /// Records that a comparison with the voter `peer`, which started at `begun`, has finished.
+    pub(crate) fn note_compared(&mut self, roster: RosterId, peer: NodeId, begun: Tick) {
+        if self.advance_to(roster) {
+            self.compared.insert(peer, begun);
+        }
+    }
+
+    pub(crate) fn discard_comparisons(&mut self) {
+        self.compared.clear();
+    }
+
+    /// Records a ballot for the request `id`, and returns when that request first arrived.
+    pub(crate) fn note_request(&mut self, roster: RosterId, from: NodeId, id: RequestId) -> Tick {
+        let now = self.tick();
+        if !self.advance_to(roster) {
+            return now;
+        }
+        let known = self.requests.entry(from).or_insert((id, now));
+        if known.0 != id {
+            *known = (id, now);
+        }
+        known.1
+    }
+
+    /// Returns when the latest request under `roster` arrived.
+    pub(crate) fn latest_request(&self, roster: RosterId) -> Option<Tick> {
+        self.requests.values().map(|(_, arrived)| *arrived).max().filter(|_| roster == self.roster)
+    }
+
+    /// Returns the voters with which a comparison under `roster` began after `since`, and finished.
+    pub(crate) fn compared(&self, roster: RosterId, since: Tick) -> BTreeSet<NodeId> {
+        let fresh = self.compared.iter().filter(|it| roster == self.roster && *it.1 > since);
+        fresh.map(|(id, _)| *id).collect()
+    }
+
+    /// Starts anew if `roster` is newer. Returns whether it is the latest roster.
+    fn advance_to(&mut self, roster: RosterId) -> bool {
+        if roster > self.roster {
+            *self = Self { now: self.now, roster, ..Self::default() };
+        }
+        roster == self.roster
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_comparison_counts_for_the_requests_that_arrived_before_it_began() {
+        let (mut evidence, peer) = (Evidence::default(), NodeId::new(2));
+        let roster = RosterId { number: 1, ..RosterId::default() };
+        let counts = |evidence: &mut Evidence, roster, request| {
+            let arrived = evidence.note_request(roster, peer, RequestId(request));
+            evidence.compared(roster, arrived).contains(&peer)
+        };
+        let early = evidence.tick();
+        assert!(!counts(&mut evidence, roster, 7));
+        evidence.note_compared(roster, peer, early);
+        assert!(!counts(&mut evidence, roster, 7), "it only ended after the request");
+        let late = evidence.tick();
+        evidence.note_compared(roster, peer, late);
+        assert!(counts(&mut evidence, roster, 7), "a further ballot");
+        assert!(!counts(&mut evidence, RosterId::default(), 7), "another roster");
+        assert!(!counts(&mut evidence, roster, 8), "a further request");
+    }
+}
