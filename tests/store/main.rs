@@ -8,6 +8,7 @@ mod deployment;
 mod golden;
 mod growing;
 mod joining;
+mod keeping;
 mod leaks;
 mod levels;
 mod looking;

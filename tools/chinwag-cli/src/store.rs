@@ -1,10 +1,10 @@
 //! `chinwag store`: the replicas of `chinwag-store`, and removing one that is gone for good.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag_admin::ForgetReplica;
 use chinwag_store::ReplicaState;
-use chinwag_store::operator::{Describe, Operator, Report};
+use chinwag_store::operator::{Describe, Operator, PendingHandOvers, Report};
 use chinwag_tokio::{Code, NodeId, Status};
 use clap::Subcommand;
 use serde_json::json;
@@ -29,9 +29,12 @@ pub(crate) enum Store {
 
 pub(crate) async fn run(session: &Session, command: Store) -> Result<(), Failure> {
     let reports = reports(session).await?;
+    let pending = pending_hand_overs(session, &reports).await;
     match command {
-        Store::Replicas => list(session, &reports),
-        Store::Forget { replica } => forget(session, &reports, &replica.any(session).await?).await,
+        Store::Replicas => list(session, &reports, &pending),
+        Store::Forget { replica } => {
+            forget(session, &reports, &pending, &replica.any(session).await?).await
+        }
     }
 }
 
@@ -56,6 +59,26 @@ async fn reports(session: &Session) -> Result<Reports, Failure> {
     Ok(answers.into_iter().map(|it| (it.member.id.get(), it.result.map_err(why_not))).collect())
 }
 
+/// The replicas that are gone without a finished hand-over, or `None` if no replica has said which.
+struct Pending(Option<BTreeSet<u64>>);
+
+impl Pending {
+    fn contains(&self, id: u64) -> Option<bool> {
+        self.0.as_ref().map(|ids| ids.contains(&id))
+    }
+}
+
+async fn pending_hand_overs(session: &Session, reports: &Reports) -> Pending {
+    let has_answered = |id: NodeId| reports.get(&id.get()).is_some_and(Result::is_ok);
+    let ask = |id| async move {
+        let client = session.guest.client::<Operator>(id).timeout(session.timeout);
+        taken_out::<Vec<u64>>(&client.call(&PendingHandOvers).await?)
+    };
+    let answers = session.visit(has_answered, ask).await.into_iter();
+    let lists: Vec<Vec<u64>> = answers.filter_map(|answer| answer.result.ok()).collect();
+    Pending((!lists.is_empty()).then(|| lists.into_iter().flatten().collect()))
+}
+
 /// Of each replica: its states, each with the replicas that see it so.
 fn states(reports: &Reports) -> BTreeMap<u64, BTreeMap<&str, Vec<u64>>> {
     let mut states: BTreeMap<_, BTreeMap<_, Vec<_>>> =
@@ -68,7 +91,7 @@ fn states(reports: &Reports) -> BTreeMap<u64, BTreeMap<&str, Vec<u64>>> {
     states
 }
 
-fn list(session: &Session, reports: &Reports) -> Result<(), Failure> {
+fn list(session: &Session, reports: &Reports, pending: &Pending) -> Result<(), Failure> {
     let names = session.names();
     let mut table =
         Table::new(&["ID", "NAME", "STATE", "DOCUMENTS", "TOMBSTONES", "PROGRESS", "DETAIL"]);
@@ -88,13 +111,15 @@ fn list(session: &Session, reports: &Reports) -> Result<(), Failure> {
             let line = json!({
                 "id": id, "state": state, "documents": documents, "tombstones": tombstones,
                 "progress_percent": percent, "seen_as": seen, "error": error,
+                "hand_over_pending": pending.contains(id),
             });
             output::json(&names.annotate(line, &["id", "seen_as"]))?;
             continue;
         }
         let others = seen.iter().filter(|(other, _)| **other != state);
         let others = others.map(|(other, by)| format!("{other} for {}", names.list(by)));
-        let detail: Vec<String> = others.chain(error.cloned()).collect();
+        let note = (pending.contains(id) == Some(true)).then(|| "hand-over pending".to_owned());
+        let detail: Vec<String> = others.chain(note).chain(error.cloned()).collect();
         let number = |count: Option<u64>| count.map(|it| it.to_string()).unwrap_or_default();
         table.row([
             id.to_string(),
@@ -109,7 +134,12 @@ fn list(session: &Session, reports: &Reports) -> Result<(), Failure> {
     table.print()
 }
 
-async fn forget(session: &Session, reports: &Reports, replica: &Found) -> Result<(), Failure> {
+async fn forget(
+    session: &Session,
+    reports: &Reports,
+    pending: &Pending,
+    replica: &Found,
+) -> Result<(), Failure> {
     let (id, names) = (replica.id.get(), session.names());
     if reports.contains_key(&id) {
         return Err(Failure::Refused(format!(
@@ -135,10 +165,16 @@ async fn forget(session: &Session, reports: &Reports, replica: &Found) -> Result
         }
     }
     if session.json {
-        let line = json!({ "id": id, "name": replica.name, "forgotten_by": done });
+        let line = json!({
+            "id": id, "name": replica.name, "forgotten_by": done,
+            "hand_over_pending": pending.contains(id),
+        });
         output::json(&names.annotate(line, &["id", "forgotten_by"]))?;
     } else if !done.is_empty() {
         output::line(&format!("replica {replica} is forgotten by {}", names.list(&done)))?;
+        if pending.contains(id) == Some(true) {
+            output::line("it had not finished its hand-over: writes that only it holds are lost")?;
+        }
     }
     if failures.is_empty() { Ok(()) } else { Err(Failure::Refused(failures.join("; "))) }
 }

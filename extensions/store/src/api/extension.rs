@@ -70,9 +70,10 @@ impl StoreExtension {
         self
     }
 
-    /// Sets how long a voter may be absent before it is removed. This also applies to a leaver that
-    /// stays in the roster. Until then the voter counts for quorums and blocks all purges
-    /// (PROTOCOL.md §6.8.6), unless [`Store::forget`] removes it sooner. Default one week.
+    /// Sets how long an absent replica is waited for. Default one week.
+    ///
+    /// Until then a voter counts for quorums, and blocks all purges. A removed replica that has not
+    /// handed over its documents blocks them too. [`Store::forget`] ends the wait sooner.
     #[must_use]
     pub fn forget_after(mut self, time: Duration) -> Self {
         self.config.forget_after = time;
@@ -96,6 +97,17 @@ impl StoreExtension {
     #[must_use]
     pub fn replicas_at_least(mut self, count: usize) -> Self {
         self.config.replicas_min = count;
+        self
+    }
+
+    /// Sets whether this replica may found a new store when it finds none. Default `true`.
+    ///
+    /// Turn it off once the store exists. Otherwise empty replicas that reach only each other found
+    /// a second store, whose reads miss the writes of the first until the two merge. With `false`,
+    /// an empty replica is not ready until it has reached a store or a replica that founds one.
+    #[must_use]
+    pub fn may_found(mut self, may_found: bool) -> Self {
+        self.config.may_found = may_found;
         self
     }
 }

@@ -19,7 +19,7 @@ impl Service for Operator {
     const NAME: &'static str = "chinwag.store.operator";
 
     fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Describe>().add::<Forget>();
+        methods.add::<Describe>().add::<PendingHandOvers>().add::<Forget>();
     }
 }
 
@@ -60,6 +60,25 @@ impl Handler<Describe> for Operator {
             tombstones: stats.tombstones,
             source_keys: stats.source_keys,
         })
+    }
+}
+
+/// The request for the ids that [`Store::pending_hand_overs`] returns. Any caller may send it.
+/// Releases up to 0.1.4 answer with [`Code::UnknownMethod`].
+#[derive(Clone, Copy, Debug, Archive, Serialize)]
+#[rkyv(derive(Layout))]
+pub struct PendingHandOvers;
+
+impl Message for PendingHandOvers {
+    type Reply = Vec<u64>;
+    const NAME: &'static str = "pending_hand_overs";
+    const LAYOUTS: Layouts = Layouts::of::<Self>();
+    const IDEMPOTENT: bool = true;
+}
+
+impl Handler<PendingHandOvers> for Operator {
+    async fn handle(&self, _: &Context, _: View<PendingHandOvers>) -> Result<Vec<u64>, Status> {
+        Ok(self.store.pending_hand_overs().into_iter().map(NodeId::get).collect())
     }
 }
 

@@ -67,8 +67,19 @@ impl Store {
         self.shared.replica.census(|census| census.missing()).unwrap_or_default()
     }
 
+    /// Returns the absent replicas that have left or were removed without finishing their
+    /// hand-over, in ascending order. Each may hold writes that no other replica has.
+    ///
+    /// No tombstone is purged meanwhile. Start such a replica again to save its writes, or
+    /// [`forget`](Self::forget) it to give them up. A replica that is still leaving is listed until
+    /// its hand-over ends.
+    pub fn pending_hand_overs(&self) -> Vec<NodeId> {
+        self.shared.replica.census(|census| census.pending_hand_overs()).unwrap_or_default()
+    }
+
     /// Removes a replica that is gone for good, so that it no longer counts for consistency levels
-    /// or blocks purges. If that replica returns after all, it joins again.
+    /// or blocks purges. If that replica returns after all, it joins again. Unless it has handed
+    /// over its documents, the writes that only it holds are lost, and a warning is logged.
     ///
     /// If a majority of the voters (the replicas that count for quorums) is live, it waits for the
     /// removal. That has no deadline, because the remaining voters first copy the writes that they

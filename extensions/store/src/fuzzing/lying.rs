@@ -13,10 +13,12 @@ use crate::model::lock;
 use crate::replica::OpenError;
 use crate::replica::members;
 use crate::replica::wire::{
-    Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, Named, OriginClaim, Purge, Read,
-    ReadReply, ReadTurn, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned, Ticket,
+    Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, MergeKeepers, Named, OriginClaim,
+    Purge, Read, ReadReply, ReadTurn, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned,
+    Ticket,
 };
 use crate::roster::claims::{StampClaim, later};
+use crate::roster::keepers::{KeepersClaim, RecordClaim};
 use crate::roster::ledger::{self, AbsenceClaim, LedgerClaim};
 use crate::sync::service::StoreService;
 
@@ -86,7 +88,7 @@ impl Liar {
         let (to, what, keyspace) = self.draw(|lies| {
             lies.wall = node.now().wall;
             let to = lies.index(lies.honest.len());
-            (lies.honest[to], lies.index(8), lies.keyspace())
+            (lies.honest[to], lies.index(9), lies.keyspace())
         });
         let client = node.client::<StoreService>(to).timeout(PATIENCE);
         let _answer = match what {
@@ -106,6 +108,10 @@ impl Liar {
             4 => client.call(&self.draw(|lies| fetch(lies, keyspace))).await.map(drop),
             5 => client.call(&self.draw(|lies| confirm(lies, keyspace))).await.map(drop),
             6 => client.call(&self.draw(|lies| scan(lies, keyspace))).await.map(drop),
+            8 => {
+                let keepers = KeepersClaim(self.draw(|lies| lies.some(2, Lies::keeper)));
+                client.call(&MergeKeepers { keepers }).await.map(drop)
+            }
             _ => client.call(&self.draw(|lies| purge(lies, keyspace))).await.map(drop),
         };
     }
@@ -230,6 +236,18 @@ impl Lies {
 
     fn absence(&mut self) -> AbsenceClaim {
         AbsenceClaim { generation: self.number().into(), horizon: self.number().into() }
+    }
+
+    fn keeper(&mut self) -> RecordClaim {
+        RecordClaim {
+            id: self.node(),
+            storage: self.number(),
+            origin: self.number(),
+            removed: self.number().into(),
+            site: self.number(),
+            released: self.number().into(),
+            hand_over: self.is().then(|| (self.number(), self.is())),
+        }
     }
 
     fn roster(&mut self) -> LedgerClaim {

@@ -15,6 +15,7 @@ pub(crate) struct Config {
     pub(crate) replicas: Option<usize>,
     /// The minimum number of replicas that `Quorum` and `All` assume, this one included.
     pub(crate) replicas_min: usize,
+    pub(crate) may_found: bool,
 }
 
 impl Config {
@@ -35,6 +36,7 @@ impl Default for Config {
             forget_after: Duration::from_secs(7 * 24 * 3_600),
             replicas: None,
             replicas_min: 1,
+            may_found: true,
         }
     }
 }

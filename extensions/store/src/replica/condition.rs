@@ -59,6 +59,9 @@ impl Replica {
         match failure {
             Some(error) => condition.set_failed(error.to_string()),
             None if self.is_ready() => condition.set_ready(),
+            None if !self.config.may_found && !self.state().roster().exists() => {
+                condition.set_waiting("it has not found the store, and `may_found` is off");
+            }
             None => condition.set_waiting("it has not caught up with a majority of the replicas"),
         }
     }

@@ -10,13 +10,14 @@ use super::{Failure, OpenError, Replica, members};
 use crate::model::lock;
 use crate::roster::badge::Badge;
 use crate::roster::join::{self, JoinMark};
+use crate::roster::keeping::{self, Keeping};
 use crate::roster::ledger::{self, Ledger};
 use crate::roster::state::{self, Agreement, State};
 use crate::roster::{Roster, StorageId};
 use crate::storage::any::AnyStorage;
 
-/// Loads the replica's state from the marks (named records) in `storage`, and saves the join and
-/// roster marks if they are missing or outdated. `is_empty` says that the storage has no keyspaces.
+/// Loads the replica's state from the marks (named records) in `storage`, and saves the marks
+/// that are missing or outdated. `is_empty` says that the storage has no keyspaces.
 pub(super) async fn load(
     node: &Node,
     storage: &dyn AnyStorage,
@@ -39,7 +40,11 @@ pub(super) async fn load(
     let join = read(stored.clone(), |mark| JoinMark::from_mark(&mark, has_met_others))?;
     let join = join.unwrap_or(JoinMark { is_joining: is_new, ..JoinMark::default() });
     let (has_agreement, drawn) = (agreement.is_some(), StorageId::drawn(node.runtime().seed()));
-    let state = State::open(node.id(), (ledger, agreement, join), drawn);
+    let kept = read(load(keeping::MARK).await?, |mark| Keeping::from_mark(mark, ledger.floor))?;
+    let state = State::open(node.id(), (ledger, agreement, join), kept.clone(), drawn);
+    if kept.as_ref() != Some(&state.keeping) {
+        save(keeping::MARK, state.keeping.to_mark(state.ledger.floor)).await?;
+    }
     if stored != Some(state.join.to_mark()) {
         save(join::MARK, state.join.to_mark()).await?;
     }
@@ -61,7 +66,7 @@ impl Replica {
 
     /// Returns the current badge: the phase, storage id and roster id that are sent with messages.
     pub(crate) fn badge(&self) -> Badge {
-        lock(&self.state).badge(self.is_ready())
+        lock(&self.state).badge(self.is_ready(), &self.config)
     }
 
     /// Returns whether the replica has caught up with its peers at least once since it started.
@@ -94,6 +99,11 @@ impl Replica {
             let saved = self.storage()?.save_mark(name, mark).await;
             self.counted(saved)
         };
+        let floor = state.ledger.floor;
+        let notes_floor = floor != before.ledger.floor && state.keepers().hold_back_purges();
+        if saves_all || notes_floor || state.keeping != before.keeping {
+            save(keeping::MARK, state.keeping.to_mark(floor)).await?;
+        }
         if saves_all || state.ledger != before.ledger {
             save(ledger::MARK, state.ledger.to_mark()).await?;
         }

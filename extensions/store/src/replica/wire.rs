@@ -15,6 +15,7 @@ use crate::model::range::Range;
 use crate::replica::index::{Contents, Listed};
 use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, StampClaim, TurnClaim};
 pub(crate) use crate::roster::claims::{Invalid, ReadTurn};
+use crate::roster::keepers::KeepersClaim;
 use crate::roster::ledger::{AbsenceClaim, LedgerClaim};
 use crate::roster::{Roster, RosterClaim};
 
@@ -207,6 +208,13 @@ pub(crate) struct Purge {
     pub(crate) tombstones: Vec<Named>,
     /// For each voter, the lowest turn (sequence number) that its messages may have from now on.
     pub(crate) turns: Vec<(u64, TurnClaim)>,
+}
+
+/// A request to merge the caller's list of keepers, and to reply with the result (PROTOCOL.md
+/// §6.10.2).
+#[message(name = "keepers", reply = KeepersClaim, idempotent)]
+pub(crate) struct MergeKeepers {
+    pub(crate) keepers: KeepersClaim,
 }
 
 /// A request to adopt `roster` if it is newer, and to vote on the next roster as `motion` asks

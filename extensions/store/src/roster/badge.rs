@@ -9,8 +9,15 @@ use super::{Lineage, Roster, RosterId, StorageId, ledger};
 /// The name of the message header that carries the sender's badge.
 pub(crate) const HEADER: &str = "roster";
 
-/// The length of the badge header in bytes: one for the phase, and four little-endian `u64`s.
-const LEN: usize = 1 + 4 * size_of::<u64>();
+/// The length of a badge without its suffix: one byte for the phase, and four little-endian `u64`s.
+const SUFFIX_AT: usize = 1 + 4 * size_of::<u64>();
+/// The length of the badge header. The suffix has one byte of flags, and a little-endian `u64`.
+const LEN: usize = SUFFIX_AT + 1 + size_of::<u64>();
+
+/// The flag for [`Suffix::is_intact`].
+const INTACT: u8 = 1;
+/// The flag for [`Suffix::may_found`].
+const MAY_FOUND: u8 = 2;
 
 /// A replica's progress from joining to being a voter that has caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +36,27 @@ pub(crate) struct Badge {
     pub(crate) phase: Phase,
     /// The sender's storage id and roster id. `None` for a replica of an earlier release.
     pub(crate) holder: Option<Holder>,
+    /// `None` for a replica of release 0.1.4 or earlier.
+    pub(crate) suffix: Option<Suffix>,
+}
+
+/// The fields at the end of a badge, which releases up to 0.1.4 neither send nor read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Suffix {
+    /// The digest of the sender's list of keepers.
+    pub(crate) keepers: u64,
+    /// Whether the sender is, by that list, a keeper that no purge has passed by.
+    pub(crate) is_intact: bool,
+    /// Whether the sender's settings let it found a store.
+    pub(crate) may_found: bool,
+}
+
+impl Suffix {
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (flags, rest) = bytes.split_first()?;
+        let keepers = u64::from_le_bytes(*rest.first_chunk()?);
+        Some(Self { keepers, is_intact: flags & INTACT != 0, may_found: flags & MAY_FOUND != 0 })
+    }
 }
 
 /// The id of a replica's storage, and the id of the roster saved in it.
@@ -51,7 +79,7 @@ impl Badge {
             Some(b'f') => Phase::Founding,
             _ => Phase::Ready,
         };
-        Ok(Self { phase, holder: None })
+        Ok(Self { phase, holder: None, suffix: None })
     }
 
     pub(super) fn parse(header: &[u8]) -> Option<Self> {
@@ -65,7 +93,8 @@ impl Badge {
         let [storage, number, origin, digest] =
             rest.as_chunks().0.first_chunk()?.map(u64::from_le_bytes);
         let roster = RosterId { number, origin: Lineage(origin), digest };
-        Some(Self { phase, holder: Some(Holder { storage: StorageId(storage), roster }) })
+        let holder = Some(Holder { storage: StorageId(storage), roster });
+        Some(Self { phase, holder, suffix: header.get(SUFFIX_AT..).and_then(Suffix::parse) })
     }
 
     /// Encodes the badge as the value of the header `roster`.
@@ -78,7 +107,11 @@ impl Badge {
         };
         if let Some(Holder { storage, roster }) = self.holder {
             let numbers = [storage.0, roster.number, roster.origin.0, roster.digest];
-            header[1..].copy_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+            header[1..SUFFIX_AT].copy_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+        }
+        if let Some(Suffix { keepers, is_intact, may_found }) = self.suffix {
+            header[SUFFIX_AT] = u8::from(is_intact) * INTACT + u8::from(may_found) * MAY_FOUND;
+            header[SUFFIX_AT + 1..].copy_from_slice(&keepers.to_le_bytes());
         }
         header
     }

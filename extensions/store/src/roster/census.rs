@@ -93,6 +93,10 @@ impl Peer<'_> {
         self.heard.is_some_and(|heard| heard.badge.phase != Phase::Joining)
     }
 
+    pub(super) fn may_found(&self) -> bool {
+        self.heard.and_then(|heard| heard.badge.suffix).is_none_or(|it| it.may_found)
+    }
+
     /// Builds the roster entry for this peer. The storage id is 0 if the peer has reported none.
     pub(super) fn voter(&self) -> Voter {
         let holder = self.heard.and_then(|heard| heard.badge.holder);
@@ -186,7 +190,9 @@ impl<'a> Census<'a> {
     /// is not configured to need one.
     pub(crate) fn is_alone(&self) -> bool {
         let knows_others = || !self.peers.is_empty() || !self.absent_members().is_empty();
-        !self.roster().exists() && !knows_others() && self.config.counted_min() <= 1
+        let needs_others =
+            self.config.counted_min() > 1 || !self.config.may_found && self.state.join.is_joining;
+        !self.roster().exists() && !knows_others() && !needs_others
     }
 
     /// Returns the state of every other replica that is known.
@@ -202,17 +208,18 @@ impl<'a> Census<'a> {
             None => ReplicaState::Away,
         };
         let known = ledger.members.keys().chain(roster.voters().keys()).copied();
+        let known = known.chain(self.state.keepers().open().map(|(seat, _)| seat.id));
         let known = known.chain(self.peers.iter().map(|peer| peer.id));
         known.filter(|id| *id != self.state.me).map(|id| (id, state(id))).collect()
     }
 
     /// Returns the live replicas that the local one should contact, because either side may not
-    /// know the other's current roster, or whether the other is joining.
+    /// know the other's current roster and keepers, or whether the other is joining.
     pub(crate) fn out_of_touch(&self) -> Vec<NodeId> {
         let is_in_touch = |peer: &Peer<'_>| {
             peer.heard.is_some_and(|heard| {
                 heard.statement.is_some()
-                    && heard.badge.holds(self.roster().id())
+                    && self.state.agrees(&heard.badge)
                     && heard.badge.is_joining() == peer.says_joining
                     && heard.was_joining == self.state.join.is_joining
             })
@@ -243,6 +250,10 @@ impl<'a> Census<'a> {
             // up after. The cap leaves half of all generations free, whatever the peer reports.
             let generation = &mut state.ledger.entry(peer.id).absence.generation;
             *generation = statement.cleansed.min(GENERATION_MAX / 2).max(*generation);
+        }
+        if peer.heard.is_some_and(|heard| self.state.is_intact_peer(&heard.badge)) {
+            // After a merge, replicas can return that have missed the purges of the peer's store.
+            state.raise_floor(statement.floor);
         }
         let is_upgrading = !self.roster().exists() && (peer.is_old || peer.has_store());
         for &id in statement.members.keys().filter(|id| !self.is_live(**id)) {
@@ -281,6 +292,7 @@ impl<'a> Census<'a> {
         for id in self.missing() {
             state.note_away(id, wall).is_old_leaver |= leavers.contains(&(id, true));
         }
+        self.review_keepers(&mut state, wall);
         let outside = self.absent_members().into_iter();
         outside
             .filter(|id| !roster.voters().contains_key(id))

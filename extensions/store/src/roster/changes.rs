@@ -84,10 +84,11 @@ impl Census<'_> {
     ///
     /// It needs every live voter of its data centre, to have their `LocalQuorum` writes. If a voter
     /// of an earlier release is live, it needs all live voters, because such a voter did not catch
-    /// up when this replica was added.
+    /// up when this replica was added. So does a replica that brings the writes of another store.
     pub(crate) fn may_vote(&self, compared: &BTreeSet<NodeId>) -> bool {
-        let has_old = self.voting_peers().any(|peer| peer.is_old);
-        let is_due = |peer: &&Peer<'_>| has_old || peer.data_center == self.data_center;
+        let needs_all =
+            self.voting_peers().any(|peer| peer.is_old) || self.merging().contains(&self.state.me);
+        let is_due = |peer: &&Peer<'_>| needs_all || peer.data_center == self.data_center;
         self.voting_peers().filter(is_due).all(|peer| compared.contains(&peer.id))
     }
 
@@ -197,7 +198,7 @@ impl Census<'_> {
     /// majority of the configured minimum. The origin (the id of the chain of rosters) is `drawn`.
     /// A store that an earlier release created gets the result of `upgrade` instead.
     ///
-    /// The replica must have the lowest id among those of this release, unless it has forgotten a
+    /// The replica must have the lowest id among those that may found, unless it has forgotten a
     /// voter. That mark is local, so the replica with the lowest id may still wait for the voter.
     pub(crate) fn founding(&self, drawn: Lineage) -> Option<Roster> {
         let (me, roster) = (self.state.me, self.roster());
@@ -206,13 +207,19 @@ impl Census<'_> {
             peer.statement().is_some() && peer.heard.is_some_and(|it| it.badge.holds(roster.id()))
         };
         let has_forgotten = || self.gone().into_iter().any(|id| !self.is_live(id));
-        let defers = new_peers().any(|peer| peer.id < me) && !has_forgotten();
-        if defers || !self.peers.iter().all(is_heard) {
-            return None;
-        }
         let is_begun = !self.state.join.is_joining
             || self.peers.iter().any(Peer::has_store)
             || !self.absent_members().is_empty();
+        // `may_found` does not keep the holders of a store's documents from going on with it.
+        let is_continued = match roster.exists() {
+            true => self.gone().len() < roster.voters().len(),
+            false => is_begun,
+        };
+        let is_first = (is_continued || self.config.may_found)
+            && !new_peers().any(|peer| peer.id < me && (is_continued || peer.may_found()));
+        if !(is_first || has_forgotten()) || !self.peers.iter().all(is_heard) {
+            return None;
+        }
         if !roster.exists() && is_begun {
             return self.upgrade();
         }

@@ -1,7 +1,7 @@
 //! [`Group`]: how many answers a consistency level needs, and from which replicas (PROTOCOL.md
 //! §6.3.8).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag::{Consistency, NodeId};
 
@@ -64,8 +64,22 @@ impl Census<'_> {
             }
             Consistency::Quorum => vec![self.majority(voters.len().max(least), |_| true)],
             Consistency::LocalQuorum => self.by_data_center(false),
+            Consistency::EachQuorum if self.has_stranded_site() => {
+                vec![Group { needed: 1, live: Vec::new() }]
+            }
             Consistency::EachQuorum => self.by_data_center(true),
         }
+    }
+
+    /// Returns the group of the replicas `merging` that a read at a quorum `level` asks besides the
+    /// voters (PROTOCOL.md §6.10.5).
+    pub(crate) fn merge_group(&self, level: Consistency, merging: &BTreeSet<NodeId>) -> Group {
+        let is_asked = |it: &&Peer<'_>| {
+            level != Consistency::LocalQuorum || it.data_center == self.data_center
+        };
+        let peers = merging.iter().filter_map(|id| self.peer(*id)).filter(is_asked);
+        let live: Vec<NodeId> = peers.map(|peer| peer.id).collect();
+        Group { needed: live.len(), live }
     }
 
     /// Returns a group that needs a majority of the local data centre, followed by one for each

@@ -4,6 +4,7 @@
 //! | type | job |
 //! |---|---|
 //! | [`Roster`] | the numbered list of voters on which replicas agree |
+//! | [`keepers::Keepers`] | the former voters that still hold back purges |
 //! | [`state::State`] | one replica's saved state, and its Paxos acceptor rules |
 //! | [`badge::Badge`] | the sender's phase, storage id and roster id in a message header |
 //! | [`census::Census`] | the saved state and live replicas; decides quorums and roster changes |
@@ -15,7 +16,10 @@ pub(crate) mod claims;
 pub(crate) mod clocks;
 pub(crate) mod count;
 pub(crate) mod join;
+pub(crate) mod keepers;
+pub(crate) mod keeping;
 pub(crate) mod ledger;
+mod release;
 mod removal;
 pub(crate) mod state;
 
@@ -64,7 +68,7 @@ impl Lineage {
 }
 
 /// The random id of a storage. An emptied storage gets a new id, and so counts as a new replica.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StorageId(pub(crate) u64);
 
 impl StorageId {
@@ -86,6 +90,20 @@ pub(crate) struct Voter {
     pub(crate) data_center: Option<Arc<str>>,
 }
 
+impl Voter {
+    pub(crate) fn site(&self) -> Site {
+        self.data_center.as_ref().map_or(Site::UNKNOWN, |name| Site(fnv1a(name.as_bytes())))
+    }
+}
+
+/// The hash of a data centre's name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Site(pub(crate) u64);
+
+impl Site {
+    pub(crate) const UNKNOWN: Self = Self(0);
+}
+
 /// The difference between a roster and the next one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
@@ -97,7 +115,7 @@ pub(crate) enum Change {
 impl Roster {
     pub(crate) fn new(number: u64, origin: Lineage, voters: BTreeMap<NodeId, Voter>) -> Self {
         let digest = voters.iter().fold(0, |digest, (id, voter)| {
-            let site = voter.data_center.as_ref().map_or(0, |name| fnv1a(name.as_bytes()));
+            let Site(site) = voter.site();
             [id.get(), voter.storage.0, site].into_iter().fold(digest, |sum, it| mix(sum ^ it))
         });
         Self { id: RosterId { number, origin, digest }, voters }

@@ -103,7 +103,7 @@ impl Census<'_> {
         self.roster().voters().keys().copied().filter(is_present).collect()
     }
 
-    fn is_away_for(&self, id: NodeId, time: Duration, wall: WallTime) -> bool {
+    pub(super) fn is_away_for(&self, id: NodeId, time: Duration, wall: WallTime) -> bool {
         let away = self.state.agreement.away.get(&id).filter(|_| !self.is_live(id));
         away.is_some_and(|it| wall.as_nanos().saturating_sub(it.since.as_nanos()) >= nanos(time))
     }

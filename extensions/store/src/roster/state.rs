@@ -6,22 +6,26 @@ use std::collections::BTreeMap;
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
 
-use super::badge::{Badge, Holder, Phase};
+use super::badge::{Badge, Holder, Phase, Suffix};
 use super::join::JoinMark;
+use super::keeping::Keeping;
 use super::ledger::Ledger;
 use super::{Lineage, Roster, RosterClaim, RosterId, StorageId};
+use crate::model::config::Config;
 
 /// The name of the storage record (mark) that holds the [`Agreement`].
 pub(crate) const MARK: &str = "v1.roster";
 
-/// A replica's saved cluster state, in three storage records: ledger, agreement and join progress.
+/// A replica's saved cluster state, in four storage records: keepers, ledger, agreement and join
+/// progress.
 ///
-/// The records are saved in that order, and a crash can come between two of them. So a new voter's
-/// flags are cleared in the ledger before the saved roster lists it, and [`State::open`] marks the
-/// replica as joining if its roster does not list it.
+/// The records are saved in that order, and a crash can come between two of them. So a voter is a
+/// keeper before the saved roster lacks it, a new voter's flags are cleared in the ledger before the
+/// roster lists it, and [`State::open`] marks the replica as joining if its roster does not list it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct State {
     pub(crate) me: NodeId,
+    pub(crate) keeping: Keeping,
     pub(crate) ledger: Ledger,
     pub(crate) agreement: Agreement,
     pub(crate) join: JoinMark,
@@ -32,13 +36,13 @@ pub(crate) struct State {
 pub(crate) struct Agreement {
     pub(crate) storage: StorageId,
     pub(crate) roster: Roster,
-    /// Whether the replica is joining from an unrelated chain of rosters (another origin). It then
-    /// keeps all its documents, instead of dropping those that may have been purged.
+    /// Whether the replica is joining from an unrelated chain of rosters (another origin). Under
+    /// releases up to 0.1.4, which know no keepers, it then drops none of its documents.
     pub(crate) keeps_all: bool,
     /// The greatest Paxos ballot that the replica has promised or accepted under `roster`.
     pub(crate) promised: u64,
     pub(crate) accepted: Option<(u64, Roster)>,
-    /// The voters that are not live, each with the time since which it has been absent.
+    /// The voters and keepers that are not live, each with the start of its absence.
     pub(crate) away: BTreeMap<NodeId, Away>,
 }
 
@@ -57,11 +61,13 @@ impl State {
     pub(crate) fn open(
         me: NodeId,
         (ledger, agreement, join): (Ledger, Option<Agreement>, JoinMark),
+        keeping: Option<Keeping>,
         drawn: StorageId,
     ) -> Self {
         let storage = if join.is_joining { drawn } else { StorageId::UPGRADED };
         let agreement = agreement.unwrap_or(Agreement { storage, ..Agreement::default() });
-        let mut state = Self { me, ledger, agreement, join };
+        let mut state = Self { me, keeping: Keeping::default(), ledger, agreement, join };
+        state.resume_keeping(keeping);
         state.join.is_joining |= state.roster().exists() && !state.is_seated();
         state
     }
@@ -79,20 +85,41 @@ impl State {
         !self.join.is_joining && self.is_seated()
     }
 
-    pub(crate) const fn badge(&self, is_ready: bool) -> Badge {
+    pub(crate) fn badge(&self, is_ready: bool, config: &Config) -> Badge {
         let phase = match (self.join.is_joining, is_ready) {
             (true, _) => Phase::Joining,
             (false, false) => Phase::Behind,
             (false, true) => Phase::Ready,
         };
         let holder = Holder { storage: self.agreement.storage, roster: self.roster().id() };
-        Badge { phase, holder: Some(holder) }
+        let (keepers, is_intact) = (self.keepers().digest(), self.is_intact());
+        let suffix = Suffix { keepers, is_intact, may_found: config.may_found };
+        Badge { phase, holder: Some(holder), suffix: Some(suffix) }
+    }
+
+    /// Returns whether the sender of `badge` holds the local roster and list of keepers, as far as
+    /// its release has them.
+    pub(crate) fn agrees(&self, badge: &Badge) -> bool {
+        badge.holds(self.roster().id()) && self.shares_keepers(badge)
+    }
+
+    pub(crate) fn shares_keepers(&self, badge: &Badge) -> bool {
+        badge.suffix.is_none_or(|it| it.keepers == self.keepers().digest())
+    }
+
+    /// Returns whether the sender of `badge` is a keeper that no purge has passed by. Its own word
+    /// counts only if it knows of every release that the local replica knows of.
+    pub(crate) fn is_intact_peer(&self, badge: &Badge) -> bool {
+        badge.suffix.is_some_and(|it| it.is_intact) && self.shares_keepers(badge)
     }
 
     /// Returns the timestamp up to which documents from the sender `id` are refused because they
     /// could revive purged keys, or `None` if all are accepted (PROTOCOL.md §6.5.5).
     /// `cleansed` numbers the latest missed purge that the sender has cleaned up after.
     pub(crate) fn floor_for(&self, id: NodeId, badge: &Badge, cleansed: u64) -> Option<Timestamp> {
+        if self.is_intact_peer(badge) {
+            return None;
+        }
         let (roster, absence) = (self.roster(), self.ledger.standing(id).absence);
         if roster.exists() && !badge.counts_in(roster, id) {
             return Some(self.ledger.floor);
@@ -106,9 +133,9 @@ impl State {
         if roster.id() <= self.roster().id() {
             return;
         }
+        self.note_removals(roster);
         let before = std::mem::replace(&mut self.agreement.roster, roster.clone());
         (self.agreement.promised, self.agreement.accepted) = (0, None);
-        self.agreement.away.retain(|id, _| roster.voters().contains_key(id));
         self.welcome(&before);
         let upgraded = (!self.join.is_joining).then_some(Lineage::UPGRADED);
         let lineage = if before.exists() { Some(before.id().origin) } else { upgraded };
@@ -180,9 +207,9 @@ impl State {
 
     /// Confirms a purge of tombstones by raising the floor (the greatest purged timestamp) to
     /// `horizon`. Returns `false` and changes nothing unless the replica votes in the roster
-    /// `under`.
+    /// `under`, and knows no keeper.
     pub(crate) fn handle_confirm(&mut self, under: RosterId, horizon: Timestamp) -> bool {
-        let is_confirmed = self.votes_under(under);
+        let is_confirmed = self.votes_under(under) && !self.keepers().hold_back_purges();
         if is_confirmed {
             self.raise_floor(horizon);
         }

@@ -1,10 +1,12 @@
+mod keepers;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chinwag::protocol::time::{WallTime, nanos};
 use chinwag::{Consistency, Timestamp, View};
 
-use super::badge::{Badge, Holder, Phase};
+use super::badge::{Badge, Holder, Phase, Suffix};
 use super::census::{Census, Heard, Peer};
 use super::changes::Intent;
 use super::join::JoinMark;
@@ -41,7 +43,7 @@ fn ids(numbers: &[u64]) -> BTreeSet<NodeId> {
 /// Returns replica 1 with an empty storage.
 fn empty() -> State {
     let join = JoinMark { is_joining: true, ..JoinMark::default() };
-    State::open(id(1), (Default::default(), None, join), voter(1).storage)
+    State::open(id(1), (Default::default(), None, join), None, voter(1).storage)
 }
 
 /// Returns replica 1 once it has adopted a roster of these voters.
@@ -94,7 +96,12 @@ fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Cens
         let statement = Some(Statement { is_cleansed: true, ..Statement::default() }.into());
         live.push((
             number,
-            Heard { epoch: 1, badge: Badge { phase, holder }, statement, was_joining: false },
+            Heard {
+                epoch: 1,
+                badge: Badge { phase, holder, suffix: None },
+                statement,
+                was_joining: false,
+            },
         ));
     }
     let config = Config { replicas_min: least, ..Config::default() };
@@ -128,7 +135,7 @@ fn a_replica_outside_a_newer_roster_is_joining() {
     assert!(state.agreement.keeps_all, "another store may never have had its documents");
     state.finish_joining();
     let reopened =
-        State::open(id(1), (state.ledger, Some(state.agreement), state.join), StorageId(5));
+        State::open(id(1), (state.ledger, Some(state.agreement), state.join), None, StorageId(5));
     assert!(reopened.join.is_joining && reopened.agreement.storage == voter(1).storage);
 }
 
@@ -285,7 +292,7 @@ fn a_store_is_founded_only_where_none_can_be() {
     assert_eq!(founded(&holding(&[2]), &[Joins(0), Forgotten(2)], 1), Some((9, DRAWN, 2)));
     assert_eq!(founded(&holding(&[2]), &[Joins(0), Emptied(2)], 1), None, "nobody forgot it");
     assert_eq!(founded(&empty(), &[Old(2)], 1), Some((1, Lineage::UPGRADED, 1)));
-    let mut upgraded = State::open(id(1), Default::default(), StorageId(5));
+    let mut upgraded = State::open(id(1), Default::default(), None, StorageId(5));
     [2, 3].into_iter().for_each(|number| upgraded.ledger.meet(id(number)));
     assert_eq!(founded(&upgraded, &[Joins(4)], 1), None);
     assert_eq!(founded(&upgraded, &[Old(2)], 1), Some((3, Lineage::UPGRADED, 3)));
@@ -299,11 +306,11 @@ fn old_documents_are_taken_only_from_voters_of_the_same_roster() {
     let (mut state, floor) = (holding(&[1, 2]), Timestamp::from_raw(9));
     state.raise_floor(floor);
     let holder = Holder { storage: voter(2).storage, roster: state.roster().id() };
-    let badge = |phase, holder| Badge { phase, holder: Some(holder) };
+    let badge = |phase, holder| Badge { phase, holder: Some(holder), suffix: None };
     for (sender, badge, refused) in [
         (2, badge(Phase::Behind, holder), None),
-        (2, Badge { phase: Phase::Ready, holder: None }, None),
-        (3, Badge { phase: Phase::Ready, holder: None }, Some(floor)),
+        (2, Badge { phase: Phase::Ready, holder: None, suffix: None }, None),
+        (3, Badge { phase: Phase::Ready, holder: None, suffix: None }, Some(floor)),
         (2, badge(Phase::Joining, holder), Some(floor)),
         (2, badge(Phase::Ready, Holder { storage: StorageId(1), ..holder }), Some(floor)),
         (2, badge(Phase::Ready, Holder { roster: RosterId::default(), ..holder }), Some(floor)),
@@ -320,10 +327,16 @@ fn old_documents_are_taken_only_from_voters_of_the_same_roster() {
 #[test]
 fn a_badge_has_fixed_bytes() {
     let roster = RosterId { number: 2, origin: Lineage(3), digest: 4 };
-    let badge =
-        Badge { phase: Phase::Behind, holder: Some(Holder { storage: StorageId(1), roster }) };
+    let badge = Badge {
+        phase: Phase::Behind,
+        holder: Some(Holder { storage: StorageId(1), roster }),
+        suffix: None,
+    };
     let bytes = b"b\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0";
-    assert_eq!(&badge.to_header(), bytes);
+    let suffix = Some(Suffix { keepers: 5, is_intact: true, may_found: false });
+    let header = Badge { suffix, ..badge }.to_header();
+    assert_eq!(header[..], [&bytes[..], b"\x01\x05\0\0\0\0\0\0\0"].concat());
+    assert_eq!(Badge::parse(&header), Some(Badge { suffix, ..badge }));
     assert_eq!(Badge::parse(&[&bytes[..], b"more"].concat()), Some(badge));
     assert!((0..bytes.len()).all(|len| Badge::parse(&bytes[..len]).is_none()));
 }

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
 use chinwag::protocol::time::Instant;
-use chinwag::{NodeId, Status, WorkGuard};
+use chinwag::{NodeId, Status, Timestamp, WorkGuard};
 use futures_lite::future::{or, zip};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
 use super::exchange::{Exchange, Purpose};
+use super::peers;
 use super::shared::{Shared, UPKEEP_EVERY};
 use crate::replica::error::{ForgetError, RetireError};
 use crate::replica::{Failure, Replica};
@@ -26,6 +27,10 @@ const _: () = assert!(2 * STEP_MAX.as_millis() < LEAVE_GUARD_WAIT_MAX.as_millis(
 /// The time in which a leaver begins further hand-overs after one has failed.
 const RETRY_TIME: Duration = Duration::from_millis(400);
 
+/// How long a departing replica waits for further voters once one knows of its finished hand-over.
+/// The others can learn it from that one.
+const ANNOUNCE_TIME: Duration = Duration::from_millis(400);
+
 /// Waits until the node leaves. It then hands over, gives up its seat as far as time allows, and
 /// hands over once more when the node's handlers have ended.
 pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Failure> {
@@ -36,30 +41,34 @@ pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Fa
     let first = replica.runtime().timeout(STEP_MAX, hand_over(shared)).await;
     give_up_seat(shared, begun).await?;
     let rest = async {
-        if !matches!(first, Ok(Ok(true))) {
+        matches!(first, Ok(Ok(true))) || {
             roots = replica.roots();
-            _ = hand_over_with_retries(shared).await;
+            with_retries(shared, || hand_over(shared)).await.unwrap_or(false)
         }
     };
-    zip(rest, or(guard.drained(), replica.closed())).await;
-    if replica.roots() != roots {
-        hand_over_with_retries(shared).await?;
+    let (is_reachable, ()) = zip(rest, or(guard.drained(), replica.closed())).await;
+    if is_reachable || replica.roots() != roots {
+        with_retries(shared, || hand_over_finally(shared)).await?;
     }
     Ok(())
 }
 
 /// Repeats a hand-over that fails at once, as one can while the roster changes. Voters that are
-/// silent are not waited for again.
-async fn hand_over_with_retries(shared: &Shared) -> Result<(), Failure> {
+/// silent are not waited for again. Returns whether an attempt has succeeded.
+async fn with_retries<F>(shared: &Shared, attempt: impl Fn() -> F) -> Result<bool, Failure>
+where
+    F: Future<Output = Result<bool, Failure>>,
+{
     let runtime = shared.replica.runtime();
     let until = runtime.now().mono + RETRY_TIME;
-    while !hand_over(shared).await?
-        && runtime.now().mono < until
-        && shared.replica.census(|census| census.voting_peers().next().is_some())?
-    {
+    while !attempt().await? {
+        let is_alone = shared.replica.census(|census| census.voting_peers().next().is_none())?;
+        if is_alone || runtime.now().mono >= until {
+            return Ok(false);
+        }
         runtime.sleep(RETRY_TIME / 4).await;
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Has this replica removed from the roster, if that is possible in the two steps from `begun`.
@@ -101,6 +110,40 @@ async fn hand_over(shared: &Shared) -> Result<bool, Failure> {
     Ok(false)
 }
 
+/// Hands over, and on success lets the voters purge without this replica (PROTOCOL.md §6.10.3).
+///
+/// The replica must no longer take hand-overs itself, because its node refuses calls or it is no
+/// voter. Otherwise two departing replicas could each rely on the other.
+async fn hand_over_finally(shared: &Shared) -> Result<bool, Failure> {
+    let replica = &shared.replica;
+    loop {
+        let before = replica.state();
+        if !hand_over(shared).await? {
+            return Ok(false);
+        }
+        let (epoch, now) = replica.node().map(|it| (it.epoch().get(), it.now().wall))?;
+        let noted = replica.amend(|state| {
+            // A removed replica withholds its old documents until it learns that it is a keeper.
+            let is_whole = before.is_intact() || !state.is_intact();
+            is_whole.then(|| state.note_hand_over(epoch, Timestamp::at(now)))
+        });
+        if noted.await?.is_some() {
+            return announce(replica).await.map(|()| true);
+        }
+    }
+}
+
+/// Sends the local list of keepers to the live voters.
+async fn announce(replica: &Replica) -> Result<(), Failure> {
+    let until = replica.node()?.now().mono + replica.config.timeout;
+    let voters: Vec<_> = replica.census(|it| it.voting_peers().map(|peer| peer.id).collect())?;
+    let mut greetings: FuturesUnordered<_> =
+        voters.into_iter().map(|peer| peers::greet(replica, peer, until)).collect();
+    while let Some(Err(_)) = greetings.next().await {}
+    let _late = replica.runtime().timeout(ANNOUNCE_TIME, greetings.count()).await;
+    Ok(())
+}
+
 /// Returns whether most live voters, if there are any, hold the local replica's roster.
 fn is_roster_known(census: &Census<'_>) -> bool {
     let knows =
@@ -127,7 +170,7 @@ impl Drop for Retiring<'_> {
 pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError> {
     let retiring = Retiring(shared);
     shared.set_intent(Intent::HandOver);
-    hand_over_whole(shared).await?;
+    until_done(shared, || hand_over(shared)).await?;
     shared.set_intent(Intent::Retire);
     let outcome = |census: &Census<'_>| match !census.state.is_seated() && is_roster_known(census) {
         true => Some(Ok(())),
@@ -135,12 +178,16 @@ pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError>
     };
     shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(RetireError::Closed))?;
     // Users may have written meanwhile.
-    hand_over_whole(shared).await?;
+    until_done(shared, || hand_over_finally(shared)).await?;
     Ok(retiring)
 }
 
-async fn hand_over_whole(shared: &Shared) -> Result<(), RetireError> {
-    while !hand_over(shared).await? {
+/// Repeats a hand-over until it succeeds, or no other replica is left.
+async fn until_done<F>(shared: &Shared, attempt: impl Fn() -> F) -> Result<(), RetireError>
+where
+    F: Future<Output = Result<bool, Failure>>,
+{
+    while !attempt().await? {
         if shared.survey.is_settled()? && shared.replica.census(is_last)? {
             return Err(RetireError::Last);
         }
@@ -177,29 +224,42 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
             }
         };
         shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(ForgetError::Closed))?;
+        // Another voter may have made a keeper of it first.
+        replica.amend(|state| state.keeping.keepers.release(|seat, _| seat.id == id)).await?;
     }
     shared.readiness.check();
     Ok(())
 }
 
-/// Saves that `id` is forgotten. Fails if `id` is live or unknown.
+/// Saves that `id` is forgotten, and warns if that can lose writes. Fails if
+/// `id` is live or unknown.
 async fn mark_forgotten(replica: &Replica, id: NodeId) -> Result<(), ForgetError> {
     let marked = replica.amend(|state| {
-        replica.census_of(&replica.node()?, state, |census| {
+        let owes_hand_over = replica.census_of(&replica.node()?, state, |census| {
             let names =
                 |it: &Peer<'_>| it.statement().is_some_and(|it| it.members.contains_key(&id));
             // Only the roster names the id under which this storage has run before.
             let is_known = census.state.ledger.members.contains_key(&id)
                 || census.roster().voters().contains_key(&id)
+                || census.state.keepers().contains(id)
                 || census.peers.iter().any(names);
             match (census.is_live(id), is_known) {
                 (true, _) => Err(ForgetError::Live(id)),
                 (false, false) => Err(ForgetError::Unknown(id)),
-                (false, true) => Ok(()),
+                (false, true) => Ok(census.owes_hand_over(id)),
             }
         })?;
         state.ledger.remove(id);
-        Ok(())
+        state.keeping.keepers.release(|seat, _| seat.id == id);
+        Ok::<_, ForgetError>(owes_hand_over)
     });
-    marked.await?
+    if marked.await?? {
+        tracing::warn!(
+            target: "chinwag::store",
+            local = %replica.me,
+            "replica {id} is forgotten without a finished hand-over: writes that only it holds are \
+             lost",
+        );
+    }
+    Ok(())
 }

@@ -74,6 +74,8 @@ pub(crate) struct Exchange<'a> {
     deadline: Instant,
     /// The number of requests since a transfer last gave either side a newer document.
     idle: AtomicUsize,
+    /// The number of dropped documents that are newer than the replica's latest hand-over.
+    lost: AtomicUsize,
 }
 
 /// The parameters of an exchange. An interrupted exchange is resumed only with equal parameters.
@@ -146,7 +148,7 @@ impl<'a> Exchange<'a> {
         let (replica, timeout) = (&shared.replica, shared.config.timeout);
         let client = replica.node()?.client::<StoreService>(peer).timeout(timeout);
         let (mut reply, mut theirs, mut badge) = peers::ask_roots(replica, &client).await?;
-        if !badge.holds(replica.state().roster().id()) {
+        if !replica.state().agrees(&badge) {
             let until = replica.node()?.now().mono + timeout;
             peers::greet(replica, peer, until).await?;
             (reply, theirs, badge) = peers::ask_roots(replica, &client).await?;
@@ -166,6 +168,7 @@ impl<'a> Exchange<'a> {
             return Ok(begun);
         }
         let surplus = match badge.phase == Phase::Ready || is_handing_over {
+            _ if state.is_intact() && badge.suffix.is_some() => Surplus::Sent(Timestamp::default()),
             true if state.join.is_joining => Surplus::Sent(theirs.floor),
             true => Surplus::Sent(Timestamp::default()),
             false => Surplus::Kept,
@@ -177,7 +180,8 @@ impl<'a> Exchange<'a> {
         let epoch = node.members().get(peer).map(|member| member.epoch.get());
         drop(node);
         let (terms, idle) = (Terms { epoch, badge, fetches: !is_handing_over, surplus }, 0.into());
-        let mut exchange = Self { shared, replica, client, peer, terms, begun, deadline, idle };
+        let mut exchange =
+            Self { shared, replica, client, peer, terms, begun, deadline, idle, lost: 0.into() };
         if is_voter && is_behind && shared.readiness.must_cleanse(&state) {
             exchange.cleanse(&state, &theirs, &roots).await?;
         }
@@ -205,15 +209,29 @@ impl<'a> Exchange<'a> {
             return Ok(());
         }
         replica.raise_floor(theirs.floor).await?;
-        if theirs.floor > Timestamp::default() && !state.agreement.keeps_all {
+        if theirs.floor > Timestamp::default() && !replica.census(|census| census.keeps_all())? {
             let surplus = replace(&mut self.terms.surplus, Surplus::Dropped(theirs.floor));
-            self.keyspaces(roots).await?;
+            let walked = self.keyspaces(roots).await;
+            self.report_loss();
+            walked?;
             self.terms.surplus = surplus;
         }
         let generation = state.ledger.own.generation;
         replica.amend(|it| it.ledger.cleansed = it.ledger.cleansed.max(generation)).await?;
         self.shared.readiness.note_cleansed(state.roster().id());
         Ok(())
+    }
+
+    fn report_loss(&self) {
+        let lost = self.lost.load(Relaxed);
+        if lost > 0 {
+            tracing::warn!(
+                target: "chinwag::store",
+                local = %self.replica.me,
+                "this replica has dropped {lost} documents that it had not handed over, because \
+                 the store has purged without it; those that nobody deleted meanwhile are lost",
+            );
+        }
     }
 
     /// Synchronizes all keyspaces with the peer, resuming an interrupted exchange if possible.
@@ -433,8 +451,11 @@ impl<'a> Exchange<'a> {
             Surplus::Dropped(floor) => {
                 // Tombstones stay, because they cannot revive a deleted key.
                 let documents = surplus.into_iter().filter(|entry| !entry.is_tombstone);
-                let documents = documents.map(|entry| (entry.key, entry.version)).collect();
-                self.replica.cleanse(name, documents, floor).await?;
+                let documents = documents.map(|entry| (entry.key, entry.version));
+                let handed_over_at = self.replica.state().keeping.handed_over_at;
+                let (older, newer) = documents.partition(|(_, it)| it.stamp <= handed_over_at);
+                self.replica.cleanse(name, older, floor).await?;
+                self.lost.fetch_add(self.replica.cleanse(name, newer, floor).await?, Relaxed);
             }
         }
         Ok(())

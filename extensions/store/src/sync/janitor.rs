@@ -88,8 +88,8 @@ impl Janitor {
     }
 
     /// Purges one batch in two phases: every voter confirms the tombstones under the same roster,
-    /// and then all remove them. Returns `None` if a voter is absent, a replica of an earlier
-    /// release is live, or a step fails.
+    /// and then all remove them. Returns `None` if a voter is absent, there is a keeper, a replica
+    /// of an earlier release is live, or a step fails.
     async fn purge(&self, keyspace: &str, tombstones: &Tombstones) -> Option<()> {
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let (replica, state) = (&self.replica, self.replica.state());
@@ -122,7 +122,8 @@ impl Janitor {
     /// `state`.
     async fn confirm(&self, node: NodeId, message: &Confirm, state: &State) -> Option<ReadTurn> {
         let client = self.replica.node().ok()?.client::<StoreService>(node);
-        let (client, badge) = (client.timeout(self.replica.config.timeout), state.badge(true));
+        let config = &self.replica.config;
+        let (client, badge) = (client.timeout(config.timeout), state.badge(true, config));
         let mut reply = peers::send(&client, message, badge).await.ok()?;
         let ticket = reply.body.stale.as_ref().map(ArchivedTicket::check);
         if let Some(ticket) = ticket {

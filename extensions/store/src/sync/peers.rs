@@ -11,7 +11,7 @@ use super::evidence::{self, RequestId};
 use super::service::StoreService;
 use crate::model::limits::ROSTER_MAX;
 use crate::replica::Replica;
-use crate::replica::wire::{Agree, Motion, Roots, Vote};
+use crate::replica::wire::{Agree, MergeKeepers, Motion, Roots, Vote};
 use crate::roster::Roster;
 use crate::roster::badge::{self, Badge};
 use crate::roster::ledger::{self, Statement};
@@ -72,11 +72,7 @@ pub(crate) async fn hail(replica: &Replica, peer: NodeId, until: Instant) -> Res
     // Keep only the client, so that waiting for the reply does not keep the node alive.
     let client = replica.node()?.client::<StoreService>(peer).until(until);
     let (_, _, badge) = until_admitted(replica, || ask_roots(replica, &client)).await?;
-    if badge.holds(replica.state().roster().id()) {
-        Ok(())
-    } else {
-        greet(replica, peer, until).await
-    }
+    if replica.state().agrees(&badge) { Ok(()) } else { greet(replica, peer, until).await }
 }
 
 /// Sends the local ledger (record of replicas and purges) to a peer in a `Roots` request, and
@@ -103,7 +99,7 @@ pub(crate) async fn greet(replica: &Replica, peer: NodeId, until: Instant) -> Re
 }
 
 /// Sends `roster` and the Paxos request `motion` to `peer`, and adopts the peer's roster if it is
-/// newer. Returns the peer's vote and badge (its phase and roster id).
+/// newer. Both also merge their keepers. Returns the peer's vote and badge.
 pub(crate) async fn agree(
     replica: &Replica,
     peer: NodeId,
@@ -122,7 +118,11 @@ pub(crate) async fn agree(
     let (theirs, vote) = replica.checked(reply.body.check())?;
     let badge = replica.checked(Badge::of(&reply.headers))?;
     replica.adopt(&theirs).await?;
-    replica.hear(peer, badge, None)?;
+    let latest = match replica.state().shares_keepers(&badge) {
+        true => badge,
+        false => merge_keepers(replica, &client).await?,
+    };
+    replica.hear(peer, latest, None)?;
     if replica.is_joining() && !reply.body.away.is_empty() {
         // Adopt the peer's earlier absence times. If each deployment uses new ids, no replica might
         // otherwise live long enough to remove a dead voter.
@@ -137,6 +137,15 @@ pub(crate) async fn agree(
         noted.await?;
     }
     Ok((vote, badge))
+}
+
+/// Merges the local list of keepers with a peer's, on both sides. Returns the peer's new badge.
+async fn merge_keepers(replica: &Replica, client: &Client<StoreService>) -> Result<Badge, Status> {
+    let message = MergeKeepers { keepers: replica.state().keepers().to_claim() };
+    let reply = client.request::<MergeKeepers>(&message).send().await?;
+    let theirs = replica.checked(reply.body.check())?;
+    replica.review_after(|state| state.handle_keepers(&theirs)).await?;
+    replica.checked(Badge::of(&reply.headers))
 }
 
 /// Converts a failure to add a header into an `Internal` status.

@@ -33,6 +33,9 @@ pub(crate) struct Plan {
     pub(crate) counted: Counted,
     /// The state of the local replica when the plan was made.
     pub(crate) state: Arc<State>,
+    /// The joining replicas that a read relies on too, because they bring the writes of another
+    /// store (PROTOCOL.md §6.10.5). The local replica may be among them.
+    pub(crate) merging: BTreeSet<NodeId>,
 }
 
 impl Plan {
@@ -41,7 +44,9 @@ impl Plan {
     pub(crate) fn is_void(&self, replica: &Replica) -> bool {
         self.counted != Counted::Copies && {
             let (then, now) = (&self.state, replica.state());
-            now.roster().id() != then.roster().id() || now.is_voting() != then.is_voting()
+            now.roster().id() != then.roster().id()
+                || now.is_voting() != then.is_voting()
+                || !self.merging.is_empty() && now.keepers() != then.keepers()
         }
     }
 
@@ -73,16 +78,21 @@ impl Plan {
         until: Instant,
     ) -> Result<(), Status> {
         let roster = self.state.roster();
+        // Only equal lists show which keepers have missed no purge.
+        let agrees = badge.holds(roster.id())
+            && (self.merging.is_empty() || self.state.shares_keepers(&badge));
         let counts = match self.counted {
             Counted::Copies => true,
-            Counted::Replicas => badge.holds(roster.id()),
-            Counted::Voters => badge.counts_in(roster, peer),
+            Counted::Replicas => agrees,
+            Counted::Voters => {
+                agrees && (badge.votes_in(roster, peer) || self.merging.contains(&peer))
+            }
         };
         if counts {
             return Ok(());
         }
         replica.hear(peer, badge, None)?;
-        if !badge.holds(roster.id()) {
+        if !agrees {
             // Run in a node task: this locks the state, and the user may stop polling this future.
             let own = replica.clone();
             replica.to_the_end(async move { peers::greet(&own, peer, until).await }).await??;
@@ -98,7 +108,7 @@ pub(crate) struct Selection {
     /// derived from it, so the selector's rotation continues across views.
     topology: Mutex<Option<Arc<Topology>>>,
     /// The missing replicas that were last logged, kept to avoid repeating the warning.
-    reported: Mutex<Vec<NodeId>>,
+    reported: Mutex<BTreeSet<NodeId>>,
 }
 
 impl Selection {
@@ -112,15 +122,25 @@ impl Selection {
         access: Access,
     ) -> Result<Plan, SelectError> {
         let state = replica.state();
-        let local = |state| Ok(Plan { quota: Quota::default(), counted: Counted::Copies, state });
+        let local = |state| {
+            let (quota, merging) = Default::default();
+            Ok(Plan { quota, counted: Counted::Copies, state, merging })
+        };
         // If the store was closed meanwhile, the operation's next step returns that error.
         if level == Consistency::None || replica.node().is_err() {
             return local(state);
         }
         let counted = Counted::of(level);
-        let (groups, is_alone) =
-            replica.census_of(node, &state, |it| (it.groups(level), it.is_alone()));
-        if is_alone && access == Access::Read && counted != Counted::Copies {
+        let is_counted_read = access == Access::Read && counted != Counted::Copies;
+        let (groups, merging, is_alone) = replica.census_of(node, &state, |census| {
+            let mut groups = census.groups(level);
+            let merging = if is_counted_read { census.merging() } else { BTreeSet::new() };
+            if counted == Counted::Voters && !merging.is_empty() {
+                groups.push(census.merge_group(level, &merging));
+            }
+            (groups, merging, census.is_alone())
+        });
+        if is_alone && is_counted_read {
             return local(state);
         }
         if let Some(group) = groups.iter().find(|group| group.live.len() < group.needed) {
@@ -135,13 +155,14 @@ impl Selection {
             members.get(*id).is_none_or(|member| member.state != chinwag::State::Alive)
         });
         let needs = groups.iter().map(|group| group.needed).collect();
-        Ok(Plan { quota: Quota { needs, order }, counted, state })
+        Ok(Plan { quota: Quota { needs, order }, counted, state, merging })
     }
 
-    /// Logs the missing voters after an operation found too few replicas, unless the same list was
+    /// Logs the absent replicas after an operation found too few replicas, unless the same list was
     /// logged last time.
     pub(crate) fn report(&self, replica: &Replica) {
-        let Ok(missing) = replica.census(|census| census.missing()) else { return };
+        let absent = replica.census(|it| [it.missing(), it.pending_hand_overs()].concat());
+        let Ok(missing) = absent.map(BTreeSet::from_iter) else { return };
         if std::mem::replace(&mut *lock(&self.reported), missing.clone()) == missing {
             return;
         }

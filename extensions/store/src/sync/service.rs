@@ -16,12 +16,13 @@ use crate::replica::members;
 use crate::replica::taking::Sender;
 use crate::replica::wire::{
     self, Agree, Agreed, ArchivedOriginClaim, Compare, Compared, Confirm, Confirmed, Doc, Fetch,
-    Fetched, Invalid, Motion, OriginClaim, Purge, Read, ReadReply, Replicate, ReplicateReply,
-    Roots, RootsReply, Scan, Scanned,
+    Fetched, Invalid, MergeKeepers, Motion, OriginClaim, Purge, Read, ReadReply, Replicate,
+    ReplicateReply, Roots, RootsReply, Scan, Scanned,
 };
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::{self, Badge};
 use crate::roster::claims::Bounds;
+use crate::roster::keepers::KeepersClaim;
 use crate::roster::ledger::{self, LedgerClaim};
 use crate::storage::any::StorageError;
 use crate::sync::acceptor;
@@ -41,7 +42,7 @@ impl Service for StoreService {
     fn methods(methods: &mut Methods<Self>) {
         methods.add::<Replicate>().add::<Read>();
         methods.add::<Roots>().add::<Compare>().add::<Fetch>().add::<Scan>();
-        methods.add::<Confirm>().add::<Purge>().add::<Agree>();
+        methods.add::<Confirm>().add::<Purge>().add::<Agree>().add::<MergeKeepers>();
     }
 }
 
@@ -291,7 +292,9 @@ impl StoreService {
     async fn confirm(&self, janitor: Sender, horizon: Timestamp) -> Result<bool, Failure> {
         let Some(holder) = janitor.badge.holder else { return Ok(false) };
         let may_ask = self.replica.census(|census| {
-            janitor.badge.counts_in(census.roster(), janitor.id) && !census.has_old_peers()
+            janitor.badge.counts_in(census.roster(), janitor.id)
+                && census.state.agrees(&janitor.badge)
+                && !census.has_old_peers()
         })?;
         Ok(may_ask
             && self.replica.amend(|state| state.handle_confirm(holder.roster, horizon)).await?)
@@ -322,6 +325,23 @@ impl Handler<Agree> for StoreService {
             accepted: vote.accepted.map(|(ballot, next)| (ballot.into(), next.to_claim())),
             away: away.collect(),
         })
+    }
+}
+
+impl Handler<MergeKeepers> for StoreService {
+    async fn handle(
+        &self,
+        cx: &Context,
+        given: View<MergeKeepers>,
+    ) -> Result<KeepersClaim, Status> {
+        self.admit(cx)?;
+        let (replica, theirs) =
+            (self.replica.clone(), self.replica.checked(given.keepers.check())?);
+        // The caller may be a leaver, which does not wait long and cannot try again.
+        let merged = async move { replica.review_after(|it| it.handle_keepers(&theirs)).await };
+        self.replica.to_the_end(merged).await??;
+        self.show_badge(cx)?;
+        Ok(self.replica.state().keepers().to_claim())
     }
 }
 

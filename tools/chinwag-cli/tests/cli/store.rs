@@ -57,6 +57,25 @@ async fn a_replica_that_is_away_is_listed_and_forgotten() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_has_left_without_a_hand_over_is_named() {
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let stores = two_of_three(&cluster).await;
+    cluster.nodes[2].leave().await.expect("it leaves");
+    let is_seen = async {
+        while stores.iter().any(|store| store.pending_hand_overs() != [3.into()]) {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(GENEROUS, is_seen).await.expect("its store was closed before the leave");
+    let lines = cluster.json(&["store", "replicas"]).await;
+    assert_eq!([0, 2].map(|at| lines[at]["hand_over_pending"].as_bool()), [false, true].map(Some));
+    assert_eq!(lines[2]["state"], "left");
+    assert!(cluster.prints(&["store", "replicas"]).await.contains("hand-over pending"));
+    assert!(cluster.prints(&["store", "forget", "3"]).await.contains("only it holds are lost"));
+    assert_eq!(cluster.json(&["store", "replicas"]).await[2]["hand_over_pending"], false);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_take_no_commands_forget_nobody() {
     let cluster = Cluster::start(true, Some(Admin::ReadOnly)).await;
     let stores = two_of_three(&cluster).await;

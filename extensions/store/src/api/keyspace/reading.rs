@@ -82,7 +82,8 @@ impl Keyspace {
         until: Instant,
     ) -> Result<Result<Vec<Option<Document>>, TooFew>, ReadError> {
         let (replica, config) = (&self.shared.replica, &self.shared.config);
-        let is_remote = plan.counted != Counted::Copies && !plan.state.is_voting();
+        let is_merging = plan.merging.contains(&replica.me) && plan.state.is_intact();
+        let is_remote = plan.counted != Counted::Copies && !plan.state.is_voting() && !is_merging;
         let mut held = match is_remote {
             true => vec![None; keys.len()],
             false => replica.get(&self.name, keys.to_vec()).await?,
@@ -159,7 +160,8 @@ impl Reading<'_> {
             answer.is_newer |= !documents.is_empty();
             if !self.is_remote {
                 self.take(Sender { id: peer, origin, badge }, documents).await?;
-            } else if badge.votes_in(plan.state.roster(), peer) {
+            } else if badge.votes_in(plan.state.roster(), peer) || plan.state.is_intact_peer(&badge)
+            {
                 answer.documents.extend(documents);
             }
             let older =

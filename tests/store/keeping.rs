@@ -1,0 +1,266 @@
+//! Replicas that lose their vote and keep their documents (PROTOCOL.md §6.10).
+
+use chinwag::Consistency::{All, EachQuorum, LocalQuorum, None as Local, Quorum};
+use chinwag_sim::{World, check, millis, secs};
+use chinwag_store::ReplicaState::{Left, Removed};
+use chinwag_store::{MemoryStorage, StoreExtension};
+use chinwag_tests::log::Log;
+
+use crate::cluster::id;
+use crate::departures::{MINUTE, found, leave, narrow, seldom_comparing, two_sites, wait, write};
+use crate::deployment::{Deployment, End, Shape};
+
+const FORGETS: &str = "is forgotten without a finished hand-over";
+const DROPS: &str = "that it had not handed over";
+
+fn purging_soon(extension: StoreExtension) -> StoreExtension {
+    extension.purge_interval(secs(1)).purge_after(secs(4))
+}
+
+/// Deletes a key on `host`, and returns whether its tombstone is purged within 15 s.
+async fn purges(deployment: &Deployment, host: u32) -> bool {
+    deployment.keyspace(host).delete("later", Quorum).await.expect("a majority is live");
+    deployment.within(secs(15), || deployment.store(host).stats().tombstones == 0).await
+}
+
+/// Gives the hosts 3 and 4 a backlog of 1,000 `LocalQuorum` writes, which a leave cannot send.
+async fn with_backlog(world: &World, shape: Shape) -> Deployment {
+    let deployment = Deployment::start(world, shape).await;
+    world.now_goes_wrong().lasting(2 * MINUTE).fault(narrow(&[3, 4], &[0, 1, 2], 10_000));
+    write(&deployment, 3, 1_000, LocalQuorum).await;
+    deployment
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_stopped_site_keeps_its_backlog_although_it_loses_its_last_vote() {
+    check(0..1, |world| async move {
+        let site = |host: u32| ["a", "a", "single", "b", "b"][host as usize];
+        let shape = Shape { site, configure: seldom_comparing, ..Shape::new(5, 5) };
+        let deployment = with_backlog(&world, shape).await;
+        deployment.keyspace(0).delete("later", LocalQuorum).await.expect("this site is whole");
+        for host in [4, 3, 2] {
+            leave(&deployment, host, 0).await;
+        }
+        deployment.up([2]).await;
+        deployment.ready([2]).await;
+        assert!(deployment.keyspace(0).len() < 1_000, "there is no backlog");
+        assert_eq!(deployment.state(0, 3), Some(Removed));
+        let meanwhile = deployment.keyspace(0).get(999, EachQuorum).await;
+        wait(&world, 65).await;
+        deployment.up([3, 4]).await;
+        deployment.ready([3, 4]).await;
+        wait(&world, 5).await;
+        for host in 0..5 {
+            let stats = deployment.store(host).stats();
+            assert_eq!((stats.documents, stats.tombstones), (1_000, 0), "host {host}");
+        }
+        meanwhile.expect_err("a site was stopped");
+        assert_eq!(found(&deployment, 0, 1_000, EachQuorum).await, 1_000);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn giving_up_a_site_by_leave_and_forget_names_the_loss() {
+    check(0..1, |world| async move {
+        let log = Log::warnings();
+        let shape = Shape { site: two_sites, configure: purging_soon, ..Shape::new(5, 5) };
+        let deployment = with_backlog(&world, shape).await;
+        for host in [4, 3] {
+            leave(&deployment, host, 0).await;
+        }
+        assert_eq!([3, 4].map(|host| deployment.state(0, host)), [Left, Removed].map(Some));
+        let pending = [0, 1, 2].map(|host| deployment.store(host).pending_hand_overs());
+        for host in [4, 3] {
+            deployment.store(1).forget(id(host)).await.expect("it has left");
+        }
+        assert_eq!(log.of(2, FORGETS).len(), 1, "host 4 has handed over to host 3");
+        assert_eq!(pending, [[id(3)]; 3]);
+        assert!(purges(&deployment, 0).await);
+        assert_eq!(deployment.store(0).pending_hand_overs(), []);
+        deployment.up([3]).await;
+        deployment.ready([3]).await;
+        assert_eq!(log.of(4, DROPS).len(), 1);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn giving_up_a_site_by_retire_loses_nothing() {
+    check(0..1, |world| async move {
+        let shape = Shape { site: two_sites, configure: purging_soon, ..Shape::new(5, 5) };
+        let deployment = with_backlog(&world, shape).await;
+        for host in [4, 3] {
+            deployment.store(host).retire().await.expect("others stay");
+            deployment.down([host], End::Crash).await;
+        }
+        assert_eq!(found(&deployment, 0, 1_000, All).await, 1_000);
+        assert_eq!(deployment.store(0).pending_hand_overs(), []);
+        assert!(purges(&deployment, 0).await);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn replicas_that_leave_at_once_do_not_rely_on_each_other() {
+    check(0..2, |world| async move {
+        let shape = Shape { site: two_sites, ..Shape::new(5, 5) };
+        let deployment = with_backlog(&world, shape).await;
+        deployment.down([3, 4], End::Leave).await;
+        deployment.sees(0, 2).await;
+        assert!(deployment.keyspace(0).len() < 1_000, "there is no backlog");
+        assert_ne!(deployment.store(0).pending_hand_overs(), []);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_leaver_that_has_handed_over_holds_back_no_purge() {
+    // Of three voters, the leaver is removed only by its successor.
+    for count in [3, 4] {
+        check(0..1, |world| async move {
+            let log = Log::warnings();
+            let shape = Shape { configure: purging_soon, ..Shape::new(count, 5) };
+            let deployment = Deployment::start(&world, shape).await;
+            deployment.keyspace(0).put("later", "x", All).await.expect("all are there");
+            leave(&deployment, 2, 0).await;
+            assert_eq!(deployment.store(0).pending_hand_overs(), []);
+            deployment.up([4]).await;
+            deployment.ready([4]).await;
+            assert!(purges(&deployment, 0).await);
+            deployment.up([2]).await;
+            deployment.ready([2]).await;
+            assert_eq!((deployment.store(2).stats().dropped, log.of(3, DROPS).len()), (1, 0));
+        });
+    }
+}
+
+/// The ways in which a removed replica stops holding back purges.
+#[derive(Clone, Copy, Debug)]
+enum Ending {
+    Returns,
+    ReturnsEmpty,
+    ReturnsWithNewId,
+    Forgotten,
+    Expires,
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replaced_host_holds_back_purges_until_it_returns_or_is_given_up() {
+    use Ending::{Expires, Forgotten, Returns, ReturnsEmpty, ReturnsWithNewId};
+    for ending in [Returns, ReturnsEmpty, ReturnsWithNewId, Forgotten, Expires] {
+        check(0..1, |world| async move {
+            let configure = |it| purging_soon(it).forget_after(2 * MINUTE);
+            let deployment =
+                Deployment::start(&world, Shape { configure, ..Shape::new(3, 5) }).await;
+            // An earlier hand-over says nothing about later writes.
+            leave(&deployment, 2, 0).await;
+            deployment.up([2]).await;
+            deployment.ready([2]).await;
+            // The janitor raises its floor above this write, although host 2 never confirms.
+            deployment.split(&[2], secs(10));
+            world.run_for(millis(1)).await;
+            deployment.keyspace(2).put("only here", "x", Local).await.expect("local");
+            world.run_for(millis(1)).await;
+            deployment.keyspace(0).delete("later", Quorum).await.expect("two of three");
+            world.run_for(secs(8)).await;
+            deployment.down([2], End::Crash).await;
+            deployment.sees(0, 1).await;
+            deployment.up([3]).await;
+            deployment.ready([3]).await;
+            deployment.down([0, 1, 3], End::Crash).await;
+            deployment.up([0, 1, 3]).await;
+            deployment.ready([0, 1, 3]).await;
+            assert!(!purges(&deployment, 0).await, "{ending:?}");
+            assert_eq!(deployment.state(3, 2), Some(Removed));
+            assert_eq!(deployment.store(3).pending_hand_overs(), [id(2)]);
+            match ending {
+                Returns => deployment.up([2]).await,
+                ReturnsEmpty => {
+                    deployment.disks.lose(id(2));
+                    deployment.up([2]).await;
+                }
+                ReturnsWithNewId => {
+                    deployment.move_disk(2, 4);
+                    deployment.up([4]).await;
+                }
+                Forgotten => deployment.store(3).forget(id(2)).await.expect("it is dead"),
+                Expires => wait(&world, 2).await,
+            }
+            assert!(purges(&deployment, 0).await, "{ending:?}");
+            assert_eq!(deployment.store(1).pending_hand_overs(), []);
+            let kept = deployment.keyspace(0).get("only here", All).await.expect("all are there");
+            assert_eq!(kept.is_some(), matches!(ending, Returns | ReturnsWithNewId), "{ending:?}");
+        });
+    }
+}
+
+/// Starts three empty replicas apart from three old ones, of which host 2 has no power. Returns
+/// after the merge, with the number of reads in which an old replica has missed its document.
+async fn merged(world: &World) -> (Deployment, usize) {
+    let configure = |it| purging_soon(it).replicas_at_least(3);
+    let deployment = Deployment::start(world, Shape { configure, ..Shape::new(3, 6) }).await;
+    deployment.keyspace(0).put_many([("later", "x"), ("old", "x")], All).await.expect("all");
+    deployment.down([2], End::Crash).await;
+    deployment.split(&[3, 4, 5], secs(30));
+    deployment.up(3..6).await;
+    deployment.ready(3..6).await;
+    deployment.keyspace(3).put("new", "x", Quorum).await.expect("a second store");
+    assert!(purges(&deployment, 3).await);
+    let (until, mut missed) = (world.now() + MINUTE, 0);
+    while world.now() < until {
+        for host in 0..2 {
+            let read = deployment.keyspace(host).get("old", Quorum).await;
+            missed += usize::from(read.expect("both majorities are live").is_none());
+        }
+        world.run_for(millis(50)).await;
+    }
+    deployment.sees(0, 4).await;
+    deployment.ready([0, 1, 3, 4, 5]).await;
+    (deployment, missed)
+}
+
+/// The seed decides which roster wins.
+#[test]
+#[ignore = "slow"]
+fn a_merge_loses_no_write_and_undoes_no_later_delete() {
+    check(0..6, |world| async move {
+        let (deployment, missed) = merged(&world).await;
+        let is_purged = purges(&deployment, 0).await;
+        if world.seed() >= 3 {
+            deployment.store(4).forget(id(2)).await.expect("it is away");
+            assert!(purges(&deployment, 0).await);
+        }
+        deployment.up([2]).await;
+        deployment.ready([2]).await;
+        world.run_for(secs(30)).await;
+        for host in 0..6 {
+            let held = deployment.keyspace(host).get_many(["later", "old", "new"], Local).await;
+            let held = Vec::from_iter(held.expect("local").iter().map(Option::is_some));
+            assert_eq!((held, missed), (vec![false, true, true], 0), "host {host}");
+        }
+        assert!(!is_purged && deployment.store(0).stats().tombstones == 0);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn replicas_that_may_not_found_wait_for_one_that_may() {
+    check(0..1, |world| async move {
+        let deployment = Deployment::with_idle(&world, 3, 0, |it| it.may_found(false)).await;
+        for host in 0..2 {
+            let store = deployment.add(host).await;
+            world.run_for(secs(10)).await;
+            deployment.keyspace(host).put(1, "x", Quorum).await.expect_err("there is no store");
+            deployment.keyspace(host).get(1, Quorum).await.expect_err("there is no store");
+            assert!(!store.is_ready());
+        }
+        // The founder does not wait for the lower ids.
+        let (node, founder) = (world.node(2), StoreExtension::new(MemoryStorage::new()));
+        node.expect("it runs").add_extension(founder).await.expect("it opens");
+        deployment.ready(0..2).await;
+        deployment.keyspace(0).put(1, "x", All).await.expect("all are there");
+    });
+}
