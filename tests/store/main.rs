@@ -5,6 +5,7 @@ mod cluster;
 mod datacake;
 mod departures;
 mod deployment;
+mod distance;
 mod golden;
 mod growing;
 mod joining;

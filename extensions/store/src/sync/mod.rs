@@ -9,6 +9,7 @@ pub(crate) mod exchanger;
 pub(crate) mod gather;
 pub(crate) mod janitor;
 pub(crate) mod metrics;
+mod nearest;
 pub(crate) mod peers;
 pub(crate) mod proposer;
 mod readiness;

@@ -2,19 +2,21 @@
 //! §6.3.1, §6.3.8).
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::time::Instant;
+use chinwag::select::Candidate;
 use chinwag::{Code, Consistency, Node, NodeId, SelectError, Status, Topology};
 
 use super::gather::{Gathered, Quota};
-use super::peers;
+use super::{nearest, peers};
 use crate::model::lock;
 use crate::replica::Replica;
 use crate::replica::error::TooFew;
 use crate::replica::members::is_replica;
 use crate::roster::badge::Badge;
-use crate::roster::count::Counted;
+use crate::roster::count::{Counted, Group};
 use crate::roster::state::State;
 
 /// The error message for an answer that does not count for the consistency level. A retry leaves
@@ -101,12 +103,14 @@ impl Plan {
     }
 }
 
-/// Chooses the replicas that a read or write asks, using the node's selector.
+/// Chooses the replicas that a read or write asks, by the node's selector or by distance.
 #[derive(Default)]
 pub(crate) struct Selection {
     /// The cached topology of the replicas in the latest membership view. The next topology is
     /// derived from it, so the selector's rotation continues across views.
     topology: Mutex<Option<Arc<Topology>>>,
+    /// The number of orders by distance so far.
+    turn: AtomicUsize,
     /// The missing replicas that were last logged, kept to avoid repeating the warning.
     reported: Mutex<BTreeSet<NodeId>>,
 }
@@ -147,15 +151,43 @@ impl Selection {
             let (live, required) = (group.live.len(), group.needed);
             return Err(SelectError::NotEnoughNodes { live, required });
         }
-        let seat_of = |id| Some((id, groups.iter().position(|group| group.live.contains(&id))?));
-        let topology = self.topology(node);
-        let mut order: Vec<_> = picked_first(&topology, node, level).filter_map(seat_of).collect();
+        let mut order = self.order(node, (level, access), &groups);
         let members = node.members();
         order.sort_by_key(|(id, _)| {
             members.get(*id).is_none_or(|member| member.state != chinwag::State::Alive)
         });
         let needs = groups.iter().map(|group| group.needed).collect();
         Ok(Plan { quota: Quota { needs, order }, counted, state, merging })
+    }
+
+    /// Returns the replicas of `groups` in the order in which they are asked, each with the index of
+    /// its group.
+    fn order(
+        &self,
+        node: &Node,
+        (level, access): (Consistency, Access),
+        groups: &[Group],
+    ) -> Vec<(NodeId, usize)> {
+        let seat_of = |id| Some((id, groups.iter().position(|group| group.live.contains(&id))?));
+        let topology = self.topology(node);
+        if node.has_selector() || topology.data_centers().len() == 1 {
+            return picked_first(&topology, node, level).filter_map(seat_of).collect();
+        }
+        let nearest = nearest::by_distance(&topology, self.turn.fetch_add(1, Ordering::Relaxed));
+        let mut order: Vec<_> = nearest.into_iter().filter_map(seat_of).collect();
+        let is_local =
+            |id: &NodeId| topology.data_center(*id) == Some(topology.local_data_center());
+        let stays_local =
+            || node.select_on(&topology, level).is_ok_and(|it| it.iter().all(is_local));
+        if access == Access::Write && !stays_local() {
+            // The default selector would have made this write outlast the local data centre.
+            let local_max = match (level, groups) {
+                (Consistency::Quorum, [group]) => group.needed.saturating_sub(1),
+                _ => 0,
+            };
+            nearest::limit_local(&mut order, local_max, |(id, _)| is_local(id));
+        }
+        order
     }
 
     /// Logs the absent replicas after an operation found too few replicas, unless the same list was
@@ -188,7 +220,8 @@ impl Selection {
         }
         let local = members.local();
         let replicas = members.members().iter().filter(|member| is_replica(member));
-        let others = replicas.map(|member| (member.id, member.data_center()));
+        let others =
+            replicas.map(|it| Candidate { id: it.id, data_center: it.data_center(), rtt: it.rtt });
         let (version, id, data_center) = (members.version(), local.id, local.data_center());
         let next = Arc::new(match &*last {
             Some(before) => before.next(version, id, data_center, others),

@@ -33,7 +33,9 @@ pub(crate) struct Shared {
     pub(crate) spread: Arc<Spread>,
     pub(crate) config: Config,
     pub(crate) selection: Selection,
-    pub(crate) patience: Patience,
+    pub(crate) read_patience: Patience,
+    /// Writes have their own response times, because they may ask farther replicas than reads.
+    pub(crate) write_patience: Patience,
     pub(crate) readiness: Readiness,
     /// The resume point of each peer's interrupted exchange.
     pub(crate) walks: Mutex<BTreeMap<NodeId, Walk>>,
@@ -58,7 +60,8 @@ impl Shared {
             spread,
             config,
             selection: Selection::default(),
-            patience: Patience::default(),
+            read_patience: Patience::default(),
+            write_patience: Patience::default(),
             walks: Mutex::default(),
             catching_up: tokio::sync::Mutex::default(),
             survey,

@@ -95,7 +95,7 @@ impl Keyspace {
         let asked: Vec<(Key, Option<Version>)> = keys.iter().cloned().zip(versions).collect();
         let reading = Reading { keyspace: self, node, plan, until, asked: &asked, is_remote };
         let (patience, is_void) =
-            (self.shared.patience.wait(config.timeout), || plan.is_void(replica));
+            (self.shared.read_patience.wait(config.timeout), || plan.is_void(replica));
         let gathered = gather(node, &plan.quota, patience, is_void, |peer| reading.ask(peer)).await;
         if gathered.lacking == 0 && is_remote {
             let mut newest = BTreeMap::<Key, Document>::new();
@@ -171,7 +171,7 @@ impl Reading<'_> {
             shared.spread.push(replica, peer, name, behind.into_iter());
             at = at.saturating_add(answered);
         }
-        shared.patience.note(node.now().mono.since(begun));
+        shared.read_patience.note(node.now().mono.since(begun));
         Ok(answer)
     }
 

@@ -136,7 +136,7 @@ impl Sending<'_> {
             });
         }
         let (patience, is_void) =
-            (shared.patience.wait(shared.config.timeout), || plan.is_void(replica));
+            (shared.write_patience.wait(shared.config.timeout), || plan.is_void(replica));
         let gathered =
             gather(self.node, &plan.quota, patience, is_void, |it| self.send(plan, it)).await;
         replica.counters().replicated += (rest.keys.len() * gathered.answers.len()) as u64;
@@ -170,7 +170,7 @@ impl Sending<'_> {
             plan.check(replica, (peer, theirs), self.until).await?;
             match *reply.body {
                 ArchivedReplicateReply::Kept { newer } => {
-                    shared.patience.note(self.node.now().mono.since(begun));
+                    shared.write_patience.note(self.node.now().mono.since(begun));
                     return Ok((newer.to_native() as usize).min(self.documents.len()));
                 }
                 ArchivedReplicateReply::Stale { ref ticket } if !is_again => {
