@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -52,6 +53,7 @@ pub(crate) struct Deployment {
     idle: Arc<Mutex<BTreeSet<u32>>>,
     /// The addresses that the name of the service has.
     service: Arc<Mutex<BTreeMap<u32, SocketAddr>>>,
+    may_found: Arc<AtomicBool>,
 }
 
 impl Deployment {
@@ -87,9 +89,18 @@ impl Deployment {
         let Shape { hosts, configure, .. } = shape;
         world.spare_hosts((hosts - nodes) as usize);
         let ((disks, stores, service), idle) = (Default::default(), Arc::new(Mutex::new(idle)));
-        let deployment =
-            Self { world: world.clone(), disks, hosts, configure, stores, idle, service };
-        let Self { disks, stores, idle, service, .. } = deployment.clone();
+        let may_found = Arc::new(AtomicBool::new(true));
+        let deployment = Self {
+            world: world.clone(),
+            disks,
+            hosts,
+            configure,
+            stores,
+            idle,
+            service,
+            may_found,
+        };
+        let Self { disks, stores, idle, service, may_found, .. } = deployment.clone();
         let listed = service.clone();
         let configure = move |builder: Builder<OnRuntime>, _| {
             let listed = listed.clone();
@@ -105,7 +116,8 @@ impl Deployment {
                 return Ok(());
             }
             let disk = Disk::new(disks.of(node.id()), node);
-            let (extension, own) = ((shape.configure)(StoreExtension::new(disk)), node.clone());
+            let extension = StoreExtension::new(disk).may_found(may_found.load(Relaxed));
+            let (extension, own) = ((shape.configure)(extension), node.clone());
             let stores = stores.clone();
             node.spawn(async move {
                 // It fails if the node leaves at once.
@@ -117,6 +129,11 @@ impl Deployment {
         };
         world.cluster_with(nodes as usize, Config::lan(), configure, boot).await;
         deployment
+    }
+
+    /// Gives `may_found(false)` to the processes that start from now on.
+    pub(crate) fn forbid_founding(&self) {
+        self.may_found.store(false, Relaxed);
     }
 
     /// Opens the store on an idle host, on a storage without latency.
@@ -251,7 +268,8 @@ impl Deployment {
             let store = self.running(host)?;
             let mut roster = store.roster();
             roster.retain(|_, state| *state != ReplicaState::Removed);
-            Some(format!("\n  host {host}, ready {}: {roster:?}", store.is_ready()))
+            let (is_ready, pending) = (store.is_ready(), store.pending_hand_overs());
+            Some(format!("\n  host {host}, ready {is_ready}: {roster:?}, pending {pending:?}"))
         };
         (0..self.hosts).filter_map(line).collect()
     }

@@ -10,7 +10,7 @@ use crate::cluster::id;
 use crate::departures::{MINUTE, found, leave, narrow, seldom_comparing, two_sites, wait, write};
 use crate::deployment::{Deployment, End, Shape};
 
-const FORGETS: &str = "is forgotten without a finished hand-over";
+pub(crate) const FORGETS: &str = "is forgotten without a finished hand-over";
 const DROPS: &str = "that it had not handed over";
 
 fn purging_soon(extension: StoreExtension) -> StoreExtension {

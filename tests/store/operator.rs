@@ -1,5 +1,5 @@
-//! A seeded operator that makes several changes at once, while hosts lose power and the network
-//! splits.
+//! A seeded operator that makes several changes at once, while hosts lose power, the network splits
+//! and narrow links hold backlogs.
 //!
 //! | oracle | the promise that it checks |
 //! |---|---|
@@ -8,7 +8,9 @@
 //! | a deleted key returns | no `Quorum` read finds a value from before an acknowledged delete |
 //! | a ready replica lacks a write | a new replica is ready only with all earlier `Quorum` writes |
 //! | a site's read misses a write | `LocalQuorum` sees its site's writes, and `EachQuorum` all |
-//! | a site's write is lost | each `LocalQuorum` and `EachQuorum` write reaches every replica |
+//! | a write is lost | each acknowledged write of any level reaches every replica |
+//! | a loss is not named | forgetting the last holder of a write logs a warning |
+//! | purges stay blocked | in the end, every tombstone is purged |
 //! | a site is skipped | an `EachQuorum` write reaches each site that is not abandoned |
 //! | a leave ends the majority | two replicas write at `Quorum` beside a site that is stopped |
 //! | forget returns early | while a majority is live, `forget` returns after the removal |
@@ -19,8 +21,6 @@
 //!
 //! - It loses one disk or host at a time, while no voter is stopped for good.
 //! - It loses a majority only when all replicas have all writes.
-//! - It cuts no empty replica off from all replicas with data, because that one would found a
-//!   second store. `roster::two_stores_that_were_founded_apart_merge_and_lose_nothing` shows that.
 //!
 //! An oracle excuses a failure in these cases, for which the guide promises nothing:
 //!
@@ -28,9 +28,13 @@
 //!   voters. It must end when they start again.
 //! - A site's read: a site has changed by several voters at once, or during a partition or power
 //!   cut, and the write has not reached every replica since.
-//! - A site's write: each replica that acknowledged it has crashed or was cut off.
+//! - A lost write below `Quorum`: each holder was destroyed, forgotten or absent for `forget_after`.
+//! - A second store, where `may_found` allows one: the reads of that episode until all replicas are
+//!   ready, and its deletes from before the merge. No lost write and no later delete is excused.
 
 mod changes;
+mod excuses;
+mod faults;
 mod sites;
 mod users;
 
@@ -41,16 +45,18 @@ use std::time::Duration;
 
 use chinwag::Consistency::{EachQuorum, LocalQuorum};
 use chinwag::NodeId;
-use chinwag_sim::fault::{self, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{ReplicaState, Store, StoreExtension};
+use chinwag_tests::log::Log;
 use chinwag_tests::seeds;
 use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
 use super::cluster::equal_within;
-use super::deployment::{Deployment, End, Shape, id_of};
+use super::deployment::{Deployment, Shape, id_of};
 use changes::Change;
+use excuses::Excuses;
+use faults::Fault;
 use sites::SiteUsers;
 use users::Users;
 
@@ -58,19 +64,11 @@ const HOSTS: u32 = 18;
 const EPISODES: usize = 4;
 const REPLICAS_MAX: usize = 7;
 /// It stands for the week of `forget_after`, and for the hour in which a leaver may be restarting.
-const LONG: Duration = secs(30);
+const LONG: Duration = secs(50);
 
 fn hurried(extension: StoreExtension) -> StoreExtension {
     let extension = extension.timeout(secs(2)).exchange_interval(secs(4));
     extension.purge_interval(secs(2)).purge_after(secs(6)).forget_after(LONG)
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
-    Split,
-    PowerCut,
-    /// Some replicas receive everything late, and so lag behind.
-    Delay,
 }
 
 /// The two kinds of run.
@@ -84,15 +82,14 @@ enum Size {
 }
 
 struct Operator {
-    size: Size,
     deployment: Deployment,
+    log: Log,
     users: Users,
-    /// The users of `LocalQuorum` and `EachQuorum`. They act only if there are several sites.
     site_users: SiteUsers,
     site: fn(u32) -> &'static str,
     /// The fewest replicas that are a quorum: two with `replicas_at_least(3)`, and otherwise one.
     fewest: usize,
-    /// Whether the episode has neither a partition nor a power cut.
+    /// Whether the episode has no fault but delays.
     is_calm: Cell<bool>,
     /// Whether the users begin no reads and writes for now.
     are_users_paused: Cell<bool>,
@@ -101,7 +98,12 @@ struct Operator {
     /// The next host that has never run.
     unused: Cell<u32>,
     history: RefCell<Vec<String>>,
-    excuses: Cell<u64>,
+    may_found: bool,
+    /// Whether empty replicas may found a second store in this episode.
+    may_split: Cell<bool>,
+    excuses: RefCell<Excuses>,
+    jams: Cell<u64>,
+    merges: Cell<u64>,
 }
 
 impl Operator {
@@ -142,74 +144,19 @@ impl Operator {
         panic!("{why}{}{}", self.history.borrow().concat(), self.deployment.describe());
     }
 
-    /// Makes one change beside up to three faults, and has the oracles judge it.
+    /// Makes one change beside up to four faults, and has the oracles judge it.
     async fn episode(&self) -> Change {
         let change = self.draw(&self.changes());
-        // Some oracles judge these two changes only if the episode is calm.
-        let stays_calm =
-            matches!(change, Change::Forget | Change::StopSite) && self.draw(&[true, false]);
-        let is_possible = |fault: &Fault| match (fault, change) {
-            // These faults hit at most half of the replicas, so that new ones can reach the rest.
-            (Fault::Split | Fault::Delay, _) if self.count() == 1 => false,
-            (Fault::Delay, _) => true,
-            _ if stays_calm => false,
-            // Forgetting every voter is safe only while all disks are there.
-            (_, Change::NewIds) => false,
-            // Without `replicas_at_least`, an emptied replica that is cut off founds a store.
-            (Fault::Split, Change::EmptyDisk) => self.fewest > 1,
-            (Fault::Split | Fault::PowerCut, _) => true,
-        };
-        let faults = [Fault::Split, Fault::PowerCut, Fault::Delay].into_iter().filter(is_possible);
-        let mut faults: Vec<Fault> = faults.filter(|_| self.draw(&[true, false])).collect();
-        // Among fewer than five replicas, both faults together can cut a new one off from all data.
-        let is_at_risk = self.size == Size::Small || self.count() < 5;
-        if is_at_risk && change.has_empty_disks() && faults.contains(&Fault::Split) {
-            faults.retain(|fault| *fault != Fault::PowerCut);
-        }
+        let faults = self.draw_faults(change);
         self.is_calm.set(faults.iter().all(|fault| *fault == Fault::Delay));
+        self.may_split.set(self.may_found && change.has_empty_disks() && !self.is_calm.get());
+        self.users.note_episode();
         self.note(&format!("{change:?} with {faults:?}, of {:?}", self.replicas.borrow()));
         // The faults are polled first, so that they draw their hosts before the change adds any.
         zip(join_all(faults.iter().map(|it| self.suffer(*it, change))), self.make(change)).await;
         let stopped = (0..self.unused.get()).filter(|host| !self.replicas.borrow().contains(host));
         self.recovers(if self.is_calm.get() { Vec::new() } else { stopped.collect() }).await;
         change
-    }
-
-    async fn suffer(&self, fault: Fault, change: Change) {
-        let (deployment, world) = (&self.deployment, &self.deployment.world);
-        let has_empty_disks = change.has_empty_disks();
-        let few = self.some(self.draw(&[1, 2, 3]).min(self.count() / 2));
-        let most = if has_empty_disks { 1 } else { self.draw(&[1, 2, REPLICAS_MAX]) };
-        // New replicas must find one with data on their side.
-        let mut unpowered = self.some(if has_empty_disks && self.count() < 3 { 0 } else { most });
-        self.pause(&[0, 20, 1_000, 1_030, 1_100, 1_300, 3_010, 3_050, 3_200, 5_000]).await;
-        let time = secs(self.draw(&[2, 6, 20]));
-        match fault {
-            Fault::Split => {
-                self.note(&format!("split off {few:?} for {time:?}"));
-                self.site_users.note_cut_off(&few);
-                deployment.split(&few, time);
-                world.run_for(millis(1)).await;
-                self.users.note_split(Some(few));
-                world.run_for(time - millis(2)).await;
-                self.users.note_split(None);
-            }
-            Fault::PowerCut => {
-                self.note(&format!("power cut of {unpowered:?} for {time:?}"));
-                self.site_users.note_cut_off(&unpowered);
-                deployment.down(unpowered.clone(), End::Crash).await;
-                world.run_for(time).await;
-                unpowered.retain(|host| self.replicas.borrow().contains(host));
-                deployment.up(unpowered).await;
-            }
-            Fault::Delay => {
-                let delay = millis(self.draw(&[10, 100, 400]));
-                self.note(&format!("delay {few:?} by {delay:?} for {time:?}"));
-                let quality = Quality { delay, jitter: delay, ..Quality::default() };
-                let link = fault::Fault::Link { from: (0..HOSTS).collect(), to: few, quality };
-                world.now_goes_wrong().lasting(time).fault(link);
-            }
-        }
     }
 
     /// Waits until each replica is ready, and counts every other one as ready.
@@ -229,12 +176,16 @@ impl Operator {
         let stopped = self.needed(stopped);
         if works.is_err() && !stopped.is_empty() {
             self.note(&format!("start {stopped:?} again"));
-            self.excuses.set(self.excuses.get() + 1);
+            self.jams.set(self.jams.get() + 1);
             self.replicas.borrow_mut().extend(&stopped);
             self.deployment.up(stopped).await;
             works = self.works().await;
         }
-        if works.is_ok() && self.has_sites() {
+        if works.is_ok() && !self.pending().is_empty() {
+            self.settle_hand_overs().await;
+            works = self.works().await;
+        }
+        if works.is_ok() {
             works = self.sites_work().await;
         }
         if let Err(why) = self.verdict().and(works.map_err(|why| format!("a jam: {why}"))) {
@@ -269,6 +220,7 @@ impl Operator {
         if !self.are_ready().await {
             return Err("not all replicas are ready".into());
         }
+        self.merges.set(self.merges.get() + u64::from(self.excuse_second_store()));
         let replicas = self.replicas.borrow().clone();
         for host in replicas {
             self.retrying(LONG, async || self.uses_quorum(host).await).await?;
@@ -283,7 +235,7 @@ impl Operator {
     }
 
     /// Has each replica read and write at the levels of sites, and judges whether all earlier
-    /// writes at those levels reach every replica.
+    /// writes of its users reach every replica.
     async fn sites_work(&self) -> Result<(), String> {
         let (users, replicas) = (&self.site_users, self.replicas.borrow().clone());
         let stores: Vec<Store> = replicas.iter().map(|host| self.deployment.store(*host)).collect();
@@ -291,13 +243,13 @@ impl Operator {
             for (host, store) in replicas.iter().zip(&stores) {
                 for level in [LocalQuorum, EachQuorum] {
                     users.read(store, *host, level).await?;
-                    users.write(store, *host, level).await?;
+                    users.write(store, *host, level, 1).await?;
                 }
             }
             Ok::<(), String>(())
         };
         // Every site counts the replicas that `replicas_at_least` misses as its own.
-        if self.fewest == 1 || replicas.len() >= 3 {
+        if self.has_sites() && (self.fewest == 1 || replicas.len() >= 3) {
             // A site whose last voter has stopped for good counts until `forget_after`.
             self.retrying(3 * LONG, uses_all).await?;
         }
@@ -305,9 +257,10 @@ impl Operator {
         let keys = users.written();
         let has_spread = async || {
             let lacking = SiteUsers::lacking(&keys, &stores).await;
-            if lacking.is_empty() { Ok(()) } else { Err(lacking) }
+            lacking.into_iter().all(|key| users.may_be_lost(key)).then_some(()).ok_or(())
         };
-        users.judge_spread(&keys, &self.retrying(LONG, has_spread).await.err().unwrap_or_default());
+        let _judged_below = self.retrying(LONG, has_spread).await;
+        users.judge_spread(&keys, &SiteUsers::lacking(&keys, &stores).await);
         Ok(())
     }
 
@@ -335,7 +288,8 @@ struct Met {
     episodes: usize,
     judged: u64,
     judged_of_sites: u64,
-    excuses: u64,
+    jams: u64,
+    merges: u64,
 }
 
 /// Returns whether the replica on `host` votes. Right after `Users::act` this changes no run,
@@ -350,9 +304,11 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         Size::Small => [1, 3][(world.seed() % 2) as usize],
     };
     let mut shape = Shape { configure: hurried, ..Shape::new(first, HOSTS) };
-    match world.seed() % 4 {
+    match world.seed() % 7 {
         1 => shape.site = |host| ["east", "west"][host as usize % 2],
+        2 => shape.site = |host| ["east", "west", "east"][host as usize % 3],
         3 => shape.site = |host| ["east", "west", "north"][host as usize % 3],
+        6 => shape.site = |host| ["east", "west", "east", "west", "north"][host as usize % 5],
         _ => {}
     }
     let fewest = if world.seed() % 3 == 2 || first == 1 { 1 } else { 2 };
@@ -360,7 +316,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         shape.configure = |extension| hurried(extension).replicas_at_least(3);
     }
     let operator = Operator {
-        size,
+        log: Log::warnings(),
         deployment: Deployment::start(world, shape).await,
         users: Users::default(),
         site_users: SiteUsers::new(shape.site),
@@ -371,18 +327,27 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         replicas: RefCell::new((0..first).collect()),
         unused: Cell::new(first),
         history: RefCell::default(),
-        excuses: Cell::new(0),
+        may_found: world.choose(3) > 0,
+        may_split: Cell::new(false),
+        excuses: RefCell::default(),
+        jams: Cell::new(0),
+        merges: Cell::new(0),
     };
+    if !operator.may_found {
+        // A lone replica founds its store with the first write.
+        operator.uses_quorum(0).await.expect("all are ready");
+        operator.deployment.forbid_founding();
+    }
     operator.site_users.note_order(&operator.replicas.borrow());
     let users = async {
         for round in 0.. {
             if !operator.are_users_paused.get() {
                 operator.users.act(&operator.deployment, round);
                 operator.users.judge_ready(&operator.deployment, votes);
-                if operator.has_sites() {
-                    operator.site_users.act(&operator.deployment);
-                }
+                operator.site_users.act(&operator.deployment, operator.has_sites());
             }
+            operator.watch_absences();
+            operator.watch_merges();
             world.run_for(millis(500)).await;
         }
     };
@@ -404,13 +369,19 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
     };
     or(or(episodes, users), observer).await;
     let hosts: Vec<_> = operator.replicas.borrow().iter().map(|host| *host as usize).collect();
+    let deployment = &operator.deployment;
+    let first = deployment.store(operator.replicas.borrow()[0]);
+    if !deployment.within(2 * LONG, || first.stats().tombstones == 0).await {
+        operator.fail("purges stay blocked");
+    }
     equal_within(world, &operator.deployment.disks, &hosts, secs(90)).await;
     let mut met = met.lock().expect("whole");
     met.episodes += EPISODES;
     let (judged, judged_of_sites) = operator.verdict().unwrap_or_else(|why| operator.fail(&why));
     met.judged += judged;
     met.judged_of_sites += judged_of_sites;
-    met.excuses += operator.excuses.get();
+    met.jams += operator.jams.get();
+    met.merges += operator.merges.get();
 }
 
 #[test]
@@ -426,8 +397,8 @@ fn quorum_holds_whatever_an_operator_does() {
     assert!(met.judged > 0, "{met:?}");
     // A few seeds may miss a kind.
     assert!(met.episodes < 90 || met.changes.len() == Change::KINDS, "{met:?}");
-    assert!(met.episodes < 90 || met.judged_of_sites > 0, "{met:?}");
-    assert!(met.episodes < 90 || met.excuses * 10 < met.episodes as u64, "{met:?}");
+    assert!(met.episodes < 90 || met.judged_of_sites > 0 && met.merges > 0, "{met:?}");
+    assert!(met.episodes < 90 || met.jams * 10 < met.episodes as u64, "{met:?}");
 }
 
 #[test]

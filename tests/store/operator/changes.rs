@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use chinwag::NodeId;
 use chinwag_sim::secs;
+use chinwag_store::Store;
 use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
 use super::super::cluster::contents;
 use super::super::deployment::{End, id_of};
+use super::sites::host_of;
 use super::{HOSTS, LONG, Operator, REPLICAS_MAX};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +54,7 @@ impl Operator {
             (Change::RestartAll, true),
             (Change::EmptyDisk, count >= 3),
             (Change::LongAbsence, count >= 3 && unused > 0),
-            (Change::ReplaceHost, count >= 3 && unused >= 3),
+            (Change::ReplaceHost, count >= 3 && unused >= 5),
             (Change::Rollout, unused >= count),
             (Change::NewIds, unused >= count),
             (Change::ScaleOut, count < REPLICAS_MAX && unused >= 4),
@@ -150,7 +152,7 @@ impl Operator {
                 }
                 self.note(&format!("forget {absent:?} on host {survivor}"));
                 for id in absent {
-                    has_succeeded &= store.forget(id).await.is_ok();
+                    has_succeeded &= self.forget(&store, host_of(id)).await;
                 }
                 if has_majority && has_succeeded {
                     if !stopped(store.missing()).is_empty() {
@@ -164,9 +166,39 @@ impl Operator {
         false
     }
 
+    /// Forgets `host` on `store`, and returns whether the call has succeeded.
+    async fn forget(&self, store: &Store, host: u32) -> bool {
+        let is_loss = self.give_up(host) > 0;
+        let has_succeeded = store.forget(id_of(host)).await.is_ok();
+        if is_loss && has_succeeded && self.is_calm.get() {
+            self.judge_warning(host);
+        }
+        has_succeeded
+    }
+
+    /// Forgets or starts each stopped replica whose hand-over is pending, or leaves it to
+    /// `forget_after`.
+    pub(super) async fn settle_hand_overs(&self) {
+        for host in self.pending().into_iter().filter(|host| !self.is_replica(id_of(*host))) {
+            match self.deployment.world.choose(8) {
+                0..3 if self.count() < REPLICAS_MAX => {
+                    // The voters have time to purge, if they wrongly do so.
+                    self.pause(&[0, 9_000]).await;
+                    self.site_users.note_disorder();
+                    self.start(&[host]).await;
+                }
+                0..7 => {
+                    self.note(&format!("forget {host}"));
+                    let survivor = self.deployment.store(self.replicas.borrow()[0]);
+                    self.forget(&survivor, host).await;
+                }
+                _ => {}
+            }
+        }
+    }
+
     async fn restart_all(&self, end: End) {
         let replicas = self.some(self.count());
-        self.note_end(&replicas, end);
         if end == End::Leave {
             self.note_departure(&replicas);
         }
@@ -187,6 +219,7 @@ impl Operator {
         self.deployment.within(2 * LONG, || self.is_whole()).await;
         self.stop(&[host], end).await;
         self.note(&format!("empty {host}"));
+        self.give_up(host);
         self.deployment.disks.lose(id_of(host));
         self.users.note_empty(host);
         self.start(&[host]).await;
@@ -255,11 +288,16 @@ impl Operator {
         if !is_kept {
             self.site_users.note_abandoned(site);
         }
-        self.note_end(&hosts, End::Leave);
         for &host in &hosts {
             self.note(&format!("Leave {host} of {site}"));
             self.take_out(&[host]);
             self.deployment.down([host], End::Leave).await;
+        }
+        // A further leave can cost the stopped site its last vote.
+        if !is_kept && self.draw(&[true, false]) {
+            let other = self.some(1);
+            self.stop(&other, End::Leave).await;
+            self.start(&other).await;
         }
         self.pause(&[12_000]).await;
         if is_kept {
@@ -294,7 +332,6 @@ impl Operator {
     async fn stop(&self, hosts: &[u32], end: End) {
         self.note(&format!("{end:?} {hosts:?}"));
         self.note_departure(hosts);
-        self.note_end(hosts, end);
         self.take_out(hosts);
         self.deployment.down(hosts.iter().copied(), end).await;
     }
@@ -342,13 +379,6 @@ impl Operator {
             if staying.iter().all(|host| (self.site)(*host) != site) {
                 self.site_users.note_abandoned(site);
             }
-        }
-    }
-
-    /// Informs the oracles if `hosts` may end without a hand-over.
-    fn note_end(&self, hosts: &[u32], end: End) {
-        if end == End::Crash || !self.is_calm.get() {
-            self.site_users.note_cut_off(hosts);
         }
     }
 }

@@ -1,17 +1,22 @@
 //! [`SiteUsers`]: programs that read and write at `LocalQuorum` and `EachQuorum` on every replica,
-//! and the oracles that judge their results. Each write has a key of its own.
+//! and the oracles that judge their results. They also write at `None`, and make backlogs. Each
+//! write has a key of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use chinwag::Consistency::{self, EachQuorum, LocalQuorum};
+use chinwag::Consistency::{self, EachQuorum, LocalQuorum, Quorum};
 use chinwag::NodeId;
-use chinwag_store::{Keyspace, Store};
+use chinwag_store::{Key, Keyspace, MemoryStorage, Storage, Store};
+use futures_lite::future::block_on;
 
 use super::super::deployment::Deployment;
 
 /// A read asks for the keys of so many latest writes.
 const RECENT: usize = 16;
+
+/// The number of documents in a backlog, and the bytes of each.
+const BACKLOG: (usize, usize) = (8, 20_000);
 
 type Site = &'static str;
 
@@ -29,8 +34,8 @@ struct Record {
     required: BTreeSet<Site>,
     /// Whether a site is changing in a way for which the guide promises nothing of local reads.
     is_disorderly: bool,
-    /// The hosts that may have been removed while they were away, or before they had handed over.
-    cut_off: BTreeSet<u32>,
+    /// The keys whose last holder was destroyed, forgotten, or absent for `forget_after`.
+    given_up: BTreeSet<u64>,
     /// The number of results that an oracle has judged.
     judged: u64,
     /// The first finding of each oracle.
@@ -39,6 +44,7 @@ struct Record {
 
 #[derive(Clone, Debug)]
 struct Write {
+    level: Consistency,
     /// The hosts that acknowledged the write.
     holders: Vec<u32>,
     /// The sites whose majority acknowledged the write.
@@ -51,7 +57,7 @@ struct Write {
 enum Spread {
     /// A majority of each site that acknowledged it has it.
     Majority,
-    /// A disorderly change may have left it on a minority.
+    /// Its level or a disorderly change may have left it on a minority.
     Unknown,
     Everywhere,
 }
@@ -60,7 +66,14 @@ fn keyspace(store: &Store) -> Keyspace {
     store.keyspace("sites").expect("a name")
 }
 
-fn host_of(id: NodeId) -> u32 {
+/// Returns those of `keys` that are on `disk`.
+pub(super) fn keys_on(disk: &MemoryStorage, keys: BTreeSet<u64>) -> BTreeSet<u64> {
+    let asked: Vec<Key> = keys.iter().copied().map(Key::from).collect();
+    let found = block_on(disk.get("sites", &asked)).expect("infallible");
+    keys.into_iter().zip(found).filter_map(|(key, found)| found.map(|_| key)).collect()
+}
+
+pub(super) fn host_of(id: NodeId) -> u32 {
     u32::try_from(id.get() - 1).expect("few")
 }
 
@@ -74,19 +87,40 @@ impl SiteUsers {
     }
 
     /// Begins a read or a write on each replica that is not leaving.
-    pub(super) fn act(&self, deployment: &Deployment) {
+    pub(super) fn act(&self, deployment: &Deployment, has_sites: bool) {
         let world = &deployment.world;
         for host in 0..deployment.hosts {
             let node = world.node(host).filter(|node| !node.is_leaving());
             let (Some(node), Some(store)) = (node, deployment.running(host)) else { continue };
+            if world.choose(8) == 0 && deployment.is_ready(host) {
+                let (users, store) = (self.clone(), store.clone());
+                node.spawn(
+                    async move { _ = users.write(&store, host, Consistency::None, 1).await },
+                );
+            }
+            if !has_sites {
+                continue;
+            }
             let level = [LocalQuorum, EachQuorum][world.choose(2) as usize];
             let (users, is_write) = (self.clone(), world.choose(2) == 0);
             node.spawn(async move {
                 _ = match is_write {
-                    true => users.write(&store, host, level).await,
+                    true => users.write(&store, host, level, 1).await,
                     false => users.read(&store, host, level).await,
                 };
             });
+        }
+    }
+
+    /// Begins the writes of a backlog on `host`.
+    pub(super) fn write_much(&self, deployment: &Deployment, host: u32, level: Consistency) {
+        let (Some(node), Some(store)) = (deployment.world.node(host), deployment.running(host))
+        else {
+            return;
+        };
+        for _ in 0..BACKLOG.0 {
+            let (users, store) = (self.clone(), store.clone());
+            node.spawn(async move { _ = users.write(&store, host, level, BACKLOG.1).await });
         }
     }
 
@@ -121,13 +155,14 @@ impl SiteUsers {
         store: &Store,
         host: u32,
         level: Consistency,
+        len: usize,
     ) -> Result<(), String> {
         let (key, required, was_disorderly) = {
             let mut record = self.record();
             record.next_key += 1;
             (record.next_key, record.required.clone(), record.is_disorderly)
         };
-        let written = keyspace(store).put(key, "x", level).await;
+        let written = keyspace(store).put(key, vec![7; len], level).await;
         let written =
             written.map_err(|why| format!("host {host} cannot write at {level:?}: {why}"))?;
         let holders: Vec<u32> = written.replicas.into_iter().map(host_of).collect();
@@ -141,9 +176,10 @@ impl SiteUsers {
                 record.violations.entry("a site is skipped").or_insert(what);
             }
         }
-        let is_orderly = !was_disorderly && !record.is_disorderly;
+        let is_orderly =
+            matches!(level, LocalQuorum | EachQuorum) && !was_disorderly && !record.is_disorderly;
         let spread = if is_orderly { Spread::Majority } else { Spread::Unknown };
-        record.acknowledged.insert(key, Write { holders, sites, spread });
+        record.acknowledged.insert(key, Write { level, holders, sites, spread });
         Ok(())
     }
 
@@ -167,9 +203,27 @@ impl SiteUsers {
         self.record().required.remove(site);
     }
 
-    /// Notes that these hosts may be removed without a hand-over.
-    pub(super) fn note_cut_off(&self, hosts: &[u32]) {
-        self.record().cut_off.extend(hosts);
+    /// Returns the keys that are not yet known to be on every replica.
+    pub(super) fn at_risk(&self) -> BTreeSet<u64> {
+        let record = self.record();
+        let unspread = record.acknowledged.iter().filter(|(_, it)| it.spread != Spread::Everywhere);
+        unspread.map(|(key, _)| *key).filter(|key| !record.given_up.contains(key)).collect()
+    }
+
+    pub(super) fn note_given_up(&self, keys: &BTreeSet<u64>) {
+        self.record().given_up.extend(keys);
+    }
+
+    /// Drops the findings so far. A lost write is still found later.
+    pub(super) fn excuse_findings(&self) {
+        self.record().violations.clear();
+    }
+
+    /// Returns whether the guide allows the loss of `key`. The operator keeps to the limits within
+    /// which no `Quorum` write is lost.
+    pub(super) fn may_be_lost(&self, key: u64) -> bool {
+        let record = self.record();
+        record.given_up.contains(&key) && record.acknowledged[&key].level != Quorum
     }
 
     /// Notes that all changes are over, and that the replicas on `hosts` are the voters.
@@ -200,18 +254,17 @@ impl SiteUsers {
     /// Judges `keys` after the replicas had time to converge. All replicas hold those that are not
     /// `lost`.
     pub(super) fn judge_spread(&self, keys: &[u64], lost: &BTreeSet<u64>) {
-        let mut record = self.record();
-        let cut_off = std::mem::take(&mut record.cut_off);
         for key in keys {
+            let is_excused = self.may_be_lost(*key);
+            let mut record = self.record();
             let write = record.acknowledged.remove(key).expect("it was acknowledged");
+            record.given_up.remove(key);
             record.judged += 1;
-            let is_excused = write.spread != Spread::Everywhere
-                && write.holders.iter().all(|host| cut_off.contains(host));
             if !lost.contains(key) {
                 record.acknowledged.insert(*key, Write { spread: Spread::Everywhere, ..write });
             } else if !is_excused {
-                let what = format!("key {key}, {write:?}");
-                record.violations.entry("a site's write is lost").or_insert(what);
+                let what = format!("key {key} at {:?} on {:?}", write.level, write.holders);
+                record.violations.entry("a write is lost").or_insert(what);
             }
         }
     }

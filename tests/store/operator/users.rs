@@ -1,7 +1,7 @@
 //! [`Users`]: programs that read, write and delete at `Quorum` on every replica, and the oracles
 //! that judge their results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use chinwag::Consistency::Quorum;
@@ -25,6 +25,8 @@ struct Record {
     /// The writes that were acknowledged before a host started with an empty disk, until that host
     /// is ready.
     due_at_ready: BTreeMap<u32, BTreeMap<u64, Acknowledged>>,
+    /// The keys of which a delete may have happened in this episode.
+    deleted_lately: BTreeSet<u64>,
     split: Option<Split>,
     splits: u32,
     /// The number of keys that a read had to find in their acknowledged state.
@@ -139,6 +141,7 @@ impl Users {
         let split = self.record().split.as_ref().map(|split| split.number);
         let result = if is_delete {
             self.record().deletes.insert(write, None);
+            self.record().deleted_lately.insert(key);
             keyspace.delete(key, Quorum).await
         } else {
             keyspace.put(key, format!("{round} by {host}"), Quorum).await
@@ -190,6 +193,24 @@ impl Users {
         let mut record = self.record();
         record.splits += 1;
         record.split = apart.map(|apart| Split { number: record.splits, apart, writer: None });
+    }
+
+    pub(super) fn note_episode(&self) {
+        self.record().deleted_lately.clear();
+    }
+
+    /// Stops judging the keys that were deleted in this episode, until they are written again. One
+    /// of two stores may have purged the tombstone while the other held the key.
+    pub(super) fn excuse_deletes(&self) {
+        let record = &mut *self.record();
+        record.acknowledged.retain(|key, _| !record.deleted_lately.contains(key));
+    }
+
+    /// Drops the findings so far. Later reads still find a lost write or an undone delete.
+    pub(super) fn excuse_findings(&self) {
+        let mut record = self.record();
+        record.violations.clear();
+        record.due_at_ready.clear();
     }
 
     /// Returns how many results were judged, or what an oracle has found.

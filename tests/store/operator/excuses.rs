@@ -1,0 +1,134 @@
+//! Watches for the events after which the guide promises less: a replica is given up, or empty
+//! replicas found a second store.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chinwag::View;
+use chinwag_sim::secs;
+use chinwag_store::Storage;
+use futures_lite::future::block_on;
+
+use super::sites::keys_on;
+use super::{HOSTS, LONG, Operator};
+use crate::deployment::id_of;
+use crate::keeping::FORGETS;
+
+#[derive(Default)]
+pub(super) struct Excuses {
+    /// The latest time at which each host ran, and all replicas saw it.
+    seen_at: BTreeMap<u32, Duration>,
+    /// The hosts that were given up, and have not voted since.
+    given_up: BTreeSet<u32>,
+    /// The origin of the roster on each storage, by the storage's id.
+    origins: BTreeMap<u64, u64>,
+    /// The origins of the rosters that have lost a merge in this episode.
+    merged: BTreeSet<u64>,
+}
+
+/// The mark `v1.roster`.
+#[derive(rkyv::Archive, rkyv::Serialize)]
+struct Agreement {
+    storage: u64,
+    roster: Roster,
+    keeps_all: bool,
+    promised: u64,
+    accepted: Option<(u64, Roster)>,
+    away: Vec<(u64, u64, bool)>,
+}
+
+#[derive(rkyv::Archive, rkyv::Serialize)]
+struct Roster {
+    number: u64,
+    origin: u64,
+    voters: Vec<(u64, u64, Option<String>)>,
+}
+
+impl Operator {
+    /// Excuses the loss of the writes whose last holder is `host`, and returns their number. Holders
+    /// are the voters that are meant to run, and the replicas whose hand-over is pending.
+    pub(super) fn give_up(&self, host: u32) -> usize {
+        let (deployment, mut excuses) = (&self.deployment, self.excuses.borrow_mut());
+        excuses.given_up.insert(host);
+        let disk = |host: u32| deployment.disks.of(id_of(host));
+        let votes = |host: &u32| {
+            block_on(disk(*host).load_mark("v1.join")).expect("infallible") == Some("1".into())
+        };
+        let voters = self.replicas.borrow().clone().into_iter().filter(votes);
+        let holders = voters.chain(self.pending()).filter(|it| !excuses.given_up.contains(it));
+        let mut keys = keys_on(&disk(host), self.site_users.at_risk());
+        for holder in holders {
+            keys = &keys - &keys_on(&disk(holder), keys.clone());
+        }
+        self.site_users.note_given_up(&keys);
+        keys.len()
+    }
+
+    /// Checks that a replica has warned of forgetting `host`.
+    pub(super) fn judge_warning(&self, host: u32) {
+        let text = format!("replica {} {FORGETS}", id_of(host));
+        if (0..HOSTS).all(|at| self.log.of(id_of(at).get(), &text).is_empty()) {
+            self.fail(&format!("a loss is not named: host {host} had writes of its own"));
+        }
+    }
+
+    /// Returns the hosts whose hand-over is pending for any running replica.
+    pub(super) fn pending(&self) -> Vec<u32> {
+        let stores = (0..HOSTS).filter_map(|host| self.deployment.running(host));
+        let ids: BTreeSet<_> = stores.flat_map(|store| store.pending_hand_overs()).collect();
+        (0..HOSTS).filter(|host| ids.contains(&id_of(*host))).collect()
+    }
+
+    /// Gives up the hosts that a replica may have missed for `forget_after`.
+    pub(super) fn watch_absences(&self) {
+        let (deployment, now) = (&self.deployment, self.deployment.world.now());
+        let view = |host: &u32| (*host, deployment.running(*host).map(|store| store.replicas()));
+        let views: Vec<_> = self.replicas.borrow().iter().map(view).collect();
+        for host in 0..self.unused.get() {
+            let is_seen = views.iter().all(|(at, live)| {
+                *at == host || live.as_ref().is_some_and(|live| live.contains(&id_of(host)))
+            });
+            let mut excuses = self.excuses.borrow_mut();
+            if is_seen && deployment.running(host).is_some_and(|store| super::votes(&store, host)) {
+                excuses.seen_at.insert(host, now);
+                excuses.given_up.remove(&host);
+            }
+            // This runs twice a second, and must not come later than the store's own timer.
+            let is_overdue = now + secs(1) >= *excuses.seen_at.entry(host).or_insert(now) + LONG;
+            let is_news =
+                !excuses.given_up.contains(&host) || deployment.world.node(host).is_some();
+            drop(excuses);
+            if is_overdue && is_news {
+                self.give_up(host);
+            }
+        }
+    }
+
+    /// Notes each store of which a first replica has taken the roster of another one.
+    pub(super) fn watch_merges(&self) {
+        let mut excuses = self.excuses.borrow_mut();
+        for host in self.replicas.borrow().iter() {
+            let mark = block_on(self.deployment.disks.of(id_of(*host)).load_mark("v1.roster"));
+            let Some(mark) = mark.expect("infallible") else { continue };
+            let mark = View::<Agreement>::new(mark).expect("the layout of the releases");
+            let origin = mark.roster.origin.to_native();
+            let before = excuses.origins.insert(mark.storage.to_native(), origin).unwrap_or(0);
+            let has_lost = before != 0 && before != origin && self.may_split.get();
+            if has_lost && excuses.merged.insert(before) {
+                self.note(&format!("a merge begins on host {host}"));
+                self.users.excuse_deletes();
+            }
+        }
+    }
+
+    /// Excuses the reads of this episode so far if there were two stores. Returns whether so.
+    pub(super) fn excuse_second_store(&self) -> bool {
+        self.watch_merges();
+        let has_merged = !std::mem::take(&mut self.excuses.borrow_mut().merged).is_empty();
+        if has_merged {
+            self.users.excuse_findings();
+            self.site_users.excuse_findings();
+        }
+        has_merged
+    }
+}
