@@ -1,16 +1,18 @@
 //! Opens or creates the file of a log on a real disk.
 
 use std::fs::{self, File};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
+use std::ops::Bound::Unbounded;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use chinwag::text::sync_folder_of;
 use redb::backends::FileBackend;
-use redb::{Database, DatabaseError};
+use redb::{Database, StorageBackend as _};
 
 use super::error::LogFault;
-use super::offline::{directory, exists};
+use super::offline::exists;
 use super::tables::{self, Change};
 
 /// The number of attempts to lock the file, [`LOCK_PAUSE`] apart. A node or a process that has just
@@ -21,7 +23,7 @@ const LOCK_PAUSE: Duration = Duration::from_millis(20);
 /// Opens the log at `path`, and creates an empty one if there is none. Blocks the calling thread.
 pub(super) fn open(path: &Path) -> Result<Database, LogFault> {
     if !path.try_exists()? {
-        match create(path, &[]) {
+        match create(path, &[], None) {
             // A concurrent process was faster.
             Err(LogFault::Io(error)) if error.kind() == ErrorKind::AlreadyExists => {}
             created => created?,
@@ -40,13 +42,18 @@ pub(super) fn open(path: &Path) -> Result<Database, LogFault> {
     }
     let database = database?;
     // The process that created the file may have died before it synced the directory.
-    sync_directory(path)?;
+    sync_folder_of(path)?;
     Ok(database)
 }
 
 /// Creates a log with `changes` under a temporary name, and moves it to `path` when it is complete.
-/// Fails if `path` exists. Blocks the calling thread.
-pub(super) fn create(path: &Path, changes: &[Change]) -> Result<(), LogFault> {
+/// Fails if `path` exists. `source` is the file from which the data comes. Blocks the calling
+/// thread.
+pub(super) fn create(
+    path: &Path,
+    changes: &[Change],
+    source: Option<&Path>,
+) -> Result<(), LogFault> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     if path.try_exists()? {
         return Err(exists());
@@ -55,7 +62,7 @@ pub(super) fn create(path: &Path, changes: &[Change]) -> Result<(), LogFault> {
     new.push(format!(".new.{}.{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed)));
     // An earlier process with the same process id may have left this file behind.
     let _usually_missing = fs::remove_file(&new);
-    let file = File::create_new(&new)?;
+    let file = create_as_private_as(new.as_ref(), source)?;
     let created = FileBackend::new(file).map_err(LogFault::from);
     let created = created.and_then(|backend| tables::create(backend, changes)).map(drop);
     let named = created.and_then(|()| match fs::hard_link(&new, path) {
@@ -66,25 +73,31 @@ pub(super) fn create(path: &Path, changes: &[Change]) -> Result<(), LogFault> {
         Err(_) => Ok(fs::rename(&new, path)?),
     });
     let _may_be_renamed = fs::remove_file(&new);
-    named.and_then(|()| sync_directory(path))
+    named.and_then(|()| Ok(sync_folder_of(path)?))
+}
+
+/// Creates a file with the mode of `source`, less the umask. The owner may always read and write it,
+/// and is the only one who may if `source` is gone.
+#[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has modes"))]
+fn create_as_private_as(path: &Path, source: Option<&Path>) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    if let Some(source) = source {
+        use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+        options.mode(0o600 | fs::metadata(source).map_or(0, |it| it.mode() & 0o066));
+    }
+    options.read(true).write(true).create_new(true).open(path)
 }
 
 /// Returns the bytes of the log at `path`, unless a replica has it open. Blocks the calling thread.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, LogFault> {
-    // This only tests the lock. It also fails for a log that was not closed, which is no fault.
-    match Database::builder().open_read_only(path) {
-        Err(error @ (DatabaseError::DatabaseAlreadyOpen | DatabaseError::LockProtocolMismatch)) => {
-            Err(error.into())
-        }
-        _may_hold_the_lock => Ok(fs::read(path)?),
+    // Take only the lock. A read-only database would parse pages that it has not checked.
+    let lock = FileBackend::new(File::open(path)?)?;
+    // An error means that the file system has no locks.
+    if let Ok(false) = lock.try_lock_shared_range(Unbounded, Unbounded) {
+        return Err(LogFault::InUse);
     }
-}
-
-/// Makes the name `path` durable.
-fn sync_directory(path: &Path) -> Result<(), LogFault> {
-    // Only Unix can open a directory.
-    if cfg!(unix) {
-        File::open(directory(path))?.sync_all()?;
-    }
-    Ok(())
+    let bytes = fs::read(path);
+    lock.close()?;
+    Ok(bytes?)
 }

@@ -1,7 +1,7 @@
 //! [`Files`]: writes and reads whole log files that no replica has open, for backups and recovery.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use chinwag::Bytes;
 use redb::StorageBackend;
@@ -13,7 +13,8 @@ use super::{LogError, LogFault, RedbLog, file};
 
 /// A file system.
 pub(crate) enum Files {
-    Real,
+    /// The real one. New files get the permissions of the file `source`, if there is one.
+    Real { source: Option<PathBuf> },
     #[cfg(feature = "sim")]
     Simulated(chinwag_sim::disk::Disk),
 }
@@ -22,7 +23,8 @@ impl Files {
     /// Returns the file system of `log`. For a log in memory it is the real one.
     pub(crate) fn of(log: &RedbLog) -> Self {
         match &log.journal.executor {
-            Executor::Pool | Executor::InPlace => Self::Real,
+            Executor::Pool => Self::Real { source: Some(log.journal.path.clone()) },
+            Executor::InPlace => Self::Real { source: None },
             #[cfg(feature = "sim")]
             Executor::Simulated(disk) => Self::Simulated(disk.clone()),
         }
@@ -39,9 +41,9 @@ impl Files {
         let marks = marks.into_iter().map(|(mark, value)| Change::Mark(mark, value));
         let changes: Vec<Change> = marks.chain(snapshot.parts()).collect();
         let created = match self {
-            Self::Real => {
-                let path = path.clone();
-                blocking::unblock(move || file::create(&path, &changes)).await
+            Self::Real { source } => {
+                let (path, source) = (path.clone(), source.clone());
+                blocking::unblock(move || file::create(&path, &changes, source.as_deref())).await
             }
             #[cfg(feature = "sim")]
             Self::Simulated(disk) => {
@@ -54,7 +56,7 @@ impl Files {
     /// Opens a copy in memory of the log at `path`. Opening the file itself would write to it.
     pub(crate) async fn load(&self, path: PathBuf) -> Result<RedbLog, LogError> {
         let database = match self {
-            Self::Real => {
+            Self::Real { .. } => {
                 let path = path.clone();
                 blocking::unblock(move || open_copy(&file::read(&path)?)).await
             }
@@ -71,15 +73,14 @@ fn open_copy(bytes: &[u8]) -> Result<redb::Database, LogFault> {
     let backend = InMemoryBackend::new();
     backend.set_len(bytes.len() as u64)?;
     backend.write(0, bytes)?;
-    tables::open(backend)
+    tables::open(backend).map_err(|fault| match fault {
+        // Memory does not fail, so the contents are the cause.
+        LogFault::Io(error) => LogFault::Damaged(error.to_string()),
+        fault => fault,
+    })
 }
 
 /// Returns the fault of creating a file that exists.
 pub(super) fn exists() -> LogFault {
     io::Error::new(io::ErrorKind::AlreadyExists, "it exists already; name a new file").into()
-}
-
-/// Returns the directory that holds `path`.
-pub(super) fn directory(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

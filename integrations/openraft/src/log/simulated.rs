@@ -7,7 +7,7 @@ use chinwag_sim::disk::{Disk, File};
 use redb::{Database, StorageBackend};
 
 use super::journal::Executor;
-use super::offline::{directory, exists};
+use super::offline::exists;
 use super::tables::{self, Change};
 use super::{LogError, LogFault, RedbLog};
 
@@ -50,6 +50,11 @@ pub(super) fn create(disk: &Disk, path: &Path, changes: &[Change]) -> Result<(),
 pub(super) fn read(disk: &Disk, path: &Path) -> Result<Vec<u8>, LogFault> {
     let _lock = Backend::lock(disk.open(path)?)?;
     Ok(disk.read(path)?)
+}
+
+/// Returns the directory that holds `path`.
+fn directory(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// A simulated file as redb's storage. This process holds the file's lock.

@@ -127,7 +127,16 @@ impl<S: StateMachine> Replicated<S> {
     ) -> Result<Recovered, BackupError> {
         #[expect(clippy::disallowed_types, reason = "there is no node to ask for randomness")]
         let random = std::hash::RandomState::new().hash_one(());
-        recover(Files::Real, from.into(), to.into(), node.into(), state, random).await
+        let from = from.into();
+        recover(
+            Files::Real { source: Some(from.clone()) },
+            from,
+            to.into(),
+            node.into(),
+            state,
+            random,
+        )
+        .await
     }
 
     /// [`Replicated::recover`] on a disk of the simulator: feature `sim`. `seed` determines the id
