@@ -54,10 +54,10 @@ impl Applicant<'_> {
             return self.found(answers);
         }
         // Answers of different groups never count together. One without an id counts for any.
-        let groups: BTreeSet<u64> = answers.values().filter_map(group_of).collect();
+        let groups: BTreeSet<u64> = answers.values().filter_map(Standing::group).collect();
         let join_group = |group: Option<u64>| {
             let mut own = answers.clone();
-            own.retain(|_, it| group_of(it).is_none_or(|id| Some(id) == group));
+            own.retain(|_, it| it.group().is_none_or(|id| Some(id) == group));
             join(&own, group)
         };
         let attempts = groups.into_iter().map(|id| join_group(Some(id)));
@@ -123,8 +123,4 @@ fn join(answers: &BTreeMap<u64, Standing>, group: Option<u64>) -> Result<Admissi
 /// Returns the id of the last entry that any of these replicas holds, or may have held.
 fn reach<'a>(answers: impl Iterator<Item = &'a Standing>) -> Option<Position> {
     answers.filter_map(|it| it.progress).filter_map(|it| it.last.max(it.floor)).max()
-}
-
-fn group_of(answer: &Standing) -> Option<u64> {
-    answer.progress?.group
 }

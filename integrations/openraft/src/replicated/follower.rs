@@ -39,7 +39,6 @@ impl<S: StateMachine> Replica<S> {
         let (raft, runtime, vote) = (&member.raft, member.node.runtime(), request.vote);
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|it| it.log_id));
         let ids: Vec<LogId> = ids.collect();
-        let committed = request.leader_commit;
         let append = async {
             if originals.is_empty() {
                 return raft.append_entries(request).await.map_err(failed);
@@ -56,7 +55,6 @@ impl<S: StateMachine> Replica<S> {
         };
         let reply = self.follow(cx, vote, &ids, append, AppendEntriesResponse::is_success).await?;
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
-            self.shared.first_commit.get_or_init(|| committed);
             self.shared.set_leader_heard(runtime.now().mono);
             self.shared.snapshots.compare(cx, S::NAME);
         }
@@ -83,11 +81,13 @@ impl<S: StateMachine> Replica<S> {
         let (identity, claim) = (&self.shared.identity, Claim::of(cx));
         let _turn = identity.lock_while_unsaved().await;
         let saved_by_leader = if let Some(Claim::Saved(id)) = claim { Some(id) } else { None };
-        let is_foreign = !identity.accepts(claim);
-        if is_foreign && saved_by_leader.is_none() {
-            // The caller may be a founder of this group whose entry 1 has lost to another.
+        if !identity.accepts(claim) {
+            // A caller without a saved id may be a founder of this group whose entry 1 has lost.
+            if saved_by_leader.is_some() {
+                self.shared.rivals.called_by(cx.caller().id.get());
+            }
             return Err(other_group());
-        } else if is_foreign || self.contradicts_commit(vote, ids).await? {
+        } else if self.contradicts_commit(vote, ids).await? {
             let _the_first_one_counts = self.foreign_leader.set(cx.caller().id.get());
             return Err(other_group());
         }

@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 
 use super::bridge::{Machine, Proposal, Types, caught};
 use super::machine::StateMachine;
-use super::peers::{Origin, Peers};
+use super::peers::Peers;
 use super::service::MemberOf;
 use super::wire::{Ids, LogId, Outcome, Report};
 use crate::handover::{ASK_TIMEOUT, would_lead};
@@ -36,8 +36,9 @@ impl<S: StateMachine> Leader<S> {
         let leads = now.state.is_leader()
             && now.membership_config.voter_ids().any(|id| id == now.id)
             && is_heard(&now, lease)
-            // Entry 1 gives the group its id, which must be saved before any write is accepted.
-            && now.last_applied.is_some_and(|last| last.index >= 1);
+            // With an entry of its own it has applied all earlier ones. Those include entry 1, which
+            // gives the group the id that must be saved before any write is accepted.
+            && now.last_applied.is_some_and(|last| last.leader_id == now.vote.leader_id);
         leads.then(|| Self(member.clone()))
     }
 
@@ -86,14 +87,20 @@ impl<S: StateMachine> Leader<S> {
         Ok(Outcome::Done(Report { leader, term, voters, ready, behind, differing }))
     }
 
-    /// Returns whether, within [`ASK_TIMEOUT`], the voter `id` says that it would lead and confirms
-    /// the entry `committed`.
+    /// Returns whether, within [`ASK_TIMEOUT`], the voter `id` says that it would lead and has
+    /// caught up, and confirms the entry `committed`.
     async fn is_ready(&self, id: u64, committed: Option<LogId>) -> bool {
         let has_confirmed = |now: &RaftDataMetrics<Types<S>>| {
             now.replication.as_ref().and_then(|all| *all.get(&id)?) >= committed
         };
+        let peers = Peers::of(&self.0);
+        let caught_up = async {
+            while peers.probe(id, ASK_TIMEOUT).await.is_ok_and(|it| it.is_catching_up) {
+                peers.runtime.sleep(ASK_TIMEOUT / 10).await;
+            }
+        };
         let is_ready = async {
-            would_lead::<Types<S>, Machine<S>>(&self.0.node, id).await
+            zip(would_lead::<Types<S>, Machine<S>>(&self.0.node, id), caught_up).await.0
                 && self.0.raft.data_metrics().wait_until(has_confirmed).await.is_ok()
         };
         self.0.node.runtime().timeout(ASK_TIMEOUT, is_ready).await.unwrap_or(false)
@@ -101,7 +108,7 @@ impl<S: StateMachine> Leader<S> {
 
     /// Returns whether the voter `id` is a follower and says that its snapshot differs.
     async fn differs(&self, id: u64) -> bool {
-        let peers = Peers::<S>::new(Origin::Node(self.0.node.clone()));
+        let peers = Peers::of(&self.0);
         id != peers.runtime.id().get()
             && peers.probe(id, ASK_TIMEOUT).await.is_ok_and(|answer| answer.differs)
     }

@@ -152,7 +152,9 @@ impl<S: StateMachine> Life<S> {
         let member = self.start_member(state, config, floor).await?;
         let _may_be_set = self.signals.started.set(());
         let foreign = async {
-            ReplicaError::OtherGroup { leader: *self.replica.foreign_leader.wait().await }
+            let contradicting = async { *self.replica.foreign_leader.wait().await };
+            let leader = or(contradicting, shared.rivals.caller_with_majority(&member, shared));
+            ReplicaError::OtherGroup { leader: leader.await }
         };
         let ended = async {
             if let Some(term) = first_term {
@@ -168,7 +170,10 @@ impl<S: StateMachine> Life<S> {
             };
             self.failure(&member, or(ended, compact).await).await
         };
-        Err(or(or(foreign, ended), async { match monitor.watch(&member).await {} }).await)
+        let probe =
+            or(shared.catch_up.track(&member, shared), shared.rivals.search(&member, shared));
+        let watch = monitor.watch(&member);
+        Err(or(or(foreign, ended), async { match or(probe, watch).await {} }).await)
     }
 
     /// Starts openraft, which applies the committed entries, and then lets the service use it.

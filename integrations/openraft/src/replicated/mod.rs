@@ -7,11 +7,15 @@
 //!
 //!   openraft of the leader ~~~> follower: checks the group's identity --> openraft
 //!
-//!   snapshots: takes and compares them    monitor: metrics and log    recovery: backups
+//!   snapshots: takes and compares them    rivals: other groups of this name
+//!   catch_up: how far behind the state is    monitor: readiness, metrics and log
+//!   backup, recovery: a state into a file, and a file into a new group
 //! ```
 
 mod admission;
+mod backup;
 pub mod bridge;
+mod catch_up;
 mod digest;
 mod error;
 mod follower;
@@ -25,6 +29,7 @@ mod metrics;
 mod monitor;
 mod peers;
 mod recovery;
+mod rivals;
 mod router;
 mod service;
 mod settings;
@@ -111,7 +116,7 @@ impl<S: StateMachine> Replicated<S> {
         }
         let (run, may_found) = (node.runtime().seed(), settings.may_found);
         let metrics = Metrics::of(node).map_err(|why| ReplicaError::Invalid(why.to_string()))?;
-        let shared = Shared::new(log.clone(), settings.snapshot_every, metrics);
+        let shared = Shared::new(log.clone(), settings, metrics);
         let replica = Arc::new(Replica::<S>::new(run, voters.clone(), shared));
         node.add_service(replica.clone()).map_err(ReplicaError::Service)?;
         let condition = node.condition(format!("raft {}", S::NAME));

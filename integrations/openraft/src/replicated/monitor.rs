@@ -11,7 +11,6 @@ use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
 
-use super::TARGET;
 use super::bridge::Types;
 use super::leader::{Leader, behind};
 use super::machine::StateMachine;
@@ -19,6 +18,7 @@ use super::metrics::Sample;
 use super::service::MemberOf;
 use super::shared::Shared;
 use super::wire::{Ballot, Ids};
+use super::{TARGET, rivals};
 
 /// The longest time between two samples. They are taken at the heartbeat interval if that is
 /// shorter, and at every change of the leader or the voters.
@@ -27,7 +27,7 @@ const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The observer of one replica. Dropping it removes the replica from the gauges.
 pub(super) struct Monitor<S> {
     shared: Arc<Shared<S>>,
-    /// Whether the program has named this node as a voter. It counts until the log names voters.
+    /// Whether the program has named this node as a voter. It counts until the log is complete.
     is_named_voter: bool,
     published: Sample,
     condition: Condition,
@@ -59,13 +59,14 @@ impl<S: StateMachine> Monitor<S> {
                     std::future::pending::<()>().await;
                 }
             };
+            let changed = or(changed, self.shared.catch_up.advanced());
             or(changed, runtime.sleep(heartbeat.min(SAMPLE_INTERVAL_MAX))).await;
         }
     }
 
     fn sample(&mut self, member: &Arc<MemberOf<S>>, now: Instant) {
         let metrics = member.raft.metrics().borrow_watched().clone();
-        let silence_max = Duration::from_millis(member.raft.config().election_timeout_max);
+        let silence_max = self.shared.silence_max;
         self.note_leader(&metrics, now);
         if let Some(view) = member.node.upgrade().map(|node| node.members()) {
             self.note_restarts(&metrics, &view, now);
@@ -73,9 +74,10 @@ impl<S: StateMachine> Monitor<S> {
         }
 
         let voters: Ids = metrics.membership_config.voter_ids().collect();
-        let is_voter = voters.contains(&metrics.id) || (voters.is_empty() && self.is_named_voter);
+        let is_log_partial = voters.is_empty() || metrics.last_applied < member.floor;
+        let is_voter = voters.contains(&metrics.id) || (is_log_partial && self.is_named_voter);
         let leads = Leader::of(member).is_some();
-        let follows = self.shared.leader_heard().is_some_and(|at| now.since(at) < silence_max);
+        let follows = self.shared.hears_leader(now);
         let sample = Sample {
             runs: true,
             leads,
@@ -85,10 +87,14 @@ impl<S: StateMachine> Monitor<S> {
         };
         self.shared.metrics.replace(std::mem::replace(&mut self.published, sample), sample);
 
-        let has_applied = self.shared.first_commit.get() <= Some(&metrics.last_applied);
-        if sample.lacks_leader {
+        if leads {
+            self.shared.catch_up.leads(now);
+        }
+        if let Some(rival) = self.shared.rivals.leader().filter(|_| leads) {
+            self.condition.set_failed(rivals::complaint(rival));
+        } else if sample.lacks_leader {
             self.condition.set_waiting("the replica hears no leader");
-        } else if follows && !leads && !has_applied {
+        } else if follows && !self.shared.catch_up.is_done(now) {
             self.condition.set_waiting("the replica is copying the leader's log");
         } else {
             self.condition.set_ready();

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use chinwag::{Cbor, Client, Code, Guest, Members, NodeRuntime, Status, WeakNode};
 
+use super::identity::Claim;
 use super::machine::StateMachine;
-use super::service::Replica;
+use super::service::{MemberOf, Replica};
 use super::wire::{Ids, Probe, Standing};
 use crate::service::owned;
 
@@ -25,6 +26,8 @@ pub(super) enum Origin {
 pub(super) struct Peers<S> {
     origin: Origin,
     pub(super) runtime: NodeRuntime,
+    /// The id of the caller's group, if its probes state one.
+    pub(super) group: Option<u64>,
     machine: PhantomData<fn(S)>,
 }
 
@@ -34,7 +37,12 @@ impl<S: StateMachine> Peers<S> {
             Origin::Node(node) => node.runtime(),
             Origin::Guest(guest) => guest.runtime(),
         };
-        Self { origin, runtime, machine: PhantomData }
+        Self { origin, runtime, group: None, machine: PhantomData }
+    }
+
+    /// Returns the access from the node of `member`.
+    pub(super) fn of(member: &MemberOf<S>) -> Self {
+        Self::new(Origin::Node(member.node.clone()))
     }
 
     pub(super) fn client(&self, id: u64) -> Result<Client<Replica<S>>, Status> {
@@ -46,7 +54,10 @@ impl<S: StateMachine> Peers<S> {
     }
 
     pub(super) async fn probe(&self, id: u64, timeout: Duration) -> Result<Standing, Status> {
-        let client = self.client(id)?.timeout(timeout);
+        let mut client = self.client(id)?.timeout(timeout);
+        if let Some((key, value)) = self.group.map(|id| Claim::Saved(id).header()) {
+            client = client.header(key, &value).map_err(Status::from_error)?;
+        }
         client.call_method::<Probe<S>>(&Cbor::new(())).await.map(owned)
     }
 
@@ -72,7 +83,7 @@ impl<S: StateMachine> Peers<S> {
         (0..count).map(|_| others.swap_remove(rng.index(others.len()))).collect()
     }
 
-    fn view(&self) -> Option<Members> {
+    pub(super) fn view(&self) -> Option<Members> {
         match &self.origin {
             Origin::Node(node) => node.upgrade().map(|node| node.members()),
             Origin::Guest(guest) => Some(guest.members()),

@@ -1,5 +1,6 @@
-//! Backups of a replica, and the recovery of a group from one file.
+//! The recovery of a group from one file: a backup, or the log of a replica.
 
+use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -64,6 +65,28 @@ pub enum BackupError {
     /// A command or the snapshot does not decode or encode, or the state machine has panicked.
     #[error("the state was not copied: {0}")]
     State(#[source] Arc<io::Error>),
+    /// The replica lacks entries of its group: it has lost its file, or was down or cut off.
+    #[error(
+        "this replica is still catching up: it has applied entry {applied} of at least {needed}; \
+         try again later, or take the backup on a ready voter"
+    )]
+    #[non_exhaustive]
+    Behind {
+        /// The index of the last entry that the replica has applied.
+        applied: u64,
+        /// The index that the group's log is known to have reached.
+        needed: u64,
+    },
+    /// The replica was removed from the voters, or is not one yet, so its state is not kept current.
+    #[error(
+        "this replica was removed or is no voter yet, so its state is not kept current; take the \
+         backup on one of the voters {voters:?}"
+    )]
+    #[non_exhaustive]
+    NotAVoter {
+        /// The ids of the voters, as far as this replica could learn them.
+        voters: BTreeSet<u64>,
+    },
 }
 
 /// Prints the same text as `Display`, because `main` prints a returned error with `Debug`.
@@ -80,28 +103,6 @@ impl From<io::Error> for BackupError {
 }
 
 impl<S: StateMachine> Replicated<S> {
-    /// Writes the state of this node's replica to the new file `path`, and returns the index of the
-    /// last entry in it. It needs no leader and no majority, so the state may be behind the
-    /// group's. Only [`recover`](Self::recover) accepts the file.
-    ///
-    /// # Errors
-    /// See [`BackupError`].
-    pub async fn backup(&self, path: impl Into<PathBuf>) -> Result<u64, BackupError> {
-        let replica = self.router.local().ok_or(BackupError::NoReplica)?;
-        let member = replica.member.get().ok_or(BackupError::NoReplica)?;
-        let (log, runtime) = (&replica.shared.log, member.node.runtime());
-        let copy = member.raft.with_state_machine(|it| Box::pin(std::future::ready(it.copy())));
-        let mut copy = runtime.scope(copy).await.map_err(|_| BackupError::NoReplica)?;
-        let (last, data) = (last_of::<S>(&copy.meta)?, copy.encode().await?);
-        let marks = vec![
-            (Mark::Backup, encode(&true)?),
-            (Mark::Owner, owner::<S>(runtime.id())?),
-            (Mark::Purged, encode(&last)?),
-        ];
-        Files::of(log).create(path.into(), marks, stored::<S>(&copy.meta, data)?).await?;
-        Ok(last.index)
-    }
-
     /// Makes a new group from one file, after most replicas have lost theirs. `from` is a
     /// [backup](Self::backup) or the log of a stopped replica, and is not changed. `state` is the
     /// state before the first command. It needs no node.
@@ -110,9 +111,10 @@ impl<S: StateMachine> Replicated<S> {
     /// the result to the new file `to`, as the log of a group whose only voter is `node`. Writes
     /// that `from` lacks are lost. The group gets a new id, so it never mixes with the old one.
     ///
-    /// Each call makes another group, so start only one of the results.
+    /// Each call makes another group, so start only one of the results. Groups that see each other
+    /// log an error and fail their readiness. On Unix, `to` is as private as `from`.
     ///
-    /// Stop all replicas first: a leader of the old group that still runs would end the new group's
+    /// Stop all replicas first: an old group that still has a majority would end the new group's
     /// replicas with [`OtherGroup`](crate::ReplicaError::OtherGroup). Then start `node` on `to`,
     /// start the others on empty logs with [`may_found(false)`](crate::Settings::may_found), and
     /// call [`set_voters`](Self::set_voters).
@@ -225,11 +227,13 @@ async fn replay<S: StateMachine>(state: S, mut log: RedbLog) -> io::Result<Machi
 }
 
 /// Returns the id of the last applied entry. Entry 0 only names the founders, and is no history.
-fn last_of<S: StateMachine>(meta: &SnapshotMetaOf<Types<S>>) -> Result<LogId, BackupError> {
+pub(super) fn last_of<S: StateMachine>(
+    meta: &SnapshotMetaOf<Types<S>>,
+) -> Result<LogId, BackupError> {
     meta.last_log_id.filter(|last| last.index > 0).ok_or(BackupError::Empty)
 }
 
 /// Returns the value of [`Mark::Owner`].
-fn owner<S: StateMachine>(node: NodeId) -> io::Result<Bytes> {
+pub(super) fn owner<S: StateMachine>(node: NodeId) -> io::Result<Bytes> {
     encode(&(S::NAME.to_owned(), node.get()))
 }

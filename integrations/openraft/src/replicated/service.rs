@@ -7,6 +7,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SetOnce;
 
 use super::bridge::{Machine, Types};
+use super::identity::Claim;
 use super::leader::Leader;
 use super::machine::StateMachine;
 use super::shared::Shared;
@@ -26,7 +27,7 @@ pub(super) type MemberOf<S> = Member<Types<S>, Machine<S>>;
 pub(super) struct Replica<S: StateMachine> {
     pub(super) member: OnceLock<Arc<MemberOf<S>>>,
     pub(super) shared: Arc<Shared<S>>,
-    /// The id of a leader with another history that has called. Setting it ends the replica.
+    /// The id of a leader whose log contradicts a committed entry. Setting it ends the replica.
     pub(super) foreign_leader: SetOnce<u64>,
     /// This replica's answer to a probe, without the fields that come from openraft.
     standing: Mutex<Standing>,
@@ -49,6 +50,26 @@ impl<S: StateMachine> Replica<S> {
 
     pub(super) fn standing<T>(&self, access: impl FnOnce(&mut Standing) -> T) -> T {
         access(&mut self.standing.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns this replica's answer to a probe.
+    pub(super) fn answer(&self) -> Standing {
+        let (shared, standing) = (&self.shared, self.standing(|it| it.clone()));
+        let Some(member) = self.member.get() else { return standing };
+        let leads = Leader::of(member).is_some();
+        let vote = member.raft.server_metrics().borrow_watched().vote.leader_id.into();
+        let last = member.raft.data_metrics().borrow_watched().last_log.map(Into::into);
+        let voters = member.raft.server_metrics().borrow_watched().membership_config.clone();
+        let (floor, group) = (member.floor.map(Into::into), shared.identity.saved());
+        Standing {
+            leads,
+            voters: voters.get_joint_config().clone(),
+            progress: Some(Progress { vote, last, floor, group, committed: shared.committed() }),
+            waits_for: String::new(),
+            differs: shared.snapshots.differs(),
+            is_catching_up: !leads && !shared.catch_up.is_done(member.node.runtime().now().mono),
+            ..standing
+        }
     }
 
     /// Returns the voters that this replica's log names.
@@ -95,21 +116,11 @@ impl<S: StateMachine> Service for Replica<S> {
 }
 
 impl<S: StateMachine> Handler<Probe<S>> for Replica<S> {
-    async fn handle(&self, _: &Context, _: Cbor<()>) -> Result<Cbor<Standing>, Status> {
-        let standing = self.standing(|it| it.clone());
-        let Some(member) = self.member.get() else { return Ok(standing.into()) };
-        let vote = member.raft.server_metrics().borrow_watched().vote.leader_id.into();
-        let last = member.raft.data_metrics().borrow_watched().last_log.map(Into::into);
-        let voters = member.raft.server_metrics().borrow_watched().membership_config.clone();
-        let (floor, group) = (member.floor.map(Into::into), self.shared.identity.saved());
-        Ok(Cbor::new(Standing {
-            leads: Leader::of(member).is_some(),
-            voters: voters.get_joint_config().clone(),
-            progress: Some(Progress { vote, last, floor, group }),
-            waits_for: String::new(),
-            differs: self.shared.snapshots.differs(),
-            ..standing
-        }))
+    async fn handle(&self, cx: &Context, _: Cbor<()>) -> Result<Cbor<Standing>, Status> {
+        if !self.shared.identity.accepts(Claim::of(cx)) {
+            self.shared.rivals.probed_by(cx.caller().id.get());
+        }
+        Ok(self.answer().into())
     }
 }
 

@@ -53,6 +53,11 @@ impl Settings {
         Self { may_found, ..self }
     }
 
+    /// Returns the time after which a replica counts as silent: two election timeouts.
+    pub(super) fn silence_max(self) -> Duration {
+        self.election_timeout.saturating_mul(2)
+    }
+
     pub(super) fn config(self, name: &str) -> Result<Config, ReplicaError> {
         let invalid = |why: &str| ReplicaError::Invalid(why.to_owned());
         let timeout = u64::try_from(self.election_timeout.as_millis()).unwrap_or(u64::MAX);

@@ -3,17 +3,22 @@
 use std::io;
 use std::marker::PhantomData;
 use std::ops::Range;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use chinwag::Bytes;
 use chinwag::protocol::time::Instant;
 
+use super::catch_up::CatchUp;
 use super::identity::{Claim, Identity};
 use super::machine::StateMachine;
 use super::metrics::Metrics;
+use super::rivals::Rivals;
+use super::settings::Settings;
 use super::snapshots::Snapshots;
-use super::wire::LogId;
+use super::wire::{LogId, Position};
 use crate::RedbLog;
+use crate::log::Mark;
 use crate::network::{BoxFuture, Header, Sender};
 
 /// The state that one replica keeps beside openraft's.
@@ -22,33 +27,46 @@ pub(super) struct Shared<S> {
     pub(super) identity: Identity,
     pub(super) snapshots: Snapshots,
     pub(super) metrics: Metrics,
-    /// The last committed entry that the first leader to call this run has named. A follower has
-    /// caught up when it has applied that entry.
-    pub(super) first_commit: OnceLock<Option<LogId>>,
+    pub(super) catch_up: CatchUp,
+    pub(super) rivals: Rivals,
+    /// See [`Settings::silence_max`].
+    pub(super) silence_max: Duration,
     leader_heard: Mutex<Option<Instant>>,
     machine: PhantomData<fn(S)>,
 }
 
 impl<S> Shared<S> {
-    pub(super) fn new(log: RedbLog, snapshot_every: u64, metrics: Metrics) -> Self {
+    pub(super) fn new(log: RedbLog, settings: Settings, metrics: Metrics) -> Self {
         Self {
             identity: Identity::new(log.clone()),
             log,
-            snapshots: Snapshots::new(snapshot_every),
+            snapshots: Snapshots::new(settings.snapshot_every),
             metrics,
-            first_commit: OnceLock::new(),
+            catch_up: CatchUp::new(settings.silence_max()),
+            rivals: Rivals::default(),
+            silence_max: settings.silence_max(),
             leader_heard: Mutex::default(),
             machine: PhantomData,
         }
     }
 
-    /// Returns the time at which this replica last accepted a call of a leader. openraft keeps
-    /// naming a dead leader until another one is elected.
-    pub(super) fn leader_heard(&self) -> Option<Instant> {
-        *self.leader_heard.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns the last entry that this replica knows as committed. The log learns of it before the
+    /// writer gets its answer, and openraft's metrics only afterwards.
+    pub(super) fn committed(&self) -> Option<Position> {
+        self.log.mark::<Option<LogId>>(Mark::Committed).ok()??.map(Into::into)
+    }
+
+    /// Returns whether this replica has recently accepted a call of a leader. openraft keeps naming
+    /// a dead leader until another one is elected.
+    pub(super) fn hears_leader(&self, now: Instant) -> bool {
+        let heard = *self.leader_heard.lock().unwrap_or_else(PoisonError::into_inner);
+        heard.is_some_and(|at| now.since(at) < self.silence_max)
     }
 
     pub(super) fn set_leader_heard(&self, now: Instant) {
+        if !self.hears_leader(now) {
+            self.catch_up.leader_returned(now);
+        }
         *self.leader_heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
     }
 }

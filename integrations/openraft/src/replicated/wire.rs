@@ -54,7 +54,8 @@ pub struct Report {
     /// The ids of the voters. During a change they include the old and the new ones.
     pub voters: BTreeSet<u64>,
     /// The voters that run, may be elected, and have caught up: within 500 ms they have confirmed
-    /// every entry that was committed when the leader began this report.
+    /// every entry that was committed when the leader began this report, and their states are at
+    /// most a few seconds behind.
     pub ready: BTreeSet<u64>,
     /// For each replica, the number of the leader's entries that it has not confirmed. In an idle
     /// group it is 0 for a dead replica too.
@@ -92,6 +93,29 @@ pub(super) struct Standing {
     /// Whether the replica's snapshot differed from its leader's at the last comparison.
     #[serde(default)]
     pub(super) differs: bool,
+    /// Whether the replica has yet to apply entries that its leader committed a while ago. Release
+    /// 0.1.4 does not send it.
+    #[serde(default)]
+    pub(super) is_catching_up: bool,
+}
+
+impl Standing {
+    /// Returns the id of the replica's group, if it runs and has saved one.
+    pub(super) fn group(&self) -> Option<u64> {
+        self.progress?.group
+    }
+
+    /// Returns whether the replica runs, and may belong to `group`. An unknown id matches any.
+    pub(super) fn is_in(&self, group: Option<u64>) -> bool {
+        self.progress.is_some() && self.group().zip(group).is_none_or(|(own, id)| own == id)
+    }
+
+    /// Returns an entry up to which a state must reach to hold all that the replica has applied. A
+    /// leader of release 0.1.4 tells only its last entry.
+    pub(super) fn committed(&self) -> Option<Position> {
+        let progress = self.progress?;
+        progress.committed.or(progress.last.filter(|_| self.leads))
+    }
 }
 
 /// The vote of a replica, the id of its last entry, and its floor (see `Member::floor`).
@@ -103,6 +127,9 @@ pub(super) struct Progress {
     /// The id of the replica's group, if it has saved one.
     #[serde(default)]
     pub(super) group: Option<u64>,
+    /// The last entry that the replica knows as committed. Release 0.1.4 does not send it.
+    #[serde(default)]
+    pub(super) committed: Option<Position>,
 }
 
 /// A term and the id of its candidate. Ballots compare as Raft's votes do.

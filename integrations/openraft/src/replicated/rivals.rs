@@ -1,0 +1,170 @@
+//! [`Rivals`]: notices other groups of the same name.
+//!
+//! Only a group that has a leader with a majority counts, because only it can accept writes:
+//!
+//! - A replica that such a leader calls as its follower ends. Any other caller is only refused.
+//! - Groups without a common voter never call each other. So a leader probes every member of the
+//!   cluster once, and fails its readiness while one of them leads such a group. The probe names
+//!   the caller's group, so that a leader which has asked too early asks again.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::mem::take;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+use chinwag::{Code, Epoch};
+use futures_util::future::join_all;
+use openraft::async_runtime::WatchReceiver;
+use tokio::sync::Notify;
+
+use super::TARGET;
+use super::machine::StateMachine;
+use super::peers::Peers;
+use super::service::MemberOf;
+use super::shared::Shared;
+use super::wire::Ids;
+
+/// The number of members that a leader probes at once, and the pause after each such round.
+const ROUND_LEN_MAX: usize = 16;
+const ROUND_PAUSE: Duration = Duration::from_millis(250);
+
+/// The other groups of its name that one replica has met.
+#[derive(Default)]
+pub(super) struct Rivals {
+    state: Mutex<State>,
+    /// Notified when `State::callers` has grown.
+    was_called: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// Leaders of other groups that have called this replica as their follower.
+    callers: Ids,
+    /// Leaders of other groups that have probed this replica.
+    probers: Ids,
+    /// A node that leads another group with a majority, while this replica leads its own.
+    leader: Option<u64>,
+}
+
+/// The result of probing one node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Finding {
+    /// The node runs no replica, or one of the caller's group.
+    NoRival,
+    /// The node leads another group with a majority.
+    Rival,
+    /// The node has not answered, or may become a rival.
+    Open,
+}
+
+impl Rivals {
+    /// Records that `leader`, of another group, has sent entries, a snapshot or a heartbeat.
+    pub(super) fn called_by(&self, leader: u64) {
+        self.state().callers.insert(leader);
+        self.was_called.notify_one();
+    }
+
+    /// Records that `leader`, of another group, has sent a probe.
+    pub(super) fn probed_by(&self, leader: u64) {
+        self.state().probers.insert(leader);
+    }
+
+    /// Returns a node that leads another group with a majority, if this replica leads and sees one.
+    pub(super) fn leader(&self) -> Option<u64> {
+        self.state().leader
+    }
+
+    /// Waits until another group's leader with a majority has called, and returns its id.
+    pub(super) async fn caller_with_majority<S: StateMachine>(
+        &self,
+        member: &MemberOf<S>,
+        shared: &Shared<S>,
+    ) -> u64 {
+        let mut logged = Ids::new();
+        loop {
+            self.was_called.notified().await;
+            let callers = take(&mut self.state().callers);
+            for leader in callers {
+                if examine(member, shared, leader).await == Finding::Rival {
+                    return leader;
+                } else if logged.insert(leader) {
+                    tracing::warn!(
+                        target: TARGET, group = S::NAME, leader,
+                        "a leader of another group of the same name is refused; it has no majority"
+                    );
+                }
+            }
+        }
+    }
+
+    /// Looks for leaders of other groups whenever this replica leads.
+    pub(super) async fn search<S: StateMachine>(
+        &self,
+        member: &MemberOf<S>,
+        shared: &Shared<S>,
+    ) -> Infallible {
+        let (peers, role) = (Peers::of(member), member.raft.server_metrics());
+        // For each run of a live member, the latest finding and its time.
+        let mut found = BTreeMap::<(u64, Epoch), (Finding, Instant)>::new();
+        loop {
+            let leads = role.borrow_watched().state.is_leader();
+            let view = peers.view().filter(|_| leads && shared.identity.saved().is_some());
+            let live = view.iter().flat_map(|view| view.members());
+            let mut due: Vec<_> = live.map(|it| (it.id.get(), it.epoch)).collect();
+            found = due.iter().filter_map(|run| found.remove_entry(run)).collect();
+            let probers = take(&mut self.state().probers);
+            found.retain(|(id, _), it| it.0 == Finding::Rival || !probers.contains(id));
+
+            due.retain(|run| found.get(run).is_none_or(|it| it.0 != Finding::NoRival));
+            due.sort_by_key(|run| found.get(run).map(|(_, at)| *at));
+            due.truncate(ROUND_LEN_MAX);
+            let findings = join_all(due.iter().map(|(id, _)| examine(member, shared, *id))).await;
+            let now = peers.runtime.now().mono;
+            found.extend(due.into_iter().zip(findings.into_iter().map(|it| (it, now))));
+
+            let rival = found.iter().find(|(_, it)| it.0 == Finding::Rival).map(|(run, _)| run.0);
+            let before = std::mem::replace(&mut self.state().leader, rival);
+            if let (None, Some(leader)) = (before, rival) {
+                tracing::error!(target: TARGET, group = S::NAME, "{}", complaint(leader));
+            }
+            peers.runtime.sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the text for the log and the readiness of a leader that sees the rival `leader`.
+pub(super) fn complaint(leader: u64) -> String {
+    format!(
+        "node {leader} leads another group of the same name, and both accept writes; choose one \
+         group, stop all replicas of the other, and move their files away"
+    )
+}
+
+/// Finds out whether the node `id` leads another group with a majority.
+async fn examine<S: StateMachine>(member: &MemberOf<S>, shared: &Shared<S>, id: u64) -> Finding {
+    let mut peers = Peers::of(member);
+    peers.group = shared.identity.saved();
+    let leader = match peers.probe(id, shared.silence_max).await {
+        Ok(answer) if answer.is_in(peers.group) => return Finding::NoRival,
+        Ok(answer) if answer.leads => answer,
+        Err(status) if matches!(status.code, Code::UnknownService | Code::UnknownMethod) => {
+            return Finding::NoRival;
+        }
+        _ => return Finding::Open,
+    };
+    // A leader believes in its majority for a while after it has lost it, so ask its voters too.
+    for voters in &leader.voters {
+        let answers = join_all(voters.iter().map(|&id| peers.probe(id, shared.silence_max))).await;
+        let count = answers.iter().flatten().filter(|it| it.is_in(leader.group())).count();
+        if count <= voters.len() / 2 {
+            return Finding::Open;
+        }
+    }
+    Finding::Rival
+}
