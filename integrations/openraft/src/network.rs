@@ -1,6 +1,10 @@
 //! [`Network`] and [`Peer`]: openraft's calls to other members.
 
-use std::future::Future;
+mod confirmed;
+mod pipeline;
+
+use std::collections::BTreeMap;
+use std::future::{Future, ready};
 use std::io;
 use std::marker::PhantomData;
 use std::ops::Range;
@@ -10,27 +14,31 @@ use std::time::Duration;
 
 use chinwag::codec::{CborCodec, CodecError};
 use chinwag::{
-    Bytes, Cbor, Client, Code, Codec, Handler, Method, Raw, Status, StreamHandler, Streaming,
-    WeakNode,
+    Bytes, Cbor, Client, Code, Codec, Handler, Method, NodeRuntime, Raw, Status, StreamHandler,
+    Streaming, WeakNode,
 };
+use futures_lite::{Stream, StreamExt};
+use openraft::base::BoxStream;
 use openraft::entry::RaftEntry;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
+    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
-use openraft::{RaftNetworkFactory, RaftNetworkV2};
+use openraft::{LogIdOptionExt, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::confirmed::Confirmed;
+use self::pipeline::Pipeline;
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
 use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, PreVote, Transfer, Vote,
 };
-use crate::service::owned;
+use crate::service::{check_commit, owned};
 use crate::transfer::SnapshotData;
 use crate::verbatim;
 
@@ -41,6 +49,9 @@ const SHORT_LEN_MAX: usize = 64 << 10;
 const TIME_PER_BYTE: Duration = Duration::from_micros(100);
 
 pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The answer to one request of a stream of appends.
+type Answer<C> = Result<StreamAppendResult<C>, RPCError<C>>;
 
 /// The key and the value of a call's header.
 pub(crate) type Header = (&'static str, Vec<u8>);
@@ -53,6 +64,9 @@ pub(crate) trait Sender: Send + Sync {
 
     /// Returns the entries with these indices as the log has saved them, without those it lacks.
     fn saved_entries(&self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<Bytes>>>;
+
+    /// Waits until the log reaches the entry with this index.
+    fn appended(&self, index: u64) -> BoxFuture<'_, ()>;
 }
 
 /// openraft's factory of connections to other members. It holds the node weakly, because the node's
@@ -60,12 +74,14 @@ pub(crate) trait Sender: Send + Sync {
 pub(crate) struct Network<C, M> {
     node: WeakNode,
     sender: Option<Arc<dyn Sender>>,
+    /// For each member, the record that all connections to it share.
+    confirmed: BTreeMap<u64, Arc<Confirmed>>,
     types: PhantomData<fn(C, M)>,
 }
 
 impl<C, M> Network<C, M> {
     pub(crate) fn new(node: WeakNode, sender: Option<Arc<dyn Sender>>) -> Self {
-        Self { node, sender, types: PhantomData }
+        Self { node, sender, confirmed: BTreeMap::new(), types: PhantomData }
     }
 }
 
@@ -76,6 +92,8 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
         Peer {
             client: self.node.upgrade().map(|node| node.client(target)),
             sender: self.sender.clone(),
+            confirmed: self.confirmed.entry(target).or_default().clone(),
+            runtime: self.node.runtime(),
         }
     }
 }
@@ -85,43 +103,33 @@ pub(crate) struct Peer<C: RaftGroup, M: Machine<C>> {
     /// The client for that member, or `None` if this node has ended.
     client: Option<Client<Member<C, M>>>,
     sender: Option<Arc<dyn Sender>>,
+    confirmed: Arc<Confirmed>,
+    runtime: NodeRuntime,
 }
 
 impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
     type SnapshotData = M::SnapshotData;
 
-    /// Sends the entries in one or more calls, because openraft limits a request by its number of
-    /// entries and chinwag by its bytes. openraft's timeout is ignored: it is one heartbeat
-    /// interval, within which a slow disk or link would never finish a batch.
+    /// Ignores openraft's timeout. It is one heartbeat interval, within which a slow disk or link
+    /// would never finish a batch.
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<C>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
-        let AppendEntriesRequest { vote, mut prev_log_id, mut entries, leader_commit } = request;
-        let encoded = self.encoded(&entries).await.map_err(unreachable)?;
-        let (mut encoded, mut is_first) = (&encoded[..], true);
-        loop {
-            let count = first_batch(encoded, C::BATCH_LEN_MAX);
-            let rest = entries.split_off(count);
-            let last = entries.last().map(RaftEntry::log_id);
-            let batch = AppendEntriesRequest {
-                vote: vote.clone(),
-                prev_log_id: prev_log_id.clone(),
-                entries,
-                leader_commit: leader_commit.clone(),
-            };
-            match self.append(batch, &encoded[..count]).await {
-                Ok(AppendEntriesResponse::Success) if !rest.is_empty() => {}
-                // Earlier batches have succeeded, and openraft would take this answer for that of
-                // the whole request.
-                Ok(AppendEntriesResponse::Conflict) | Err(_) if !is_first => {
-                    return Ok(AppendEntriesResponse::PartialSuccess(prev_log_id));
-                }
-                result => return Ok(result.map_err(unreachable)?),
-            }
-            (prev_log_id, entries, encoded, is_first) = (last, rest, &encoded[count..], false);
-        }
+        let encoded = self.encoded(&request.entries).await.map_err(unreachable)?;
+        self.append_all(request, encoded).await
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Answer<C>>, RPCError<C>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'static,
+    {
+        self.answers(Box::pin(requests), option)
     }
 
     async fn vote(
@@ -155,16 +163,75 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
+        let (session, last) = (self.confirmed.begin(), snapshot.meta.last_log_id.index());
         let request = Cbor::new((vote, snapshot.meta));
         let sent = self.stream::<Install<C>, _>(&request, snapshot.snapshot);
         futures_lite::future::or(async { Err(cancel.await.into()) }, async {
-            Ok(sent.await.map_err(unreachable)?)
+            let reply = sent.await.map_err(unreachable)?;
+            session.confirm(last).map_err(unreachable)?;
+            Ok(reply)
         })
         .await
     }
 }
 
 impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
+    /// Sends `requests`, and returns their answers in order. Only a replica of `Replicated` can tell
+    /// when its log grows, and so has several requests in flight.
+    fn answers(
+        &mut self,
+        requests: BoxStream<'static, AppendEntriesRequest<C>>,
+        option: RPCOption,
+    ) -> BoxFuture<'_, Result<BoxStream<'_, Answer<C>>, RPCError<C>>> {
+        let session = self.confirmed.begin();
+        let checked = move |answer: Answer<C>| {
+            match &answer {
+                Ok(Ok(last)) => session.confirm(last.index()).map_err(unreachable)?,
+                Ok(Err(StreamAppendError::Conflict(id))) => session.lacks(id.index),
+                _ => {}
+            }
+            answer
+        };
+        let answers = match self.sender.clone() {
+            Some(sender) => Box::pin(ready(Ok(Pipeline::start(self, sender, requests)))),
+            None => stream_append_sequential(self, requests, option),
+        };
+        Box::pin(async { Ok(Box::pin(answers.await?.map(checked)) as BoxStream<'_, _>) })
+    }
+
+    /// Sends `request`, whose entries have the bytes `encoded`. It can take several calls, because
+    /// openraft limits a request by its number of entries and chinwag by its bytes.
+    async fn append_all(
+        &self,
+        request: AppendEntriesRequest<C>,
+        encoded: Vec<Bytes>,
+    ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
+        check_commit(&request).map_err(unreachable)?;
+        let AppendEntriesRequest { vote, mut prev_log_id, mut entries, leader_commit } = request;
+        let (mut encoded, mut is_first) = (&encoded[..], true);
+        loop {
+            let count = first_batch(encoded, C::BATCH_LEN_MAX);
+            let rest = entries.split_off(count);
+            let last = entries.last().map(RaftEntry::log_id);
+            let batch = AppendEntriesRequest {
+                vote: vote.clone(),
+                prev_log_id: prev_log_id.clone(),
+                entries,
+                leader_commit: leader_commit.clone(),
+            };
+            match self.append(batch, &encoded[..count]).await {
+                Ok(AppendEntriesResponse::Success) if !rest.is_empty() => {}
+                // Earlier batches have succeeded, and openraft would take this answer for that of
+                // the whole request.
+                Ok(AppendEntriesResponse::Conflict) | Err(_) if !is_first => {
+                    return Ok(AppendEntriesResponse::PartialSuccess(prev_log_id));
+                }
+                result => return Ok(result.map_err(unreachable)?),
+            }
+            (prev_log_id, entries, encoded, is_first) = (last, rest, &encoded[count..], false);
+        }
+    }
+
     /// Returns a client with the headers for one call.
     async fn client(&self) -> Result<Client<Member<C, M>>, Status> {
         let ended = || Status::unsent(Code::Unavailable, "this node has ended");

@@ -1,6 +1,7 @@
 //! The service of a [`Member`]: hands the calls of other members to this node's openraft.
 
 use std::fmt::Display;
+use std::future::pending;
 use std::sync::Arc;
 
 use chinwag::codec::CborCodec;
@@ -8,9 +9,12 @@ use chinwag::{
     Bytes, Cbor, Code, Codec, Context, Handler, Incoming, Method, Methods, Never, Outgoing, Raw,
     Received, Service, State, Status, StreamHandler,
 };
-use openraft::Snapshot;
+use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::VoteRequest;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest};
+use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use openraft::vote::{RaftLeaderId, RaftVote};
+use openraft::{RaftState, Snapshot};
 
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
@@ -48,10 +52,64 @@ macro_rules! handlers {
 }
 
 handlers! {
-    Append => append_entries,
     Vote => vote if reaches_floor,
     PreVote => pre_vote if reaches_floor,
     Transfer => handle_transfer_leader,
+}
+
+impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
+    /// Passes `request` to openraft, which answers when all earlier entries are synced. A heartbeat
+    /// that names only synced entries does not wait for that, so that a slow disk costs no election.
+    pub(crate) async fn append(
+        &self,
+        request: AppendEntriesRequest<C>,
+    ) -> Result<AppendEntriesResponse<C>, Status> {
+        check_commit(&request)?;
+        let leader = request.vote.leader_id().clone();
+        let is_synced = request.entries.is_empty()
+            && self.raft.watch_log_progress().get().is_some_and(|synced| {
+                (&synced.vote.leader_id, synced.vote.committed) == (&leader, true)
+                    && synced.last_log_id >= request.prev_log_id
+            });
+        let early = async {
+            // openraft runs this after the heartbeat, which has then renewed the leader's lease.
+            let follows = move |state: &RaftState<C>| *state.vote_ref().leader_id() == leader;
+            if is_synced && self.raft.with_raft_state(follows).await? {
+                return Ok(AppendEntriesResponse::Success);
+            }
+            pending().await
+        };
+        or(self.raft.append_entries(request), early).await.map_err(failed)
+    }
+
+    /// Installs `snapshot`, and returns when all entries that it covers are on the disk.
+    pub(crate) async fn install(
+        &self,
+        vote: VoteOf<C>,
+        snapshot: SnapshotOf<C, M::SnapshotData>,
+    ) -> Result<SnapshotResponse<C>, Status> {
+        let reply =
+            self.raft.install_full_snapshot(vote.clone(), snapshot).await.map_err(failed)?;
+        // openraft skips a snapshot whose entries it has, and answers before those are synced. It
+        // answers an empty append only afterwards.
+        let (prev_log_id, entries, leader_commit) = Default::default();
+        let empty = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
+        match self.raft.append_entries(empty).await.map_err(failed)? {
+            AppendEntriesResponse::HigherVote(vote) => Ok(SnapshotResponse::new(vote)),
+            _ => Ok(reply),
+        }
+    }
+}
+
+impl<C: RaftGroup, M: Machine<C>> Handler<Append<C>> for Member<C, M> {
+    async fn handle(
+        &self,
+        cx: &Context,
+        request: Cbor<AppendEntriesRequest<C>>,
+    ) -> Result<Cbor<AppendEntriesResponse<C>>, Status> {
+        admit(cx)?;
+        self.append(owned(request)).await.map(Cbor::new)
+    }
 }
 
 impl<C: RaftGroup, M: Machine<C>> Handler<MayStand> for Member<C, M> {
@@ -74,7 +132,7 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendLarge<C>> for Member<C, M>
         _: Outgoing<Never>,
     ) -> Result<<AppendLarge<C> as Method>::Reply, Status> {
         let request = CborCodec::decode(collect::<C>(cx, incoming).await?).map_err(failed)?;
-        self.raft.append_entries(request).await.map(Cbor::new).map_err(failed)
+        self.append(request).await.map(Cbor::new)
     }
 }
 
@@ -117,8 +175,7 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<Install<C>> for Member<C, M> {
         let (vote, meta) = owned(request);
         let mut chunks = Chunks::new(incoming, C::TRANSFER_LEN_MAX);
         let snapshot = M::SnapshotData::receive(&mut chunks).await.map_err(failed)?;
-        let installed = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
-        installed.map(Cbor::new).map_err(failed)
+        self.install(vote, Snapshot { meta, snapshot }).await.map(Cbor::new)
     }
 }
 
@@ -144,6 +201,16 @@ pub(crate) fn admit(cx: &Context) -> Result<(), Status> {
     let mut gone = view.iter().flat_map(|view| view.gone()).map(|gone| &gone.member);
     if gone.any(|it| (it.id, it.epoch, it.state) == (caller.id, caller.epoch, State::Left)) {
         return Err(Status::new(Code::AppError, "the caller has left the cluster"));
+    }
+    Ok(())
+}
+
+/// Refuses a request whose commit comes from a later leader than its vote. openraft reads the two
+/// at different times, and a follower of the earlier leader would apply an overwritten entry.
+pub(crate) fn check_commit<C: RaftGroup>(request: &AppendEntriesRequest<C>) -> Result<(), Status> {
+    let leader = request.vote.leader_id().to_committed();
+    if request.leader_commit.as_ref().is_some_and(|it| *it.committed_leader_id() > leader) {
+        return Err(failed("the request has the commit index of a later leader"));
     }
     Ok(())
 }

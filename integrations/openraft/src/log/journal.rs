@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chinwag::Bytes;
 use redb::Database;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::error::{LogError, LogFault};
 use super::originals::Originals;
@@ -53,6 +53,8 @@ pub(super) struct Journal {
     pub(super) executor: Executor,
     pub(super) originals: Originals,
     state: Mutex<State>,
+    /// Notified when entries were queued.
+    has_grown: Notify,
     /// The [`StoredSnapshot::end`] of the saved snapshot. It is locked while another one is saved.
     snapshot_end: tokio::sync::Mutex<Option<u64>>,
 }
@@ -97,7 +99,8 @@ impl Journal {
             has_writer: false,
         };
         let (state, snapshot_end) = (Mutex::new(state), reader.snapshot_end()?.into());
-        Ok(Self { path, executor, originals: Originals::default(), state, snapshot_end })
+        let (originals, has_grown) = Default::default();
+        Ok(Self { path, executor, originals, state, has_grown, snapshot_end })
     }
 
     pub(super) fn mark(&self, mark: Mark) -> Result<Option<Bytes>, LogError> {
@@ -106,6 +109,16 @@ impl Journal {
 
     pub(super) fn last_index(&self) -> Option<u64> {
         self.state().tail.last_index()
+    }
+
+    pub(super) async fn appended(&self, index: u64) {
+        loop {
+            let has_grown = self.has_grown.notified();
+            if self.last_index() >= Some(index) {
+                return;
+            }
+            has_grown.await;
+        }
     }
 
     /// Returns the encoded entries in `range`. Stops after the entry with which they reach
@@ -177,6 +190,7 @@ impl Journal {
         done: Done,
     ) -> Result<(), LogError> {
         self.submit(Some(Change::Append(entries)), done)?;
+        self.has_grown.notify_waiters();
         let is_behind = self.state().queued.len > QUEUED_LEN_MAX;
         if is_behind { self.flush(None).await } else { Ok(()) }
     }

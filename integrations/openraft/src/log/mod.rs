@@ -123,6 +123,11 @@ impl RedbLog {
         Ok(self.journal.entries(indices, usize::MAX).await?)
     }
 
+    /// Waits until the log reaches the entry at `index`, saved or not.
+    pub(crate) async fn appended(&self, index: u64) {
+        self.journal.appended(index).await;
+    }
+
     /// Returns the greatest index whose entry, together with the later ones up to the index `last`,
     /// has more than `len` bytes. Returns `None` if all entries up to `last` have no more.
     pub(crate) async fn last_outweighing(&self, last: u64, len: usize) -> io::Result<Option<u64>> {

@@ -8,6 +8,7 @@ use chinwag::{
     Bytes, Cbor, Code, Codec, Context, Handler, Incoming, Method, Never, Outgoing, Raw, Received,
     Status, StreamHandler,
 };
+use futures_lite::future::poll_once;
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
@@ -36,22 +37,26 @@ impl<S: StateMachine> Replica<S> {
         originals: Vec<Bytes>,
     ) -> AppendReply<S> {
         let member = self.member()?;
-        let (raft, runtime, vote) = (&member.raft, member.node.runtime(), request.vote);
+        let (runtime, vote) = (member.node.runtime(), request.vote);
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|it| it.log_id));
         let ids: Vec<LogId> = ids.collect();
         let append = async {
             if originals.is_empty() {
-                return raft.append_entries(request).await.map_err(failed);
+                return member.append(request).await;
             }
             let batch =
                 self.shared.log.originals().register::<Types<S>>(&request.entries, originals);
-            let (batch, raft) = (batch.map_err(failed)?, raft.clone());
-            // openraft appends the entries even if this handler is cancelled, so a task holds them.
-            let task = runtime.spawn(async move {
+            let (batch, member) = (batch.map_err(failed)?, member.clone());
+            let mut append = Box::pin(async move {
                 let _registered = batch;
-                raft.append_entries(request).await
+                member.append(request).await
             });
-            task.await.map_err(failed)?.map_err(failed)
+            // The first poll queues the request, in the order of arrival. openraft then appends the
+            // entries even if this handler is cancelled, so a task holds their bytes.
+            match poll_once(&mut append).await {
+                Some(reply) => reply,
+                None => runtime.spawn(append).await.map_err(failed)?,
+            }
         };
         let reply = self.follow(cx, vote, &ids, append, AppendEntriesResponse::is_success).await?;
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
@@ -182,10 +187,10 @@ impl<S: StateMachine> StreamHandler<Install<Types<S>>> for Replica<S> {
         incoming: Incoming<Raw>,
         _: Outgoing<Never>,
     ) -> Result<Cbor<SnapshotResponse<Types<S>>>, Status> {
-        let (raft, (vote, meta)) = (&self.member()?.raft, owned(request));
+        let (member, (vote, meta)) = (self.member()?, owned(request));
         let last = meta.last_log_id;
         let snapshot = Snapshot { meta, snapshot: collect::<Types<S>>(cx, incoming).await? };
-        let install = async { raft.install_full_snapshot(vote, snapshot).await.map_err(failed) };
+        let install = member.install(vote, snapshot);
         let is_installed = |reply: &SnapshotResponse<_>| reply.vote == vote;
         self.follow(cx, vote, last.as_slice(), install, is_installed).await.map(Cbor::new)
     }
@@ -203,7 +208,7 @@ macro_rules! of_member {
                 if !self.shared.identity.accepts(Claim::of(cx)) {
                     return Err(other_group());
                 }
-                Handler::<$method>::handle(self.member()?, cx, request).await
+                Handler::<$method>::handle(&**self.member()?, cx, request).await
             }
         }
     )*};

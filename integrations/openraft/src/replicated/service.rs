@@ -80,8 +80,8 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Returns the running member, or an error that says why the replica has none yet.
-    pub(super) fn member(&self) -> Result<&MemberOf<S>, Status> {
-        self.member.get().map(Arc::as_ref).ok_or_else(|| {
+    pub(super) fn member(&self) -> Result<&Arc<MemberOf<S>>, Status> {
+        self.member.get().ok_or_else(|| {
             let why = self.standing(|it| format!("this replica waits for {}", it.waits_for));
             Status::new(Code::Unavailable, why)
         })

@@ -82,4 +82,8 @@ impl<S: StateMachine> Sender for Shared<S> {
     fn saved_entries(&self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<Bytes>>> {
         Box::pin(self.log.saved_entries(indices))
     }
+
+    fn appended(&self, index: u64) -> BoxFuture<'_, ()> {
+        Box::pin(self.log.appended(index))
+    }
 }
