@@ -1,6 +1,7 @@
 //! The leader dies, leaves, or only seems to be gone.
 
 use chinwag_openraft::Settings;
+use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
 
 use crate::group::{Group, drop_entries};
@@ -130,5 +131,72 @@ fn a_leader_that_reaches_only_one_follower_is_replaced() {
         world.now_goes_wrong().partition([leader], [3, 4]);
         world.run_for(secs(3)).await;
         group.on(reached).timeout(secs(10)).write(put("a", "1")).await.expect("a new leader");
+    });
+}
+
+/// The last seed sets the election timeout, which then means three to four times itself.
+#[test]
+fn a_silent_leader_is_replaced_within_two_seconds() {
+    check(0..4, |world| async move {
+        let (settings, expected) = match world.seed() {
+            3 => (Settings::default().election_timeout(secs(1)), secs(3)..millis(4_300)),
+            _ => (Settings::default(), millis(1_500)..secs(2)),
+        };
+        let group = Group::start(&world, 3, settings).await;
+        let [leader, one, _] = group.hosts().await;
+        group.on(one).write(put("a", "1")).await.expect("written");
+        world.now_goes_wrong().pause(leader);
+        let paused = world.now();
+        world.run_for(millis(1)).await;
+        while let Err(status) = group.on(one).write(put("a", "2")).await {
+            assert!(status.may_have_run(), "{status}");
+        }
+        assert!(expected.contains(&(world.now() - paused)), "{:?}", world.now() - paused);
+    });
+}
+
+#[test]
+fn pauses_of_a_second_cost_no_election() {
+    check(0..2, |world| async move {
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        let term = group.on(one).report().await.expect("a leader").term;
+        for hosts in [&[leader][..], &[one], &[one, other], &[leader, one, other]] {
+            world.run_for(millis(world.choose(400).into())).await;
+            hosts.iter().for_each(|&host| world.now_goes_wrong().lasting(secs(1)).pause(host));
+            world.run_for(millis(1_100)).await;
+            group.on(one).timeout(secs(1)).write(put("a", "1")).await.expect("written");
+        }
+        assert_eq!(group.on(one).report().await.expect("a leader").term, term);
+    });
+}
+
+/// A transaction takes about ten operations, and so 3 s. Snapshots and purges happen meanwhile.
+#[test]
+fn slow_disks_cost_no_election_and_delay_no_read() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world, 3, Settings::default().snapshot_every(2)).await;
+        let [leader, one, _] = group.hosts().await;
+        let term = group.on(one).report().await.expect("a leader").term;
+        (0..3).for_each(|host| world.now_goes_wrong().disk(host, DiskFault::Slow(millis(300))));
+        group.writer(leader, millis(1));
+        for _ in 0..20 {
+            world.run_for(secs(1)).await;
+            group.on(one).timeout(millis(100)).read("writer".into()).await.expect("read");
+        }
+        assert!(group.map(leader).get("writer").is_some());
+        assert_eq!(group.on(one).report().await.expect("a leader").term, term);
+    });
+}
+
+/// A round trip and a transaction take 300 ms together, which is the documented limit.
+#[test]
+fn a_silent_leader_is_replaced_on_slow_disks_and_links() {
+    check(0..2, |world| async move {
+        let (group, [leader, one, _]) = Group::formed(&world).await;
+        (0..3).for_each(|host| world.now_goes_wrong().disk(host, DiskFault::Slow(millis(20))));
+        world.now_goes_wrong().delay(millis(50), millis(5));
+        world.now_goes_wrong().pause(leader);
+        world.run_for(millis(1)).await;
+        group.on(one).timeout(secs(6)).read("a".into()).await.expect("a new leader");
     });
 }

@@ -1,11 +1,12 @@
 //! Replicas in the simulator, on its disks.
 
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chinwag::{CallInfo, Code, Interceptor, Node, Role, Status};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
-use chinwag_sim::fault::DiskFault;
+use chinwag_sim::fault::{DiskFault, Fault, Quality};
 use chinwag_sim::{Handles, World, millis, secs};
 
 use crate::machine::{Map, put};
@@ -94,6 +95,11 @@ impl Writer {
         *self.pause.lock().expect("whole") = pause;
     }
 
+    /// Returns the time that each write has taken, and asserts that none has failed.
+    pub(crate) fn times(&self) -> Vec<Duration> {
+        self.seen.lock().expect("whole").iter().map(|it| it.clone().expect("written")).collect()
+    }
+
     /// Asserts that the client still writes, and that no write has failed or taken 200 ms.
     pub(crate) async fn assert_undisturbed(&self, world: &World) {
         let before = self.seen.lock().expect("whole").len();
@@ -104,6 +110,10 @@ impl Writer {
             assert!(write.as_ref().is_ok_and(|time| *time < millis(200)), "{write:?}");
         }
     }
+}
+
+pub(crate) fn id(host: u32) -> u64 {
+    u64::from(host) + 1
 }
 
 pub(crate) fn host(id: u64) -> u32 {
@@ -124,6 +134,29 @@ pub(crate) fn drop_entries(world: &World, from: u32, to: u32) {
         call.method().starts_with("append") && host(call.peer().get()) == from
     });
     world.node(to).expect("it runs").add_interceptor(Role::Inbound, refuse);
+}
+
+/// Lets `node` receive `count` more batches of entries or snapshots, and then only heartbeats.
+/// Returns the remaining count, which the caller may raise.
+pub(crate) fn limit_batches(node: &Node, count: u32) -> Arc<AtomicU32> {
+    let remaining = Arc::new(AtomicU32::new(count));
+    let own = remaining.clone();
+    let refuse = Refuse(move |call: &CallInfo| {
+        (call.method().contains("verbatim") || call.method() == "install snapshot")
+            && own.fetch_update(SeqCst, SeqCst, |count| count.checked_sub(1)).is_err()
+    });
+    node.add_interceptor(Role::Inbound, refuse);
+    remaining
+}
+
+/// Limits the link between two hosts to this many bytes a second, in one direction.
+pub(crate) fn throttle(world: &World, from: u32, to: u32, bandwidth: u32) {
+    let quality = Quality { bandwidth: Some(bandwidth), ..Quality::default() };
+    world.now_goes_wrong().fault(Fault::Link { from: vec![from], to: vec![to], quality });
+}
+
+pub(crate) fn is_ready(world: &World, host: u32) -> bool {
+    world.node(host).expect("it runs").readiness().is_ready()
 }
 
 /// Keeps the disk of `host` busy for `time`, so that a replica which starts now loads that long.

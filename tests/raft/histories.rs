@@ -1,8 +1,10 @@
 //! A seeded program that tries to lose a write or to mix two histories. It draws restarts into
 //! another version of the command type, slow loading, partitions, changes of the voters, lost
-//! files, backups and recoveries. [`Facts`](crate::ledger::Facts) checks every state.
+//! files, backups and recoveries, and then one of an operator's [`mistakes`].
+//! [`Facts`](crate::ledger::Facts) checks every state.
 
 pub(crate) mod fleet;
+mod mistakes;
 
 use std::collections::BTreeSet;
 
@@ -11,8 +13,11 @@ use chinwag_sim::{World, check, millis, secs};
 use raft_kv::once::Once;
 
 use self::fleet::{Fleet, HOSTS, Handle, either};
-use crate::group::{FILE, VOTERS, host};
+use crate::group::{FILE, VOTERS, host, id};
 use crate::ledger::{Facts, Ledger, New, Oracle};
+
+/// The file that a recovery writes.
+const RECOVERED: &str = "data/new";
 
 /// A file from which the group can be recovered.
 struct Source {
@@ -49,6 +54,7 @@ fn no_write_is_lost_and_no_histories_mix() {
             }
         }
         story.check_all_writes().await;
+        story.make_a_mistake().await;
     });
 }
 
@@ -187,6 +193,8 @@ impl Story {
         match either!(handle, group => group.backup(&path).await) {
             Ok(_) => self.backup = Some(Source { host, path, applied }),
             Err(BackupError::Empty | BackupError::NoReplica) if applied.is_empty() => {}
+            // Faults are under way here. `mistakes` checks these refusals in a calm group.
+            Err(BackupError::Behind { .. } | BackupError::NotAVoter { .. }) => {}
             Err(error) => panic!("no backup on host {host}: {error}"),
         }
     }
@@ -206,24 +214,27 @@ impl Story {
             return;
         };
         self.world.note(&format!("the group is recovered from {path} on host {host}"));
-        // Entries that were never committed count too, so this state has an oracle of its own.
-        let (disk, scratch, id) = (self.world.disk(host), Oracle::default(), u64::from(host) + 1);
-        let (state, seed) =
-            (Once::new(Ledger::<New>::new(host, &scratch)), self.world.choose(1 << 30));
-        let recovered =
-            Replicated::recover_simulated(&disk, path, "data/new", id, state, seed.into());
-        recovered.await.expect("it is recovered");
-        let history = scratch.facts().history.clone();
+        let history = self.recover_file(host, &path).await.expect("it is recovered");
         assert!(history.starts_with(&applied), "{history:?} was recovered from {applied:?}");
 
         (0..HOSTS).for_each(|host| self.fleet.wipe(host));
-        disk.rename("data/new", FILE).expect("renamed");
+        self.world.disk(host).rename(RECOVERED, FILE).expect("renamed");
         let mut facts = Facts::default();
         (facts.acknowledged, facts.history) = (history.iter().copied().zip(0..).collect(), history);
         *self.fleet.oracle.facts() = facts;
         let settings = self.fleet.plan().settings.may_found(false);
         self.fleet.plan().settings = settings;
         self.fleet.settle(&self.voters).await;
+    }
+
+    /// Recovers the file `path` on `host` into [`RECOVERED`], and returns its commands.
+    async fn recover_file(&self, host: u32, path: &str) -> Result<Vec<u64>, BackupError> {
+        // Entries that were never committed count too, so this state has an oracle of its own.
+        let (disk, scratch) = (self.world.disk(host), Oracle::default());
+        let state = Once::new(Ledger::<New>::new(host, &scratch));
+        let seed = u64::from(self.world.choose(1 << 30) + host);
+        Replicated::recover_simulated(&disk, path, RECOVERED, id(host), state, seed).await?;
+        Ok(scratch.facts().history.clone())
     }
 
     /// Checks that the group works again without help, and has every acknowledged write.

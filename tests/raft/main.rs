@@ -1,7 +1,10 @@
 //! `chinwag-openraft`, tested through a key/value service.
 
 mod admission;
+mod backup;
 mod bare;
+mod calls;
+mod costs;
 mod failover;
 mod founding;
 mod golden;
@@ -13,6 +16,7 @@ mod linearizable;
 mod log;
 mod machine;
 mod recovery;
+mod rivals;
 mod rollout;
 mod runtime;
 mod transfers;

@@ -2,10 +2,10 @@
 
 use chinwag::{Node, Role};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
-use chinwag_sim::fault::{DiskFault, Fault, Quality};
+use chinwag_sim::fault::{DiskFault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 
-use crate::group::{FILE, Group};
+use crate::group::{FILE, Group, throttle};
 use crate::machine::{Command, Map, put};
 
 const MIB: usize = 1 << 20;
@@ -28,9 +28,7 @@ async fn a_follower_catches_up(world: &World, settings: Settings, bandwidth: u32
     }
     world.run_for(secs(1)).await;
     let term = group.on(other).report().await.expect("a leader").term;
-    let quality = Quality { bandwidth: Some(bandwidth), ..Quality::default() };
-    let link = Fault::Link { from: vec![leader], to: vec![follower], quality };
-    world.now_goes_wrong().fault(link);
+    throttle(world, leader, follower, bandwidth);
     world.start(follower).await;
     world.run_for(secs(3 + (3 << 19) / u64::from(bandwidth))).await;
     for key in 0..5 {
@@ -86,9 +84,7 @@ fn a_follower_catches_up_although_a_transfer_outlasts_the_snapshot_interval() {
         for _ in 0..4 {
             group.on(leader).write(put("large", &"x".repeat(100_000))).await.expect("two of three");
         }
-        let quality = Quality { bandwidth: Some(20_000), ..Quality::default() };
-        let link = Fault::Link { from: vec![leader], to: vec![follower], quality };
-        world.now_goes_wrong().fault(link);
+        throttle(&world, leader, follower, 20_000);
         for number in 0..24 {
             if number == 4 {
                 world.start(follower).await;

@@ -6,17 +6,13 @@ use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::log::Log;
 
-use crate::group::{Group, Refuse, VOTERS, drop_entries};
+use crate::group::{Group, Refuse, VOTERS, drop_entries, id, is_ready, limit_batches, throttle};
 use crate::machine::{Command, put};
 
-fn metric(world: &World, host: u32, name: &str) -> u64 {
+pub(crate) fn metric(world: &World, host: u32, name: &str) -> u64 {
     let (stats, name) =
         (world.node(host).expect("it runs").stats(), format!("chinwag_raft_{name}"));
     stats.extensions.iter().find(|it| it.name == name).expect("a metric").value
-}
-
-fn id(host: u32) -> u64 {
-    u64::from(host) + 1
 }
 
 #[test]
@@ -145,5 +141,47 @@ fn a_node_is_ready_when_its_replica_has_a_leader_and_the_log() {
         world.run_for(secs(3)).await;
         assert_eq!(reasons(leader), ["the replica hears no leader"]);
         assert_eq!(readiness(leader).health, readiness(one).health);
+    });
+}
+
+/// The leader's first call to the new process was built before the burst. In the second seed, the
+/// replica is only cut off.
+#[test]
+fn a_replica_that_returns_right_after_a_burst_is_ready_only_with_all_of_it() {
+    check(0..2, |world| async move {
+        let (group, [leader, late, other]) = Group::formed(&world).await;
+        if world.seed() == 0 {
+            world.now_goes_wrong().kill(late);
+        } else {
+            world.now_goes_wrong().lasting(secs(3)).partition([late], [leader, other]);
+            world.run_for(millis(2_900)).await;
+        }
+        throttle(&world, leader, late, 100_000);
+        world.run_for(millis(1)).await;
+        group.on(leader).write(put("first", "1")).await.expect("two of three");
+        world.run_for(millis(20)).await;
+        for key in 0..8 {
+            let command = put(&key.to_string(), &"x".repeat(50_000));
+            group.on(leader).write(command).await.expect("two of three");
+        }
+        world.start(late).await;
+        let began = world.now();
+        world.run_for(millis(20)).await;
+        while !is_ready(&world, late) {
+            assert!(world.now() - began < secs(30), "it never becomes ready");
+            world.run_for(millis(20)).await;
+        }
+        assert!(group.map(late).get("7").is_some(), "ready after {:?}", world.now() - began);
+    });
+}
+
+#[test]
+fn a_replica_that_falls_behind_is_ready_no_more() {
+    check(0..1, |world| async move {
+        let (group, [leader, late, other]) = Group::formed(&world).await;
+        limit_batches(&world.node(late).expect("it runs"), 0);
+        group.on(leader).write(put("a", "1")).await.expect("two of three");
+        world.run_for(millis(4_500)).await;
+        assert_eq!([leader, late, other].map(|host| is_ready(&world, host)), [true, false, true]);
     });
 }

@@ -1,0 +1,132 @@
+//! A backup has the group's writes, or fails and says why.
+
+use std::fs;
+use std::path::Path;
+
+use chinwag::Node;
+use chinwag_openraft::{BackupError, RedbLog, Replicated};
+use chinwag_sim::{check, millis, secs};
+
+use crate::group::{Group, id, limit_batches, restart_empty, throttle};
+use crate::machine::{Map, put};
+
+async fn refusal(group: &Group, host: u32) -> String {
+    group.on(host).backup("data/backup").await.expect_err("it lacks writes").to_string()
+}
+
+/// In the second seed, no other replica is left to tell it so.
+#[test]
+fn a_replica_that_refills_after_a_lost_file_gives_no_backup() {
+    check(0..2, |world| async move {
+        let (group, [leader, emptied, other]) = Group::formed(&world).await;
+        for key in ["a", "b", "c"] {
+            group.on(leader).write(put(key, &"x".repeat(600_000))).await.expect("written");
+        }
+        throttle(&world, leader, emptied, 200_000);
+        restart_empty(&world, emptied).await;
+        world.run_for(secs(1)).await;
+        while group.map(emptied).get("a").is_none() {
+            world.run_for(millis(100)).await;
+        }
+        if world.seed() == 1 {
+            [leader, other].into_iter().for_each(|host| world.now_goes_wrong().kill(host));
+            world.run_for(millis(1)).await;
+        }
+        let why = refusal(&group, emptied).await;
+        assert!(why.contains("catching up: it has applied entry 2 of at least 4"), "{why}");
+        assert!(!world.disk(emptied).exists("data/backup").expect("it works"));
+    });
+}
+
+#[test]
+fn a_follower_gives_a_backup_only_with_the_latest_write() {
+    check(0..1, |world| async move {
+        let (group, [leader, late, other]) = Group::formed(&world).await;
+        limit_batches(&world.node(late).expect("it runs"), 0);
+        group.on(leader).write(put("a", "1")).await.expect("two of three");
+        assert_eq!(group.on(other).backup("data/backup").await.expect("taken"), 2);
+        let why = refusal(&group, late).await;
+        assert!(why.contains("catching up"), "{why}");
+    });
+}
+
+/// The seeds remove the leader, a follower, and a follower that is down and so never learns of it.
+#[test]
+fn a_removed_voter_gives_no_backup() {
+    check(0..3, |world| async move {
+        let (group, [leader, follower, stays]) = Group::formed(&world).await;
+        let removed = if world.seed() == 0 { leader } else { follower };
+        group.on(stays).write(put("a", "1")).await.expect("written");
+        if world.seed() == 2 {
+            world.now_goes_wrong().kill(removed);
+        }
+        let voters = (0..3).filter(|&host| host != removed).map(id);
+        group.on(stays).set_voters(voters).await.expect("changed");
+        group.on(stays).write(put("a", "2")).await.expect("written");
+        world.start(removed).await;
+        world.run_for(secs(1)).await;
+        let why = refusal(&group, removed).await;
+        assert!(why.contains("was removed"), "{why}");
+    });
+}
+
+/// Starts a group of one voter on the real file `path`, and writes the key `a`.
+async fn start_alone(path: &Path) -> (Node, Replicated<Map>) {
+    let node = chinwag_tokio::Node::builder(1, ([127, 0, 0, 1], 0).into()).start().await;
+    let node: Node = node.expect("starts").into();
+    let log = RedbLog::open(path).await.expect("it opens");
+    let handle = Replicated::start(&node, [1], log, Map::default()).await;
+    let handle = handle.expect("starts").timeout(secs(60));
+    handle.write(put("a", "1")).await.expect("written");
+    (node, handle)
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_backup_and_a_recovered_log_are_as_private_as_their_source() {
+    use std::os::unix::fs::PermissionsExt;
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = |name: &str| folder.path().join(name);
+    let mode = |name| fs::metadata(path(name)).expect("a file").permissions().mode() & 0o777;
+    let set_mode = |name, mode| fs::set_permissions(path(name), fs::Permissions::from_mode(mode));
+    let (_node, handle) = start_alone(&path("log")).await;
+    handle.backup(path("usual")).await.expect("taken");
+    assert_eq!(mode("usual"), mode("log"));
+
+    set_mode("log", 0o600).expect("set");
+    handle.backup(path("backup")).await.expect("taken");
+    assert_eq!(mode("backup"), 0o600);
+    set_mode("backup", 0o400).expect("set");
+    Replicated::recover(path("backup"), path("new"), 1, Map::default()).await.expect("recovered");
+    assert_eq!(mode("new"), 0o600);
+    fs::remove_file(path("log")).expect("removed");
+    handle.backup(path("rescue")).await.expect("the state is in memory");
+    assert_eq!(mode("rescue"), 0o600);
+}
+
+/// Flips one bit in each of the 320 bytes of redb's header, and in bytes of every used page.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_flipped_bit_makes_a_bad_source_or_changes_nothing() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = |name: &str| folder.path().join(name);
+    let (_node, handle) = start_alone(&path("log")).await;
+    handle.backup(path("backup")).await.expect("taken");
+    let whole = fs::read(path("backup")).expect("read");
+    let in_pages = (320..whole.len()).filter(|&at| at % 4096 < 24 && whole[at] != 0);
+    let mut refused = 0;
+    for at in (0..320).chain(in_pages) {
+        let (mut bytes, map) = (whole.clone(), Map::default());
+        bytes[at] ^= 1 << (at % 8);
+        fs::write(path("flipped"), bytes).expect("written");
+        match Replicated::recover(path("flipped"), path("new"), 1, map.clone()).await {
+            Ok(end) => {
+                assert_eq!((end.index, map.get("a").as_deref()), (2, Some("1")), "byte {at}");
+                fs::remove_file(path("new")).expect("removed");
+            }
+            Err(BackupError::BadSource { .. }) => refused += 1,
+            Err(error) => panic!("byte {at}: {error}"),
+        }
+    }
+    assert!(refused > 100, "{refused}");
+}

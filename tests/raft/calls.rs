@@ -1,0 +1,126 @@
+//! Calls between members that openraft makes only in rare races. The test plays the leader.
+
+use chinwag::{
+    Cbor, Client, Context, Handler, Incoming, Method, Methods, Never, Node, Outgoing, Raw, Service,
+    Status, StreamHandler, Streaming,
+};
+use chinwag_openraft::RedbLog;
+use chinwag_sim::fault::DiskFault;
+use chinwag_sim::{World, check, millis};
+use openraft::Vote;
+use openraft::entry::RaftEntry;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::testing::log_id;
+use openraft::type_config::alias::{EntryOf, SnapshotMetaOf, VoteOf};
+
+use crate::bare::{self, Raft, Types};
+use crate::group::FILE;
+
+/// The service of a member, as far as a client needs to know it.
+enum Member {}
+struct Append;
+struct Install;
+
+impl Service for Member {
+    const NAME: &'static str = "map";
+
+    fn methods(_: &mut Methods<Self>) {}
+}
+
+impl Method for Append {
+    type Request = Cbor<AppendEntriesRequest<Types>>;
+    type Reply = Cbor<AppendEntriesResponse<Types>>;
+    const NAME: &'static str = "append";
+}
+
+impl Method for Install {
+    type Request = Cbor<(VoteOf<Types>, SnapshotMetaOf<Types>)>;
+    type Reply = Cbor<SnapshotResponse<Types>>;
+    const NAME: &'static str = "install snapshot";
+}
+
+impl Streaming for Install {
+    type In = Raw;
+    type Out = Never;
+}
+
+impl Handler<Append> for Member {
+    async fn handle(
+        &self,
+        _: &Context,
+        _: <Append as Method>::Request,
+    ) -> Result<<Append as Method>::Reply, Status> {
+        match *self {}
+    }
+}
+
+impl StreamHandler<Install> for Member {
+    async fn handle(
+        &self,
+        _: &Context,
+        _: <Install as Method>::Request,
+        _: Incoming<Raw>,
+        _: Outgoing<Never>,
+    ) -> Result<<Install as Method>::Reply, Status> {
+        match *self {}
+    }
+}
+
+/// Starts a member on host 0 that has entry 0 from node 2. Returns it and that node's client.
+async fn follower(world: &World) -> (Raft, Client<Member>) {
+    world.cluster(2, |_: &Node| Ok::<(), String>(())).await;
+    let log = RedbLog::open_simulated(&world.disk(0), FILE).expect("it opens");
+    let started = bare::start(&world.node(0).expect("it runs"), bare::config(), log).await;
+    let client = world.node(1).expect("it runs").client(1);
+    client.call_method::<Append>(&append(0).into()).await.expect("appended");
+    (started.expect("starts").0, client)
+}
+
+/// Returns the request by which node 2 sends the committed entry at `index`, in term 1.
+fn append(index: u64) -> AppendEntriesRequest<Types> {
+    let at = |index| log_id::<Types>(1, 2, index);
+    AppendEntriesRequest {
+        vote: Vote::new_committed(1, 2),
+        prev_log_id: index.checked_sub(1).map(at),
+        entries: vec![EntryOf::<Types>::new_blank(at(index))],
+        leader_commit: Some(at(index)),
+    }
+}
+
+#[test]
+fn an_old_vote_with_the_commit_of_a_later_term_is_refused() {
+    check(0..1, |world| async move {
+        let (_raft, leader) = follower(&world).await;
+        let leader_commit = Some(log_id::<Types>(3, 2, 1));
+        let mixed = AppendEntriesRequest { leader_commit, ..append(1) }.into();
+        let refused = leader.call_method::<Append>(&mixed).await.expect_err("entry 1 was replaced");
+        assert!(refused.message.contains("a later leader"), "{refused}");
+    });
+}
+
+/// The first seed confirms the entry by a snapshot that is skipped, and the second by a heartbeat.
+#[test]
+fn an_entry_is_confirmed_only_when_it_is_synced() {
+    check(0..2, |world| async move {
+        let (raft, leader) = follower(&world).await;
+        world.now_goes_wrong().disk(0, DiskFault::Slow(millis(100)));
+        world.run_for(millis(1)).await;
+        let hasty = leader.clone().timeout(millis(50));
+        hasty.call_method::<Append>(&append(1).into()).await.expect_err("the disk is slow");
+        let heartbeat = AppendEntriesRequest { entries: Vec::new(), ..append(2) };
+        let (vote, last_log_id) = (heartbeat.vote, heartbeat.prev_log_id);
+        if world.seed() == 0 {
+            let meta = SnapshotMetaOf::<Types> { last_log_id, ..Default::default() };
+            let call = leader.open_with::<Install>(&(vote, meta).into(), &[]).await;
+            assert_eq!(call.expect("opened").reply().await.expect("skipped").body.vote, vote);
+        } else {
+            assert!(
+                leader.call_method::<Append>(&heartbeat.into()).await.expect("ok").is_success()
+            );
+        }
+        assert_eq!(
+            raft.watch_log_progress().get().expect("it has synced").last_log_id,
+            last_log_id
+        );
+    });
+}
