@@ -200,6 +200,11 @@ impl Journal {
         self.flush(Some(change)).await
     }
 
+    /// Queues `change` without waiting for it. If it fails, so do all later calls.
+    pub(super) fn write_later(self: &Arc<Self>, change: Change) -> Result<(), LogError> {
+        self.submit(Some(change), Box::new(drop))
+    }
+
     pub(super) async fn close(self: &Arc<Self>) -> Result<(), LogError> {
         let flushed = self.flush(None).await;
         let database = self.fail(&LogFault::Closed);
@@ -208,7 +213,8 @@ impl Journal {
             .or_else(|error| if let LogFault::Closed = error.fault { Ok(()) } else { Err(error) })
     }
 
-    async fn flush(self: &Arc<Self>, change: Option<Change>) -> Result<(), LogError> {
+    /// Queues `change`, if any, and waits until it and all earlier changes are on the disk.
+    pub(super) async fn flush(self: &Arc<Self>, change: Option<Change>) -> Result<(), LogError> {
         let (sender, result) = oneshot::channel();
         self.submit(change, Box::new(|done| drop(sender.send(done))))?;
         result.await.unwrap_or_else(|_| Err(self.error(LogFault::Closed)))

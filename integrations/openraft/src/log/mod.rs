@@ -123,6 +123,17 @@ impl RedbLog {
         Ok(self.journal.entries(indices, usize::MAX).await?)
     }
 
+    /// Returns the sizes in bytes of the entry at `index` and of some entries after it.
+    pub(crate) async fn entry_lens(&self, index: u64) -> io::Result<Vec<usize>> {
+        let entries = self.journal.entries(index..index + 256, 256 << 10).await?;
+        Ok(entries.iter().map(Bytes::len).collect())
+    }
+
+    /// Waits until all earlier changes are on the disk.
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        Ok(self.journal.flush(None).await?)
+    }
+
     /// Waits until the log reaches the entry at `index`, saved or not.
     pub(crate) async fn appended(&self, index: u64) {
         self.journal.appended(index).await;

@@ -108,8 +108,10 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
         Ok(self.journal.write(Change::Truncate(last.next_index())).await?)
     }
 
+    /// Does not wait for the disk, because openraft would send and answer no heartbeat meanwhile.
+    /// Changes are saved in order, so a crash can only bring the purged entries back.
     async fn purge(&mut self, last: LogIdOf<C>) -> io::Result<()> {
         let purge = Change::Purge { end: last.index() + 1, mark: encode(&last)? };
-        Ok(self.journal.write(purge).await?)
+        Ok(self.journal.write_later(purge)?)
     }
 }

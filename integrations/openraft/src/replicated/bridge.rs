@@ -3,6 +3,7 @@
 //! with the version of openraft.
 
 use std::cmp::Ordering;
+use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -105,6 +106,8 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
     where
         E: Stream<Item = io::Result<EntryResponder<Types<S>>>> + Unpin + Send,
     {
+        // The sizes of the next entries as the log has saved them, which is alike on all replicas.
+        let mut lens = VecDeque::new();
         while let Some((entry, responder)) = entries.try_next().await? {
             let output = match entry.payload {
                 EntryPayload::Normal(Proposal(command)) => {
@@ -120,7 +123,10 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
             self.applied.last_log_id = Some(entry.log_id);
             if let Some(replica) = &self.replica {
                 replica.identity.learn_from(entry.log_id.into()).await?;
-                if replica.snapshots.is_due(entry.log_id.index) {
+                if lens.is_empty() {
+                    lens = self.log.entry_lens(entry.log_id.index).await?.into();
+                }
+                if replica.snapshots.count(entry.log_id.index, lens.pop_front().unwrap_or(0)) {
                     // Free an unused copy first, since it is as large as the state.
                     self.due = None;
                     self.due = Some(Box::new(self.copy()));
@@ -155,6 +161,9 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
         let copy = self.log.unblock(|| decode(bytes)).await?;
         caught("restore", || self.state.restore(copy))?;
         (self.applied, self.due) = (meta.clone(), None);
+        if let Some(replica) = &self.replica {
+            replica.snapshots.restored();
+        }
         save(&self.log, self.replica.as_deref(), meta, data).await
     }
 

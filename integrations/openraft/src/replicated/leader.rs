@@ -35,7 +35,7 @@ impl<S: StateMachine> Leader<S> {
         let now = metrics.borrow_watched();
         let leads = now.state.is_leader()
             && now.membership_config.voter_ids().any(|id| id == now.id)
-            && is_heard(&now, lease)
+            && unheard_for(&now) < Duration::from_millis(lease)
             // With an entry of its own it has applied all earlier ones. Those include entry 1, which
             // gives the group the id that must be saved before any write is accepted.
             && now.last_applied.is_some_and(|last| last.leader_id == now.vote.leader_id);
@@ -211,10 +211,10 @@ pub(super) fn behind<S: StateMachine>(leader: &RaftMetrics<Types<S>>) -> BTreeMa
     confirmed.map(|(&id, last)| (id, end.saturating_sub(last.next_index()))).collect()
 }
 
-/// Returns whether a majority has acknowledged the leader within the last `lease` milliseconds.
+/// Returns the time since a majority last acknowledged the leader.
 #[expect(deprecated, reason = "its successor is not set for a leader that is the only voter")]
-fn is_heard<S: StateMachine>(now: &RaftMetrics<Types<S>>, lease: u64) -> bool {
-    now.millis_since_quorum_ack.is_some_and(|age| age < lease)
+pub(super) fn unheard_for<S: StateMachine>(now: &RaftMetrics<Types<S>>) -> Duration {
+    now.millis_since_quorum_ack.map_or(Duration::MAX, Duration::from_millis)
 }
 
 fn deposed<T>() -> Outcome<T> {

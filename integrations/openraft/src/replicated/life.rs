@@ -25,6 +25,7 @@ use super::identity::first_term;
 use super::machine::StateMachine;
 use super::monitor::Monitor;
 use super::peers::{Origin, Peers};
+use super::quorum_loss::pause_heartbeats;
 use super::service::{MemberOf, Replica};
 use super::wire::{Ids, LOADING, Position, Standing};
 use crate::log::Mark;
@@ -172,7 +173,7 @@ impl<S: StateMachine> Life<S> {
         };
         let probe =
             or(shared.catch_up.track(&member, shared), shared.rivals.search(&member, shared));
-        let watch = monitor.watch(&member);
+        let watch = or(monitor.watch(&member), pause_heartbeats(&member, shared.silence_max));
         Err(or(or(foreign, ended), async { match or(probe, watch).await {} }).await)
     }
 

@@ -30,7 +30,7 @@ const ROUND_TIME: Duration = Duration::from_secs(2);
 const GRACE_TIME: Duration = Duration::from_millis(250);
 /// The bounds of the pause between two attempts, which is an eighth of the time since the first.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Sends the requests of a handle to the leader of the group `S`.
 pub(super) struct Router<S: StateMachine> {
@@ -131,8 +131,16 @@ impl<S: StateMachine> Router<S> {
     async fn replaced<T>(&self, leader: u64) -> Result<T, Status> {
         loop {
             self.peers.runtime.sleep(GRACE_TIME).await;
-            if self.leader(&Reasons::default()).await != Some(leader) {
-                self.peers.runtime.sleep(GRACE_TIME).await;
+            // The grace of a leader that answers no probe runs during the search.
+            let mut silent_since = Some(self.now());
+            let probe = async {
+                let _any_answer = self.peers.probe(leader, ROUND_TIME).await;
+                silent_since = None;
+                std::future::pending().await
+            };
+            if or(self.leader(&Reasons::default()), probe).await != Some(leader) {
+                let since = silent_since.unwrap_or_else(|| self.now());
+                self.peers.runtime.sleep_until(since + GRACE_TIME).await;
                 let why = format!("node {leader} has lost the leadership, and has not answered");
                 return Err(Status::new(Code::Unavailable, why).having_run());
             }

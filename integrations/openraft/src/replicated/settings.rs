@@ -7,39 +7,53 @@ use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use super::error::ReplicaError;
 use crate::member;
 
+/// The election timeout from which the default heartbeat interval and silence derive.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
+/// openraft's default range of election timeouts here, in milliseconds. A follower stands after a
+/// silence of the upper bound plus a random time of the range. The lower bound also limits the time
+/// for a vote, so the range is narrow. A tie costs no round, because the higher id wins it.
+const RANGE_DEFAULT: (u64, u64) = (650, 850);
+
 /// The settings of a replica, for [`Replicated::start_with`](crate::Replicated::start_with).
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    election_timeout: Duration,
-    pub(super) snapshot_every: u64,
+    election_timeout: Option<Duration>,
+    pub(super) snapshot_every: Option<u64>,
     pub(super) may_found: bool,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { election_timeout: Duration::from_secs(1), snapshot_every: 5_000, may_found: true }
+        Self { election_timeout: None, snapshot_every: None, may_found: true }
     }
 }
 
 impl Settings {
-    /// Sets the election timeout, from 10 ms to an hour. Default 1 s. Use the same on all replicas.
+    /// Sets the election timeout, from 10 ms to an hour. Use the same on all replicas.
     ///
     /// A leader that falls silent is replaced after three to four times this. A round trip and a
-    /// sync of the disk must together take under 30 % of it, or heartbeats do not count.
+    /// sync of the disk should together take under 30 % of it.
+    ///
+    /// The default is like 1 s, except that a silent leader is replaced after 1.5 to 1.8 s. Set 1 s
+    /// or more if a process can pause for over a second.
     #[must_use]
     pub fn election_timeout(self, election_timeout: Duration) -> Self {
-        Self { election_timeout, ..self }
+        Self { election_timeout: Some(election_timeout), ..self }
     }
 
-    /// Sets the number of entries between two snapshots, at least 1. Default 5,000. Each snapshot
-    /// copies and writes the whole state, so raise it for a large state. Use the same on all
+    /// Sets a fixed number of entries between two snapshots, at least 1. Use the same on all
     /// replicas, because only snapshots at the same index are [compared](crate::Report::differing).
+    ///
+    /// Each snapshot copies and writes the whole state, so by default the interval follows the
+    /// bytes. It is 5,000 entries, longer until its entries have half of the last snapshot's bytes,
+    /// and shorter if fewer entries have that much and 4 MiB. Set it if commands are small but slow
+    /// to apply, because a start applies all commands since the last snapshot.
     ///
     /// A snapshot should be saved well within this interval. Otherwise a replica holds two copies
     /// of the state at once and skips snapshots, so that replicas may have none to compare.
     #[must_use]
     pub fn snapshot_every(self, snapshot_every: u64) -> Self {
-        Self { snapshot_every, ..self }
+        Self { snapshot_every: Some(snapshot_every), ..self }
     }
 
     /// Sets whether a replica with an empty log may found the group. Default `true`.
@@ -55,26 +69,26 @@ impl Settings {
 
     /// Returns the time after which a replica counts as silent: two election timeouts.
     pub(super) fn silence_max(self) -> Duration {
-        self.election_timeout.saturating_mul(2)
+        self.election_timeout.unwrap_or(TIMEOUT_DEFAULT).saturating_mul(2)
     }
 
     pub(super) fn config(self, name: &str) -> Result<Config, ReplicaError> {
         let invalid = |why: &str| ReplicaError::Invalid(why.to_owned());
-        let timeout = u64::try_from(self.election_timeout.as_millis()).unwrap_or(u64::MAX);
+        let timeout = self.election_timeout.unwrap_or(TIMEOUT_DEFAULT);
+        let timeout = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         if !(10..=3_600_000).contains(&timeout) {
             return Err(invalid("`election_timeout` must be between 10 ms and an hour"));
-        } else if self.snapshot_every == 0 {
+        } else if self.snapshot_every == Some(0) {
             return Err(invalid("`snapshot_every` must be at least 1"));
         }
+        let (election_timeout_min, election_timeout_max) =
+            self.election_timeout.map_or(RANGE_DEFAULT, |_| (timeout, timeout * 2));
         let config = Config {
             cluster_name: name.to_owned(),
             // openraft also uses this interval as the timeout of a heartbeat.
             heartbeat_interval: timeout * 3 / 10,
-            election_timeout_min: timeout,
-            election_timeout_max: timeout * 2,
-            // A leader without a majority pauses its heartbeats for this long at a time, so that
-            // the followers which it still reaches help to elect another.
-            quorum_loss_probe_interval: Some(timeout * 4),
+            election_timeout_min,
+            election_timeout_max,
             // `Snapshots` decides when to take a snapshot, and which entries to purge.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,

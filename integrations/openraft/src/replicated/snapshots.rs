@@ -1,7 +1,7 @@
 //! [`Snapshots`]: when a replica takes snapshots, which entries it keeps behind them, and whether
 //! they equal the leader's.
 //!
-//! Every replica copies its state at the same indices, the multiples of `snapshot_every`. The
+//! Every replica copies its state at the same indices, which the [`Schedule`] gives. The
 //! leader's calls carry the index and the hash of its latest snapshot, so a follower can tell that
 //! the same commands have given it another state.
 
@@ -16,6 +16,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Notify;
 
 use super::machine::StateMachine;
+use super::schedule::Schedule;
 use super::service::MemberOf;
 use super::{TARGET, digest};
 use crate::RedbLog;
@@ -24,9 +25,8 @@ use crate::network::Header;
 /// The key of the header that holds the index and the hash of the caller's latest snapshot.
 const HEADER: &str = "raft snapshot";
 
-/// However large they are, a fifth of `snapshot_every` entries stay in the log behind a snapshot,
-/// up to this number.
-const KEPT_ENTRIES_MAX: u64 = 1_000;
+/// The number of entries that one transaction purges, while new entries wait for it.
+const PURGE_STEP: u64 = 5_000;
 
 /// The interval at which a snapshot is requested again. openraft ignores the request while it is
 /// building another.
@@ -48,14 +48,13 @@ impl Summary {
 
 /// The schedule of one replica's snapshots, and the result of comparing them.
 pub(super) struct Snapshots {
-    every: u64,
     state: Mutex<State>,
     /// Notified when `State::copied` has changed.
     has_copy: Notify,
 }
 
-#[derive(Default)]
 struct State {
+    schedule: Schedule,
     /// The index at which the state machine has last copied its state.
     copied: u64,
     /// The index and the summary of the latest saved snapshot.
@@ -65,13 +64,23 @@ struct State {
 }
 
 impl Snapshots {
-    pub(super) fn new(every: u64) -> Self {
-        Self { every, state: Mutex::default(), has_copy: Notify::new() }
+    pub(super) fn new(every: Option<u64>) -> Self {
+        let state =
+            State { schedule: Schedule::new(every), copied: 0, latest: None, differs: false };
+        Self { state: Mutex::new(state), has_copy: Notify::new() }
     }
 
-    /// Returns whether the state machine must copy its state after the entry at `index`.
-    pub(super) fn is_due(&self, index: u64) -> bool {
-        index > 0 && index.is_multiple_of(self.every)
+    /// Counts the applied entry at `index`, which has `len` bytes. Returns whether the state machine
+    /// must copy its state now.
+    pub(super) fn count(&self, index: u64, len: usize) -> bool {
+        let mut state = self.state();
+        let snapshot_len = state.latest.map_or(0, |(_, summary)| summary.len);
+        state.schedule.count(index, len, snapshot_len)
+    }
+
+    /// Records that a snapshot has replaced the state.
+    pub(super) fn restored(&self) {
+        self.state().schedule.restart();
     }
 
     /// Records that the state machine holds a copy of its state at `index`, and wakes
@@ -127,17 +136,12 @@ impl Snapshots {
 
     /// Asks openraft to save each copy of the state, and then purges old entries. Returns only
     /// when openraft or the log has failed.
-    ///
-    /// The entries behind a snapshot stay until they have more bytes than it. So a follower that
-    /// receives an earlier snapshot still finds the entries after it, if its link is faster than
-    /// the writes.
     pub(super) async fn compact<S: StateMachine>(
         &self,
         member: &MemberOf<S>,
         log: &RedbLog,
     ) -> io::Result<Infallible> {
         let (raft, runtime) = (&member.raft, member.node.runtime());
-        let kept_min = KEPT_ENTRIES_MAX.min(self.every / 5);
         loop {
             self.has_copy.notified().await;
             let (copied, mut metrics) = (self.state().copied, raft.data_metrics());
@@ -149,9 +153,16 @@ impl Snapshots {
                 }
             }
             let Some((index, summary)) = self.state().latest else { continue };
-            let by_len = log.last_outweighing(index, summary.len).await?;
-            if let Some(last) = by_len.min(index.checked_sub(kept_min)) {
-                raft.trigger().purge_log(last).await.map_err(io::Error::other)?;
+            let kept = self.state().schedule.kept(summary.len);
+            let by_len = log.last_outweighing(index, kept.len).await?;
+            let Some(last) = by_len.min(index.checked_sub(kept.entries)) else { continue };
+            let mut next = metrics.borrow_watched().purged.next_index();
+            while next <= last {
+                next = (next + PURGE_STEP).min(last + 1);
+                raft.trigger().purge_log(next - 1).await.map_err(io::Error::other)?;
+                // openraft has queued the purge when it answers this.
+                raft.with_raft_state(|_| ()).await.map_err(io::Error::other)?;
+                log.flush().await?;
             }
         }
     }
