@@ -1,4 +1,4 @@
-//! `Replicated` against the messages and the files that b9e977b3 wrote (`tests/golden/README.md`).
+//! `Replicated` against the messages and the files of releases (`tests/golden/README.md`).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -6,11 +6,19 @@ use std::time::Duration;
 use chinwag::Codec;
 use chinwag::codec::CborCodec;
 use chinwag_tokio::Node;
+use openraft::{EntryPayload, Vote};
 
+use super::bridge::{Proposal, Types};
+use super::identity::Claim;
 use super::service::Replica;
+use super::snapshots::{Snapshots, Summary};
 use super::wire::{Ballot, Ids, Outcome, Position, Report, Standing};
 use super::{Replicated, Settings, StateMachine};
-use crate::RedbLog;
+use crate::log::encode;
+use crate::{RedbLog, verbatim};
+
+/// The id of the group in the files of c5a69bc1.
+const GROUP: u64 = 163_187_152_204_461;
 
 /// A state machine that lists its commands.
 #[derive(Default)]
@@ -42,15 +50,23 @@ impl StateMachine for History {
     }
 }
 
-fn golden(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/b9e977b3/raft").join(file)
+fn golden(release: &str, file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../tests/golden")
+        .join(release)
+        .join("raft")
+        .join(file)
 }
 
-fn decoded<T>(file: &str) -> T
+fn read(release: &str, file: &str) -> Vec<u8> {
+    std::fs::read(golden(release, file)).expect("a golden file")
+}
+
+fn decoded<T>(release: &str, file: &str) -> T
 where
     CborCodec: Codec<T>,
 {
-    CborCodec::decode(std::fs::read(golden(file)).expect("a golden file").into()).expect("decoded")
+    CborCodec::decode(read(release, file).into()).expect("decoded")
 }
 
 #[test]
@@ -60,7 +76,7 @@ fn the_methods_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
 
 #[test]
 fn the_answer_to_a_probe_is_read_whole() {
-    let standing: Standing = decoded("standing.cbor");
+    let standing: Standing = decoded("b9e977b3", "standing.cbor");
     assert_eq!((standing.run, &standing.founded_with[..]), (7, &[7, 8][..]));
     assert!(standing.may_found && standing.leads);
     assert_eq!(standing.voters, [Ids::from([1, 2]), Ids::from([2, 3])]);
@@ -72,7 +88,7 @@ fn the_answer_to_a_probe_is_read_whole() {
 
 #[test]
 fn the_answers_of_a_leader_are_read_whole() {
-    let outcomes: [Outcome<Report>; 3] = decoded("outcomes.cbor");
+    let outcomes: [Outcome<Report>; 3] = decoded("b9e977b3", "outcomes.cbor");
     let [Outcome::Done(report), Outcome::NotNow(later), Outcome::Refused(never)] = outcomes else {
         panic!("an outcome is read as another");
     };
@@ -81,8 +97,47 @@ fn the_answers_of_a_leader_are_read_whole() {
     assert_eq!(report.behind, [(1, 0), (2, 0), (3, 152)].into());
 }
 
+#[test]
+fn group_ids_and_differing_replicas_are_read_from_answers() {
+    let standing: Standing = decoded("c5a69bc1", "standing.cbor");
+    assert_eq!((standing.group(), standing.differs), (Some(1 << 39), true));
+    assert_eq!(
+        (standing.committed().map(|it| it.index), standing.is_catching_up),
+        (Some(9), false)
+    );
+    let [Outcome::Done(report), ..]: [Outcome<Report>; 3] = decoded("c5a69bc1", "outcomes.cbor")
+    else {
+        panic!("an outcome is read as another");
+    };
+    assert_eq!((report.term, report.differing), (1 << 40, [2].into()));
+}
+
+#[test]
+fn verbatim_entries_are_read_whole_and_written_alike() {
+    let body = read("c5a69bc1", "append-verbatim.bin");
+    let (request, saved) = verbatim::unpack::<Types<History>>(&body).expect("decoded");
+    let at = |index| Position { leader: Ballot { term: 1 << 40, node: 1 }, index }.into();
+    assert_eq!(request.vote, Vote::new_committed(1 << 40, 1));
+    assert_eq!((request.prev_log_id, request.leader_commit), (Some(at(7)), Some(at(6))));
+    assert!(request.entries.iter().map(|it| it.log_id).eq([at(8), at(9)]));
+    assert!(matches!(request.entries[1].payload, EntryPayload::Normal(Proposal(42))));
+    assert_eq!(encode(&request.entries[1]).expect("encoded"), saved[1]);
+    assert_eq!(verbatim::pack(&request, &saved).expect("encoded"), body);
+}
+
+#[test]
+fn headers_are_written_alike() {
+    let snapshots = Snapshots::new(None);
+    snapshots.saved(16, Summary::of(&encode(&vec![1_u64, 2, 3]).expect("encoded")));
+    let claims = [Claim::NoneYet, Claim::Unsaved(1 << 39), Claim::Saved(1 << 39)];
+    let headers = claims.map(Claim::header).into_iter().chain(snapshots.header());
+    let lines = Vec::from_iter(headers.map(|(key, value)| format!("{key}: {value:02x?}\n")));
+    assert_eq!(lines.concat().as_bytes(), read("c5a69bc1", "headers.txt"));
+}
+
 /// Starts three replicas on the files `1.redb` to `3.redb` in `folder`.
-async fn start_group(folder: &Path, settings: Settings) -> Vec<(Node, Replicated<History>)> {
+async fn start_group(folder: &Path) -> Vec<(Node, Replicated<History>)> {
+    let settings = Settings::default().may_found(false);
     let mut replicas: Vec<(Node, _)> = Vec::new();
     for id in 1..=3 {
         let seed = replicas.first().map(|(node, _)| node.local_addr().to_string());
@@ -96,17 +151,49 @@ async fn start_group(folder: &Path, settings: Settings) -> Vec<(Node, Replicated
     replicas
 }
 
-/// The files hold the commands 0 to 19, as a snapshot and later entries. Replica 3 had lost its
-/// file after command 9, so it also has the mark of its admission.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_group_continues_on_the_files_of_the_release() {
-    let folder = tempfile::tempdir().expect("a folder");
-    for file in ["1.redb", "2.redb", "3.redb"] {
-        std::fs::copy(golden(file), folder.path().join(file)).expect("copied");
-    }
-    let replicas = start_group(folder.path(), Settings::default().may_found(false)).await;
+/// Checks that the group has the commands 0 to 19, and takes another one.
+async fn assert_continues(replicas: &[(Node, Replicated<History>)]) {
     assert_eq!(replicas[2].1.write(20).await.expect("written"), 21);
-    for (_, group) in &replicas {
+    for (_, group) in replicas {
         assert_eq!(group.read(()).await.expect("read"), Vec::from_iter(0..=20));
     }
+}
+
+/// The files hold the commands as a snapshot and later entries. Replica 3 had lost its file after
+/// command 9, so it also has the mark of its admission.
+async fn continue_on_the_files_of(release: &str, id: u64) {
+    let folder = tempfile::tempdir().expect("a folder");
+    for file in ["1.redb", "2.redb", "3.redb"] {
+        std::fs::copy(golden(release, file), folder.path().join(file)).expect("copied");
+    }
+    let replicas = start_group(folder.path()).await;
+    assert_continues(&replicas).await;
+    for (_, group) in &replicas {
+        assert_eq!(group.router.local().expect("it runs").answer().group(), Some(id));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_continues_on_the_files_of_each_release() {
+    tokio::join!(
+        continue_on_the_files_of("b9e977b3", 0),
+        continue_on_the_files_of("c5a69bc1", GROUP)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_the_release_is_recovered_whole() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (from, to) = (golden("c5a69bc1", "backup.redb"), folder.path().join("1.redb"));
+    let end = Replicated::recover(from, to, 1, History::default()).await.expect("recovered");
+    assert_eq!((end.term, end.index, end.was_catching_up), (GROUP, 21, false));
+    assert_continues(&start_group(folder.path()).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_starts_on_a_file_that_the_release_has_recovered() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (from, to) = (golden("c5a69bc1", "recovered.redb"), folder.path().join("1.redb"));
+    std::fs::copy(from, to).expect("copied");
+    assert_continues(&start_group(folder.path()).await).await;
 }
