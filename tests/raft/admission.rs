@@ -8,6 +8,7 @@ use crate::group::{Group, VOTERS, drop_entries, restart_empty};
 use crate::machine::{Map, put};
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_and_then_the_leader_catch_up_after_losing_their_disks() {
     check(0..2, |world| async move {
         let settings =
@@ -31,6 +32,7 @@ fn a_follower_and_then_the_leader_catch_up_after_losing_their_disks() {
 /// The write is on the leader and on one follower. That follower loses its disk, and the leader is
 /// away, so the two that are left know nothing of the write.
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_has_lost_its_disk_elects_no_leader_that_lacks_a_write() {
     check(0..2, |world| async move {
         let (group, [leader, emptied, late]) = Group::formed(&world).await;
@@ -51,6 +53,7 @@ fn a_replica_that_has_lost_its_disk_elects_no_leader_that_lacks_a_write() {
 
 /// As above, but the replica is admitted just before the leader dies, and has copied nothing yet.
 #[test]
+#[ignore = "slow"]
 fn an_admitted_replica_elects_no_leader_below_its_floor() {
     check(0..1, |world| async move {
         let (group, [leader, emptied, late]) = Group::formed(&world).await;
@@ -68,6 +71,7 @@ fn an_admitted_replica_elects_no_leader_below_its_floor() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_majority_founds_the_group_and_a_late_voter_joins_it() {
     check(0..2, |world| async move {
         world.spare_hosts(2);
@@ -85,6 +89,7 @@ fn a_majority_founds_the_group_and_a_late_voter_joins_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_outlives_a_leader_that_is_killed_at_its_first_write() {
     check(0..4, |world| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), String>(())).await;

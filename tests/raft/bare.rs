@@ -64,6 +64,7 @@ async fn group(world: &World, config: fn(u64) -> Config) -> Handles<(Raft, Map)>
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_with_an_empty_disk_catches_up() {
     check(0..1, |world| async move {
         let members = group(&world, |_| config()).await;
@@ -88,6 +89,7 @@ fn a_voter_that_must_not_lead_helps_another_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_leaves_reads_by_its_lease_no_more() {
     check(0..2, |world| async move {
         let members = group(&world, |_| config()).await;

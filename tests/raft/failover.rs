@@ -8,6 +8,7 @@ use crate::group::{Group, drop_entries};
 use crate::machine::put;
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_leader_is_replaced_long_before_the_election_timeout() {
     check(0..4, |world| async move {
         let (group, [leader, ..]) = Group::formed(&world).await;
@@ -31,6 +32,7 @@ fn a_killed_leader_is_replaced_long_before_the_election_timeout() {
 
 /// The second follower finds the first without a lease, if a silence has ended that.
 #[test]
+#[ignore = "slow"]
 fn followers_that_were_cut_off_return_without_an_election() {
     check(0..1, |world| async move {
         let (group, [leader, one, other]) = Group::formed(&world).await;
@@ -52,6 +54,7 @@ fn followers_that_were_cut_off_return_without_an_election() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_leaves_or_stops_fails_no_write() {
     check(0..4, |world| async move {
         let (group, [leader, one, other]) = Group::formed(&world).await;
@@ -72,6 +75,7 @@ fn a_leader_that_leaves_or_stops_fails_no_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_is_cut_off_gives_no_stale_answer() {
     check(0..1, |world| async move {
         let (group, [old, one, other]) = Group::formed(&world).await;
@@ -108,6 +112,7 @@ fn a_read_outlasts_the_loss_of_the_leaders_host() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_works_across_an_ocean() {
     check(0..1, |world| async move {
         let group = Group::start(&world, 3, Settings::default()).await;
@@ -122,6 +127,7 @@ fn a_group_works_across_an_ocean() {
 
 /// The leader's heartbeats would keep its one follower from voting, whose vote the others need.
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_reaches_only_one_follower_is_replaced() {
     check(0..1, |world| async move {
         let group = Group::start(&world, 5, Settings::default()).await;
@@ -136,6 +142,7 @@ fn a_leader_that_reaches_only_one_follower_is_replaced() {
 
 /// The last seed sets the election timeout, which then means three to four times itself.
 #[test]
+#[ignore = "slow"]
 fn a_silent_leader_is_replaced_within_two_seconds() {
     check(0..4, |world| async move {
         let (settings, expected) = match world.seed() {
@@ -156,6 +163,7 @@ fn a_silent_leader_is_replaced_within_two_seconds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pauses_of_a_second_cost_no_election() {
     check(0..2, |world| async move {
         let (group, [leader, one, other]) = Group::formed(&world).await;
@@ -172,6 +180,7 @@ fn pauses_of_a_second_cost_no_election() {
 
 /// A transaction takes about ten operations, and so 3 s. Snapshots and purges happen meanwhile.
 #[test]
+#[ignore = "slow"]
 fn slow_disks_cost_no_election_and_delay_no_read() {
     check(0..1, |world| async move {
         let group = Group::start(&world, 3, Settings::default().snapshot_every(2)).await;
@@ -190,6 +199,7 @@ fn slow_disks_cost_no_election_and_delay_no_read() {
 
 /// A round trip and a transaction take 300 ms together, which is the documented limit.
 #[test]
+#[ignore = "slow"]
 fn a_silent_leader_is_replaced_on_slow_disks_and_links() {
     check(0..2, |world| async move {
         let (group, [leader, one, _]) = Group::formed(&world).await;

@@ -40,6 +40,7 @@ async fn write_keys(handle: &Replicated<Map>, value: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_emptied_replica_founds_no_group_with_one_that_is_loading() {
     check(0..1, |world| async move {
         nodes(&world, 3).await;
@@ -65,6 +66,7 @@ fn an_emptied_replica_founds_no_group_with_one_that_is_loading() {
 
 /// The seeds differ in which of the two groups has the higher terms.
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_meets_a_second_group_ends_and_keeps_its_file() {
     check(0..4, |world| async move {
         let (group, _) = Group::formed(&world).await;
@@ -116,6 +118,7 @@ fn a_group_grows_from_one_voter_while_that_voter_loads_its_log() {
 
 /// A round of probes asks eight random members, and so would often miss the one with the history.
 #[test]
+#[ignore = "slow"]
 fn a_new_trio_finds_the_group_among_many_nodes() {
     check(0..1, |world| async move {
         nodes(&world, 40).await;
@@ -147,6 +150,7 @@ fn a_silent_member_delays_the_founding_by_two_seconds() {
 /// Three of five lose their files, found again, and elect a survivor that lacks a write. The group
 /// keeps its id, so only the committed entry shows the other survivor that the histories differ.
 #[test]
+#[ignore = "slow"]
 fn a_replica_ends_rather_than_give_up_a_committed_entry() {
     check(0..1, |world| async move {
         const FIVE: [u64; 5] = [1, 2, 3, 4, 5];

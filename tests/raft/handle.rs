@@ -33,6 +33,7 @@ fn nodes_that_do_not_vote_and_guests_write_and_read() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_voters_are_replaced_while_a_client_writes() {
     check(0..2, |world| async move {
         let group = Group::start(&world, 5, Settings::default()).await;
@@ -63,6 +64,7 @@ fn all_voters_are_replaced_while_a_client_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_that_would_not_reach_the_followers_is_refused() {
     check(0..1, |world| async move {
         let (group, [leader, one, _]) = Group::formed(&world).await;

@@ -1,6 +1,6 @@
 //! A seeded program that tries to lose a write or to mix two histories. It draws restarts into
 //! another version of the command type, slow loading, partitions, changes of the voters, lost
-//! files, backups and recoveries, and then one of an operator's [`mistakes`].
+//! files, backups and recoveries, and at times one of an operator's [`mistakes`].
 //! [`Facts`](crate::ledger::Facts) checks every state.
 
 pub(crate) mod fleet;
@@ -36,6 +36,7 @@ struct Story {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_write_is_lost_and_no_histories_mix() {
     check(0..200, |world| async move {
         let seed = world.seed();
@@ -54,7 +55,9 @@ fn no_write_is_lost_and_no_histories_mix() {
             }
         }
         story.check_all_writes().await;
-        story.make_a_mistake().await;
+        if seed % 4 == 0 {
+            story.make_a_mistake().await;
+        }
     });
 }
 

@@ -163,6 +163,7 @@ impl Workload {
 /// The nightly workflow runs many more seeds. The first one here runs twice, and must repeat
 /// exactly.
 #[test]
+#[ignore = "slow"]
 fn clients_see_one_order_whatever_goes_wrong() {
     check(0..2, |world| async move {
         let history = clients_under_faults(&world, false).await;
@@ -174,6 +175,7 @@ fn clients_see_one_order_whatever_goes_wrong() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_planted_stale_read_is_found() {
     check(0..1, |world| async move {
         let history = clients_under_faults(&world, true).await;

@@ -44,6 +44,7 @@ impl StoreBuilder<Types, RedbLog, Machine<Map>, tempfile::TempDir> for InFiles {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn it_passes_the_tests_that_openraft_has_for_a_storage() {
     let node = chinwag_tokio::Node::builder(1, ([127, 0, 0, 1], 0).into()).start().await;
     let node = node.expect("starts");

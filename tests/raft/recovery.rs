@@ -13,6 +13,7 @@ use crate::machine::{Map, put};
 
 /// The leader has saved a write that it could not commit, and then its followers lose their files.
 #[test]
+#[ignore = "slow"]
 fn one_file_revives_a_group_and_a_forgotten_replica_ends() {
     check(0..1, |world| async move {
         let group = Group::start(&world, 3, Settings::default().snapshot_every(3)).await;

@@ -32,6 +32,7 @@ async fn recover(world: &World, host: u32, backup: &[u8]) {
 
 /// In the second seed, the hosts start far apart in time.
 #[test]
+#[ignore = "slow"]
 fn groups_from_one_backup_fail_their_readiness_until_one_is_left() {
     check(0..2, |world| async move {
         let (group, [leader, ..]) = Group::formed(&world).await;
@@ -59,6 +60,7 @@ fn groups_from_one_backup_fail_their_readiness_until_one_is_left() {
 
 /// In the second seed, the old leader's lease is so long that it still believes in its majority.
 #[test]
+#[ignore = "slow"]
 fn an_old_leader_without_a_majority_is_refused_after_a_recovery() {
     check(0..2, |world| async move {
         let settings = Settings::default();

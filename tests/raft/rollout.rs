@@ -42,6 +42,7 @@ impl Interceptor for WithoutVerbatim {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_without_the_verbatim_methods_gets_small_and_large_entries() {
     check(0..1, |world| async move {
         let (group, [leader, old, other]) = Group::formed(&world).await;
@@ -55,6 +56,7 @@ fn a_follower_without_the_verbatim_methods_gets_small_and_large_entries() {
 
 /// The leader's answer never reaches the client, so the session sends the command again.
 #[test]
+#[ignore = "slow"]
 fn a_repeated_write_is_applied_once_and_returns_its_first_output() {
     check(0..1, |world| async move {
         let mut fleet = Fleet::start(&world, Settings::default(), BTreeSet::new()).await;

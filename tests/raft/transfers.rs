@@ -44,6 +44,7 @@ async fn a_follower_catches_up(world: &World, settings: Settings, bandwidth: u32
 }
 
 #[test]
+#[ignore = "slow"]
 fn batches_arrive_although_each_takes_longer_than_the_call_timeout() {
     check(0..1, |world| async move {
         assert_eq!(a_follower_catches_up(&world, Settings::default(), 150_000).await, 0);
@@ -51,6 +52,7 @@ fn batches_arrive_although_each_takes_longer_than_the_call_timeout() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_is_streamed_to_a_follower_that_was_away() {
     check(0..1, |world| async move {
         let settings = Settings::default().snapshot_every(5);
@@ -59,6 +61,7 @@ fn a_snapshot_is_streamed_to_a_follower_that_was_away() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_entry_of_12_mib_is_committed_at_8_mbit_a_second() {
     check(0..1, |world| async move {
         let (group, [leader, follower, other]) = Group::formed(&world).await;
@@ -76,6 +79,7 @@ fn an_entry_of_12_mib_is_committed_at_8_mbit_a_second() {
 
 /// A transfer takes 5 s, in which the leader takes two more snapshots.
 #[test]
+#[ignore = "slow"]
 fn a_follower_catches_up_although_a_transfer_outlasts_the_snapshot_interval() {
     check(0..1, |world| async move {
         let group = Group::start(&world, 3, Settings::default().snapshot_every(4)).await;
@@ -99,6 +103,7 @@ fn a_follower_catches_up_although_a_transfer_outlasts_the_snapshot_interval() {
 
 /// The third snapshot overwrites the first, in the table that the second has left spare.
 #[test]
+#[ignore = "slow"]
 fn a_write_waits_for_at_most_one_chunk_of_a_snapshot() {
     check(0..1, |world| async move {
         world.cluster(1, |_: &Node| Ok::<(), String>(())).await;

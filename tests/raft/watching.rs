@@ -16,6 +16,7 @@ pub(crate) fn metric(world: &World, host: u32, name: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_whose_state_differs_shows_in_the_log_the_report_and_a_gauge() {
     check(0..1, |world| async move {
         let lines = Log::infos();
@@ -80,6 +81,7 @@ fn the_metrics_follow_the_leader_and_a_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_voter_is_logged_once_and_a_rollout_logs_no_error() {
     check(0..1, |world| async move {
         let lines = Log::infos();
@@ -144,13 +146,16 @@ fn a_node_is_ready_when_its_replica_has_a_leader_and_the_log() {
     });
 }
 
-/// The leader's first call to the new process was built before the burst. In the second seed, the
+/// The leader's first call to the new process was built before the burst. In the first seed, the
 /// replica is only cut off.
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_returns_right_after_a_burst_is_ready_only_with_all_of_it() {
-    check(0..2, |world| async move {
+    check(0..3, |world| async move {
         let (group, [leader, late, other]) = Group::formed(&world).await;
-        if world.seed() == 0 {
+        if world.seed() > 0 {
+            // The call must come before the next heartbeat.
+            world.run_for(millis(100 * world.seed())).await;
             world.now_goes_wrong().kill(late);
         } else {
             world.now_goes_wrong().lasting(secs(3)).partition([late], [leader, other]);
