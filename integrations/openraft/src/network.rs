@@ -176,8 +176,8 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
 }
 
 impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
-    /// Sends `requests`, and returns their answers in order. Only a replica of `Replicated` can tell
-    /// when its log grows, and so has several requests in flight.
+    /// Sends `requests`, and returns their answers in order. Only a replica of `Replicated` can
+    /// tell when its log grows, and so has several requests in flight.
     fn answers(
         &mut self,
         requests: BoxStream<'static, AppendEntriesRequest<C>>,

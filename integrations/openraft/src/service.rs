@@ -59,7 +59,8 @@ handlers! {
 
 impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
     /// Passes `request` to openraft, which answers when all earlier entries are synced. A heartbeat
-    /// that names only synced entries does not wait for that, so that a slow disk costs no election.
+    /// that names only synced entries does not wait for that, so that a slow disk costs no
+    /// election.
     pub(crate) async fn append(
         &self,
         request: AppendEntriesRequest<C>,

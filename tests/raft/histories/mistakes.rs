@@ -113,7 +113,8 @@ impl Story {
         either!(handle, it => it.timeout(secs(60)).set_voters(voters).await).expect("changed");
     }
 
-    /// Takes a backup on `host`, checks that it has every acknowledged write, and returns its bytes.
+    /// Takes a backup on `host`, checks that it has every acknowledged write, and returns its
+    /// bytes.
     async fn whole_backup(&self, host: u32) -> Result<Vec<u8>, BackupError> {
         let (handle, disk) = (self.fleet.on(host).expect("it runs"), self.world.disk(host));
         either!(handle, group => group.backup(BACKUP).await)?;

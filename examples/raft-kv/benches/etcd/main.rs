@@ -1,7 +1,7 @@
 //! `cargo bench -p raft-kv --features etcd`: `Replicated` beside the `etcd` in `PATH`.
 //!
-//! Each side is three processes on loopback with default settings, and gets values of 100 bytes over
-//! one connection to its leader. The sides take turns. It needs Linux.
+//! Each side is three processes on loopback with default settings, and gets values of 100 bytes
+//! over one connection to its leader. The sides take turns. It needs Linux.
 #![allow(clippy::print_stdout, reason = "it is a command")]
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "it measures real time")]
 

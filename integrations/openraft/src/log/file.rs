@@ -76,8 +76,8 @@ pub(super) fn create(
     named.and_then(|()| Ok(sync_folder_of(path)?))
 }
 
-/// Creates a file with the mode of `source`, less the umask. The owner may always read and write it,
-/// and is the only one who may if `source` is gone.
+/// Creates a file with the mode of `source`, less the umask. The owner may always read and write
+/// it, and is the only one who may if `source` is gone.
 #[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has modes"))]
 fn create_as_private_as(path: &Path, source: Option<&Path>) -> io::Result<File> {
     let mut options = File::options();

@@ -1,7 +1,7 @@
 //! [`Confirmed`]: discards the answers that a follower gave before it lost its log.
 //!
-//! Heartbeats, entries and snapshots travel in calls of their own. So openraft can learn of the loss
-//! first, and would then count a late answer as a copy that no longer exists.
+//! Heartbeats, entries and snapshots travel in calls of their own. So openraft can learn of the
+//! loss first, and would then count a late answer as a copy that no longer exists.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

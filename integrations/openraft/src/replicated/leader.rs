@@ -36,8 +36,8 @@ impl<S: StateMachine> Leader<S> {
         let leads = now.state.is_leader()
             && now.membership_config.voter_ids().any(|id| id == now.id)
             && unheard_for(&now) < Duration::from_millis(lease)
-            // With an entry of its own it has applied all earlier ones. Those include entry 1, which
-            // gives the group the id that must be saved before any write is accepted.
+            // With an entry of its own it has applied all earlier ones. Those include entry 1,
+            // which gives the group the id that must be saved before any write is accepted.
             && now.last_applied.is_some_and(|last| last.leader_id == now.vote.leader_id);
         leads.then(|| Self(member.clone()))
     }

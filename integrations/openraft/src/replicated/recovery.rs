@@ -77,7 +77,8 @@ pub enum BackupError {
         /// The index that the group's log is known to have reached.
         needed: u64,
     },
-    /// The replica was removed from the voters, or is not one yet, so its state is not kept current.
+    /// The replica was removed from the voters, or is not one yet, so its state is not kept
+    /// current.
     #[error(
         "this replica was removed or is no voter yet, so its state is not kept current; take the \
          backup on one of the voters {voters:?}"

@@ -1,10 +1,10 @@
 //! [`Schedule`]: the indices at which a replica takes snapshots, and the entries that it keeps.
 //!
 //! A snapshot costs as much as the state is large, so by default it is due when enough bytes of
-//! entries have passed. But replicas can compare only snapshots of the same index, and a plain count
-//! of bytes would never bring two replicas back in step. So the log is cut into blocks of 1, 5, 25,
-//! 125, 625, 1,250, 2,500, 5,000, 10,000, ... entries, each made of whole smaller blocks. A snapshot
-//! is due at the end of a block that has enough bytes.
+//! entries have passed. But replicas can compare only snapshots of the same index, and a plain
+//! count of bytes would never bring two replicas back in step. So the log is cut into blocks of 1,
+//! 5, 25, 125, 625, 1,250, 2,500, 5,000, 10,000, ... entries, each made of whole smaller blocks. A
+//! snapshot is due at the end of a block that has enough bytes.
 
 /// The interval of release 0.1.4, with which a mixed group shares indices. A small state keeps it.
 const USUAL_INTERVAL: u64 = 5_000;
@@ -22,8 +22,8 @@ const KEPT_ENTRIES_MAX: u64 = 1_000;
 pub(super) enum Schedule {
     /// At the multiples of this index.
     Every(u64),
-    /// By bytes. For each block size, this holds the bytes of the finished smaller blocks within the
-    /// current block, since the last snapshot.
+    /// By bytes. For each block size, this holds the bytes of the finished smaller blocks within
+    /// the current block, since the last snapshot.
     ByBytes(Box<[u64; LEVELS]>),
 }
 
@@ -72,8 +72,8 @@ impl Schedule {
     }
 
     /// Returns what stays behind a snapshot of `snapshot_len` bytes. It is at least as many bytes.
-    /// So a follower that receives an earlier snapshot still finds the entries after it, if its link
-    /// is faster than the writes.
+    /// So a follower that receives an earlier snapshot still finds the entries after it, if its
+    /// link is faster than the writes.
     pub(super) fn kept(&self, snapshot_len: usize) -> Kept {
         match self {
             Self::Every(every) => {

@@ -70,8 +70,8 @@ impl Snapshots {
         Self { state: Mutex::new(state), has_copy: Notify::new() }
     }
 
-    /// Counts the applied entry at `index`, which has `len` bytes. Returns whether the state machine
-    /// must copy its state now.
+    /// Counts the applied entry at `index`, which has `len` bytes. Returns whether the state
+    /// machine must copy its state now.
     pub(super) fn count(&self, index: u64, len: usize) -> bool {
         let mut state = self.state();
         let snapshot_len = state.latest.map_or(0, |(_, summary)| summary.len);
