@@ -1,14 +1,16 @@
-//! Control of single hosts of a [`World`]: spare hosts, starts, crashes and disks.
+//! Control of single hosts of a [`World`]: spare hosts, regions, starts, crashes and disks.
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use chinwag::Node;
 
 use super::world::{At, World, millis};
 use crate::disk::Disk;
 use crate::fault::{DiskFault, HostFault};
+use crate::network::Regions;
 
 impl World {
     /// Adds `count` hosts beyond those of the cluster's nodes. They have the next indices, and run
@@ -19,6 +21,50 @@ impl World {
     pub fn spare_hosts(&self, count: usize) {
         assert!(!self.has_cluster(), "`World::spare_hosts` comes before `World::cluster`");
         self.orders(|orders| orders.spare_hosts += count);
+    }
+
+    /// Places the hosts in `regions`, with the given `round_trips` between them. A region's name is
+    /// the data centre of its nodes. Within a region the network is local, unless a round trip
+    /// names that region twice.
+    ///
+    /// Distance is no fault. It holds while the cluster forms and after [`World::calm`], shrinking
+    /// keeps it, and it excuses no member's death. The delay of a fault is added to it.
+    ///
+    /// ```
+    /// use chinwag::{AddServiceError, Node};
+    /// use chinwag_sim::{check, millis};
+    ///
+    /// check(0..1, |world| async move {
+    ///     world.regions(
+    ///         &[("eu", &[0, 1]), ("us", &[2, 3]), ("ap", &[4])],
+    ///         &[("eu", "us", millis(80)), ("us", "ap", millis(120)), ("eu", "ap", millis(200))],
+    ///     );
+    ///     world.cluster(5, |_: &Node| Ok::<(), AddServiceError>(())).await;
+    /// });
+    /// ```
+    ///
+    /// # Panics
+    /// After [`World::cluster`], or if called twice. Also unless each host, spare ones included, is
+    /// in one region, and each pair of regions has one round trip of at most a minute.
+    #[track_caller]
+    pub fn regions(&self, regions: &[(&str, &[u32])], round_trips: &[(&str, &str, Duration)]) {
+        assert!(!self.has_cluster(), "`World::regions` comes before `World::cluster`");
+        let earlier = match Regions::new(regions, round_trips) {
+            Ok(regions) => self.orders(|orders| orders.regions.replace(regions)),
+            Err(error) => panic!("`World::regions`: {error}"),
+        };
+        assert!(earlier.is_none(), "one call of `World::regions` lists all regions");
+    }
+
+    /// Panics if the test's regions do not hold the hosts of `nodes` nodes and the spare ones.
+    pub(super) fn check_regions(&self, nodes: usize) {
+        let error = self.orders(|orders| {
+            let hosts = u32::try_from(nodes + orders.spare_hosts).unwrap_or(u32::MAX);
+            orders.regions.as_ref()?.check_hosts(hosts).err()
+        });
+        if let Some(error) = error {
+            panic!("`World::regions`: {error}");
+        }
     }
 
     /// Starts a node on host `index`, and returns it once `boot` has been called on it. The host is

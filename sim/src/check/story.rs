@@ -217,6 +217,8 @@ impl<'a> StoryRun<'a> {
             absent: Vec::new(),
         };
         let mut cluster = Cluster::new(setup, Plan::default(), choices);
+        let regions = world.orders(|orders| orders.regions.take()).unwrap_or_default();
+        cluster.engine.with(|state| state.network.regions = regions);
         cluster.oracles.views.allow_users();
         for host in (0..cluster.hosts()).take(count) {
             cluster.start_at(u64::from(host) * START_EVERY, host);
@@ -352,7 +354,7 @@ impl<'a> StoryRun<'a> {
             self.faults.insert(number, timed.clone());
             match is_of_swarm {
                 true => self.cluster.schedule_drawn(timed),
-                false => self.cluster.schedule(timed),
+                false => self.cluster.schedule_named(timed),
             }
         }
     }

@@ -18,6 +18,7 @@ use crate::base::clock::nanos;
 use crate::base::pool::lock;
 use crate::base::trace::record::RecordKind;
 use crate::fault::{Fault, HostFault, Quality, Scheduled, Timed};
+use crate::network::Regions;
 use crate::node::{Boot, Configure, Hook, Inner, Virtual, VirtualTimer};
 
 /// The interval at which a waiting test checks whether the cluster has started or converged.
@@ -70,6 +71,7 @@ pub(super) struct Orders {
     /// The wakers to call when `nodes` changes, or an entry of `starts` has been carried out.
     pub(super) node_waiters: Vec<Waker>,
     pub(super) spare_hosts: usize,
+    pub(super) regions: Option<Regions>,
     /// The hosts to start, each with a flag that says whether to kill a running process first.
     pub(super) starts: Vec<(u32, bool)>,
     /// The crash hooks that the test has registered and the cluster has not yet installed.
@@ -113,6 +115,8 @@ impl World {
     /// Starts `count` nodes, one on each host, and returns them once they all see each other.
     /// `boot` runs at every start of a node's process, also after a crash. Use it to add services
     /// and to spawn the process's other tasks.
+    ///
+    /// Without [`World::regions`], the nodes are in the data centres `eu` and `us` by turns.
     ///
     /// # Panics
     /// If called twice, because a world has one cluster. The test fails if the nodes do not see
@@ -229,6 +233,7 @@ impl World {
     async fn start_cluster(&self, order: ClusterOrder) -> Vec<Node> {
         assert!(!self.has_cluster(), "a world has one cluster");
         let count = order.count;
+        self.check_regions(count);
         self.orders(|orders| orders.cluster = Some(order));
         // The simulator's loop creates the cluster after this poll returns.
         poll_fn(
@@ -466,7 +471,7 @@ impl At {
     }
 
     /// Makes all links lose the fraction `share` of their packets, from 0 to 1. Datagrams vanish,
-    /// and stream segments arrive late.
+    /// and stream segments are sent again after 200 ms, with the same odds of loss.
     pub fn loss(self, share: f64) {
         self.links(Quality::losing(share));
     }

@@ -1,16 +1,19 @@
 //! The virtual network, which decides whether, when and in what condition each payload arrives.
 
 mod addresses;
+mod bandwidth;
 mod fault_counts;
 mod names;
+mod regions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::{HostClock, nanos};
-use crate::fault::{Fault, HALF_OPEN_FOR, Nodes, QUEUE_MAX, Quality};
+use crate::fault::{Fault, HALF_OPEN_FOR, Nodes, Quality};
+use bandwidth::{BandwidthChange, Bottleneck};
 
 pub use addresses::AddressBook;
 pub(crate) use addresses::addr;
@@ -18,6 +21,7 @@ pub(crate) use addresses::addr;
 pub(crate) use addresses::node_at;
 pub use fault_counts::FaultCounts;
 pub(crate) use names::SEEDS;
+pub(crate) use regions::Regions;
 
 /// The most bytes of datagrams that can wait for a process to read them. Further datagrams are
 /// dropped, as with Linux's default receive buffer.
@@ -30,7 +34,9 @@ pub const LATENCY_MIN: Duration = Duration::from_micros(250);
 pub const LATENCY_JITTER: Duration = Duration::from_micros(250);
 /// The delay before a lost stream segment is retransmitted (TCP's usual minimum). It doubles with
 /// each further loss.
-const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
+pub(crate) const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
+/// The bytes per second for which TCP's window grows on a link without a limit: 1 Gbit/s.
+const BANDWIDTH_USUAL: u32 = 125_000_000;
 /// The most entries in a per-link table. In a larger network, links share entries, which changes
 /// only the random choices that they get.
 const LINKS_MAX: usize = 1 << 22;
@@ -81,15 +87,10 @@ pub struct SegmentFate {
     pub is_reset: bool,
 }
 
-/// The state of the bandwidth and stream faults on one direction between two nodes. Only affected
-/// links have one. Times are nanoseconds of virtual time.
+/// The state of the stream faults on one direction between two nodes. Only affected links have
+/// one. Times are nanoseconds of virtual time.
 #[derive(Clone, Copy, Debug, Default)]
 struct Trouble {
-    /// The time until which the link is busy with earlier payloads.
-    busy_until: u64,
-    /// The time at which the link has carried all stream data so far, including the data that did
-    /// not fit into its queue and waits at the sender.
-    streams_carried_at: u64,
     /// The time until which the stream is half-open, and loses all data.
     void_until: u64,
     /// The time of the stream's last reset, or 0. Data sent until then is lost.
@@ -132,11 +133,17 @@ struct Cut {
 pub struct Network {
     nodes: usize,
     links: Links,
+    pub(crate) regions: Regions,
     ills: Vec<Ill>,
+    /// The numbers of the faults under which each transmission of a TCP segment is lost with the
+    /// odds of a datagram. Under the others, a loss stalls the segment for 1 to 4 retransmissions
+    /// with equal odds. That is harsher than a real link, and saved plans and tapes rely on it.
+    pub(crate) without_stalls: BTreeSet<usize>,
     cuts: Vec<Cut>,
     /// The nodes that have no file descriptors left, keyed by the number of the fault.
     exhausted: BTreeMap<usize, u32>,
     troubles: BTreeMap<(u32, u32), Trouble>,
+    bottlenecks: BTreeMap<(u32, u32), Bottleneck>,
     /// The mapping between addresses and hosts.
     pub addresses: AddressBook,
     /// The number of payloads that each fault family has affected.
@@ -157,10 +164,13 @@ impl Network {
                 is_bursting: vec![false; links],
                 stream_at: vec![0; links],
             },
+            regions: Regions::default(),
             ills: Vec::new(),
+            without_stalls: BTreeSet::new(),
             cuts: Vec::new(),
             exhausted: BTreeMap::new(),
             troubles: BTreeMap::new(),
+            bottlenecks: BTreeMap::new(),
             addresses: AddressBook::new(nodes),
             applied: FaultCounts::default(),
             applied_elsewhere: BTreeMap::new(),
@@ -330,7 +340,8 @@ impl Network {
             self.applied.too_long += u64::from(!quality.no_datagrams);
             return [None; 2];
         }
-        let Some(waits) = self.waits(now, (from, to), len, quality.bandwidth) else {
+        let bottleneck = self.bottleneck(now, (from, to), quality.bandwidth);
+        let Some(waits) = bottleneck.map_or(Some(0), |it| it.queue(now, len)) else {
             return [None; 2];
         };
         if self.is_lost(&quality, from, to, &mut ask) {
@@ -347,7 +358,7 @@ impl Network {
         self.applied.corrupted += u64::from(flips.is_some());
         self.applied.truncated += u64::from(cut_to.is_some());
         let takes = waits + latency(&quality, ask(Site::Jitter, Odds::up_to(256)));
-        self.applied.delayed += u64::from(quality.delay > LATENCY_MIN);
+        self.applied.delayed += u64::from(quality.delay > self.latency_min(from, to));
         let first = Fate { takes: takes + u64::from(late) * 1_000_000, flips, cut_to };
         let again = ask(Site::Duplicate, Odds { per_million: quality.duplicate, most: 50 });
         self.applied.duplicated += u64::from(again > 0);
@@ -408,11 +419,61 @@ impl Network {
         (from, to): (u32, u32),
         len: usize,
     ) -> SegmentFate {
+        let (waits, fate) = self.queue_segment(choices, now, (from, to), len);
+        SegmentFate { takes: waits + fate.takes, ..fate }
+    }
+
+    /// Returns the nanoseconds that a [`segment`](Self::segment) waits for bandwidth, and its fate
+    /// from then on.
+    pub(crate) fn queue_segment(
+        &mut self,
+        choices: &mut dyn Choices,
+        now: u64,
+        (from, to): (u32, u32),
+        len: usize,
+    ) -> (u64, SegmentFate) {
         let (fate, quality) = self.draw(from, to, 1, |key, odds| choices.choose(key, odds));
         self.applied.half_open += u64::from(fate.falls_silent);
         self.applied.reset += u64::from(fate.is_reset);
-        let waits = self.stream_waits(now, (from, to), len, quality.bandwidth);
-        SegmentFate { takes: waits + fate.takes, ..fate }
+        (self.stream_waits(now, (from, to), len, quality.bandwidth), fate)
+    }
+
+    /// Draws whether one transmission of a TCP segment is lost to a fault in `without_stalls`.
+    pub(crate) fn loses_segment(&mut self, choices: &mut dyn Choices, from: u32, to: u32) -> bool {
+        let quality = self.quality_under(from, to, |fault| self.without_stalls.contains(&fault));
+        if from == to || (quality.loss == 0 && quality.burst.is_none()) {
+            return false;
+        }
+        let nth = self.count(from, to);
+        let mut ask = |site, odds| ask(choices, Key { site, who: from, whom: to, nth }, odds);
+        let is_lost = self.is_lost(&quality, from, to, &mut ask);
+        self.applied.retransmitted += u64::from(is_lost);
+        is_lost
+    }
+
+    /// Returns the bytes that the link from `from` to `to` carries in one round trip.
+    pub(crate) fn bandwidth_delay_product(&self, from: u32, to: u32) -> usize {
+        let (there, back) = (self.quality(from, to), self.quality(to, from));
+        let latency = |way: Quality| (way.delay + way.jitter - LATENCY_JITTER).as_nanos();
+        let bandwidth = u128::from(there.bandwidth.unwrap_or(BANDWIDTH_USUAL));
+        let len = bandwidth * (latency(there) + latency(back)) / 1_000_000_000;
+        usize::try_from(len).unwrap_or(usize::MAX)
+    }
+
+    /// Applies the current bandwidths to the links' queues, after a fault has begun or ended.
+    /// Returns the links whose bandwidth has changed.
+    pub(crate) fn update_bandwidths(&mut self, now: u64) -> BTreeMap<(u32, u32), BandwidthChange> {
+        let mut changes = BTreeMap::new();
+        for ((from, to), mut bottleneck) in std::mem::take(&mut self.bottlenecks) {
+            let bandwidth = self.quality(from, to).bandwidth;
+            if bandwidth != Some(bottleneck.bandwidth) {
+                changes.insert((from, to), bottleneck.change(now, bandwidth));
+            }
+            if bandwidth.is_some() {
+                self.bottlenecks.insert((from, to), bottleneck);
+            }
+        }
+        changes
     }
 
     /// Draws the delay and failures of a segment that needs `latencies` one-way trips, and returns
@@ -426,8 +487,9 @@ impl Network {
     ) -> (SegmentFate, Quality) {
         let (nth, quality) = (self.count(from, to), self.quality(from, to));
         let mut ask = |site, odds| choose(Key { site, who: from, whom: to, nth }, odds);
+        let stalling = self.quality_under(from, to, |fault| !self.without_stalls.contains(&fault));
         // The probability that a segment needs retransmissions, of which there are at most four.
-        let worst = quality.burst.map_or(0, |[.., loss]| loss / 2).max(quality.loss);
+        let worst = stalling.burst.map_or(0, |[.., loss]| loss / 2).max(stalling.loss);
         let times = ask(Site::Retransmit, Odds { per_million: worst, most: 4 });
         self.applied.retransmitted += u64::from(times > 0);
         let falls_silent = ask(Site::HalfOpen, Odds::chance(quality.half_open)) > 0;
@@ -447,11 +509,10 @@ impl Network {
 
     /// Frees the bandwidth from `from` to `to` that the unsent data of a broken stream would use.
     pub(crate) fn discard_stream_data(&mut self, from: u32, to: u32) {
-        self.troubles.entry((from, to)).and_modify(|trouble| trouble.streams_carried_at = 0);
+        self.bottlenecks.entry((from, to)).and_modify(Bottleneck::discard_stream_data);
     }
 
-    /// Returns the nanoseconds until `len` bytes of a stream are transmitted. If the link's queue
-    /// is full, they wait at the sender, so that streams never exceed the `bandwidth`.
+    /// Returns the nanoseconds until `len` bytes of a stream are transmitted.
     fn stream_waits(
         &mut self,
         now: u64,
@@ -459,32 +520,22 @@ impl Network {
         len: usize,
         bandwidth: Option<u32>,
     ) -> u64 {
-        let queued = self.waits(now, way, len, bandwidth).unwrap_or(nanos(QUEUE_MAX));
-        let Some(bandwidth) = bandwidth.filter(|_| len > 0) else { return queued };
-        let carried_at = &mut self.troubles.entry(way).or_default().streams_carried_at;
-        *carried_at = now.max(*carried_at) + transmission_time(len, bandwidth);
-        queued.max(*carried_at - now)
+        self.bottleneck(now, way, bandwidth).map_or(0, |it| it.queue_stream(now, len))
     }
 
-    /// Queues `len` bytes on a link of limited `bandwidth`, and returns the nanoseconds until they
-    /// are transmitted (0 without a limit). Returns `None` if the queue is full.
-    fn waits(
+    /// Returns the queue for a payload on a link of limited `bandwidth`, and counts the fault if the
+    /// payload has to wait.
+    fn bottleneck(
         &mut self,
         now: u64,
         way: (u32, u32),
-        len: usize,
         bandwidth: Option<u32>,
-    ) -> Option<u64> {
-        let Some(bandwidth) = bandwidth else { return Some(0) };
-        let trouble = self.troubles.entry(way).or_default();
-        let before = trouble.busy_until.saturating_sub(now);
-        self.applied.queued += u64::from(before > 0);
-        if before > nanos(QUEUE_MAX) {
-            return None;
-        }
-        let carries = transmission_time(len, bandwidth);
-        trouble.busy_until = now + before + carries;
-        Some(before + carries)
+    ) -> Option<&mut Bottleneck> {
+        let bandwidth = bandwidth?;
+        let bottleneck = self.bottlenecks.entry(way).or_default();
+        bottleneck.bandwidth = bandwidth;
+        self.applied.queued += u64::from(bottleneck.is_busy(now));
+        Some(bottleneck)
     }
 
     fn is_lost(
@@ -511,14 +562,24 @@ impl Network {
         is_lost || ask(Site::Loss, Odds::chance(quality.loss)) > 0
     }
 
+    fn latency_min(&self, from: u32, to: u32) -> Duration {
+        self.regions.latency(from, to).map_or(LATENCY_MIN, |latency| latency.max(LATENCY_MIN))
+    }
+
     fn quality(&self, from: u32, to: u32) -> Quality {
+        self.quality_under(from, to, |_| true)
+    }
+
+    /// Returns the quality of a link under the active faults whose numbers `counts` accepts.
+    fn quality_under(&self, from: u32, to: u32, counts: impl Fn(usize) -> bool) -> Quality {
         let is_of = |nodes: &Nodes, node| nodes.is_empty() || nodes.binary_search(&node).is_ok();
-        let sound = Quality { delay: LATENCY_MIN, jitter: LATENCY_JITTER, ..Quality::default() };
+        let delay = self.latency_min(from, to);
+        let sound = Quality { delay, jitter: LATENCY_JITTER, ..Quality::default() };
         if self.ills.is_empty() {
             return sound;
         }
         let ills = self.ills.iter().filter(|ill| is_of(&ill.from, from) && is_of(&ill.to, to));
-        ills.fold(sound, |quality, ill| quality.worse(&ill.quality))
+        ills.filter(|ill| counts(ill.fault)).fold(sound, |quality, ill| quality.worse(&ill.quality))
     }
 
     fn count(&mut self, from: u32, to: u32) -> u32 {
@@ -545,11 +606,6 @@ fn ask(choices: &mut dyn Choices, key: Key, odds: Odds) -> u32 {
 
 fn latency(quality: &Quality, jitter: u32) -> u64 {
     nanos(quality.delay) + nanos(quality.jitter) * u64::from(jitter) / 256
-}
-
-/// Returns the nanoseconds that `len` bytes take at `bandwidth` bytes per second.
-fn transmission_time(len: usize, bandwidth: u32) -> u64 {
-    len as u64 * 1_000_000_000 / u64::from(bandwidth.max(1))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 use super::*;
 use crate::base::choices::{Seeded, Tape};
+use crate::fault::QUEUE_MAX;
 
 const CALM: u64 = 250_000;
 
@@ -188,4 +189,13 @@ fn one_plane_is_closed_and_the_other_open() {
     assert_eq!(network.applied.planes, [0, 0, 1, 1]);
     network.end(0);
     assert!(!network.refuses(0, 1) && !network.is_proxied(0, 1));
+}
+
+#[test]
+fn the_loss_of_a_plan_stalls_a_quarter_of_the_lost_segments_for_three_seconds() {
+    let (mut network, mut seeded) = (with(Quality::losing(0.1)), Seeded::new(4));
+    let times = (0..10_000).map(|_| network.segment(&mut seeded, 0, (0, 1), 100).takes);
+    let stalls = times.filter(|&takes| takes > 3_000_000_000).count();
+    assert!((200..300).contains(&stalls), "{stalls}");
+    assert!((0..100).all(|_| !network.loses_segment(&mut seeded, 0, 1)), "it is not lost twice");
 }

@@ -306,10 +306,12 @@ impl Cluster {
     fn builder(&self, host: u32, id: NodeId) -> Builder<OnRuntime> {
         let port = FIRST_PORT + self.sites[host as usize].port_offset;
         let seeds = (0..self.hosts().min(SEEDS)).map(|seed| format!("{}:{FIRST_PORT}", name(seed)));
+        let data_center =
+            self.engine.with(|state| state.network.regions.data_center(host).to_owned());
         let builder = Node::builder(id, self.engine.addr_at(host, port))
             .config(self.setup.config.clone())
             .cluster(self.setup.config.cluster.clone())
-            .data_center(["eu", "us"][host as usize % 2])
+            .data_center(&data_center)
             .seeds(seeds);
         (self.setup.configure)(builder, host)
     }

@@ -91,6 +91,7 @@ impl State {
     /// left to the caller.
     pub(super) fn begin_fault(&mut self, number: usize, fault: &Fault) {
         self.network.begin(number, fault);
+        self.update_bandwidths();
         let Some(host) = fault.node() else { return };
         let now = self.now;
         let host_state = self.host_state(host);
@@ -109,6 +110,7 @@ impl State {
     /// Removes the effects of fault `number` from the network and the host.
     pub(super) fn end_fault(&mut self, number: usize, fault: &Fault) {
         self.network.end(number);
+        self.update_bandwidths();
         let Some(host) = fault.node() else { return };
         let now = self.now;
         let host_state = self.host_state(host);

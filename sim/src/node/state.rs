@@ -302,7 +302,7 @@ impl State {
         self.tally.events += 1;
         match what {
             HostEvent::Datagram(datagram) => self.datagram_arrives(*datagram),
-            HostEvent::Arrive { conn, pipe } => self.packets_arrive(conn, pipe),
+            HostEvent::Arrive { conn, pipe } => self.packets_arrive(conn, pipe, at),
             HostEvent::Timer(id) => self.timer_fires(id, at),
             HostEvent::Spurious(host) => self.wake_early(host),
             HostEvent::Readable { conn, end } => self.reads_again(conn, end),

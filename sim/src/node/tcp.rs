@@ -20,8 +20,11 @@ use crate::base::trace::digest;
 use crate::base::trace::frames::Frames;
 use crate::base::trace::record::RecordKind;
 
-/// The most bytes in flight or unread in one direction. A writer waits when they are reached.
+/// The initial window: the most bytes in flight or unread in one direction. A writer waits when
+/// they are reached.
 pub(super) const WINDOW: usize = 128 * 1024;
+/// The size to which a window can grow. It is Linux's default limit for a send buffer.
+const WINDOW_MAX: usize = 4 * 1024 * 1024;
 /// The most bytes in one data packet.
 const SEGMENT_LEN_MAX: usize = 32 * 1024;
 /// The chance that a read or a write transfers fewer bytes than it could, in millionths.
@@ -40,6 +43,23 @@ enum Packet {
     Reset,
     /// A window update: the receiver has read this many more bytes.
     Room(usize),
+}
+
+/// A packet that has not arrived yet. Its times are nanoseconds of true time.
+#[derive(Debug)]
+struct InFlight {
+    packet: Packet,
+    /// The time at which the link has the bandwidth to transmit the packet.
+    leaves_at: u64,
+    /// The time from then until it arrives, including its retransmissions so far.
+    takes: u64,
+    losses: u32,
+}
+
+impl InFlight {
+    const fn due_at(&self) -> u64 {
+        self.leaves_at + self.takes
+    }
 }
 
 /// The stage of one end of a connection: opening, held by a process, or closed.
@@ -65,10 +85,12 @@ struct End {
 
 #[derive(Debug, Default)]
 struct Pipe {
-    under_way: VecDeque<(u64, Packet)>,
-    is_scheduled: bool,
-    /// The true time, in nanoseconds, at which the last packet in `under_way` arrives.
-    last_at: u64,
+    /// The packets in the order of sending. One that is due waits for those before it.
+    under_way: VecDeque<InFlight>,
+    /// The true time of this pipe's valid entry in the event queue. Other entries are stale.
+    scheduled_at: Option<u64>,
+    /// The bytes by which the window exceeds [`WINDOW`].
+    window_growth: usize,
     unread: VecDeque<u8>,
     /// The bytes of the window in use: written, and not yet freed by a window update.
     taken: usize,
@@ -76,6 +98,22 @@ struct Pipe {
     read: usize,
     has_ended: bool,
     has_end_arrived: bool,
+}
+
+impl Pipe {
+    /// Returns the bytes that the writer may still send.
+    const fn room(&self) -> usize {
+        (WINDOW + self.window_growth).saturating_sub(self.taken)
+    }
+
+    /// Frees `len` bytes of the window. While the reader keeps up, the window doubles in each round
+    /// trip, as on Linux, until it holds twice what the link carries in that time.
+    fn free(&mut self, len: usize, bandwidth_delay_product: usize) {
+        self.taken = self.taken.saturating_sub(len);
+        let growth = self.window_growth + if self.unread.is_empty() { len } else { 0 };
+        let window_max = bandwidth_delay_product.saturating_mul(2).clamp(WINDOW, WINDOW_MAX);
+        self.window_growth = growth.min(window_max - WINDOW);
+    }
 }
 
 /// A simulated TCP connection: its two ends and its two directions.
@@ -234,8 +272,8 @@ impl State {
         second.copy_from_slice(&back[..second.len()]);
         pipe.unread.drain(..len);
         pipe.read += len;
-        // Batch the window updates. Send one after half of the window has been read, or when
-        // nothing is left to read and half of the window is in use.
+        // Batch the window updates. Send one after half of the initial window has been read, or
+        // when nothing is left to read and that much is in use.
         let updates_window =
             pipe.read >= WINDOW / 2 || (pipe.unread.is_empty() && pipe.taken >= WINDOW / 2);
         let room = if updates_window { std::mem::take(&mut pipe.read) } else { 0 };
@@ -262,7 +300,7 @@ impl State {
         if conn.ends[end].error.is_some() || conn.pipes[end].has_ended {
             return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         }
-        let room = WINDOW - conn.pipes[end].taken;
+        let room = conn.pipes[end].room();
         if wanted > 0 && room == 0 {
             conn.ends[end].writer = Some(waker.clone());
             return Poll::Pending;

@@ -13,7 +13,7 @@ use chinwag::{AddServiceError, Node, View, message, service};
 use chinwag_sim::{World, check, secs};
 
 /// Returns the report of a check of these seeds.
-fn report<S: Future<Output = ()>>(
+pub(crate) fn report<S: Future<Output = ()>>(
     seeds: std::ops::Range<u64>,
     story: impl Fn(World) -> S + Sync,
 ) -> String {
@@ -21,12 +21,12 @@ fn report<S: Future<Output = ()>>(
     failed.expect_err("the check fails").downcast_ref::<String>().expect("a text").clone()
 }
 
-fn nothing(_: &Node) -> Result<(), AddServiceError> {
+pub(crate) fn nothing(_: &Node) -> Result<(), AddServiceError> {
     Ok(())
 }
 
 #[track_caller]
-fn assert_says(text: &str, parts: &[&str]) {
+pub(crate) fn assert_says(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "the report should say {part:?}:\n{text}");
     }

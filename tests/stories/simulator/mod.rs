@@ -6,6 +6,7 @@ mod frames;
 mod hosts;
 mod mistakes;
 mod mutants;
+mod network;
 mod node;
 mod protocol;
 mod register;

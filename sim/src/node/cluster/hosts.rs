@@ -10,9 +10,16 @@ const WAITS_FOR_WRITE: u64 = 1_000_000_000;
 
 impl Cluster {
     /// Calls [`Cluster::add_fault`], and also records the host fault if `Scheduled` has one.
-    pub(crate) fn schedule(&mut self, Scheduled { timed, of_host }: Scheduled) {
+    fn schedule(&mut self, Scheduled { timed, of_host }: Scheduled) {
         self.host_faults.extend(of_host.map(|fault| (self.plan.faults.len(), fault)));
         self.add_fault(timed);
+    }
+
+    /// Calls [`Cluster::schedule`] for a fault that a test names itself. Its losses are as likely as
+    /// it says, without the long stalls of a swarm.
+    pub(crate) fn schedule_named(&mut self, scheduled: Scheduled) {
+        self.engine.with(|state| state.network.without_stalls.insert(self.plan.faults.len()));
+        self.schedule(scheduled);
     }
 
     /// Calls [`Cluster::schedule`] for a fault that a test's swarm has picked at random. The test

@@ -3,8 +3,10 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-use super::{Conn, Packet, Phase};
+use super::{Conn, InFlight, Packet, Phase, Pipe};
+use crate::base::clock::nanos;
 use crate::base::trace::record::RecordKind;
+use crate::network::RETRANSMIT_AFTER;
 use crate::node::state::{HostEvent, State};
 use crate::node::udp::LOOPBACK;
 
@@ -16,6 +18,9 @@ const SEND_AGAIN: u64 = 200_000_000;
 const OPEN_AGAIN: u64 = 1_000_000_000;
 /// Nanoseconds after which an unanswered dial times out. Linux gives up after about two minutes.
 const OPEN_FAILS: u64 = 120_000_000_000;
+/// The most times that the wait for a retransmission doubles, so that a stream moves within 1.6 s
+/// after its link has recovered.
+const DOUBLINGS_MAX: u32 = 3;
 
 impl State {
     pub(super) fn send_packet(&mut self, id: u64, pipe: usize, packet: Packet) {
@@ -24,11 +29,12 @@ impl State {
         let is_known =
             (to as usize) < self.host_states.len() && (from as usize) < self.host_states.len();
         let now = self.now;
-        let takes = if from == to || !is_known {
-            LOOPBACK
+        let (waits, takes) = if from == to || !is_known {
+            (0, LOOPBACK)
         } else {
             let len = if let Packet::Data(_, bytes) = &packet { bytes.len() } else { 0 };
-            let fate = self.network.segment(&mut *self.choices, now, (from, to), len);
+            let (waits, fate) =
+                self.network.queue_segment(&mut *self.choices, now, (from, to), len);
             if fate.is_reset {
                 self.fail_end(id, 0, ErrorKind::ConnectionReset);
                 self.fail_end(id, 1, ErrorKind::ConnectionReset);
@@ -37,15 +43,42 @@ impl State {
             {
                 conn.is_forgotten = true;
             }
-            fate.takes
+            (waits, fate.takes)
         };
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        let pipe_of = &mut conn.pipes[pipe];
-        let at = (now + takes).max(pipe_of.last_at);
-        pipe_of.last_at = at;
-        pipe_of.under_way.push_back((at, packet));
-        if !std::mem::replace(&mut pipe_of.is_scheduled, true) {
+        let sent = InFlight { packet, leaves_at: now + waits, takes, losses: 0 };
+        conn.pipes[pipe].under_way.push_back(sent);
+        if conn.pipes[pipe].scheduled_at.is_none() {
+            self.schedule_pipe(id, pipe, now);
+        }
+    }
+
+    /// Schedules the arrival of the first packet in direction `pipe`, but not before `earliest`.
+    fn schedule_pipe(&mut self, id: u64, pipe: usize, earliest: u64) {
+        let Some(conn) = self.conns.get_mut(&id) else { return };
+        let at = conn.pipes[pipe].under_way.front().map(|first| first.due_at().max(earliest));
+        conn.pipes[pipe].scheduled_at = at;
+        if let Some(at) = at {
             self.queue.push(at, HostEvent::Arrive { conn: id, pipe });
+        }
+    }
+
+    /// Reschedules the packets that wait for a link whose bandwidth a fault has just changed.
+    pub(in crate::node) fn update_bandwidths(&mut self) {
+        let changes = self.network.update_bandwidths(self.now);
+        let mut changed = Vec::new();
+        for (&id, Conn { ends, pipes, .. }) in &mut self.conns {
+            for (pipe, Pipe { under_way, .. }) in pipes.iter_mut().enumerate() {
+                if let Some(change) = changes.get(&(ends[pipe].host, ends[1 - pipe].host)) {
+                    for sent in under_way {
+                        sent.leaves_at = change.reschedule(sent.leaves_at);
+                    }
+                    changed.push((id, pipe));
+                }
+            }
+        }
+        for (id, pipe) in changed {
+            self.schedule_pipe(id, pipe, self.now);
         }
     }
 
@@ -54,50 +87,62 @@ impl State {
     pub(super) fn reset_from(&mut self, id: u64, end: usize) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let pipe = &mut conn.pipes[end];
-        pipe.under_way.retain(|(_, packet)| !matches!(packet, Packet::Data(..) | Packet::End));
-        pipe.last_at = pipe.under_way.back().map_or(0, |&(at, _)| at);
+        pipe.under_way.retain(|sent| !matches!(sent.packet, Packet::Data(..) | Packet::End));
+        if pipe.under_way.is_empty() {
+            pipe.scheduled_at = None;
+        }
         self.network.discard_stream_data(conn.ends[end].host, conn.ends[1 - end].host);
         self.send_packet(id, end, Packet::Reset);
     }
 
-    /// Delivers the due packets in direction `pipe` of connection `id`. Schedules a retry if they
-    /// cannot get through.
-    pub(in crate::node) fn packets_arrive(&mut self, id: u64, pipe: usize) {
-        loop {
-            let Some(conn) = self.conns.get(&id) else { return };
-            let Some((at, packet)) = conn.pipes[pipe].under_way.front() else { break };
-            if *at > self.now {
-                break;
-            }
-            let (is_open, opened_at) = (matches!(packet, Packet::Open), conn.opened_at);
+    /// Delivers the due packets in direction `pipe` of connection `id`, for the event that was
+    /// scheduled `at`. Schedules a retry if they cannot get through.
+    pub(in crate::node) fn packets_arrive(&mut self, id: u64, pipe: usize, at: u64) {
+        if self.conns.get(&id).is_none_or(|conn| conn.pipes[pipe].scheduled_at != Some(at)) {
+            return;
+        }
+        while let Some(conn) = self.conns.get(&id)
+            && let Some(first) = conn.pipes[pipe].under_way.front()
+            && first.due_at() <= self.now
+        {
+            let is_open = matches!(first.packet, Packet::Open);
+            let gives_up = is_open && self.now - conn.opened_at > OPEN_FAILS;
             let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
+            let is_stuck = self.is_stuck(conn, pipe, is_open);
             if is_open && self.proxy_accepts(id) {
                 continue;
             }
-            let Some(conn) = self.conns.get(&id) else { return };
-            if self.is_stuck(conn, pipe, is_open) {
+            if is_stuck {
                 self.network.stops_stream(from, to, is_open);
-                if is_open && self.now - opened_at > OPEN_FAILS {
-                    self.fail_end(id, 0, ErrorKind::TimedOut);
-                    return;
-                }
+            } else if self.transmit(id, pipe) {
+                continue;
+            }
+            if gives_up {
+                return self.fail_end(id, 0, ErrorKind::TimedOut);
+            }
+            if is_stuck {
                 let again = self.now + if is_open { OPEN_AGAIN } else { SEND_AGAIN };
-                self.queue.push(again, HostEvent::Arrive { conn: id, pipe });
-                return;
-            }
-            let packet =
-                self.conns.get_mut(&id).and_then(|conn| conn.pipes[pipe].under_way.pop_front());
-            if let Some((_, packet)) = packet {
-                self.packet_arrives(id, 1 - pipe, packet);
+                return self.schedule_pipe(id, pipe, again);
             }
         }
-        let Some(pipe_of) = self.conns.get_mut(&id).map(|conn| &mut conn.pipes[pipe]) else {
-            return;
-        };
-        match pipe_of.under_way.front() {
-            Some(&(at, _)) => self.queue.push(at, HostEvent::Arrive { conn: id, pipe }),
-            None => pipe_of.is_scheduled = false,
+        self.schedule_pipe(id, pipe, self.now);
+    }
+
+    /// Delivers the first packet in direction `pipe`, and returns `true`. If the link loses the
+    /// packet, makes it due at its retransmission instead.
+    fn transmit(&mut self, id: u64, pipe: usize) -> bool {
+        let conn = self.conns.get_mut(&id).expect("the caller has found it");
+        let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
+        let under_way = &mut conn.pipes[pipe].under_way;
+        let mut first = under_way.pop_front().expect("the caller has found it");
+        if self.network.loses_segment(&mut *self.choices, from, to) {
+            first.takes += nanos(RETRANSMIT_AFTER) << first.losses.min(DOUBLINGS_MAX);
+            first.losses += 1;
+            under_way.push_front(first);
+            return false;
         }
+        self.packet_arrives(id, 1 - pipe, first.packet);
+        true
     }
 
     /// Returns whether direction `pipe` cannot deliver now. `is_open` says that the packet is
@@ -147,8 +192,8 @@ impl State {
                 self.fail_end(id, end, kind);
             }
             Packet::Room(len) => {
-                let pipe = &mut conn.pipes[end];
-                pipe.taken = pipe.taken.saturating_sub(len);
+                let peer = conn.ends[1 - end].host;
+                conn.pipes[end].free(len, self.network.bandwidth_delay_product(host, peer));
                 self.wakers.extend(conn.ends[end].writer.take());
             }
         }
