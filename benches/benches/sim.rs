@@ -1,6 +1,7 @@
 //! `cargo bench -p chinwag-benches --features peers --bench sim [-- --quick]`: how fast virtual
 //! clusters run in steady state, chinwag without oracles, chinwag with them, and foca on a bare
-//! event queue, in rounds that take turns, so that a busy host hurts all alike.
+//! event queue, in rounds that take turns, so that a busy host hurts all alike. A second table
+//! has the CPU time of a story without tokio, with tokio, and in turmoil.
 //!
 //! `-- --json FILE` writes the figures down, `-- --test` only shows whether it runs.
 //!
@@ -13,6 +14,9 @@
     clippy::disallowed_types,
     reason = "this is where time is measured"
 )]
+
+#[path = "sim/stories.rs"]
+mod stories;
 
 use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
@@ -101,7 +105,9 @@ fn main() {
     for nodes in if common.test { &[5][..] } else { &[5, 50, 1_000] } {
         steady(*nodes, common.quick || common.test, &mut table);
     }
-    common.report(vec![table]);
+    let (rounds, seconds) =
+        if common.test { (1, 1) } else { (if common.quick { 3 } else { 11 }, 60) };
+    common.report(vec![table, stories::measure(rounds, seconds)]);
 }
 
 /// Steady state at one size.

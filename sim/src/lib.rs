@@ -11,9 +11,9 @@
 ///
 /// # The layers
 ///
-/// A layer imports only those below it. Users need `check`, `disk`, `fault` and `history`; the
-/// others are hidden from the documentation. `protocol`, `search`, `lab` and the workload of `node`
-/// are built only with the default feature `lab`.
+/// A layer imports only those below it. Users need `check`, `disk`, `fault`, `history` and `net`;
+/// the others are hidden from the documentation. `protocol`, `search`, `lab` and the workload of
+/// `node` are built only with the default feature `lab`.
 ///
 /// ```text
 ///   cli             the command-line program
@@ -21,6 +21,7 @@
 ///   search          runs of a scenario under many seeds; the files that replay a failure
 ///   check           the test harness for users' own services
 ///   disk, history   simulated disks; the linearizability checker
+///   net             simulated TCP for tokio code
 ///   node            the node level: the real driver, on virtual time and sockets
 ///   protocol        the protocol level: only the membership state machines
 ///   checker         the oracles (invariant checks) of both levels, and defects to test them
@@ -34,6 +35,8 @@ pub mod check;
 pub mod disk;
 pub mod fault;
 pub mod history;
+#[cfg(feature = "tokio")]
+pub mod net;
 
 mod base;
 #[cfg(feature = "lab")]

@@ -12,7 +12,7 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 const DRIVER: &[&str] = &["base", "stats", "message", "link", "serve", "call", "node"];
 const STORE: &[&str] = &["model", "storage", "roster", "replica", "sync", "api", "fuzzing"];
 const SIM: &[&str] = &[
-    "base", "fault", "network", "checker", "protocol", "node", "disk", "history", "check",
+    "base", "fault", "network", "checker", "protocol", "node", "net", "disk", "history", "check",
     "search", "lab", "cli",
 ];
 const LINK: &[&str] = &[

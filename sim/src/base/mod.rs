@@ -3,6 +3,7 @@
 pub mod choices;
 pub mod clock;
 pub mod minimise;
+pub(crate) mod panics;
 pub(crate) mod pool;
 pub mod progress;
 pub mod queue;

@@ -10,12 +10,12 @@ const TWICE_EVERY: u64 = 16;
 /// The advice that is printed when two runs of one seed differ. It lists the usual causes.
 pub(crate) const CAUSES: &str = "Something outside of the seed changes the run. Look for: \
     the order of a HashMap or HashSet (take a BTreeMap, or a hasher with a fixed seed); \
-    `tokio::select!` without `biased;`; \
     `rand` and other random sources (seed them with `node.runtime().seed()`); \
-    `tokio::sync::watch`, which wakes several receivers in random order (take `broadcast` or \
-    `Notify`); \
+    `tokio::select!` without `biased;`, and `tokio::sync::watch` (both repeat after \
+    `world.use_tokio()`); \
     the real clock (take `node.now()` and `node.clock()`), also inside of a library, \
-    as in the locks of async-lock; \
+    as in the locks of async-lock and the `date` header of hyper, axum and tonic (set a fixed one); \
+    tokio's `Instant`s of two processes; \
     threads; timers and sockets of another runtime; addresses in memory; \
     a static or an Arc that keeps state from one run to the next.";
 

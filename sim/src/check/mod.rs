@@ -28,7 +28,6 @@
 mod attacker;
 mod handles;
 mod hosts;
-mod panics;
 mod report;
 mod seeds;
 mod shrink;

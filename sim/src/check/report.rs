@@ -21,6 +21,8 @@ pub(super) struct Test {
     name: String,
     /// The arguments of `cargo test` that select the test's binary.
     target: String,
+    /// Whether the program is an example that runs its `main`, and so has no test harness.
+    is_example: bool,
     folder: PathBuf,
     /// The file that `SIM_HASHES` names.
     hashes: Option<String>,
@@ -33,14 +35,15 @@ impl Test {
         let thread = std::thread::current();
         let name = thread.name().filter(|name| *name != "main").unwrap_or("story");
         let program = std::env::current_exe().unwrap_or_default();
-        // The executable is in `target/PROFILE/deps`, unless this is a doctest.
-        let is_built_by_cargo = program.parent().is_some_and(|folder| folder.ends_with("deps"));
+        // The executable is two folders below `target`, unless this is a doctest.
+        let is_built_by_cargo = is_in(&program, "deps") || is_in(&program, "examples");
+        let is_example = is_in(&program, "examples") && thread.name() == Some("main");
         let target = program.ancestors().nth(3).filter(|_| is_built_by_cargo);
         let target = target.unwrap_or(Path::new("target"));
         // Tests in two binaries may have the same name, so each binary gets its own folder.
         let folder = target.join("chinwag-sim").join(name_of(&program));
         let hashes = variable("SIM_HASHES");
-        Self { name: name.to_owned(), target: target_of(&program), folder, hashes }
+        Self { name: name.to_owned(), target: target_of(&program), is_example, folder, hashes }
     }
 
     /// Appends the program, the test, `seed` and `hash` as one line to the file that `SIM_HASHES`
@@ -121,6 +124,12 @@ impl Test {
             String::new()
         };
         self.leave_and_fail(text, outcome, failed, (replay, &note), seed);
+    }
+
+    /// Reports a failure whose seed was not run again, and panics.
+    pub(super) fn report_without_trace(&self, seed: u64, failed: &Failed) {
+        let replay = self.command(&format!("SIM_REPLAY={seed}"), "--nocapture");
+        fail(format!("seed {seed} fails: {failed}\n  repeat it with: {replay}\n"));
     }
 
     /// Reports a nondeterministic seed, and panics. `first` is the original failure, and `again`
@@ -206,6 +215,11 @@ impl Test {
     /// harness `option`. The user must add any `--features`, because a test binary cannot know
     /// them.
     fn command(&self, variables: &str, option: &str) -> String {
+        if self.is_example {
+            let arguments: Vec<_> = std::env::args_os().skip(1).collect();
+            let arguments = arguments.join(" ".as_ref());
+            return format!("{variables} cargo run{} -- {}", self.target, arguments.display());
+        }
         let name =
             if self.name == "story" { String::new() } else { format!(" --exact {}", self.name) };
         // Without this flag, the command would skip a test that has `#[ignore]`.
@@ -261,7 +275,11 @@ fn target_of(program: &Path) -> String {
     let name = name_of(program);
     let manifest = PathBuf::from(variable("CARGO_MANIFEST_DIR").unwrap_or_default());
     let tests = manifest.join("tests");
-    if tests.join(format!("{name}.rs")).is_file() || tests.join(name).join("main.rs").is_file() {
+    if is_in(program, "examples") {
+        arguments.push_str(&format!(" --example {name}"));
+    } else if tests.join(format!("{name}.rs")).is_file()
+        || tests.join(name).join("main.rs").is_file()
+    {
         arguments.push_str(&format!(" --test {name}"));
     } else if name == package.replace('-', "_") {
         arguments.push_str(" --lib");
@@ -270,6 +288,10 @@ fn target_of(program: &Path) -> String {
         arguments.push_str(" --release");
     }
     arguments
+}
+
+fn is_in(program: &Path, folder: &str) -> bool {
+    program.parent().is_some_and(|parent| parent.ends_with(folder))
 }
 
 /// Returns the name of a test binary without the hash that Cargo appends.

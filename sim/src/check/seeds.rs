@@ -6,13 +6,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::panics::{quietly, take_hidden};
 use super::report::{Test, say};
 use super::shrink::shrink;
 use super::story::{BoxedStory, Failed, RunInput, StoryOutcome, run_story, run_story_with};
 use super::token::Token;
 use super::world::World;
 use crate::base::choices::Bytes;
+use crate::base::panics::{quietly, take_hidden};
 use crate::base::pool::{self, isolated, lock};
 use crate::base::progress::Progress;
 use crate::base::repeat::{Twice, parse_seeds};
@@ -87,6 +87,10 @@ fn examine(test: &Test, seed: u64, first: &Failed, story: &BoxedStory<'_>) {
         let input = RunInput { traces: true, ..input.clone() };
         isolated(|| quietly(|| run_story(&input, story)))
     };
+    if first.is_of_blocking_job() {
+        // Each run would wait for the job again, in real time.
+        return test.report_without_trace(seed, first);
+    }
     let what = first.clone().what();
     let fails_alike =
         |outcome: &StoryOutcome| outcome.failed.clone().map(Failed::what).as_ref() == Some(&what);

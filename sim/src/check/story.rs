@@ -7,18 +7,21 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use chinwag::protocol::time::Instant;
+
 use super::hosts::no_host;
-use super::panics::{Caught, caught, place};
 use super::token::{Token, Without};
 use super::world::{ClusterOrder, Look, World};
 use crate::base::choices::{Choices, Seeded};
 use crate::base::clock::nanos;
+use crate::base::panics::{Panic, caught, take_last, take_tokio_misuse};
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::Record;
 use crate::checker::{Check, Violation};
 use crate::fault::swarm;
 use crate::fault::{Fault, Plan, Scheduled, Timed};
-use crate::node::{Cluster, Setup, Unended, message};
+use crate::node::bridge::{BLOCKS_MAX, EventLoop, TokioFailure, enter_ended_runtime};
+use crate::node::{Cluster, Setup, Unended};
 
 /// The virtual time after which a test that nothing has woken fails as stuck: one hour, in
 /// nanoseconds.
@@ -30,6 +33,9 @@ pub(super) const SWARM_FIRST: usize = 1_000;
 const START_EVERY: u64 = 10_000_000;
 /// The number of last log lines that the report of a failing seed shows.
 const LINES: usize = 30;
+
+/// The beginning of the failure for a blocking job that does not end.
+const BLOCKING_JOB: &str = "a job of `spawn_blocking`";
 
 /// A type-erased story (test function), so that the harness is compiled once and not for every
 /// test.
@@ -76,6 +82,11 @@ impl Failed {
     /// Returns whether the failure is only that two runs of one seed differed.
     pub(super) fn is_of_two_runs(&self) -> bool {
         self.violation.oracle == "determinism"
+    }
+
+    /// Returns whether the failure is that a blocking job did not end.
+    pub(super) fn is_of_blocking_job(&self) -> bool {
+        self.violation.detail.starts_with(BLOCKING_JOB)
     }
 
     /// Returns the key that is equal for two runs with the same failure: the oracle, and either the
@@ -130,10 +141,16 @@ pub(super) fn run_story_with<F: Future<Output = ()>>(
     story: impl FnOnce(World) -> F,
 ) -> StoryOutcome {
     let world = World::new(input.token.seed);
+    let (mut _ended_runtime, mut tokio) = (None, None);
     let begun = caught(|| {
         let mut story: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(story(world.clone()));
-        let first = story.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        (story, first)
+        let mut poll = || story.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        let mut polled = poll();
+        if polled.is_pending() && world.orders(|orders| orders.wants_tokio) {
+            _ended_runtime = Some(enter_ended_runtime());
+            polled = tokio.insert(EventLoop::new(input.token.seed)).enter(Instant::ZERO, 0, poll);
+        }
+        (story, polled)
     });
     let (mut story, order) = match begun {
         Err(panic) => return failed_before(panic_of(&panic), panic.place),
@@ -146,6 +163,9 @@ pub(super) fn run_story_with<F: Future<Output = ()>>(
         return failed_before(Violation { oracle: "test", detail: detail.into() }, None);
     };
     let mut story_run = StoryRun::new(input, &world, order, choices);
+    if let Some(tokio) = tokio {
+        story_run.cluster.engine.use_tokio(tokio);
+    }
     let nodes = story_run.cluster.setup.nodes;
     let ended = story_run.run_to_its_end(story.as_mut());
     let (place, at) = (story_run.place.take(), story_run.cluster.engine.now());
@@ -181,8 +201,8 @@ fn failed_before(violation: Violation, place: Option<String>) -> StoryOutcome {
     StoryOutcome { failed: Some(Failed { violation, place, at: 0 }), ..StoryOutcome::default() }
 }
 
-fn panic_of(panic: &Caught) -> Violation {
-    Violation { oracle: "test", detail: message(&*panic.payload) }
+fn panic_of(panic: &Panic) -> Violation {
+    Violation { oracle: "test", detail: panic.message.clone() }
 }
 
 struct StoryRun<'a> {
@@ -246,11 +266,13 @@ impl<'a> StoryRun<'a> {
             }
             // User code can panic in the test function, in a node's `boot`, and when a node is
             // dropped.
-            match caught(|| self.turn(story.as_mut(), until)) {
+            let turned = caught(|| self.turn(story.as_mut(), until));
+            self.check_tokio(matches!(turned, Ok(Ok(_))))?;
+            match turned {
                 Ok(Ok(false)) => {}
                 Ok(ended) => {
                     if ended.as_ref().is_err_and(|violation| violation.oracle == "panic") {
-                        self.place = place();
+                        self.place = take_last().and_then(|panic| panic.place);
                     }
                     return ended.map(drop);
                 }
@@ -261,6 +283,34 @@ impl<'a> StoryRun<'a> {
                 }
             }
         }
+    }
+
+    /// Fails if a tokio task has panicked or blocked the world. After a turn that `has_passed`, also
+    /// fails if tokio was misused: a handler's panic is caught, and would look like a failed call.
+    fn check_tokio(&mut self, has_passed: bool) -> Check {
+        let owner =
+            |host: Option<u32>| host.map_or("the test".into(), |host| format!("node {host}"));
+        let (oracle, detail, place) = match self.cluster.engine.take_tokio_failure() {
+            Some(TokioFailure::Panic { host, panic }) => (
+                "panic",
+                format!("a tokio task of {}: {}", owner(host), panic.message),
+                panic.place,
+            ),
+            Some(TokioFailure::Blocked { host }) => {
+                let detail = format!(
+                    "{BLOCKING_JOB} of {} has not ended after {BLOCKS_MAX:?} of real time. The world \
+                     stands still while a job runs, so it must not wait for a task or a later job",
+                    owner(host)
+                );
+                ("outside", detail, None)
+            }
+            None => match take_tokio_misuse().filter(|_| has_passed) {
+                Some(panic) => ("panic", panic.message, panic.place),
+                None => return Ok(()),
+            },
+        };
+        self.place = place;
+        Err(Violation { oracle, detail })
     }
 
     /// Polls the test if it was woken, carries out its requests, and runs one step of the
@@ -288,7 +338,7 @@ impl<'a> StoryRun<'a> {
     fn obey(&mut self) -> Check {
         let (faults, swarm, is_calm, looks, shut_down) = self.world.orders(|orders| {
             self.cluster.on_crash.append(&mut orders.on_crash);
-            let looks = matches!(orders.look, Some(Look::Wanted));
+            let looks = std::mem::take(&mut orders.look_waiters);
             (
                 std::mem::take(&mut orders.faults),
                 orders.swarm.take(),
@@ -332,10 +382,10 @@ impl<'a> StoryRun<'a> {
         if is_calm {
             self.cluster.end_faults();
         }
-        if looks {
-            let reason = self.cluster.unconverged();
-            self.world.orders(|orders| orders.look = Some(Look::Done(reason)));
-            self.cluster.engine.begin_story();
+        if !looks.is_empty() {
+            let look = self.cluster.unconverged().map_or(Look::Converged, Look::Wrong);
+            self.world.orders(|orders| orders.look = Some(look));
+            looks.into_iter().for_each(Waker::wake);
         }
         Ok(())
     }
@@ -370,8 +420,13 @@ impl<'a> StoryRun<'a> {
             let old = std::mem::replace(&mut orders.nodes, nodes);
             (old, std::mem::take(&mut orders.node_waiters), orders.on_end.clone())
         });
-        for host in old.into_keys().filter(|&host| self.cluster.node(host).is_none()) {
-            on_end.iter().for_each(|hook| self.cluster.engine.enter(Some(host), || hook(host)));
+        for host in old.into_keys() {
+            if self.cluster.node(host).is_none() {
+                on_end
+                    .iter()
+                    .for_each(|hook| self.cluster.engine.enter_dead(Some(host), || hook(host)));
+                self.cluster.exit_if_ordered(host);
+            }
         }
         waiters.into_iter().for_each(Waker::wake);
     }
@@ -396,6 +451,27 @@ mod tests {
     use super::*;
     use crate::check::secs;
     use crate::fault::{FAMILIES, ODD_FAMILIES};
+
+    /// This is a unit test because only those shorten `BLOCKS_MAX`.
+    #[test]
+    #[ignore = "slow"]
+    fn a_blocking_job_that_waits_for_the_world_fails_after_one_run() {
+        let runs = std::sync::Mutex::new(0);
+        let failed = caught(|| {
+            crate::check(0..1, |world| {
+                *runs.lock().unwrap() += 1;
+                async move {
+                    world.use_tokio().await;
+                    world.cluster(1, |_: &chinwag::Node| Ok::<(), String>(())).await;
+                    let (_sender, receiver) = tokio::sync::oneshot::channel::<()>();
+                    _ = tokio::task::spawn_blocking(|| receiver.blocking_recv()).await;
+                }
+            });
+        });
+        let text = failed.expect_err("the check fails").message;
+        assert!(text.contains("outside: a job of `spawn_blocking` of the test"), "{text}");
+        assert_eq!(*runs.lock().unwrap(), 1);
+    }
 
     /// Checks that each swarm draws its own families, and no `Ipv6` fault, which must be set before
     /// the world starts.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::future::{Future, poll_fn};
-use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -15,6 +14,7 @@ use chinwag::{Builder, Config, Node, OnRuntime, Runtime};
 use super::handles::Handles;
 use crate::base::choices::{Odds, Site};
 use crate::base::clock::nanos;
+use crate::base::panics::raise;
 use crate::base::pool::lock;
 use crate::base::trace::record::RecordKind;
 use crate::fault::{Fault, HostFault, Quality, Scheduled, Timed};
@@ -63,7 +63,11 @@ pub(super) struct Orders {
     pub(super) swarm: Option<(Duration, bool)>,
     /// Whether the test has asked to end all faults.
     pub(super) calm: bool,
+    /// The tasks that wait for a check of convergence.
+    pub(super) look_waiters: Vec<Waker>,
+    /// The result of the last such check, or `None` if one is wanted.
     pub(super) look: Option<Look>,
+    pub(super) wants_tokio: bool,
     /// The hosts whose nodes the test has asked to shut down.
     pub(super) shut_down: Vec<u32>,
     /// The node that currently runs on each host, by host index.
@@ -89,11 +93,11 @@ pub(super) struct ClusterOrder {
     pub(super) boot: Boot,
 }
 
+#[derive(Clone)]
 pub(super) enum Look {
-    Wanted,
-    /// The result of the convergence check: why the views are still wrong, or `None` if they are
-    /// correct.
-    Done(Option<String>),
+    Converged,
+    /// The views are still wrong, for this reason.
+    Wrong(String),
 }
 
 impl World {
@@ -105,6 +109,34 @@ impl World {
     pub(super) fn is_made(&self, engine: Arc<Inner>) {
         let was_new = self.shared.engine.set(engine);
         debug_assert!(was_new.is_ok(), "a world is made once");
+    }
+
+    /// Gives the story and each process a tokio runtime on the clock of its host. Await it at the
+    /// start of the story. `tokio::spawn`, `tokio::time`, `tokio::sync` and the libraries built on
+    /// them then work and repeat, and [`net`](crate::net) has the sockets. The
+    /// [guide](crate::guide) has an example, and lists the limits.
+    ///
+    /// It needs the feature `tokio`, and these lines in `.cargo/config.toml`:
+    ///
+    /// ```toml
+    /// [build]
+    /// rustflags = ["--cfg", "tokio_unstable"]
+    /// ```
+    ///
+    /// # Panics
+    /// After [`World::cluster`]. The test fails if it was built without that flag.
+    #[cfg(feature = "tokio")]
+    pub async fn use_tokio(&self) {
+        assert!(!self.has_cluster(), "`World::use_tokio` comes before `World::cluster`");
+        // The simulator polls the story again at once, inside its new runtime.
+        poll_fn(|cx| {
+            if self.orders(|orders| std::mem::replace(&mut orders.wants_tokio, true)) {
+                return Poll::Ready(());
+            }
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await;
     }
 
     /// Returns the seed of this run.
@@ -273,12 +305,10 @@ impl World {
     /// # Panics
     /// Before [`World::cluster`], and if there is no such host.
     pub fn runtime(&self, index: u32) -> Arc<dyn Runtime> {
-        let process = {
-            let host = &mut self.engine().state().host_states[index as usize];
-            host.is_shared = true;
-            host.process
-        };
-        Virtual::new(self.engine().clone(), index, process)
+        let process = self.engine().state().host_state(index).process;
+        let runtime = Virtual::new(self.engine().clone(), index, process);
+        runtime.share();
+        runtime
     }
 
     /// Returns the virtual time since the world began.
@@ -339,7 +369,7 @@ impl World {
     /// # Panics
     /// The test fails if the node does not end within two seconds, or if the node or its extensions
     /// leave a task or a socket behind. The check for leaks is skipped on a host for which
-    /// [`World::runtime`] was called.
+    /// [`World::runtime`] was called, or that has opened a socket of the module `net`.
     pub async fn shut_down(&self, index: u32) {
         self.orders(|orders| orders.shut_down.push(index));
         let until = self.now() + ENDS_WITHIN;
@@ -371,21 +401,19 @@ impl World {
     async fn converges_within(&self, time: Duration, what: &str) {
         let until = self.now() + time;
         loop {
-            self.orders(|orders| orders.look = Some(Look::Wanted));
-            let reason = poll_fn(|_| {
-                self.orders(|orders| match orders.look.take() {
-                    Some(Look::Done(reason)) => Poll::Ready(reason),
-                    wanted => {
-                        orders.look = wanted;
-                        Poll::Pending
-                    }
+            self.orders(|orders| orders.look = None);
+            let look = poll_fn(|cx| {
+                self.orders(|orders| {
+                    let Some(look) = orders.look.clone() else {
+                        orders.look_waiters.push(cx.waker().clone());
+                        return Poll::Pending;
+                    };
+                    Poll::Ready(look)
                 })
-            })
-            .await;
-            let Some(reason) = reason else { return };
+            });
+            let Look::Wrong(reason) = look.await else { return };
             if self.now() >= until {
-                // Unlike `panic!`, this prints no backtrace, which would show nothing useful.
-                resume_unwind(Box::new(format!("waited {time:?} for {what}: {reason}")));
+                raise(format!("waited {time:?} for {what}: {reason}"));
             }
             self.run_for(LOOK_EVERY).await;
         }

@@ -81,6 +81,10 @@ struct Operated {
     process: Option<Process>,
     /// Whether a node is starting on this host, and is not yet stored in `process`.
     is_starting: bool,
+    /// The number of the last process in which a node was started.
+    started_in: Option<u32>,
+    /// Whether the node has left or shut down on command, so that its process exits.
+    exits: bool,
     port_offset: u16,
     /// The number of the fault that ended the process. The process restarts when that fault ends.
     crashed_by: Option<usize>,
@@ -282,6 +286,10 @@ impl Cluster {
             return;
         }
         site.is_starting = true;
+        self.exit(host);
+        let process = self.process_number(host);
+        let site = &mut self.sites[host as usize];
+        (site.started_in, site.exits) = (Some(process), false);
         self.engine.start(host);
         #[cfg(feature = "lab")]
         self.ledger.leaves(host, None);
@@ -313,7 +321,24 @@ impl Cluster {
             .cluster(self.setup.config.cluster.clone())
             .data_center(&data_center)
             .seeds(seeds);
-        (self.setup.configure)(builder, host)
+        self.engine.enter(Some(host), || (self.setup.configure)(builder, host))
+    }
+
+    /// Ends the process of a node that has left or shut down on command. If the node has ended
+    /// itself, its process runs on until the next start or crash, as a real program may.
+    pub(crate) fn exit_if_ordered(&mut self, host: u32) {
+        if self.sites[host as usize].exits {
+            self.exit(host);
+        }
+    }
+
+    /// Ends the process in which the last node of `host` ran, because tokio's tasks do not end with
+    /// the node.
+    fn exit(&mut self, host: u32) {
+        let is_running = self.sites[host as usize].started_in == Some(self.process_number(host));
+        if is_running && self.engine.uses_tokio() {
+            self.kill(host, true);
+        }
     }
 
     /// Crashes the process of `host` for fault `number`, by a kill or a power cut.
@@ -321,9 +346,12 @@ impl Cluster {
         let chosen = self.host_faults.get(&number).map(|fault| *fault == HostFault::Kill);
         let site = &self.sites[host as usize];
         if site.process.is_none() {
-            // A host without a process can still lose its power.
-            if chosen == Some(false) && !site.is_starting && site.impostor.is_none() {
-                self.kill(host, false);
+            // A host without a node can still lose its power, or its tokio tasks.
+            let cuts_power = chosen == Some(false);
+            let has_tasks =
+                self.engine.with(|state| state.uses_tokio && state.host_state(host).is_up);
+            if (cuts_power || has_tasks) && !site.is_starting && site.impostor.is_none() {
+                self.kill(host, !cuts_power);
             }
             return;
         }

@@ -1,26 +1,26 @@
 //! [`Engine`]: runs a node-level simulation, one task poll or one event at a time.
 
-use std::any::Any;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Context, Poll};
 
 use chinwag::Runtime;
-use chinwag::runtime::BoxFuture;
 
+use super::bridge::{Bridge, Entry, EventLoop, TokioFailure};
 use super::runtime::Virtual;
 use super::state::State;
 use super::tasks::{Running, Unended, Wakeups};
 use crate::base::choices::Choices;
+use crate::base::panics::message;
 use crate::base::pool::lock;
 use crate::checker::{Check, Violation};
 
 /// The state that the engine shares with all simulated runtimes, sockets and timers.
 pub(crate) struct Inner {
     state: Mutex<State>,
-    wakeups: Arc<Wakeups>,
+    pub(super) wakeups: Arc<Wakeups>,
 }
 
 impl Inner {
@@ -51,6 +51,8 @@ pub(crate) enum EngineStep {
 /// Dropping the engine drops all its tasks.
 pub struct Engine {
     inner: Arc<Inner>,
+    /// The tokio runtimes, if the test has asked for them.
+    bridge: OnceLock<Mutex<Bridge>>,
 }
 
 impl Engine {
@@ -59,7 +61,7 @@ impl Engine {
     pub fn new(hosts: usize, seed: u64, choices: Box<dyn Choices>) -> Self {
         let wakeups = Arc::new(Wakeups::default());
         let state = Mutex::new(State::new(hosts, seed, choices, wakeups.clone()));
-        Self { inner: Arc::new(Inner { state, wakeups }) }
+        Self { inner: Arc::new(Inner { state, wakeups }), bridge: OnceLock::new() }
     }
 
     /// Returns the runtime of the current process on `host`.
@@ -127,9 +129,36 @@ impl Engine {
         done
     }
 
-    /// Runs `work` with the host and virtual time set for its log lines. `None` means the test
-    /// itself.
+    /// Gives each process a tokio runtime from now on. `story` is the runtime of the test itself.
+    pub(crate) fn use_tokio(&self, story: EventLoop) {
+        self.inner.state().uses_tokio = true;
+        self.bridge.get_or_init(|| Mutex::new(Bridge::new(&self.inner, story)));
+    }
+
+    pub(crate) fn uses_tokio(&self) -> bool {
+        self.bridge.get().is_some()
+    }
+
+    pub(crate) fn take_tokio_failure(&self) -> Option<TokioFailure> {
+        lock(self.bridge.get()?).failure.take()
+    }
+
+    /// Runs `work` as code of the living process on `host`: in its tokio runtime if it has one, and
+    /// with the host and virtual time set for log lines. `None` means the test itself.
     pub(crate) fn enter<T>(&self, host: Option<u32>, work: impl FnOnce() -> T) -> T {
+        self.enter_for(Entry::Call, host, work)
+    }
+
+    fn enter_for<T>(&self, entry: Entry, host: Option<u32>, work: impl FnOnce() -> T) -> T {
+        let moment = self.inner.state().moment(host);
+        moment.enter(|| match self.bridge.get() {
+            Some(bridge) => lock(bridge).enter(host, entry, work),
+            None => work(),
+        })
+    }
+
+    /// Runs `work` for a process of `host` that has ended, and so outside of its tokio runtime.
+    pub(crate) fn enter_dead<T>(&self, host: Option<u32>, work: impl FnOnce() -> T) -> T {
         let moment = self.inner.state().moment(host);
         moment.enter(work)
     }
@@ -177,6 +206,7 @@ impl Engine {
 
     /// Polls one woken task. If none can run, handles the next event that is due by `until`.
     pub(crate) fn turn(&self, until: u64) -> EngineStep {
+        let is_story_active = self.uses_tokio() && self.pump_story();
         let picked = {
             let state = &mut *self.inner.state();
             self.inner.wakeups.take(&mut state.woken);
@@ -186,12 +216,28 @@ impl Engine {
             state.pick()
         };
         let turn = match picked {
-            Some(running) => self.enter(Some(running.host), || self.poll_task(running)),
+            Some(running) => self
+                .enter_for(Entry::Task(running.id), Some(running.host), || self.poll_task(running)),
+            None if is_story_active => EngineStep::Happened,
             None if self.inner.state().happen(until) => EngineStep::Happened,
             None => EngineStep::Idle,
         };
         self.tidy();
         turn
+    }
+
+    /// Runs one tokio task of the story, if one is ready. Returns whether the story has work at this
+    /// instant, so that time must not jump to the next event.
+    fn pump_story(&self) -> bool {
+        let is_due = self.inner.wakeups.take_story_pump();
+        if is_due {
+            self.enter_for(Entry::StoryPump, None, || ());
+        }
+        let is_active = is_due || self.is_story_woken();
+        if is_active {
+            self.inner.state().polls_at_once += 1;
+        }
+        is_active
     }
 
     fn poll_task(&self, mut running: Running) -> EngineStep {
@@ -204,7 +250,7 @@ impl Engine {
             discard(ended);
             return EngineStep::Ran(host);
         }
-        discard(Some(running.future));
+        discard(running.future);
         let mut state = self.inner.state();
         state.tasks.end(id);
         // Ignore a panic after a power cut: a real process would not have run that far.
@@ -228,20 +274,34 @@ impl Engine {
             }
             wakers.into_iter().for_each(std::task::Waker::wake);
             for (host, task) in trash {
-                self.inner.state().is_discarding = true;
-                self.enter(Some(host), || discard(Some(task)));
-                self.inner.state().is_discarding = false;
+                self.discard_dead(Some(host), task);
             }
         }
+    }
+
+    /// Drops the tokio runtime of `host`, if it has one. Its tasks end in an order that does not
+    /// repeat. So their sockets must be closed already, and the tasks that they wake are sorted.
+    pub(super) fn end_tokio(&self, host: Option<u32>) {
+        if let Some(runtime) = self.bridge.get().and_then(|bridge| lock(bridge).remove(host)) {
+            self.discard_dead(host, runtime);
+            self.inner.wakeups.sort();
+        }
+    }
+
+    /// Drops `tasks` of a process that has ended. Their destructors cannot use a disk.
+    fn discard_dead(&self, host: Option<u32>, tasks: impl Sized) {
+        self.inner.state().is_discarding = true;
+        self.enter_dead(host, || discard(tasks));
+        self.inner.state().is_discarding = false;
     }
 }
 
 impl Drop for Engine {
     fn drop(&mut self) {
+        self.end_tokio(None);
         let hosts = u32::try_from(self.inner.state().host_states.len()).unwrap_or(u32::MAX);
         for host in 0..hosts {
-            self.inner.state().kill(host, false);
-            self.tidy();
+            self.kill(host, false);
         }
         // Node handles may outlive the engine. They must not keep its wakers alive.
         let rest = self.inner.state().forget();
@@ -250,13 +310,6 @@ impl Drop for Engine {
 }
 
 /// Drops a task's future. Ignores a panic in its destructor, which has no owner to report to.
-fn discard(task: Option<BoxFuture<()>>) {
+fn discard(task: impl Sized) {
     let _panicked_or_not = catch_unwind(AssertUnwindSafe(|| drop(task)));
-}
-
-/// Returns the message of a panic payload, or a placeholder if the payload is not a string.
-pub(crate) fn message(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    text.or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "a panic without words".into())
 }

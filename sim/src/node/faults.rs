@@ -28,7 +28,9 @@ impl Engine {
     /// resets its connections. Otherwise its peers only notice when they send after the host is up
     /// again.
     pub fn kill(&self, host: u32, sends_reset: bool) {
-        self.with(|state| state.kill(host, sends_reset));
+        self.inner().state().kill(host, sends_reset);
+        self.end_tokio(Some(host));
+        self.tidy();
     }
 
     /// Marks `host` as up again after a kill. Call [`Engine::runtime`] afterwards for the new

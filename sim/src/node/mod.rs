@@ -8,6 +8,7 @@
 //!   engine      runs tasks and events, one at a time, on one thread
 //!   tasks       wakers, and the order in which tasks run
 //!   runtime     the Runtime of one simulated process
+//!   bridge      a tokio runtime for each process
 //!   clear       the time since which no fault disturbs calls
 //!   state       hosts, timers, and the event queue
 //!   udp, tcp    sockets
@@ -19,7 +20,7 @@
 //!   faults      faults of hosts and of the network
 //! ```
 //!
-//! No real async runtime is entered. Code that needs one, such as a stray `tokio::time::sleep`,
+//! No async runtime is entered, unless a story asks for tokio. Code that needs another one
 //! panics instead of using real time.
 //!
 //! # Oracles
@@ -47,6 +48,7 @@
 #[cfg(feature = "lab")]
 #[path = "../search/at_node_level.rs"]
 mod at_node_level;
+pub(crate) mod bridge;
 #[cfg(feature = "lab")]
 mod clear;
 mod cluster;
@@ -72,7 +74,7 @@ pub use at_node_level::{run, run_with};
 pub(crate) use cluster::{Boot, Cluster, Configure, Hook, Setup};
 pub(crate) use disks::Access;
 pub use engine::Engine;
-pub(crate) use engine::{Inner, message};
+pub(crate) use engine::Inner;
 #[cfg(feature = "lab")]
 pub use ledger::Calls;
 pub use moment::Moment;

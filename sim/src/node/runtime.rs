@@ -15,8 +15,10 @@ use chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
 use chinwag_core::rng::Rng;
 use rustls::crypto::CryptoProvider;
 
+use super::bridge::Owner;
 use super::engine::Inner;
 use super::state::State;
+use super::tasks::Origin;
 use crate::fault::Answers;
 
 /// The duration of a successful name look-up. A failing one takes `LOOKUP_FAILS_AFTER`.
@@ -36,14 +38,24 @@ impl Virtual {
         Arc::new(Self { world, host, process })
     }
 
+    #[cfg(feature = "tokio")]
+    pub(crate) fn is_alive(&self) -> bool {
+        is_there(&self.world.state(), self.host, self.process)
+    }
+
+    /// Records that the process has tasks or sockets beside those of its node, which are no leaks.
+    pub(crate) fn share(&self) {
+        self.world.state().host_state(self.host).is_shared = true;
+    }
+
     fn ip(&self) -> IpAddr {
         self.world.state().network.addresses.home(self.host, 0).ip()
     }
 
-    fn begin(&self, task: BoxFuture<()>, place: &'static Location<'static>, is_users: bool) {
+    fn begin(&self, task: BoxFuture<()>, origin: Origin) {
         let mut state = self.world.state();
         if is_there(&state, self.host, self.process) {
-            state.tasks.spawn(self.host, task, place, is_users);
+            state.tasks.spawn(self.host, task, origin);
             drop(state);
             self.world.notify();
         } else {
@@ -94,19 +106,27 @@ impl Runtime for Virtual {
 
     #[track_caller]
     fn spawn(&self, task: BoxFuture<()>) {
-        self.begin(task, Location::caller(), false);
+        self.begin(task, Origin::Driver(Location::caller()));
     }
 
     // The driver calls this for the tasks of users (`Node::spawn`).
     fn spawn_from(&self, task: BoxFuture<()>, place: &'static Location<'static>) {
-        self.begin(task, place, true);
+        self.begin(task, Origin::User(place));
     }
 
     // A paused process must not run a handler inline, even if the test calls it directly.
     fn is_here(&self) -> bool {
         let state = self.world.state();
-        !is_there(&state, self.host, self.process)
-            || !state.host_states[self.host as usize].conditions.is_paused()
+        let is_alive = is_there(&state, self.host, self.process);
+        if state.uses_tokio {
+            // A `tokio::spawn` in a handler or a `Drop` must not reach the runtime of another owner.
+            return match Owner::current() {
+                Some(Owner::Process(current)) => is_alive && current.host == self.host,
+                Some(Owner::Story) => false,
+                None => !is_alive,
+            };
+        }
+        !is_alive || !state.host_states[self.host as usize].conditions.is_paused()
     }
 
     fn timer(&self) -> Box<dyn Timer> {
@@ -125,7 +145,8 @@ impl Runtime for Virtual {
         let world = self.world.clone();
         self.in_process(move |state, host| {
             let bound = state.bind_listener(host, addr)?;
-            Ok(Box::new(VirtualListener { world, host, bound }) as _)
+            let process = state.host_state(host).process;
+            Ok(Box::new(VirtualListener { world, host, process, bound }) as _)
         })
     }
 
@@ -254,6 +275,7 @@ impl Drop for VirtualUdp {
 struct VirtualListener {
     world: Arc<Inner>,
     host: u32,
+    process: u32,
     bound: SocketAddr,
 }
 
@@ -272,7 +294,11 @@ impl Listener for VirtualListener {
 
 impl Drop for VirtualListener {
     fn drop(&mut self) {
-        self.world.state().drop_listener(self.host, self.bound.port());
+        let mut state = self.world.state();
+        // A listener that has outlived its process must not close the port of the next one.
+        if is_there(&state, self.host, self.process) {
+            state.drop_listener(self.host, self.bound.port());
+        }
     }
 }
 

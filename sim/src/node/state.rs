@@ -85,7 +85,7 @@ pub(crate) struct HostState {
     pub(crate) process: u32,
     pub(crate) is_up: bool,
     pub(crate) is_off: bool,
-    /// Whether a test has taken the host's runtime, so that tasks here may not belong to the node.
+    /// Whether a test uses the host's runtime, so that tasks and sockets may not be the node's.
     pub(crate) is_shared: bool,
     pub(crate) conditions: Conditions,
     /// The number of pauses, suspensions and stalls that have begun on this host.
@@ -159,7 +159,8 @@ pub(crate) struct State {
     pub(crate) tally: Tally,
     /// Copies of the sent datagrams, while a test captures them.
     pub(crate) wiretap: Option<Vec<super::Captured>>,
-    polls_at_once: u32,
+    pub(super) polls_at_once: u32,
+    pub(super) uses_tokio: bool,
 }
 
 impl State {
@@ -198,6 +199,7 @@ impl State {
             tally: Tally::default(),
             wiretap: None,
             polls_at_once: 0,
+            uses_tokio: false,
         }
     }
 

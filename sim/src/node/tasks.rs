@@ -35,6 +35,10 @@ pub(crate) struct Wakeups {
     home: OnceLock<ThreadId>,
     /// A description of the first wake-up from a thread other than `home`.
     outside: OnceLock<String>,
+    /// Whether `home` waits for tokio's blocking thread, which may call wakers meanwhile.
+    allows_other_threads: AtomicBool,
+    /// Whether the tokio runtime of the test itself has work.
+    story_pump: AtomicBool,
 }
 
 #[derive(Default)]
@@ -65,9 +69,25 @@ impl Wakeups {
         self.outside.get().map(String::as_str)
     }
 
+    /// Lets other threads call wakers during `wait`. The run still repeats if one thread works at a
+    /// time.
+    pub(super) fn allow_other_threads<T>(&self, wait: impl FnOnce() -> T) -> T {
+        self.allows_other_threads.store(true, Ordering::SeqCst);
+        let done = wait();
+        self.allows_other_threads.store(false, Ordering::SeqCst);
+        done
+    }
+
+    /// Puts the woken tasks into an order that does not depend on the order of their wake-ups.
+    pub(super) fn sort(&self) {
+        lock(&self.woken).tasks.sort_by_key(|task| (task.slot, task.turn));
+    }
+
     /// Records the wake-up if it is the first from a foreign thread. `who` names the woken task.
     fn check_thread(&self, who: impl FnOnce() -> String) {
-        if self.home.get().is_some_and(|home| *home != thread::current().id()) {
+        if self.home.get().is_some_and(|home| *home != thread::current().id())
+            && !self.allows_other_threads.load(Ordering::SeqCst)
+        {
             self.outside
                 .get_or_init(|| format!("{} was woken by a thread outside of the world", who()));
         }
@@ -95,6 +115,17 @@ impl Wakeups {
         Arc::new(StoryWaker(self.clone())).into()
     }
 
+    /// Returns the waker for the test's tokio tasks. It does not wake the test's own future, which
+    /// would then never count as stuck.
+    pub(super) fn story_pump(self: &Arc<Self>) -> Waker {
+        Arc::new(StoryPumpWaker(self.clone())).into()
+    }
+
+    /// Returns whether [`Wakeups::story_pump`] was woken since the last call.
+    pub(super) fn take_story_pump(&self) -> bool {
+        self.story_pump.swap(false, Ordering::SeqCst)
+    }
+
     /// Wakes the executor because a task was spawned. It does not wake the test's future.
     pub(crate) fn wake_world(&self) {
         lock(&self.woken).has_grown = true;
@@ -116,12 +147,28 @@ impl Wake for StoryWaker {
     }
 }
 
+struct StoryPumpWaker(Arc<Wakeups>);
+
+impl Wake for StoryPumpWaker {
+    fn wake(self: Arc<Self>) {
+        self.0.check_thread(|| "a tokio task of the test".into());
+        self.0.story_pump.store(true, Ordering::SeqCst);
+    }
+}
+
+/// The code that has spawned a task.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Driver(&'static Location<'static>),
+    User(&'static Location<'static>),
+    /// The [bridge](super::bridge), whose pump stands for the tokio tasks of a process.
+    Pump,
+}
+
 struct TaskWaker {
     task: TaskId,
     host: u32,
-    place: &'static Location<'static>,
-    /// Whether user code spawned the task, rather than the driver.
-    is_users: bool,
+    origin: Origin,
     is_notified: AtomicBool,
     wakeups: Arc<Wakeups>,
 }
@@ -129,7 +176,12 @@ struct TaskWaker {
 impl TaskWaker {
     /// Returns a description of the task for error messages: its node and where it was spawned.
     fn name(&self) -> String {
-        format!("a task of node {}, started at {},", self.host, self.place)
+        match self.origin {
+            Origin::Driver(place) | Origin::User(place) => {
+                format!("a task of node {}, started at {place},", self.host)
+            }
+            Origin::Pump => format!("a tokio task of node {}", self.host),
+        }
     }
 }
 
@@ -207,14 +259,13 @@ impl Tasks {
         }
     }
 
-    /// Adds a task on `host`, and queues it for its first poll.
+    /// Adds a task on `host`, and queues it for its first poll. Returns its id and its waker.
     pub(crate) fn spawn(
         &mut self,
         host: u32,
         future: BoxFuture<()>,
-        place: &'static Location<'static>,
-        is_users: bool,
-    ) {
+        origin: Origin,
+    ) -> (TaskId, Waker) {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot::default());
             self.slots.len() - 1
@@ -223,13 +274,14 @@ impl Tasks {
         let task_waker = Arc::new(TaskWaker {
             task: id,
             host,
-            place,
-            is_users,
+            origin,
             is_notified: AtomicBool::new(true),
             wakeups: self.wakeups.clone(),
         });
+        let waker = task_waker.clone().into();
         self.slots[slot].task = Some(Task { host, future: Some(future), task_waker });
         self.enqueue(id);
+        (id, waker)
     }
 
     /// Appends a woken task to its host's queue, unless the task has ended.
@@ -310,13 +362,15 @@ impl Tasks {
     pub(crate) fn of_users(&self) -> Vec<Unended> {
         let wakeups =
             self.slots.iter().filter_map(|slot| slot.task.as_ref()).map(|task| &task.task_waker);
-        let of_users = wakeups.filter(|task_waker| task_waker.is_users);
+        let of_users = wakeups.filter(|task_waker| matches!(task_waker.origin, Origin::User(_)));
         of_users.map(|task_waker| Unended(Arc::downgrade(task_waker), task_waker.name())).collect()
     }
 
-    /// Returns a description of each unfinished task on `host`.
+    /// Returns a description of each unfinished task on `host`, except the pump, which never ends.
     pub(crate) fn names_of(&self, host: u32) -> Vec<String> {
         let tasks = self.slots.iter().filter_map(|slot| slot.task.as_ref());
-        tasks.filter(|task| task.host == host).map(|task| task.task_waker.name()).collect()
+        let tasks =
+            tasks.filter(|task| task.host == host && task.task_waker.origin != Origin::Pump);
+        tasks.map(|task| task.task_waker.name()).collect()
     }
 }

@@ -12,3 +12,4 @@ mod protocol;
 mod register;
 mod suite;
 mod swarms;
+mod with_tokio;

@@ -71,6 +71,7 @@ impl Cluster {
                 Post::Impostor(started) => self.take_impostor(host, started)?,
                 Post::Left(number) => {
                     self.stopped(host, Truth::Left, "left");
+                    self.sites[host as usize].exits = true;
                     self.sites[host as usize].crashed_by = Some(number);
                     if self.is_over[number] {
                         self.come_back(host, number, Return::default());
@@ -78,6 +79,7 @@ impl Cluster {
                 }
                 Post::ShutDown => {
                     self.stopped(host, Truth::Down(self.engine.now()), "shut down");
+                    self.sites[host as usize].exits = true;
                     self.nothing_is_left(host)?;
                 }
             }

@@ -10,6 +10,8 @@ impl State {
     /// Closes all listeners and connection ends of `host` after its process has died. Peers get a
     /// reset only if `sends_reset` is set.
     pub(in crate::node) fn close_streams_of(&mut self, host: u32, sends_reset: bool) {
+        // A test may wait on a socket of this process.
+        self.unblock_streams(host);
         let ports: Vec<u16> =
             self.listeners.keys().filter(|port| port.0 == host).map(|port| port.1).collect();
         let mut ends = Vec::new();

@@ -1,0 +1,264 @@
+//! TCP for tokio code on simulated hosts, in place of `tokio::net`. It needs the feature `tokio`
+//! and [`World::use_tokio`](crate::World::use_tokio).
+//!
+//! A socket belongs to the process whose code opens it, and suffers the faults of that host and its
+//! links. Host 3 has the name `node3`. The story has no host, so it opens sockets in a node's task.
+//!
+//! ```
+//! use chinwag::Node;
+//! use chinwag_sim::check;
+//! use chinwag_sim::net::{TcpListener, TcpStream};
+//! use tokio::io::{AsyncReadExt, AsyncWriteExt};
+//!
+//! check(0..2, |world| async move {
+//!     world.use_tokio().await;
+//!     let boot = |_: Node| async {
+//!         let listener = TcpListener::bind("0.0.0.0:80").await?;
+//!         tokio::spawn(async move {
+//!             while let Ok((mut stream, _)) = listener.accept().await {
+//!                 _ = stream.write_u32(42).await;
+//!             }
+//!         });
+//!         std::io::Result::Ok(())
+//!     };
+//!     let (nodes, _) = world.cluster_of(2, boot).await;
+//!     let ask = async { TcpStream::connect("node1:80").await?.read_u32().await };
+//!     let answer = nodes[0].runtime().spawn(ask).await.expect("the node runs");
+//!     assert_eq!(answer.expect("answered"), 42);
+//! });
+//! ```
+//!
+//! `tests/ecosystem` in the repository serves tonic and axum on these sockets.
+
+use std::fmt;
+use std::future::poll_fn;
+use std::io::{self, ErrorKind, IoSlice};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll, ready};
+
+use chinwag::runtime::{Listener, Runtime, Stream};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::base::pool::lock;
+use crate::node::Virtual;
+use crate::node::bridge::Owner;
+
+/// A simulated TCP socket that accepts connections. It fails once its process has ended.
+pub struct TcpListener {
+    socket: Socket<dyn Listener>,
+    /// The queue of the tasks in `accept`, because the socket wakes only one task.
+    acceptors: tokio::sync::Mutex<()>,
+}
+
+impl TcpListener {
+    /// Listens on `addr`, such as `"0.0.0.0:80"`. Port 0 picks a free port.
+    ///
+    /// # Errors
+    /// If the port is taken, or the address is not one of this host.
+    ///
+    /// # Panics
+    /// Outside of a simulated process that has tokio.
+    pub async fn bind(addr: impl ToSocketAddrs) -> io::Result<Self> {
+        let socket = Socket::open(addr.to_host_and_port(), Virtual::listen).await?;
+        Ok(Self { socket, acceptors: tokio::sync::Mutex::default() })
+    }
+
+    /// Waits for the next connection, and returns it with the peer's address. It is cancel safe.
+    ///
+    /// # Errors
+    /// If the process has ended, or has no file descriptors left.
+    pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        let _first = self.acceptors.lock().await;
+        poll_fn(|cx| self.poll_accept(cx)).await
+    }
+
+    /// Polls for the next connection. Only the waker of the latest call is woken.
+    pub fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
+        let stream = ready!(self.socket.poll(cx, |listener, cx| listener.poll_accept(cx)))?;
+        let peer = stream.peer_addr()?;
+        let socket = Socket { inner: Mutex::new(stream), process: self.socket.process.clone() };
+        Poll::Ready(Ok((TcpStream { socket }, peer)))
+    }
+
+    /// Returns the address on which the socket listens.
+    ///
+    /// # Errors
+    /// If the process has ended.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.get()?.local_addr()
+    }
+}
+
+impl fmt::Debug for TcpListener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TcpListener").field("addr", &self.local_addr()).finish()
+    }
+}
+
+/// One end of a simulated TCP connection. It fails once its process has ended. `tokio::io::split`
+/// gives its two halves.
+pub struct TcpStream {
+    socket: Socket<dyn Stream>,
+}
+
+impl TcpStream {
+    /// Opens a connection to `addr`, such as `"node1:80"`.
+    ///
+    /// # Errors
+    /// If the name is unknown, nothing listens there, or no answer comes within two minutes.
+    ///
+    /// # Panics
+    /// Outside of a simulated process that has tokio.
+    pub async fn connect(addr: impl ToSocketAddrs) -> io::Result<Self> {
+        Ok(Self { socket: Socket::open(addr.to_host_and_port(), Virtual::connect).await? })
+    }
+
+    /// Returns the address of the other end.
+    ///
+    /// # Errors
+    /// If the process has ended.
+    pub fn peer_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.get()?.peer_addr()
+    }
+}
+
+impl fmt::Debug for TcpStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TcpStream").field("peer", &self.peer_addr()).finish()
+    }
+}
+
+impl AsyncRead for TcpStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read =
+            self.socket.poll(cx, |stream, cx| stream.poll_read(cx, buf.initialize_unfilled()));
+        read.map_ok(|len| buf.advance(len))
+    }
+}
+
+impl AsyncWrite for TcpStream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.socket.poll(cx, |stream, cx| stream.poll_write_vectored(cx, bufs))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket.poll(cx, |stream, cx| stream.poll_close(cx))
+    }
+}
+
+/// A socket of the simulated runtime, with the process that owns it.
+struct Socket<S: ?Sized> {
+    /// The mutex makes the socket `Sync`, as those of tokio are.
+    inner: Mutex<Box<S>>,
+    process: Arc<Virtual>,
+}
+
+impl<S: ?Sized> Socket<S> {
+    /// Calls `open` in the current process for each address of `name`, until it succeeds.
+    async fn open<F>(name: String, open: impl Fn(&Virtual, SocketAddr) -> F) -> io::Result<Self>
+    where
+        F: Future<Output = io::Result<Box<S>>>,
+    {
+        let Some(Owner::Process(process)) = Owner::current() else {
+            panic!(
+                "a simulated socket needs a process: begin the story with \
+                 `world.use_tokio().await`, and open the socket in `boot`, in a handler, or in \
+                 `node.runtime().spawn(..)`"
+            );
+        };
+        process.share();
+        let name =
+            name.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}")).unwrap_or(name);
+        let addrs = process.lookup(&name).await.map_err(|error| {
+            let text =
+                format!("cannot resolve {name:?}, which should be like \"node0:80\": {error}");
+            io::Error::new(error.kind(), text)
+        })?;
+        let mut last_error = ErrorKind::NotFound.into();
+        for addr in addrs {
+            match open(&process, addr).await {
+                Ok(inner) => return Ok(Self { inner: Mutex::new(inner), process }),
+                Err(error) => last_error = error,
+            }
+        }
+        Err(last_error)
+    }
+
+    fn get(&self) -> io::Result<MutexGuard<'_, Box<S>>> {
+        if !self.process.is_alive() {
+            return Err(io::Error::new(ErrorKind::NotConnected, "the socket's process has ended"));
+        }
+        Ok(lock(&self.inner))
+    }
+
+    /// Polls the socket within the task's budget, so that a loop over a socket that is always ready
+    /// yields, as in tokio.
+    fn poll<T>(
+        &self,
+        cx: &mut Context<'_>,
+        poll: impl FnOnce(&mut S, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        let budget = ready!(tokio::task::coop::poll_proceed(cx));
+        let result = match self.get() {
+            Ok(mut socket) => ready!(poll(&mut socket, cx)),
+            Err(error) => Err(error),
+        };
+        budget.made_progress();
+        Poll::Ready(result)
+    }
+}
+
+/// An address or a name with a port, in the forms that `tokio::net` accepts.
+pub trait ToSocketAddrs {
+    /// Returns the text `host:port`.
+    fn to_host_and_port(&self) -> String;
+}
+
+impl<T: ToSocketAddrs + ?Sized> ToSocketAddrs for &T {
+    fn to_host_and_port(&self) -> String {
+        (**self).to_host_and_port()
+    }
+}
+
+macro_rules! to_socket_addrs {
+    ($($form:ty),+ => |$addr:ident| $text:expr) => {$(
+        impl ToSocketAddrs for $form {
+            fn to_host_and_port(&self) -> String {
+                let $addr = self;
+                $text
+            }
+        }
+    )+};
+}
+
+to_socket_addrs!(str, String, SocketAddr => |addr| addr.to_string());
+to_socket_addrs!((&str, u16), (String, u16) => |addr| format!("{}:{}", addr.0, addr.1));
+to_socket_addrs!(
+    (IpAddr, u16), (Ipv4Addr, u16), (Ipv6Addr, u16) => |addr| SocketAddr::from(*addr).to_string()
+);

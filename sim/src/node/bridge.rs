@@ -1,0 +1,178 @@
+//! Runs tokio code in the simulator. The story and each process get a tokio runtime whose clock
+//! moves only with that of its host, and all their code runs in the context of that runtime.
+//!
+//! One task of the engine per process, the *pump*, stands for all tokio tasks of that process. It
+//! is woken when one of them is ready or a tokio timer is due, and each of its polls runs one tokio
+//! task. So pauses, busy loops and oracles treat tokio's tasks like all others.
+
+#[cfg_attr(not(all(feature = "tokio", tokio_unstable)), path = "bridge/unavailable.rs")]
+mod event_loop;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+use chinwag::runtime::Timer;
+
+use super::engine::Inner;
+use super::runtime::{Virtual, VirtualTimer};
+use super::tasks::{Origin, TaskId};
+use crate::base::panics::Panic;
+
+pub(crate) use event_loop::{EventLoop, enter_ended_runtime};
+
+/// The real time that the engine waits for the jobs of `spawn_blocking` that one poll has queued.
+pub(crate) const BLOCKS_MAX: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 60 });
+
+thread_local! {
+    static CURRENT: RefCell<Option<Owner>> = const { RefCell::new(None) };
+}
+
+/// The owner of a tokio runtime.
+#[derive(Clone)]
+pub(crate) enum Owner {
+    Story,
+    Process(Arc<Virtual>),
+}
+
+impl Owner {
+    /// Returns the owner of the runtime in which the calling code runs.
+    pub(crate) fn current() -> Option<Self> {
+        CURRENT.with_borrow(Clone::clone)
+    }
+
+    fn enter<T>(&self, work: impl FnOnce() -> T) -> T {
+        struct Exit;
+
+        impl Drop for Exit {
+            fn drop(&mut self) {
+                CURRENT.set(None);
+            }
+        }
+
+        CURRENT.set(Some(self.clone()));
+        let _exit = Exit;
+        work()
+    }
+}
+
+/// The reason for entering a runtime, which decides whether a tokio task runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Entry {
+    /// A poll of the story, or a callback such as `boot`.
+    Call,
+    /// A poll of this task of the engine, which may be the pump.
+    Task(TaskId),
+    /// A poll of the story's pump. It is no task of the engine, because the story has no host.
+    StoryPump,
+}
+
+/// A failure of tokio code, which ends the run. A `host` of `None` means the story.
+pub(crate) enum TokioFailure {
+    Panic {
+        host: Option<u32>,
+        panic: Panic,
+    },
+    /// A job of `spawn_blocking` has not ended within [`BLOCKS_MAX`].
+    Blocked {
+        host: Option<u32>,
+    },
+}
+
+/// The tokio runtimes of one world.
+pub(super) struct Bridge {
+    world: Arc<Inner>,
+    /// The runtimes of living processes by host, and that of the story under `None`.
+    runtimes: BTreeMap<Option<u32>, Attached>,
+    pub(super) failure: Option<TokioFailure>,
+}
+
+impl Bridge {
+    pub(super) fn new(world: &Arc<Inner>, story: EventLoop) -> Self {
+        let (pump, timer) = (world.wakeups.story_pump(), VirtualTimer::new(world, None));
+        let story = Attached::new(story, Owner::Story, (Entry::StoryPump, pump), timer);
+        Self { world: world.clone(), runtimes: [(None, story)].into(), failure: None }
+    }
+
+    /// Runs `work` in the runtime of the story or of the living process on `host`, and then the
+    /// blocking jobs that it has queued.
+    pub(super) fn enter<T>(
+        &mut self,
+        host: Option<u32>,
+        entry: Entry,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        let world = &self.world;
+        let runtime = self.runtimes.entry(host).or_insert_with(|| {
+            Attached::of_process(world, host.expect("the story's runtime comes with the bridge"))
+        });
+        let (now, tasks) =
+            (world.state().now_of(host).mono, usize::from(entry == runtime.pumped_by));
+        let event_loop = &mut runtime.event_loop;
+        let done = runtime.owner.enter(|| event_loop.enter(now, tasks, work));
+        while event_loop.has_blocking_jobs() && self.failure.is_none() {
+            if !world.wakeups.allow_other_threads(|| event_loop.run_blocking_jobs(BLOCKS_MAX)) {
+                self.failure = Some(TokioFailure::Blocked { host });
+            }
+        }
+        // Ignore a panic after a power cut: a real process would not have run that far.
+        if let Some(panic) = event_loop.take_panic()
+            && !host.is_some_and(|host| world.state().has_lost_power(host))
+        {
+            self.failure.get_or_insert(TokioFailure::Panic { host, panic });
+        }
+        runtime.schedule_pump(now);
+        done
+    }
+
+    /// Removes the runtime of `host`. Dropping it drops its tasks, in an order that does not repeat.
+    pub(super) fn remove(&mut self, host: Option<u32>) -> Option<EventLoop> {
+        self.runtimes.remove(&host).map(|runtime| runtime.event_loop)
+    }
+}
+
+/// A tokio runtime with the pump and the timer through which the engine drives it.
+struct Attached {
+    event_loop: EventLoop,
+    owner: Owner,
+    pumped_by: Entry,
+    pump: Waker,
+    /// The timer that wakes the pump at `deadline`, when the next timer of tokio is due.
+    timer: VirtualTimer,
+    deadline: Instant,
+}
+
+impl Attached {
+    fn new(
+        event_loop: EventLoop,
+        owner: Owner,
+        (pumped_by, pump): (Entry, Waker),
+        timer: VirtualTimer,
+    ) -> Self {
+        event_loop.set_waker(pump.clone());
+        Self { event_loop, owner, pumped_by, pump, timer, deadline: Instant::FAR_FUTURE }
+    }
+
+    fn of_process(world: &Arc<Inner>, host: u32) -> Self {
+        let timer = VirtualTimer::new(world, Some(host));
+        let state = &mut *world.state();
+        let process = Virtual::new(world.clone(), host, state.host_state(host).process);
+        let (task, pump) = state.tasks.spawn(host, Box::pin(std::future::pending()), Origin::Pump);
+        let event_loop = EventLoop::new(state.seed_of(host));
+        Self::new(event_loop, Owner::Process(process), (Entry::Task(task), pump), timer)
+    }
+
+    fn schedule_pump(&mut self, now: Instant) {
+        let deadline =
+            self.event_loop.next_sleep().map_or(Instant::FAR_FUTURE, |sleep| now + sleep);
+        if deadline == now {
+            self.pump.wake_by_ref();
+        } else if std::mem::replace(&mut self.deadline, deadline) != deadline {
+            self.timer.reset(deadline);
+            _ = self.timer.poll_expired(&mut Context::from_waker(&self.pump));
+        }
+    }
+}

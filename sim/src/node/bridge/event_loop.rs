@@ -1,0 +1,135 @@
+//! [`EventLoop`]: a tokio runtime that does nothing by itself. Only this file uses tokio's unstable
+//! API.
+
+use std::pin::pin;
+use std::sync::{Arc, LazyLock, Mutex, mpsc};
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+use tokio::runtime::{Builder, Handle, RngSeed, RuntimeMetrics, event_loop};
+
+use crate::base::panics::{self, Panic};
+use crate::base::pool::lock;
+
+/// A seeded tokio runtime whose clock, tasks and blocking jobs advance only when it is told so.
+pub(crate) struct EventLoop {
+    /// The runtime, which is `None` only during `drop`.
+    runtime: Option<event_loop::EventLoop>,
+    metrics: RuntimeMetrics,
+    /// The reading of the host's monotonic clock to which tokio's clock has been moved.
+    now: Instant,
+    /// The sender whose drop ends the *gate*, a job that waits on the only blocking thread. Other
+    /// jobs queue behind it. And while any job runs, tokio does not skip to its next timer.
+    gate: Option<mpsc::Sender<()>>,
+    waker: Arc<Mutex<Option<Waker>>>,
+    panic: Arc<Mutex<Option<Panic>>>,
+}
+
+impl EventLoop {
+    pub(crate) fn new(seed: u64) -> Self {
+        let (waker, panic) = (Arc::new(Mutex::new(None)), Arc::new(Mutex::new(None)));
+        let (woken, first_panic) = (waker.clone(), panic.clone());
+        let runtime = paused()
+            .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
+            .max_blocking_threads(1)
+            .on_thread_start(panics::inherit_quietness())
+            .on_work_available(move || lock(&woken).iter().for_each(Waker::wake_by_ref))
+            // A task that ends after a panic has most likely ended by it. `unhandled_panic` would
+            // be exact, but loses the message, and drops all tasks while their sockets are open.
+            .on_task_terminate(move |_| {
+                if let Some(panic) = panics::take_last() {
+                    lock(&first_panic).get_or_insert(panic);
+                }
+            })
+            .build_event_loop()
+            .expect("a runtime without I/O needs nothing from the system");
+        let (metrics, runtime) = (runtime.handle().metrics(), Some(runtime));
+        let mut new = Self { runtime, metrics, now: Instant::ZERO, gate: None, waker, panic };
+        new.run_blocking_jobs(Duration::MAX);
+        new
+    }
+
+    /// Sets the waker that is called when code outside of this runtime gives it work.
+    pub(super) fn set_waker(&self, waker: Waker) {
+        *lock(&self.waker) = Some(waker);
+    }
+
+    /// Moves the clock to `now`, runs `work` in the runtime's context, fires the due timers, and
+    /// polls at most `tasks` ready tasks.
+    pub(crate) fn enter<T>(&mut self, now: Instant, tasks: usize, work: impl FnOnce() -> T) -> T {
+        let passed = now.since(std::mem::replace(&mut self.now, now));
+        if tasks > 0 {
+            // An earlier panic that was caught is not that of the task.
+            panics::take_last();
+        }
+        let (_, done) = self.runtime().tick_with(tasks, || {
+            if !passed.is_zero() {
+                // The first poll moves the clock. The rest of that future only yields.
+                _ = pin!(tokio::time::advance(passed))
+                    .poll(&mut Context::from_waker(Waker::noop()));
+            }
+            work()
+        });
+        done
+    }
+
+    /// Returns the time until the runtime has work, or `None` if it has no timer.
+    pub(super) fn next_sleep(&mut self) -> Option<Duration> {
+        self.runtime().next_sleep()
+    }
+
+    /// Takes the first panic that has ended a task or a blocking job.
+    pub(super) fn take_panic(&self) -> Option<Panic> {
+        lock(&self.panic).take()
+    }
+
+    pub(super) fn has_blocking_jobs(&self) -> bool {
+        self.metrics.blocking_queue_depth() > 0
+    }
+
+    /// Runs the queued blocking jobs in order: queues a new gate behind them, ends the old one, and
+    /// waits until the new one runs. Returns `false` if that takes more real time than `timeout`.
+    pub(super) fn run_blocking_jobs(&mut self, timeout: Duration) -> bool {
+        let ((gate, ended), (start, started)) = (mpsc::channel(), mpsc::channel());
+        self.runtime().handle().spawn_blocking(move || {
+            _ = start.send(());
+            _ = ended.recv();
+        });
+        self.gate = Some(gate);
+        started.recv_timeout(timeout).is_ok()
+    }
+
+    fn runtime(&mut self) -> &mut event_loop::EventLoop {
+        self.runtime.as_mut().expect("only `drop` takes it")
+    }
+}
+
+impl Drop for EventLoop {
+    fn drop(&mut self) {
+        // The gate's end wakes the runtime from another thread, which the engine must not see.
+        lock(&self.waker).take();
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// Makes a runtime that has shut down the current one, until the result is dropped. Code outside of
+/// living processes finds that runtime, so a `tokio::spawn` in a `Drop` neither panics nor runs.
+pub(crate) fn enter_ended_runtime() -> impl Sized {
+    static ENDED: LazyLock<Handle> = LazyLock::new(|| {
+        let runtime =
+            paused().build().expect("a runtime without I/O needs nothing from the system");
+        let handle = runtime.handle().clone();
+        runtime.shutdown_background();
+        handle
+    });
+    ENDED.enter()
+}
+
+fn paused() -> Builder {
+    let mut builder = Builder::new_current_thread();
+    builder.enable_time().start_paused(true);
+    builder
+}

@@ -1,0 +1,7 @@
+//! chinwag with other libraries of the Rust ecosystem. They take long to build, so these tests need
+//! the feature `ecosystem`.
+
+mod grpc;
+mod http;
+mod middleware;
+mod outages;

@@ -1,0 +1,31 @@
+//! Stories with tokio whose seeds all run twice.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::ops::Range;
+use std::sync::Mutex;
+
+use chinwag_sim::{World, check};
+
+/// Runs `story` with tokio, twice for each seed, and returns each seed's result. Both runs must have
+/// the same trace and the same result, which can hold an order that no trace shows.
+pub fn twice_with_tokio<T, S>(seeds: Range<u64>, story: impl Fn(World) -> S + Sync) -> Vec<T>
+where
+    T: Clone + Debug + PartialEq + Send,
+    S: Future<Output = T>,
+{
+    let results = Mutex::new(BTreeMap::<u64, Vec<T>>::new());
+    for seed in seeds {
+        // `check` runs the first seed of a range twice.
+        check(seed..seed + 1, async |world: World| {
+            world.use_tokio().await;
+            let result = story(world.clone()).await;
+            results.lock().expect("no panic").entry(world.seed()).or_default().push(result);
+        });
+    }
+    let results = results.into_inner().expect("no panic");
+    for (seed, runs) in &results {
+        assert!(runs.iter().all(|run| *run == runs[0]), "the runs of seed {seed} differ: {runs:?}");
+    }
+    results.into_values().map(|runs| runs[0].clone()).collect()
+}
