@@ -6,6 +6,7 @@
 mod backpressure;
 mod balanced;
 mod delivery;
+mod distance;
 mod failures;
 mod head_of_line;
 mod leave;
@@ -13,6 +14,7 @@ mod mailbox;
 mod program;
 mod progress;
 mod reconnect;
+mod sick_members;
 mod worker;
 mod workloads;
 

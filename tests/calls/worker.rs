@@ -356,7 +356,7 @@ fn forwarded(plan: &ArchivedPlan) -> Option<(u64, Plan)> {
 }
 
 /// A selector that always picks the member with this id.
-struct Only(u64);
+pub(crate) struct Only(pub(crate) u64);
 
 impl NodeSelector for Only {
     fn select(&self, _: &Topology, _: Consistency, picks: &mut Picks) -> Result<(), SelectError> {
