@@ -159,6 +159,7 @@ fn an_ejection_is_logged_and_counted_once() {
         cluster.load(2).await;
         let lines = log.of(1, LOG_LINE);
         assert!(lines.len() == 1 && lines[0].contains("member=3"), "{lines:?}");
+        assert_eq!(cluster.caller.stats().ejections, 1);
     });
 }
 
@@ -216,7 +217,7 @@ fn a_far_member_is_not_sick_and_stands_in_for_near_ones_that_are() {
 fn only_a_sick_minority_is_passed_over_and_only_until_it_recovers() {
     check(seeds!(quick: 1, whole: 10), |world| async move {
         let log = Log::warnings();
-        let members = 2 + world.choose(7);
+        let members = 2 + (world.seed() % 7) as u32;
         let cluster = Cluster::in_one_data_center(&world, members).await;
         if world.choose(2) == 0 {
             cluster.caller.set_selector(PowerOfTwo::new(0));

@@ -26,8 +26,8 @@
 //! | [`PowerOfTwo`] | of two at random, the one with fewer calls outstanding |
 //! | [`Rendezvous`] | for one key always the same members, on every node |
 //!
-//! This module deliberately omits nested selectors (their interactions are hard to predict),
-//! exclusion of slow members, and caching of results (which would stop the rotation).
+//! This module deliberately omits nested selectors (their interactions are hard to predict), and
+//! caching of results (which would stop the rotation).
 
 mod load;
 mod nearest;
@@ -148,6 +148,13 @@ pub trait NodeSelector: Send + Sync {
     /// [`SelectError::NotEnoughNodes`] if `on` has too few; `out` is then empty.
     fn select(&self, on: &Topology, level: Consistency, out: &mut Picks)
     -> Result<(), SelectError>;
+
+    /// Returns whether a balanced call may pass over the selected member while that member fails
+    /// or delays calls. The default is `false`, because a selector may choose a member for the data
+    /// that it holds, as [`Rendezvous`] does. The other selectors of this module return `true`.
+    fn allows_ejection(&self) -> bool {
+        false
+    }
 }
 
 /// Returns `required` if the topology has at least that many other members, and an error otherwise.

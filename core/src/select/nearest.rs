@@ -39,4 +39,8 @@ impl NodeSelector for Nearest {
         }
         Ok(())
     }
+
+    fn allows_ejection(&self) -> bool {
+        true
+    }
 }

@@ -89,6 +89,10 @@ impl NodeSelector for PowerOfTwo {
         }
         for_each_range(on, level, |members, count| self.take(on, &members, count, out))
     }
+
+    fn allows_ejection(&self) -> bool {
+        true
+    }
 }
 
 /// Maps the random `bits` to a number in `0..bound` (Lemire's multiply-shift). Also returns the

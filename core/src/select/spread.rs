@@ -37,6 +37,10 @@ impl NodeSelector for Spread {
         }
         Ok(())
     }
+
+    fn allows_ejection(&self) -> bool {
+        true
+    }
 }
 
 /// A selector that prefers the local data centre. Use it for fast answers.
@@ -66,6 +70,10 @@ impl NodeSelector for LocalFirst {
             _ => majority(on, level, out),
         }
         Ok(())
+    }
+
+    fn allows_ejection(&self) -> bool {
+        true
     }
 }
 

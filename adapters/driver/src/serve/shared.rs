@@ -62,6 +62,8 @@ pub(crate) struct Shared {
     pub(crate) selector: ArcSwap<Box<dyn NodeSelector>>,
     /// Whether the program has chosen `selector`.
     pub(crate) has_selector: AtomicBool,
+    /// Whether the log has not yet warned of the default selector.
+    pub(crate) may_warn_of_selector: AtomicBool,
     pub(crate) registry: Registry,
     /// One-way messages that wait for their handlers.
     pub(crate) mailboxes: Mailboxes,
@@ -165,6 +167,7 @@ impl Shared {
                 links,
                 view: SharedView::new(view, seed),
                 has_selector: selector.is_some().into(),
+                may_warn_of_selector: true.into(),
                 selector: ArcSwap::from_pointee(selector.unwrap_or_else(|| Box::new(Spread))),
                 registry,
                 mailboxes: Mailboxes::new(&node, node.nonce),

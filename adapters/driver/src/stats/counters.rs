@@ -69,6 +69,8 @@ pub struct Stats {
     pub retries: u64,
     /// Retries that were not made because the retry budget was spent.
     pub retries_unaffordable: u64,
+    /// The times that the balanced calls of a method began to pass over a sick member.
+    pub ejections: u64,
     /// One-way messages that this node accepted for sending, but whose handler may never have
     /// begun.
     pub one_ways_lost: u64,
@@ -178,6 +180,7 @@ pub(crate) struct Counters {
     pub(crate) datagrams_unsent: Count,
     pub(crate) retries: Count,
     pub(crate) retries_unaffordable: Count,
+    pub(crate) ejections: Count,
 }
 
 impl Counters {
@@ -215,6 +218,7 @@ impl Counters {
             certificate_not_after,
             retries: self.retries.get(),
             retries_unaffordable: self.retries_unaffordable.get(),
+            ejections: self.ejections.get(),
             one_ways_lost: 0,
             methods,
             extensions: Vec::new(),

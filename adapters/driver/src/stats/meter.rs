@@ -1,7 +1,7 @@
 //! [`Meter`]: the live counters of one method on one side of its calls, and their lock-free look-up
 //! by name.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use chinwag_core::rpc::Code;
@@ -11,6 +11,7 @@ use crate::base::runtime::Runtime;
 use crate::base::sharded::Sharded;
 use crate::stats::counters::{Count, MethodStats, Role};
 use crate::stats::latency::{Histogram, Latency};
+use crate::stats::outliers::Outliers;
 
 /// The number of error counters. Known codes are 1 to 12, and index 0 counts codes of later
 /// versions.
@@ -23,6 +24,8 @@ pub(crate) struct Meter {
     shards: Sharded<Shard>,
     /// The number of failures, by code. They are rare, so these counters are not sharded.
     errors: [Count; CODES],
+    /// The recent balanced calls to each member.
+    pub(crate) outliers: Mutex<Outliers>,
 }
 
 #[derive(Debug)]

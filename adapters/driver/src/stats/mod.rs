@@ -11,5 +11,6 @@ pub(crate) mod latency;
 pub(crate) mod meter;
 pub(crate) mod metric;
 pub(crate) mod openmetrics;
+pub(crate) mod outliers;
 pub(crate) mod trace;
 pub(crate) mod view;

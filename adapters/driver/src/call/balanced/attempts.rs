@@ -1,0 +1,180 @@
+//! [`Attempts`]: decides whether a failed balanced call is retried.
+
+use std::time::Duration;
+
+use chinwag_core::id::NodeId;
+use chinwag_core::rng::Rng;
+use chinwag_core::rpc::{Code, Status};
+use chinwag_core::select::Picks;
+use chinwag_core::time::{Instant, nanos};
+
+use super::Balanced;
+use super::chooser::Chooser;
+use crate::base::limits::{RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN};
+use crate::base::runtime::{Alarm, Runtime};
+
+/// The number of members without the service or method that a call may ask without using an
+/// attempt. New members often add their services some time after they have joined.
+const SKIPS_MAX: u32 = 32;
+
+/// The retry state of one balanced call: its deadline, the members tried, and how they failed.
+pub(super) struct Attempts {
+    pub(super) deadline: Option<Instant>,
+    pub(super) tried: Picks,
+    count: u32,
+    /// The number of attempts whose member lacked the service or the method.
+    unknown: u32,
+    /// The number of attempts that ended with `Overloaded`.
+    overloaded: u32,
+    /// The status of the last attempt.
+    last: Status,
+    /// Whether the last attempt failed with a status that must not be retried.
+    is_final: bool,
+    /// Whether a handler may have run in any attempt.
+    may_have_run: bool,
+}
+
+impl Attempts {
+    pub(super) fn begin<S>(client: &Balanced<S>) -> Self {
+        client.budget.deposit();
+        Self {
+            deadline: client.target.deadline(client.target.shared.node.runtime.now().mono),
+            tried: Picks::new(),
+            count: 0,
+            unknown: 0,
+            overloaded: 0,
+            last: Status::unsent(Code::Unavailable, "there is no other member"),
+            is_final: false,
+            may_have_run: false,
+        }
+    }
+
+    /// Returns the member for the next attempt. For a retry, first charges the retry budget and
+    /// backs off, where the last status requires it. Returns `None` if the last failure is final,
+    /// or if attempts, members, budget or time have run out.
+    pub(super) async fn next<S>(
+        &mut self,
+        client: &Balanced<S>,
+        chooser: &Chooser<'_>,
+    ) -> Option<NodeId> {
+        let skips = if client.attempts < RETRY_ATTEMPTS_DEFAULT { 0 } else { SKIPS_MAX };
+        if self.is_final || self.count - self.unknown.min(skips) >= client.attempts {
+            return None;
+        }
+        let member = chooser.choose_for(&self.last, &mut self.tried, self.deadline).await?;
+        if self.count > 0 {
+            let counters = &client.target.shared.links.counters;
+            if is_charged(&self.last) && !client.budget.withdraw() {
+                counters.retries_unaffordable.add(1);
+                return None;
+            }
+            if self.last.code == Code::Overloaded {
+                self.overloaded += 1;
+                if !self.pause(&*client.target.shared.node.runtime).await {
+                    return None;
+                }
+            }
+            counters.retries.add(1);
+            tracing::debug!(
+                target: "chinwag::call",
+                %member, status = %self.last, "the call is tried on another member"
+            );
+        }
+        self.count += 1;
+        Some(member)
+    }
+
+    /// Sleeps for a random backoff. Returns `false` at once if that would reach the deadline.
+    async fn pause(&self, runtime: &dyn Runtime) -> bool {
+        let until = runtime.now().mono + backoff(self.overloaded, runtime.seed());
+        let has_time = self.deadline.is_none_or(|deadline| until < deadline);
+        if has_time {
+            Alarm::new(runtime).sleep(until).await;
+        }
+        has_time
+    }
+
+    pub(super) fn fail(&mut self, status: Status, is_idempotent: bool) {
+        self.may_have_run |= status.may_have_run();
+        self.is_final = !is_worth_another(&status, is_idempotent);
+        self.unknown +=
+            u32::from(matches!(status.code, Code::UnknownService | Code::UnknownMethod));
+        self.last = status;
+    }
+
+    /// Returns the error of the whole call: the last attempt's status, marked as "may have run" if
+    /// a handler may have run in any attempt. Yields now and then, so that a loop of failing calls
+    /// does not block the thread.
+    pub(super) async fn give_up<S>(self, client: &Balanced<S>) -> Status {
+        client.target.shared.node.quick_calls.extend().await;
+        if self.may_have_run { self.last.having_run() } else { self.last }
+    }
+}
+
+/// Returns whether a call that failed with `status` may be retried on another member.
+fn is_worth_another(status: &Status, is_idempotent: bool) -> bool {
+    match status.code {
+        Code::TooLarge | Code::DeadlineExceeded | Code::Cancelled => false,
+        Code::ConnectionLost | Code::PeerGone | Code::Unavailable | Code::Overloaded => {
+            is_idempotent || !status.may_have_run()
+        }
+        _ => !status.may_have_run(),
+    }
+}
+
+/// Returns whether a retry after `status` is charged to the retry budget. The retry is free if the
+/// member was gone, unavailable or lacks the method, and no handler ran: such a member did no work
+/// and is not overloaded.
+fn is_charged(status: &Status) -> bool {
+    use Code::{PeerGone, Unavailable, UnknownMethod, UnknownService};
+    status.may_have_run()
+        || !matches!(status.code, Unavailable | PeerGone | UnknownService | UnknownMethod)
+}
+
+/// Returns a random wait before a retry. Its upper bound doubles, up to a limit, with `overloaded`,
+/// the number of attempts that ended with `Overloaded`. It is random so that callers that were
+/// refused together do not retry together.
+fn backoff(overloaded: u32, seed: u64) -> Duration {
+    let most = RETRY_WAIT_MIN * (1 << (overloaded - 1).min(RETRY_WAIT_DOUBLINGS));
+    Duration::from_nanos(Rng::new(seed).below_u64(nanos(most)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waits_spread_over_a_time_that_doubles_up_to_a_limit() {
+        for (overloaded, times) in [(1, 1), (2, 2), (3, 4), (99, 1 << RETRY_WAIT_DOUBLINGS)] {
+            let most = nanos(RETRY_WAIT_MIN * times);
+            let tenths = (0..200).map(|seed| nanos(backoff(overloaded, seed)) * 10 / most);
+            assert!(std::collections::BTreeSet::from_iter(tenths).into_iter().eq(0..10));
+        }
+    }
+
+    #[test]
+    fn only_what_another_member_may_do_is_tried_there() {
+        let ran = |code| Status::new(code, "");
+        let never_ran = |code| Status::never_ran(code, "");
+        for (status, plain, idempotent) in [
+            (ran(Code::AppError), false, false),
+            (ran(Code::Internal), false, false),
+            (ran(Code::ConnectionLost), false, true),
+            (ran(Code::PeerGone), false, true),
+            (never_ran(Code::PeerGone), true, true),
+            (never_ran(Code::Overloaded), true, true),
+            (ran(Code::Overloaded), false, true),
+            (ran(Code::UnknownService), true, true),
+            (ran(Code::UnknownMethod), true, true),
+            (ran(Code::SchemaMismatch), true, true),
+            (ran(Code::Unavailable), true, true),
+            (never_ran(Code::AppError), true, true),
+            (never_ran(Code::TooLarge), false, false),
+            (never_ran(Code::DeadlineExceeded), false, false),
+            (ran(Code::Cancelled), false, false),
+        ] {
+            assert_eq!(is_worth_another(&status, false), plain, "{status:?}");
+            assert_eq!(is_worth_another(&status, true), idempotent, "{status:?}, idempotent");
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! [`Chooser`]: chooses the member for each attempt of one balanced call.
+
+use std::sync::Mutex;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use chinwag_core::endpoint::Reach;
+use chinwag_core::id::NodeId;
+use chinwag_core::membership::Destination;
+use chinwag_core::rpc::{Code, Status};
+use chinwag_core::select::{Consistency, NodeSelector, Picks, Topology};
+use chinwag_core::time::{Instant, Now};
+
+use super::Balanced;
+use crate::base::limits::BALANCED_DIAL_WAIT;
+use crate::base::sync::lock;
+use crate::call::group::Group;
+use crate::call::target::OutboundRequest;
+use crate::serve::shared::Shared;
+use crate::stats::outliers::{Outcome, Outliers, Sampled, Verdict};
+
+/// The most times that `search` asks the selector for a single member before it asks for several.
+const TURNS_MAX: usize = 16;
+
+/// The most members that are dialled in advance, before any call has chosen them, after one dial
+/// was slow.
+const DIALS_AHEAD_MAX: usize = 64;
+
+/// The selector's choice, less the members that are unreachable or sick.
+pub(super) struct Chooser<'a> {
+    shared: &'a Shared,
+    selector: Option<&'a dyn NodeSelector>,
+    group: Option<&'a Group>,
+    request: &'a OutboundRequest,
+    outliers: &'a Mutex<Outliers>,
+}
+
+enum Choice {
+    Healthy(NodeId),
+    Sick(NodeId),
+}
+
+/// A guard that reports the `outcome` of one attempt to the method's [`Outliers`] when dropped.
+pub(super) struct Observation<'a> {
+    chooser: &'a Chooser<'a>,
+    call: Option<Sampled>,
+    pub(super) outcome: Outcome,
+}
+
+impl<'a> Chooser<'a> {
+    pub(super) fn new<S>(client: &'a Balanced<S>, request: &'a OutboundRequest) -> Self {
+        Self {
+            shared: &client.target.shared,
+            selector: client.selector.as_deref(),
+            group: client.group.as_ref(),
+            request,
+            outliers: &client.target.meter(request).outliers,
+        }
+    }
+
+    /// Records that an attempt at `member` begins now.
+    pub(super) fn observe(&self, member: NodeId) -> Observation<'_> {
+        let (now, view) = (self.now(), self.shared.view.topology());
+        let mut outliers = lock(self.outliers);
+        outliers.prune(&view);
+        Observation {
+            chooser: self,
+            call: outliers.begin(now, member),
+            outcome: Outcome::Abandoned,
+        }
+    }
+
+    /// Returns a member for the next attempt that is not in `tried`, preferably a reachable one. If
+    /// none is left and the `last` attempt ended with `Overloaded`, clears `tried` and chooses
+    /// again. Otherwise returns `None`.
+    pub(super) async fn choose_for(
+        &self,
+        last: &Status,
+        tried: &mut Picks,
+        deadline: Option<Instant>,
+    ) -> Option<NodeId> {
+        loop {
+            match self.choose(tried, |_| true) {
+                Some(first) if !self.shared.links.is_connected(first) => {
+                    // Boxed, so that this rare path does not enlarge the future of every call.
+                    return Some(Box::pin(self.choose_reachable(first, tried, deadline)).await);
+                }
+                None if last.code == Code::Overloaded && !tried.is_empty() => tried.clear(),
+                first => return first,
+            }
+        }
+    }
+
+    /// Returns `first` if it can be connected to after a short wait, or else the selector's next
+    /// choice outside `tried` that can. If there is none, returns the member whose dial is most
+    /// likely to succeed. A node that is leaving returns `first` at once.
+    async fn choose_reachable(
+        &self,
+        first: NodeId,
+        tried: &Picks,
+        deadline: Option<Instant>,
+    ) -> NodeId {
+        let shared = self.shared;
+        let (links, runtime) = (&shared.links, &shared.node.runtime);
+        let begun = runtime.now().mono;
+        let half = deadline.map_or(Duration::MAX, |deadline| deadline.since(begun) / 2);
+        let until = begun + BALANCED_DIAL_WAIT.min(half);
+        let mut passed = tried.clone();
+        let mut best = (Reach::Failed, first);
+        let mut next = Some(first);
+        while let Some(member) = next {
+            let Some(to) = self.destination(member) else { return member };
+            let reach = links.reach(runtime.now(), to);
+            links.dial_if_due(runtime.now(), to);
+            if reach == Reach::Connected
+                || reach == Reach::Untried && links.wait_for_dial(to, until).await
+            {
+                return member;
+            }
+            passed.push(member);
+            let now = runtime.now();
+            if reach == Reach::Untried && now.mono >= until {
+                self.dial_others(now);
+            }
+            let mut is_worth_trying = |member| {
+                let Some(to) = self.destination(member) else { return false };
+                let reach = links.reach(now, to);
+                if reach < best.0 {
+                    best = (reach, member);
+                }
+                links.dial_if_due(now, to);
+                reach == Reach::Connected || reach == Reach::Untried && now.mono < until
+            };
+            is_worth_trying(member);
+            next = self.choose(&passed, is_worth_trying);
+        }
+        best.1
+    }
+
+    /// Starts background dials to up to `DIALS_AHEAD_MAX` members that have not been dialled yet,
+    /// and marks the dials as slow so that calls skip these members until they are connected.
+    ///
+    /// Runs after one dial was slow. Others may be slow too, as for a guest (a caller that is not a
+    /// member) behind a load balancer, and each would delay another call.
+    fn dial_others(&self, now: Now) {
+        let Shared { links, view, .. } = self.shared;
+        let (group, everybody) = (self.group.map(Group::topology), view.topology());
+        let on = group.as_ref().unwrap_or(&everybody);
+        let all = on.iter().filter_map(|member| self.destination(member));
+        for to in all.filter(|to| links.reach(now, *to) == Reach::Untried).take(DIALS_AHEAD_MAX) {
+            links.dial_if_due(now, to);
+            if let Some(link) = to.id.and_then(|id| links.find(id)) {
+                links.note_slow_dial(&link);
+            }
+        }
+    }
+
+    fn destination(&self, member: NodeId) -> Option<Destination> {
+        let addr = self.shared.view.members().get(member)?.addr;
+        Some(Destination::new(addr, Some(member)))
+    }
+
+    /// Returns the selector's first choice that is not in `passed` and for which `accepts` returns
+    /// `true`. It is a sick member only if there is no other.
+    fn choose(&self, passed: &[NodeId], accepts: impl FnMut(NodeId) -> bool) -> Option<NodeId> {
+        self.search(passed, accepts).map(|(Choice::Healthy(member) | Choice::Sick(member))| member)
+    }
+
+    /// Asks the selector for a single member as long as that yields new members, so that
+    /// round-robin selection stays even. Then asks for two, three and all members, because a
+    /// selector with a fixed order always returns the same single member.
+    fn search(&self, passed: &[NodeId], mut accepts: impl FnMut(NodeId) -> bool) -> Option<Choice> {
+        let shared = self.shared;
+        let group = self.group.map(Group::topology);
+        let everybody = shared.view.topology();
+        let on = group.as_ref().unwrap_or(&everybody);
+        let of_node = shared.selector.load();
+        let selector = self.selector.unwrap_or_else(|| {
+            self.warn_of_default_selector(on);
+            &***of_node
+        });
+        let mut sick = None;
+        let (mut picks, mut seen) = (Picks::new(), Picks::new());
+        for level in [Consistency::One, Consistency::Two, Consistency::Three, Consistency::All] {
+            for _ in 0..if level == Consistency::One { TURNS_MAX } else { 1 } {
+                let selected = selector.select(on, level, &mut picks);
+                let seen_before = seen.len();
+                for &pick in picks.iter().filter(|_| selected.is_ok()) {
+                    if seen.contains(&pick) {
+                        continue;
+                    }
+                    if !passed.contains(&pick) && accepts(pick) {
+                        if !(selector.allows_ejection() && self.is_ejected(pick, on)) {
+                            return Some(Choice::Healthy(pick));
+                        }
+                        sick.get_or_insert(Choice::Sick(pick));
+                    }
+                    seen.push(pick);
+                }
+                if seen.len() == seen_before {
+                    break;
+                }
+            }
+        }
+        sick
+    }
+
+    /// Returns a member to which a call can move while the member `full` has no capacity. The
+    /// member is healthy, is not in `tried`, has no failed or slow dial on record, and has no calls
+    /// waiting for it.
+    pub(super) fn choose_roomy(&self, full: NodeId, tried: &Picks) -> Option<NodeId> {
+        let Shared { links, node, .. } = self.shared;
+        let choice = self.search(tried, |member| {
+            let reach = self.destination(member).map(|to| links.reach(node.runtime.now(), to));
+            member != full
+                && matches!(reach, Some(Reach::Connected | Reach::Untried))
+                && links.find(member).is_none_or(|link| !link.has_waiting_calls())
+        });
+        if let Some(Choice::Healthy(member)) = choice { Some(member) } else { None }
+    }
+
+    /// Returns whether calls pass over `member` for now, and reports when they begin to.
+    fn is_ejected(&self, member: NodeId, among: &Topology) -> bool {
+        let now = self.now();
+        let verdict = lock(self.outliers).judge(now, member, among);
+        if let Verdict::Eject(symptom) = verdict {
+            self.shared.links.counters.ejections.add(1);
+            let &OutboundRequest { service, method, .. } = self.request;
+            tracing::warn!(
+                target: "chinwag::call",
+                local = self.shared.node.id.get(), %member, service, method, ?symptom,
+                "balanced calls pass over a member until a trial call shows that it has recovered"
+            );
+        }
+        verdict != Verdict::Admit
+    }
+
+    /// Warns once if the default selector has to choose between the data centres of `on`. A guest
+    /// measures no distances, so no other selector would serve it better.
+    fn warn_of_default_selector(&self, on: &Topology) {
+        let may_warn = &self.shared.may_warn_of_selector;
+        if may_warn.load(Relaxed)
+            && !self.shared.has_selector.load(Relaxed)
+            && !self.shared.node.is_guest
+            && on.data_centers().filter(|(_, members)| members.len() > 0).count() > 1
+            && may_warn.swap(false, Relaxed)
+        {
+            tracing::warn!(
+                target: "chinwag::call",
+                local = self.shared.node.id.get(),
+                "balanced calls prefer other data centres, because this node has no selector: \
+                 give `Builder::selector` either `Nearest` to keep them close, or `Spread`"
+            );
+        }
+    }
+
+    fn now(&self) -> Instant {
+        self.shared.node.runtime.now().mono
+    }
+}
+
+impl Drop for Observation<'_> {
+    fn drop(&mut self) {
+        if let Some(call) = self.call {
+            let now = self.chooser.now();
+            lock(self.chooser.outliers).end(now, call, self.outcome);
+        }
+    }
+}

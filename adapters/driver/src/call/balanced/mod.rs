@@ -1,0 +1,301 @@
+//! [`Balanced`]: a client that calls the member that a selector chooses, and retries a failed call
+//! on another member.
+
+mod attempts;
+mod chooser;
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::task::Context;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chinwag_core::id::NodeId;
+use chinwag_core::rpc::Status;
+use chinwag_core::select::NodeSelector;
+
+use self::attempts::Attempts;
+use self::chooser::Chooser;
+use crate::base::limits::RETRY_ATTEMPTS_DEFAULT;
+use crate::base::retries::RetryBudget;
+use crate::base::runtime::{Alarm, BoxFuture};
+use crate::call::client::{outbound, receive};
+use crate::call::group::Group;
+use crate::call::options::call_options;
+use crate::call::stream_call::{self, StreamCall};
+use crate::call::target::{OutboundRequest, Target};
+use crate::link::call::Call;
+use crate::message::answer::ReplyParts;
+use crate::message::method::{Message, Method, Received, Streaming, stream_fingerprint};
+use crate::serve::service::{Handler, Service, StreamHandler};
+use crate::stats::outliers::Outcome;
+
+/// The least time for which a call waits for one member before it moves to another.
+const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
+
+/// A client that spreads calls to the service `S` over the members; see
+/// [`Node::balanced`](crate::Node::balanced). Clones share one retry budget.
+///
+/// A member whose last dial failed, or took longer than [`BALANCED_DIAL_WAIT`], is skipped until a
+/// dial succeeds. Skipping does not count as an attempt, and the dial is repeated in the
+/// background. Such a member is called only if no other member is left.
+///
+/// A sick member is passed over too, if the selector [allows it](NodeSelector::allows_ejection). A
+/// member is sick for one unary method if five of its recent calls have all failed or are all slow,
+/// and at least half of the other members do better. An `AppError` is no failure. A call is slow
+/// once it has taken over 100 ms, and over four times the sum of the member's round trip and the
+/// others' longest recent time. A sick member gets a trial call after 1 s, and then after twice as
+/// long each time, up to 16 s. One good call ends its ejection. At most half of the members are
+/// passed over. All clients of a node share these observations.
+///
+/// If the chosen member has no capacity, the call waits until its deadline. Each time it has waited
+/// for `room_wait_max` or half of its remaining time, it moves to a member for which no call is
+/// waiting, if there is one. Moving does not count as an attempt either.
+///
+/// A failed call is retried on another member
+///
+/// * if it is certain that no handler has run ([`Status::may_have_run`] is `false`): the member was
+///   gone, overloaded, going away, or has no such service or method;
+/// * if the method is [`IDEMPOTENT`](Message::IDEMPOTENT) and the connection or the member was lost
+///   while it was under way.
+///
+/// A call is not retried if the handler answered (even with an error), if its deadline has passed,
+/// or if it is too large. [`attempts`](Balanced::attempts) limits the number of attempts, which all
+/// share one deadline. The retry budget limits them too: each call adds a fifth of a retry to it,
+/// so the load rises by only a fifth when every call fails. A retry is not charged to the budget if
+/// the member was gone, was leaving, or has no such service or method.
+///
+/// After an `Overloaded` status, the call waits for a random time before the retry: up to 10 ms at
+/// first, and the bound doubles each time. The call may then return to a member that it has already
+/// tried.
+///
+/// [`BALANCED_DIAL_WAIT`]: crate::limits::BALANCED_DIAL_WAIT
+pub struct Balanced<S> {
+    target: Target,
+    /// The selector that chooses members. `None` means the node's selector.
+    selector: Option<Arc<dyn NodeSelector>>,
+    /// The group of members that may be called. `None` means all members.
+    group: Option<Group>,
+    attempts: u32,
+    budget: Arc<RetryBudget>,
+    service: PhantomData<fn() -> S>,
+}
+
+call_options!(Balanced);
+
+impl<S: Service> Balanced<S> {
+    /// Creates a client with the default settings and a new retry budget. `target.peer` is ignored,
+    /// because each attempt chooses its own member.
+    pub(crate) fn new(target: Target) -> Self {
+        Self {
+            target: Target { is_balanced: true, ..target },
+            selector: None,
+            group: None,
+            attempts: RETRY_ATTEMPTS_DEFAULT,
+            budget: Arc::default(),
+            service: PhantomData,
+        }
+    }
+
+    /// Creates a client for calls made inside a handler. All such clients of a node share one retry
+    /// budget.
+    pub(super) fn nested(target: Target) -> Self {
+        Self { budget: target.shared.nested_retries.clone(), ..Self::new(target) }
+    }
+
+    /// Sets the selector that chooses members. The default is the node's selector. If the selector
+    /// has a fixed order for a key ([`Rendezvous`](crate::Rendezvous)), retries follow that order.
+    #[must_use]
+    pub fn selector(mut self, selector: impl NodeSelector + 'static) -> Self {
+        self.selector = Some(Arc::new(selector));
+        self
+    }
+
+    /// Restricts calls to the members of `group`.
+    #[must_use]
+    pub fn among(mut self, group: &Group) -> Self {
+        self.group = Some(group.clone());
+        self
+    }
+
+    /// Sets the maximum number of attempts per call, including the first. 0 counts as 1. The
+    /// default is [`RETRY_ATTEMPTS_DEFAULT`]. Unless the limit is lower than that, up to 32
+    /// members that lack the service or the method do not count.
+    #[must_use]
+    pub fn attempts(mut self, attempts: u32) -> Self {
+        self.attempts = attempts.max(1);
+        self
+    }
+
+    /// Calls a member that the selector chooses, retries as described for this type, and returns
+    /// the reply.
+    ///
+    /// # Errors
+    /// The status of the last attempt. `Unavailable` if there is no other member at all.
+    /// [`Status::may_have_run`] is `true` if that holds for any attempt.
+    pub async fn call<M: Message>(&self, message: &M) -> Result<Received<M::Reply>, Status>
+    where
+        S: Handler<M>,
+    {
+        self.call_method::<M>(message).await
+    }
+
+    /// Calls like [`Balanced::call`], but accepts any [`Method`].
+    ///
+    /// # Errors
+    /// As [`Balanced::call`].
+    pub async fn call_method<M: Method>(
+        &self,
+        request: &M::Request,
+    ) -> Result<Received<M::Reply>, Status>
+    where
+        S: Handler<M>,
+    {
+        let outbound = outbound::<S, M>(request, self.target.options.headers.clone())?;
+        let mut attempts = Attempts::begin(self);
+        let chooser = Chooser::new(self, &outbound);
+        while let Some(member) = attempts.next(self, &chooser).await {
+            match self.attempt(member, &chooser, &outbound, &mut attempts).await {
+                Ok(arrived) => return receive::<M>(arrived.body),
+                Err(status) => attempts.fail(status, M::IDEMPOTENT),
+            }
+        }
+        Err(attempts.give_up(self).await)
+    }
+
+    /// Opens a streaming call on some member, as [`Client::open`](crate::Client::open) does.
+    ///
+    /// If the method has no chunks from the caller, as in a subscription, and a member refuses the
+    /// call before its handler runs, the call moves to another member. A call that sends chunks
+    /// stays with the first member that is reached, so use [`among`](Balanced::among) if only some
+    /// members have the service.
+    ///
+    /// # Errors
+    /// As [`Balanced::call`].
+    pub async fn open<M: Streaming<Request = M>>(
+        &self,
+        request: &M,
+    ) -> Result<StreamCall<M>, Status>
+    where
+        S: StreamHandler<M>,
+    {
+        self.open_with::<M>(request, &[]).await
+    }
+
+    /// Opens a call like [`Balanced::open`], but accepts any [`Streaming`] method, and sends
+    /// `attachments` (raw bytes) with the request.
+    ///
+    /// # Errors
+    /// As [`Balanced::call`].
+    pub async fn open_with<M: Streaming>(
+        &self,
+        request: &M::Request,
+        attachments: &[Bytes],
+    ) -> Result<StreamCall<M>, Status>
+    where
+        S: StreamHandler<M>,
+    {
+        let outbound = OutboundRequest {
+            fingerprint: stream_fingerprint::<M>(),
+            attachments: attachments.to_vec().into(),
+            ..outbound::<S, M>(request, self.target.options.headers.clone())?
+        };
+        self.clone().open_next(outbound, Attempts::begin(self)).await
+    }
+
+    /// Opens the streaming call on the next member, and retries while `attempts` allows it. The
+    /// future is boxed because it is recursive: the returned call runs this function again if its
+    /// member refuses it.
+    fn open_next<M: Streaming>(
+        self,
+        request: OutboundRequest,
+        mut attempts: Attempts,
+    ) -> BoxFuture<Result<StreamCall<M>, Status>> {
+        Box::pin(async move {
+            let chooser = Chooser::new(&self, &request);
+            while let Some(member) = attempts.next(&self, &chooser).await {
+                attempts.tried.push(member);
+                let mut target = self.target.at(member);
+                target.end_all_at(attempts.deadline);
+                let admitted = target.admit_stream().await;
+                match admitted.and_then(|()| stream_call::open::<M>(&target, request.clone())) {
+                    Ok(call) if M::SHAPE.streams_in => return Ok(call),
+                    Ok(call) => {
+                        return Ok(call.when_refused(move |status| {
+                            attempts.fail(status, false);
+                            self.open_next(request, attempts)
+                        }));
+                    }
+                    Err(status) => attempts.fail(status, false),
+                }
+            }
+            Err(attempts.give_up(&self).await)
+        })
+    }
+
+    /// Makes one attempt at a unary call, starting at `member`, and returns the result. Each time
+    /// the call has waited unsent for a while, it moves to a member for which no call is
+    /// waiting, if there is one. Only the last member counts as tried.
+    async fn attempt(
+        &self,
+        mut member: NodeId,
+        chooser: &Chooser<'_>,
+        outbound: &OutboundRequest,
+        attempts: &mut Attempts,
+    ) -> Result<ReplyParts, Status> {
+        let (deadline, tried) = (attempts.deadline, &mut attempts.tried);
+        let node = &self.target.shared.node;
+        let later = || {
+            // A call with a short timeout must move while it still has time.
+            let now = node.runtime.now().mono;
+            let half = deadline.map_or(Duration::MAX, |deadline| deadline.since(now) / 2);
+            now + node.rpc.room_wait_max.min(half.max(MOVE_WAIT_MIN))
+        };
+        loop {
+            let mut target = self.target.at(member);
+            target.end_all_at(deadline);
+            let (mut timer, mut next) = (None, None);
+            let mut waiting = |call: &Call, cx: &mut Context<'_>| {
+                let (alarm, at) =
+                    timer.get_or_insert_with(|| (Alarm::new(&*node.runtime), Some(later())));
+                while at.is_some() && alarm.poll(cx, *at).is_ready() {
+                    let is_waiting = call.is_waiting();
+                    let roomy = is_waiting.then(|| chooser.choose_roomy(member, tried)).flatten();
+                    next = roomy.filter(|_| call.withdraw());
+                    *at = (is_waiting && next.is_none()).then(later);
+                }
+            };
+            let mut observation = chooser.observe(member);
+            let result = target.send_with(outbound, Some(&mut waiting)).await;
+            let Some(next) = next else {
+                observation.outcome = Outcome::of(&result);
+                tried.push(member);
+                return result;
+            };
+            member = next;
+        }
+    }
+}
+
+impl<S> Clone for Balanced<S> {
+    fn clone(&self) -> Self {
+        Self {
+            target: self.target.clone(),
+            selector: self.selector.clone(),
+            group: self.group.clone(),
+            attempts: self.attempts,
+            budget: self.budget.clone(),
+            service: PhantomData,
+        }
+    }
+}
+
+impl<S> fmt::Debug for Balanced<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Balanced")
+            .field("attempts", &self.attempts)
+            .field("budget", &self.budget)
+            .finish_non_exhaustive()
+    }
+}
