@@ -9,6 +9,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::message::{Load, Message};
+use super::window::Window;
 
 /// The queue capacity, in entries, above which an idle channel frees its queue.
 const RESTING_CAPACITY: usize = 16;
@@ -81,6 +82,10 @@ impl Kept {
         self.cursor == self.items.len()
     }
 
+    pub(super) const fn in_flight(&self) -> Load {
+        self.in_flight
+    }
+
     pub(super) const fn unsent_len(&self) -> u64 {
         self.unsent_len
     }
@@ -114,9 +119,9 @@ impl Kept {
 
     /// Returns the next item to send, with its sequence number and whether it was sent before.
     /// Returns `None` if there is none, or the window is full.
-    pub(super) fn next(&mut self) -> Option<(u64, bool, &mut Item)> {
+    pub(super) fn next(&mut self, window: &Window) -> Option<(u64, bool, &mut Item)> {
         let item = self.items.get_mut(self.cursor)?;
-        let has_room = self.in_flight.has_room_for(item.load) || self.cursor == 0;
+        let has_room = self.in_flight.has_room_for(item.load, window) || self.cursor == 0;
         has_room.then_some((self.first + self.cursor as u64, self.cursor < self.sent, item))
     }
 

@@ -5,10 +5,11 @@ use core::ops::{Add, AddAssign, Sub, SubAssign};
 
 use bytes::Bytes;
 
+use super::window::Window;
 use crate::rpc::flow::receipts::Need;
 use crate::rpc::flow::receipts::part_of_window;
 use crate::rpc::types::body::Body;
-use crate::rpc::types::config::{COPY_LEN_MAX, MAILBOX_WINDOW};
+use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::request::Request;
 use crate::rpc::wire::content::content_len;
@@ -64,16 +65,16 @@ impl Message {
 /// to 8 KiB of each body, and `large` for bodies over 8 KiB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Load {
-    window: u64,
+    pub(super) window: u64,
     large: u64,
 }
 
 impl Load {
     /// Returns whether a message of size `next` fits both flow-control windows, beside the `self`
     /// bytes already in use.
-    pub(super) fn has_room_for(self, next: Self) -> bool {
+    pub(super) fn has_room_for(self, next: Self, window: &Window) -> bool {
         let fits_large = self.large == 0 || self.large + next.large <= LARGE_WINDOW;
-        self.window + next.window <= MAILBOX_WINDOW as u64 && (next.large == 0 || fits_large)
+        self.window + next.window <= window.len() && (next.large == 0 || fits_large)
     }
 
     /// Returns the bytes of memory that one queued message of this size counts against the limits.

@@ -19,6 +19,7 @@ mod message;
 mod records;
 mod sender;
 mod sender_queue;
+mod window;
 
 pub use intake::{Arrival, Intake};
 pub use message::Message;

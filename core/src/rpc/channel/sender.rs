@@ -7,6 +7,7 @@ use core::time::Duration;
 use super::kept::{Entry, Kept};
 use super::message::{Load, Message};
 use super::sender_queue::{Group, SenderQueue, Standing, Ticket};
+use super::window::Window;
 use crate::rpc::connection::Connection;
 use crate::rpc::types::config::Config;
 use crate::rpc::types::errors::RequestError;
@@ -76,6 +77,7 @@ pub struct Channel {
     queue_len_max: u64,
     waiting_len_max: u64,
     kept: Kept,
+    window: Window,
     senders: SenderQueue,
     /// The id of the record in which the receiver tracks this sender's message numbers, from the
     /// last attached connection. `heard` is the latest acknowledgement from that record.
@@ -107,6 +109,7 @@ impl Channel {
             queue_len_max: config.request_budget.into(),
             waiting_len_max: config.waiting_len_max as u64,
             kept: Kept::starting_at(first_number),
+            window: Window::default(),
             senders: SenderQueue::default(),
             record: None,
             heard: Receipt::default(),
@@ -129,7 +132,7 @@ impl Channel {
         let Some(held) = self.senders.held_if_passable(group) else { return false };
         let load = message.load();
         self.resend_at.is_none()
-            && (self.kept.load_before(self.kept.mark()) + held).has_room_for(load)
+            && (self.kept.load_before(self.kept.mark()) + held).has_room_for(load, &self.window)
             && carrier.ask_room(self.mailbox, held + load)
     }
 
@@ -234,6 +237,7 @@ impl Channel {
         }
         self.kept.rewind();
         self.resend_at = None;
+        self.window = Window::default();
         connection.channels.watch(self.mailbox);
         self.hear(now, connection);
     }
@@ -255,7 +259,7 @@ impl Channel {
     /// Takes the next message and its number, for a receiver on this node. Returns `None` if there
     /// is none, or the window is full.
     pub fn read(&mut self) -> Option<(u64, Message)> {
-        let (number, _, item) = self.kept.next()?;
+        let (number, _, item) = self.kept.next(&self.window)?;
         let message = item.message.take()?;
         self.kept.advance();
         Some((number, message))
@@ -272,7 +276,10 @@ impl Channel {
             let count = receipt.refused_count.saturating_sub(self.heard.refused_count);
             self.report(Lost { count: count.clamp(1, more), why, code: receipt.code });
         }
+        let before = self.kept.in_flight();
         self.kept.remove(usize::try_from(more).expect("it is at most a count of messages"));
+        let settled = before - self.kept.in_flight();
+        self.window.handle_receipt(now, self.kept.first(), settled.window);
         if receipt.settled > self.heard.settled {
             self.heard = receipt;
             self.backoff = BACKOFF_MIN;
@@ -298,9 +305,9 @@ impl Channel {
             connection.set_backlog(self.mailbox, self.kept.len() > 0);
         }
         if has_room && self.senders.has_uncalled() {
-            let Self { senders, kept, mailbox, .. } = self;
+            let Self { senders, kept, window, mailbox, .. } = self;
             senders.call(now.mono, |held, load, mark| {
-                (kept.load_before(mark) + held).has_room_for(load)
+                (kept.load_before(mark) + held).has_room_for(load, window)
                     && carrier.ask_room(*mailbox, held + load)
             });
         }
@@ -311,12 +318,15 @@ impl Channel {
     fn transmit(&mut self, now: Now, connection: &mut Connection) -> bool {
         loop {
             let first = self.kept.first();
-            let Some((number, was_sent, item)) = self.kept.next() else { return true };
+            let Some((number, was_sent, item)) = self.kept.next(&self.window) else { return true };
             let Some(message) = &item.message else { return true };
             let label = Label { mailbox: self.mailbox, number, is_oldest: number == first };
             let is_promised = item.entry == Entry::Awaited && !was_sent;
             match connection.send_numbered(now, label, message.request(now.mono), is_promised) {
-                Ok(()) => self.kept.advance(),
+                Ok(()) => {
+                    self.kept.advance();
+                    self.window.handle_sent(now.mono, number);
+                }
                 Err(RequestError::Full | RequestError::GoingAway) => return false,
                 // The receiver can skip a number only when all before it are settled.
                 Err(_) if label.is_oldest => self.lose(1, Loss::Unfit),

@@ -10,6 +10,10 @@ use core::time::Duration;
 
 use crate::time::Instant;
 
+/// The most consumed bytes for which a receiver holds back credit. They are missing from the
+/// sender's next round trip.
+const UNGRANTED_MAX: u64 = 128 * 1024;
+
 /// The receiver's state of a flow-control window. All counts are in bytes.
 #[derive(Debug)]
 pub(crate) struct Inflow {
@@ -87,11 +91,12 @@ impl Inflow {
         self.received - self.released
     }
 
-    /// Returns whether to grant the sender more credit: half a window more can be granted, or the
-    /// last grant may be too small for its next chunk (§5.12.8).
+    /// Returns whether to grant the sender more credit: half a window or `UNGRANTED_MAX` more can
+    /// be granted, or the last grant may be too small for its next chunk (§5.12.8).
     pub(crate) fn is_grant_due(&self) -> bool {
         let may_wait = self.granted < self.released + self.largest;
-        may_wait || self.released + self.window >= self.granted + (self.window / 2).max(1)
+        let step = (self.window / 2).clamp(1, UNGRANTED_MAX);
+        may_wait || self.released + self.window >= self.granted + step
     }
 
     /// Raises the sender's cumulative credit to the consumed bytes plus the window, and returns it.

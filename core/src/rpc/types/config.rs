@@ -90,8 +90,8 @@ const WINDOW_CEILING: u32 = 64 * 1024 * 1024;
 const BUDGET_CEILING: u32 = 1024 * 1024 * 1024;
 
 /// Bytes of one-way messages that may be in flight: sent, but their handlers not yet started. Each
-/// counts its headers, its body up to 8 KiB, and 128 bytes. So thousands of small messages fit into
-/// one round trip.
+/// counts its headers, its body up to 8 KiB, and 128 bytes. The window grows to at most four times
+/// this while a far receiver keeps up.
 pub const MAILBOX_WINDOW: usize = 1024 * 1024;
 
 /// Bytes of waiting calls made by handlers that one connection may hold before it uses the budget
