@@ -99,8 +99,8 @@ impl Deaths {
     /// Records that a fault begins. If the fault can cause false deaths, the nodes that it affects
     /// are excused for the rest of the simulation, because its effects can outlast it.
     ///
-    /// A cut between two single nodes excuses neither while at least four nodes run, because the
-    /// others can relay probes. A fault of a mild plan
+    /// A cut between two single nodes excuses neither while at least four nodes run, and a healthy
+    /// one can relay between the two. A fault of a mild plan
     /// ([`Plan::is_mild`](crate::fault::Plan::is_mild)) excuses no node.
     pub fn fault(&mut self, timed: &Timed, is_of_mild_plan: bool) {
         let (fault, during) = (&timed.fault, timed.at..timed.until.saturating_add(LINGERS));
@@ -135,19 +135,41 @@ impl Deaths {
             other => other.node().into_iter().collect(),
         };
         self.touch(touched, family, &during);
+        self.judge_links();
     }
 
-    /// Marks both ends of each cut in `links` as affected by a fault, so that their deaths are
-    /// accepted. Does nothing while at least four nodes run, because two others can then relay
-    /// probes. Runs when a cut begins or a node's state changes.
+    /// Marks both ends of a cut in `links` as affected by a fault, so that their deaths are
+    /// accepted, if fewer than four nodes run or the cut has no relay. Runs when a fault begins or a
+    /// node's state changes.
     fn judge_links(&mut self) {
-        if !self.links.is_empty()
-            && self.truth.iter().filter(|&&truth| truth == Truth::Up).count() < 4
-        {
-            for (ends, family, during) in std::mem::take(&mut self.links) {
-                self.touch(ends, family, &during);
-            }
+        if self.links.is_empty() {
+            return;
         }
+        let are_enough = self.truth.iter().filter(|&&truth| truth == Truth::Up).count() >= 4;
+        let links = self.links.iter().cloned();
+        let (harmless, harmful) =
+            links.partition(|(ends, _, during)| are_enough && self.has_relay(*ends, during));
+        self.links = harmless;
+        for (ends, family, during) in harmful {
+            self.touch(ends, family, &during);
+        }
+    }
+
+    /// Returns whether a third node runs that is neither silenced nor cut off from one of `ends`
+    /// `during` this time. Without one, neither an indirect probe nor a refutation need arrive
+    /// (`docs/protocol.md` §4.3.4, §4.5).
+    fn has_relay(&self, ends: [u32; 2], during: &Range<u64>) -> bool {
+        let overlaps = |other: &Range<u64>| other.start < during.end && during.start < other.end;
+        let is_cut = |one, other| {
+            self.links
+                .iter()
+                .any(|(cut, _, time)| cut.contains(&one) && cut.contains(&other) && overlaps(time))
+        };
+        (0..).zip(self.truth.iter().zip(&self.silenced)).any(|(node, (&truth, silenced))| {
+            truth == Truth::Up
+                && !silenced.iter().any(overlaps)
+                && ends.iter().all(|&end| end != node && !is_cut(node, end))
+        })
     }
 
     fn touch(

@@ -32,8 +32,9 @@
 //! # What the oracles excuse
 //!
 //! - **A wrong death** is excused if a fault touched the accuser, the victim, or any two nodes. Up
-//!   to 5 % loss, duplicates, reordering, clock steps, and one blocked link among four or more
-//!   nodes touch nobody. Among the rare faults, only take-overs, restarts, impostors, moves and
+//!   to 5 % loss, duplicates, reordering, and clock steps touch nobody. Nor does a blocked link
+//!   among four or more nodes, while a healthy node has intact links to both of its ends.
+//!   Among the rare faults, only take-overs, restarts, impostors, moves and
 //!   suspensions excuse deaths, and a twin never excuses that of its original.
 //! - **`--faults mild`** excuses nothing. It adds delays of up to 20 ms and one pause of up to 2 s
 //!   to those harmless faults.

@@ -356,6 +356,24 @@ fn accuracy_excuses_a_blocked_link_where_there_is_nobody_to_ask() {
     }
 }
 
+#[test]
+fn accuracy_excuses_blocked_links_only_when_no_healthy_relay_is_left() {
+    let cut = |to| Fault::Cut { from: vec![0], to: vec![to], one_way: true };
+    let slow = Fault::SlowReader { node: 3, every: std::time::Duration::from_secs(1) };
+    for mut faults in [[cut(1), cut(2), slow], [cut(1), cut(2), cut(3)]] {
+        for _ in 0..faults.len() {
+            let mut deaths = Deaths::new(4);
+            (0..4).for_each(|node| deaths.is(node, Truth::Up));
+            faults.rotate_left(1);
+            let excused = faults.each_ref().map(|fault| {
+                deaths.fault(&lasting(fault), false);
+                deaths.died(3, 1, 0, 0).is_ok()
+            });
+            assert_eq!(excused, [false, false, true], "{faults:?}");
+        }
+    }
+}
+
 /// No fault excuses that a running member dies by refusal, but for one that gives its address away.
 #[test]
 fn whoever_runs_does_not_die_by_refusal() {
