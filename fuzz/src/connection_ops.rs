@@ -240,7 +240,10 @@ impl Story {
         let deadline = (input.u8() % 4 == 1).then(|| Duration::from_millis(u64::from(input.u8())));
         let side = &mut self.sides[at];
         let request = request(method, &body, &attachments, shape, deadline, input.u8());
-        let result = side.end.act(|machine| machine.request(now, request));
+        let result = side.end.act(|machine| match number % 3 {
+            0 => machine.request_isolated(now, request),
+            _ => machine.request(now, request),
+        });
         side.ledger.requested(number, shape, result);
     }
 

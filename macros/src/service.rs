@@ -4,9 +4,9 @@ use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, format_ident, quote};
 use syn::parse::Parser;
 use syn::{
-    Attribute, Error, FnArg, Generics, Ident, ImplItem, ImplItemFn, Item, ItemImpl, ItemTrait,
-    LitStr, Path, ReceiverKind, Result, ReturnType, Signature, TraitItem, TraitItemFn, Type,
-    Visibility, parse_quote,
+    Attribute, Error, Expr, FnArg, Generics, Ident, ImplItem, ImplItemFn, Item, ItemImpl,
+    ItemTrait, LitStr, Path, ReceiverKind, Result, ReturnType, Signature, TraitItem, TraitItemFn,
+    Type, Visibility, parse_quote,
 };
 
 use self::block::Block;
@@ -45,6 +45,7 @@ struct Arguments {
     name: Option<LitStr>,
     is_strict: bool,
     has_own_mailbox: bool,
+    handlers_max: Option<Expr>,
 }
 
 /// After a mistake the item is still declared, so that one error is reported.
@@ -75,6 +76,7 @@ impl Arguments {
         let parser = syn::meta::parser(|meta| match &*key(&meta) {
             "crate" => set(&mut self.root, &meta),
             "name" => set_name(&mut self.name, &meta, NAME_LEN_MAX),
+            "handlers_max" => set(&mut self.handlers_max, &meta),
             "strict" => {
                 self.is_strict = true;
                 Ok(())
@@ -83,10 +85,10 @@ impl Arguments {
                 self.has_own_mailbox = true;
                 Ok(())
             }
-            _ => {
-                Err(meta
-                    .error("unknown argument: expected `name`, `strict`, `own_mailbox` or `crate`"))
-            }
+            _ => Err(meta.error(
+                "unknown argument: expected `name`, `strict`, `own_mailbox`, `handlers_max` or \
+                 `crate`",
+            )),
         });
         parser.parse2(tokens)?;
         let why = "write down the service's name on the wire: `#[service(name = \"..\")]`";
@@ -178,7 +180,16 @@ impl Service {
     /// `impl Service`, and for each call its method and its handler.
     fn server(&self, arguments: &Arguments) -> TokenStream {
         let Self { root, calls, deferred, server: (server, generics), .. } = self;
-        let Arguments { name, is_strict, has_own_mailbox, .. } = arguments;
+        let Arguments { name, is_strict, has_own_mailbox, handlers_max, .. } = arguments;
+        let has_own_mailbox = *has_own_mailbox || handlers_max.is_some();
+        let limit = handlers_max.as_ref().map(|max| {
+            quote! {
+                const IS_ISOLATED: bool = true;
+                fn handlers_max(&self) -> ::core::option::Option<usize> {
+                    ::core::option::Option::Some(#max)
+                }
+            }
+        });
         let (parameters, _, bounds) = generics.split_for_impl();
         let enrolments = calls.iter().map(Call::enrolment);
         let methods = calls.iter().map(|call| call.marker(root));
@@ -188,6 +199,7 @@ impl Service {
                 const NAME: &'static str = #name;
                 const IS_STRICT: bool = #is_strict;
                 const HAS_OWN_MAILBOX: bool = #has_own_mailbox;
+                #limit
                 fn methods(__methods: &mut #root::Methods<Self>) { #(#enrolments)* }
             }
             #(#methods)*

@@ -10,6 +10,7 @@ mod distance;
 mod failures;
 mod head_of_line;
 mod leave;
+mod limited;
 mod mailbox;
 mod program;
 mod progress;

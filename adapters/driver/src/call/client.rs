@@ -384,6 +384,7 @@ fn packed<S: Service, M: Method>(
         fingerprint: call_fingerprint::<M>(),
         headers,
         attachments: Attachments::NONE,
+        is_isolated: S::IS_ISOLATED,
     })
 }
 

@@ -70,6 +70,8 @@ pub(crate) struct OutboundRequest {
     pub(crate) headers: Headers,
     pub(crate) body: Packed,
     pub(crate) attachments: Attachments,
+    /// As [`Service::IS_ISOLATED`](crate::Service::IS_ISOLATED).
+    pub(crate) is_isolated: bool,
 }
 
 /// The streaming parameters of a call that is being opened.
@@ -285,7 +287,13 @@ impl Target {
             let begun = link.begin(
                 now,
                 #[inline(always)]
-                || self.wire_request(now, request, deadline, streams),
+                |machine| match request.is_isolated {
+                    false => {
+                        machine.request(now, self.wire_request(now, request, deadline, streams))
+                    }
+                    true => machine
+                        .request_isolated(now, self.wire_request(now, request, deadline, streams)),
+                },
                 streams.port,
                 waker,
             );

@@ -12,7 +12,7 @@ use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{
     CallId, Connection, Fingerprint, GossipError, InboundId, MethodName, PeerHello, Receiver,
-    Request, RequestError, RespondError, Side, Stats, StreamRef,
+    RequestError, RespondError, Side, Stats, StreamRef,
 };
 use chinwag_core::time::{Instant, Now};
 
@@ -152,12 +152,12 @@ impl Link {
     /// collects the outcome, or cancels the call when dropped.
     ///
     /// `waker` is woken when the call ends, as if it had polled the future. `port` receives the
-    /// chunks of a streaming call. `request` runs under the lock, which saves two copies.
+    /// chunks of a streaming call. `request` starts the call on the state machine, under the lock.
     #[inline(always)]
-    pub(crate) fn begin<'a>(
+    pub(crate) fn begin(
         &self,
         now: Now,
-        request: impl FnOnce() -> Request<'a>,
+        request: impl FnOnce(&mut Connection) -> Result<CallId, RequestError>,
         port: Option<&Arc<Port>>,
         waker: Option<&Waker>,
     ) -> Result<Begun, RequestError> {
@@ -166,7 +166,7 @@ impl Link {
             #[inline(always)]
             |state| {
                 state.admit_call()?;
-                let id = state.machine.request(now, request())?;
+                let id = request(&mut state.machine)?;
                 state.used_at = now.mono;
                 if let Some(port) = port {
                     state.ports.open(StreamRef::Call(id), port.clone());

@@ -164,7 +164,12 @@ impl Pair {
     }
 
     fn begin(&self, link: &Arc<Link>, body: &'static [u8]) -> Result<Call, RequestError> {
-        let begun = link.begin(self.runtime.now(), || request(body, Shape::UNARY), None, None)?;
+        let begun = link.begin(
+            self.runtime.now(),
+            |it| it.request(self.runtime.now(), request(body, Shape::UNARY)),
+            None,
+            None,
+        )?;
         Ok(Call::new(link.clone(), begun))
     }
 
@@ -176,7 +181,12 @@ impl Pair {
     /// Opens a stream to the second side. Returns the call, the caller's end and the handler's.
     fn open(&self, link: &Arc<Link>) -> (Call, RemoteEnd, RemoteEnd) {
         let (port, request) = (Arc::<Port>::default(), request(b"", Shape::BIDIRECTIONAL));
-        let begun = link.begin(self.runtime.now(), || request, Some(&port), None);
+        let begun = link.begin(
+            self.runtime.now(),
+            |it| it.request(self.runtime.now(), request),
+            Some(&port),
+            None,
+        );
         let call = Call::new(link.clone(), begun.expect("it has room"));
         let ours = RemoteEnd::of_call(&call, port);
         self.runtime.run();
@@ -370,7 +380,10 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
         let attachments = [owned(20), owned(0)];
         let body = Body::Owned(owned(len));
         let request = Request { body, attachments: &attachments, ..request(b"", Shape::UNARY) };
-        let call = Call::new(link.clone(), link.begin(now, || request, None, None).expect("taken"));
+        let call = Call::new(
+            link.clone(),
+            link.begin(now, |it| it.request(now, request), None, None).expect("taken"),
+        );
         drop(attachments);
         if is_given_up {
             drop(call);
@@ -382,7 +395,7 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
     pair.runtime.run();
     let refused =
         Request { service: "", body: Body::Owned(owned(10)), ..request(b"", Shape::UNARY) };
-    assert!(link.begin(now, || refused, None, None).is_err());
+    assert!(link.begin(now, |it| it.request(now, refused), None, None).is_err());
     assert_eq!(dropped.load(std::sync::atomic::Ordering::SeqCst), 10);
 }
 

@@ -175,6 +175,7 @@ impl Guest {
             headers: Headers::new(),
             body: Into::<Bytes>::into(body).into(),
             attachments: Vec::new().into(),
+            is_isolated: false,
         };
         target.send_with(&request, None).await.map(|reply| reply.body)
     }

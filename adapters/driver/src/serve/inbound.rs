@@ -303,7 +303,7 @@ impl InboundCalls {
         let Some(caller) = self.caller else { return };
         let endpoint = self.endpoint(method_id, Shape::UNARY).ok();
         let is_short = |it: &About| !it.is_serial && self.is_short(now, it, body.len());
-        let short = endpoint.as_ref().filter(|endpoint| is_short(endpoint.about()));
+        let short = endpoint.as_ref().filter(|it| it.limit().is_none() && is_short(it.about()));
         let delivery =
             self.arrivals.deliver(now, method_id, short, ReceivedRequest { caller, request, body });
         self.calls_in += u64::from(delivery != Delivery::NotTaken);

@@ -5,6 +5,7 @@ pub(crate) mod context;
 pub(crate) mod guests;
 pub(crate) mod inbound;
 pub(crate) mod layout_file;
+mod limited;
 pub(crate) mod one_way;
 pub(crate) mod pace;
 pub(crate) mod registry;

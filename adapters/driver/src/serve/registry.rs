@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::marker::PhantomData;
+use std::num::NonZeroUsize;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,6 +30,7 @@ use crate::message::method::{
 };
 use crate::message::mismatch;
 use crate::serve::context::{Caller, Context, InboundRequest};
+use crate::serve::limited::{HandlerLimit, Limited};
 use crate::serve::pace::Pace;
 use crate::serve::service::{AddServiceError, Handler, Methods, Service, StreamHandler};
 use crate::serve::shared::SharedRef;
@@ -48,6 +50,10 @@ pub(crate) trait Endpoint: Send + Sync {
         end: Option<End>,
     ) -> BoxFuture<Answer>;
     fn about(&self) -> &About;
+    /// Returns the limit on the running handlers of the method's service, if there is one.
+    fn limit(&self) -> Option<&Arc<HandlerLimit>> {
+        None
+    }
 }
 
 /// The names, settings and statistics of a registered method.
@@ -296,6 +302,8 @@ impl Registry {
     pub(crate) fn add<S: Service>(&self, service: S) -> Result<(), AddServiceError> {
         let service = Resident::new(Arc::new(service), self.home.clone());
         let methods = Methods::<S>::of_service()?;
+        let checked = |max| NonZeroUsize::new(max).ok_or(AddServiceError::NoHandlers(S::NAME));
+        let limit = S::handlers_max(&service).map(checked).transpose()?.map(HandlerLimit::new);
         let writer = lock(&self.writer);
         if *writer {
             return Err(AddServiceError::Closed);
@@ -306,7 +314,11 @@ impl Registry {
         }
         let meters = self.meters.of(S::NAME);
         let offer = |(name, method): (&'static str, Enrolment<S>)| {
-            (name, (method.offer)(&service, self.home.clone(), meters.of(name).clone()))
+            let mut method = (method.offer)(&service, self.home.clone(), meters.of(name).clone());
+            if let Some(limit) = limit.clone() {
+                method = Arc::new(Limited { method, limit });
+            }
+            (name, method)
         };
         services.insert(S::NAME, methods.table.into_iter().map(offer).collect());
         self.replace(services, writer);

@@ -60,6 +60,22 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// messages of one sender begin in order across them. The value at the sender decides.
     const HAS_OWN_MAILBOX: bool = false;
 
+    /// Whether a caller keeps the calls to this service from using all of a peer's capacity, so
+    /// that calls to other services never wait for them. Set it, and
+    /// [`HAS_OWN_MAILBOX`](Self::HAS_OWN_MAILBOX), for a service with a
+    /// [`handlers_max`](Self::handlers_max). `#[service(handlers_max = ..)]` sets all three.
+    const IS_ISOLATED: bool = false;
+
+    /// Returns how many handlers of this service may run at once, for all methods and callers
+    /// together. It is asked once, when the service is added. Default `None`: no limit.
+    ///
+    /// Further calls and messages wait, and calling nodes take turns. A call that can no longer
+    /// finish in time fails as `Overloaded`, and has not run. A stream counts until its handler
+    /// returns. A handler that calls its own service needs a second place, as with any pool.
+    fn handlers_max(&self) -> Option<usize> {
+        None
+    }
+
     /// Registers the service's methods: one [`Methods::add`] for each message that it handles.
     fn methods(methods: &mut Methods<Self>);
 }
@@ -70,6 +86,11 @@ impl<S: Service> Service for Arc<S> {
     const NAME: &'static str = S::NAME;
     const IS_STRICT: bool = S::IS_STRICT;
     const HAS_OWN_MAILBOX: bool = S::HAS_OWN_MAILBOX;
+    const IS_ISOLATED: bool = S::IS_ISOLATED;
+
+    fn handlers_max(&self) -> Option<usize> {
+        S::handlers_max(self)
+    }
 
     fn methods(methods: &mut Methods<Self>) {
         let mut own = Methods { table: BTreeMap::new(), fault: None };
@@ -241,6 +262,9 @@ pub enum AddServiceError {
     /// The node has ended.
     #[error("the node has ended")]
     Closed,
+    /// The service's [`handlers_max`](Service::handlers_max) is 0.
+    #[error("the service {0:?} has a `handlers_max` of 0, so no call could run")]
+    NoHandlers(&'static str),
 }
 
 debug_as_display!(AddServiceError);

@@ -9,9 +9,9 @@ use core::mem;
 use core::time::Duration;
 
 use crate::rpc::flow::budget::{ALL_OF_IT, Allowance, Budget};
-use crate::rpc::flow::depth_quotas::{BlockedBy, CallLimits, Class};
+use crate::rpc::flow::depth_quotas::{BlockedBy, CallLimits, Class, ServiceHash};
 use crate::rpc::send::calls::{Calls, Open, Progress};
-use crate::rpc::send::overload::{Outcome, Overload, Verdict};
+use crate::rpc::send::overload::{Outcome, Overload, Verdict, Wait};
 use crate::rpc::send::wait_queue::{WaitQueue, Waiter};
 use crate::rpc::send::waiting_call::{WAITING_OVERHEAD, WaitingCall};
 use crate::rpc::stream::Streams;
@@ -29,6 +29,9 @@ use crate::time::{Instant, Now};
 /// in): one for each combination of long or short timeout, streaming or unary, and large or small
 /// request. They are served round-robin, so no call waits behind one that needs another resource.
 const QUEUES_OF_LEVEL: usize = 8;
+
+/// The number of queues that each isolated service has, and that all other services share.
+const QUEUES_OF_SET: usize = QUEUES_OF_LEVEL * LEVELS;
 
 /// The number and the bytes of one caller's waiting calls.
 #[derive(Debug, Default)]
@@ -72,11 +75,12 @@ pub(crate) struct PendingCalls {
     /// The memory budget for waiting calls that no task awaits.
     detached: Arc<Budget>,
     /// The queues of waiting calls: `QUEUES_OF_LEVEL` for each depth (the number of handlers that a
-    /// call is nested in), up to the deepest in use.
+    /// call is nested in), up to the deepest in use. Such a set follows for each of `isolated`.
     queues: Vec<Queue>,
+    isolated: Vec<ServiceHash>,
     /// For each depth (the number of handlers that a call is nested in), the index of the queue to
     /// try next.
-    turns: [u8; LEVELS],
+    turns: [usize; LEVELS],
     /// The number of waiting calls. `len` is their bytes.
     count: usize,
     len: usize,
@@ -99,6 +103,7 @@ impl PendingCalls {
             nested: Allowance::new(WAITING_ALLOWANCE, node),
             detached: Budget::within(WAITING_ALLOWANCE, None),
             queues: Vec::new(),
+            isolated: Vec::new(),
             turns: [0; LEVELS],
             count: 0,
             len: 0,
@@ -123,19 +128,19 @@ impl PendingCalls {
     /// Returns whether any call may be waiting in the queue for `class`. New calls of that class
     /// must not overtake it.
     pub(crate) fn has_calls_of(&self, class: Class) -> bool {
-        self.queues.get(index_of(class)).is_some_and(|queue| !queue.waiters.is_empty())
+        self.queues.get(self.index_of(class)).is_some_and(|queue| !queue.waiters.is_empty())
     }
 
     /// Returns the number of depths (how many handlers a call is nested in) that currently have
     /// queues of waiting calls.
     pub(crate) fn levels(&self) -> usize {
-        self.queues.len() / QUEUES_OF_LEVEL
+        (self.queues.len() / QUEUES_OF_LEVEL).min(LEVELS)
     }
 
     /// Returns the resource that blocks the queue for `class`; `None` if there is none, or before
     /// the peer's hello.
     pub(crate) fn blocked_by(&self, class: Class) -> Option<BlockedBy> {
-        self.queues.get(index_of(class))?.blocked_by
+        self.queues.get(self.index_of(class))?.blocked_by
     }
 
     /// Returns whether any queue of calls is blocked on the peer's memory budget for large
@@ -211,15 +216,28 @@ impl PendingCalls {
             return;
         };
         let WaitingCall { caller, since, .. } = **waiting;
-        if self.levels() <= class.level() {
-            self.queues.resize_with((class.level() + 1) * QUEUES_OF_LEVEL, Queue::default);
+        let new_service = class.isolated.filter(|it| !self.isolated.contains(it));
+        self.isolated.extend(new_service);
+        let index = self.index_of(class);
+        if self.queues.len() <= index {
+            self.queues.resize_with((index + 1).next_multiple_of(QUEUES_OF_LEVEL), Queue::default);
         }
-        let waiters = &mut self.queues[index_of(class)].waiters;
+        let waiters = &mut self.queues[index].waiters;
         waiters.push(Waiter { call, caller, since });
         if waiters.len() > 2 * self.count + 64 {
             // Purge stale entries, so that repeated calling and cancelling cannot fill memory.
             waiters.sweep(|call| calls.is_waiting(call));
         }
+    }
+
+    /// Returns the index of the queue for `class`, which may not exist yet.
+    fn index_of(&self, class: Class) -> usize {
+        let set_of = |service| 1 + self.isolated.iter().take_while(|it| **it != service).count();
+        class.isolated.map_or(0, set_of) * QUEUES_OF_SET
+            + class.level() * QUEUES_OF_LEVEL
+            + 4 * usize::from(class.is_patient)
+            + 2 * usize::from(class.is_charged())
+            + usize::from(class.is_streaming)
     }
 
     /// Reserves memory for a waiting call that a handler made. Returns `false` if there is not
@@ -265,12 +283,18 @@ impl PendingCalls {
         calls: &mut Calls,
         streams: &mut Streams,
     ) -> Option<Dequeued> {
-        let mut queues_left = QUEUES_OF_LEVEL;
+        if !self.has_calls() {
+            return None;
+        }
+        let queue_count = QUEUES_OF_LEVEL * (1 + self.isolated.len());
+        let mut queues_left = queue_count;
         while queues_left > 0 {
             queues_left -= 1;
-            let nth = usize::from(self.turns[level]) % QUEUES_OF_LEVEL;
-            self.turns[level] = u8::try_from(nth + 1).expect("there are few");
-            let queue = self.queues.get_mut(level * QUEUES_OF_LEVEL + nth)?;
+            let nth = self.turns[level] % queue_count;
+            self.turns[level] = nth + 1;
+            let (set, kind) = (nth / QUEUES_OF_LEVEL, nth % QUEUES_OF_LEVEL);
+            let index = set * QUEUES_OF_SET + level * QUEUES_OF_LEVEL + kind;
+            let Some(queue) = self.queues.get_mut(index) else { continue };
             let stalled_since = queue.stalled_since.take();
             queue.blocked_by = None;
             let Some((waiter, _)) = queue.waiters.next(|call| calls.is_waiting(call)) else {
@@ -292,7 +316,8 @@ impl PendingCalls {
             let verdict = match self.count {
                 1 => Verdict::Begin,
                 _ => {
-                    self.overload.judge(now, waiter.call, calls.get(waiter.call)?.waiting()?, class)
+                    let wait = Wait::of(calls.get(waiter.call)?.waiting()?);
+                    self.overload.judge(now, waiter.call, wait)
                 }
             };
             match verdict {
@@ -305,7 +330,7 @@ impl PendingCalls {
                     let blocked_by = queue.last_blocked_by.unwrap_or(BlockedBy::Slot);
                     return Some(Dequeued::TooLate(waiter.call, blocked_by));
                 }
-                Verdict::PassOver => queues_left = QUEUES_OF_LEVEL,
+                Verdict::PassOver => queues_left = queue_count,
             }
         }
         None
@@ -330,7 +355,7 @@ impl PendingCalls {
         if (self.has_calls() || self.overload.has_begun_calls())
             && let Some(open) = calls.get(call)
         {
-            self.overload.handle_outcome(now, call, open.waiting(), outcome);
+            self.overload.handle_outcome(now, call, open.waiting().map(Wait::of), outcome);
         }
     }
 
@@ -380,6 +405,7 @@ impl PendingCalls {
         }
         if self.count == 0 {
             self.queues.clear();
+            self.isolated.clear();
         }
     }
 
@@ -396,11 +422,4 @@ impl Queue {
     fn ends_at(&self, stall_max: Duration) -> Option<Instant> {
         Some(self.stalled_since?.max(self.waiters.oldest_since()?) + stall_max)
     }
-}
-
-fn index_of(class: Class) -> usize {
-    class.level() * QUEUES_OF_LEVEL
-        + 4 * usize::from(class.is_patient)
-        + 2 * usize::from(class.is_charged())
-        + usize::from(class.is_streaming)
 }

@@ -10,7 +10,7 @@ use super::pending_calls::PendingCalls;
 use super::{Connection, Phase};
 use crate::rpc::flow::answers::Answers;
 use crate::rpc::flow::budget::Budget;
-use crate::rpc::flow::depth_quotas::Class;
+use crate::rpc::flow::depth_quotas::{Class, ServiceHash};
 use crate::rpc::flow::receive_budgets::{ReceiveBudgets, charge_of_request};
 use crate::rpc::send::overload::Outcome;
 use crate::rpc::send::scheduler::Owner;
@@ -59,7 +59,22 @@ impl Connection {
             service, method, fingerprint, headers, deadline, body, attachments, shape,
             chunk_len_max, depth, caller,
         };
-        self.request_any(now, request)
+        self.request_any(now, request, None)
+    }
+
+    /// Starts a call like [`Connection::request`], to a service whose calls may queue at the peer.
+    /// They leave as much of the peer's capacity free as they use, and no call to another service
+    /// waits behind them (`docs/protocol.md` §5.12.13).
+    ///
+    /// # Errors
+    /// See [`RequestError`]; nothing changed.
+    pub fn request_isolated(
+        &mut self,
+        now: Now,
+        request: Request<'_>,
+    ) -> Result<CallId, RequestError> {
+        let service = ServiceHash::of(request.service);
+        self.request_any(now, request, Some(service))
     }
 
     /// Starts a call on the general path of [`Connection::request`], which handles any request.
@@ -68,6 +83,7 @@ impl Connection {
         &mut self,
         now: Now,
         request: Request<'_>,
+        isolated: Option<ServiceHash>,
     ) -> Result<CallId, RequestError> {
         let is_expired = is_expired(&request);
         let method = match self.admit(&request) {
@@ -86,6 +102,7 @@ impl Connection {
             depth: request.depth,
             charge: charge_of_request(len),
             reserve: if shape.streams_in { reserve_of(chunk_len_max(declared)) } else { 0 },
+            isolated,
         };
         // Queue a stream, which must reserve its window first, and any call that would overtake
         // waiting calls of its class.

@@ -7,7 +7,11 @@
 //! depth may exceed its quota. A call that waits only for calls at least as deep as itself cannot
 //! deadlock.
 
+use alloc::collections::BTreeMap;
+use core::num::NonZeroU32;
+
 use super::receive_budgets::share_of_budget;
+use crate::id::fnv1a;
 use crate::rpc::types::config::{BRIEF_SLOTS, SLOTS_MAX};
 use crate::rpc::types::sizes::LEVELS;
 
@@ -27,6 +31,18 @@ pub(crate) struct Class {
     pub(crate) charge: u32,
     /// Bytes that the peer reserves for the caller's chunks; 0 if the caller sends none.
     pub(crate) reserve: u32,
+    /// The call's service, if that must leave capacity for other services (§5.12.13).
+    pub(crate) isolated: Option<ServiceHash>,
+}
+
+/// The hash of a service's name. Two services with one hash only share their quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ServiceHash(NonZeroU32);
+
+impl ServiceHash {
+    pub(crate) fn of(service: &str) -> Self {
+        Self(NonZeroU32::MIN | (fnv1a(service.as_bytes()) >> 32) as u32)
+    }
 }
 
 /// The current limits on starting outbound calls, from both ends' settings and the send backlog.
@@ -65,6 +81,8 @@ pub(crate) enum BlockedBy {
     /// Memory on this node for the chunks that the call will receive.
     OwnReserve,
     Socket,
+    /// The part of the peer's capacity that one isolated service may use.
+    ServiceShare,
 }
 
 /// The slots and the bytes of the peer's budgets that a set of calls uses.
@@ -89,6 +107,8 @@ pub(crate) struct DepthQuotas {
     /// The slots and bytes used by streams without a deadline, which may never free them. They are
     /// included in the same entry of `levels`.
     endless: [Tally; LEVELS],
+    /// The slots and bytes that each isolated service uses at each level, if it uses any.
+    isolated: BTreeMap<(ServiceHash, usize), Tally>,
 }
 
 impl DepthQuotas {
@@ -117,6 +137,23 @@ impl DepthQuotas {
         if class.is_endless {
             self.endless[level] = change(self.endless[level], one);
         }
+        if let Some(service) = class.isolated {
+            self.change_isolated(service, class, change);
+        }
+    }
+
+    #[cold]
+    fn change_isolated(
+        &mut self,
+        service: ServiceHash,
+        class: Class,
+        change: impl Fn(Tally, Tally) -> Tally,
+    ) {
+        let key = (service, class.level());
+        let tally = change(self.isolated.remove(&key).unwrap_or_default(), Tally::of(class));
+        if tally.calls > 0 {
+            self.isolated.insert(key, tally);
+        }
     }
 
     /// Returns the resource that blocks a new call of this class, or `None` if the call may begin.
@@ -127,7 +164,27 @@ impl DepthQuotas {
             true => limits.holds_large && own.charged > 0,
             false => limits.holds_small,
         };
-        self.all.blocked_by(own, limits, class).or(is_held.then_some(BlockedBy::Socket))
+        let blocked_by =
+            self.all.blocked_by(own, limits, class).or(is_held.then_some(BlockedBy::Socket));
+        match class.isolated {
+            Some(service) => blocked_by.or_else(|| self.blocked_by_share(service, limits, class)),
+            None => blocked_by,
+        }
+    }
+
+    /// Blocks a call to an isolated service unless it would fit even if the service's open calls
+    /// counted twice. So the service leaves as much of each resource free as it uses (§5.12.13).
+    #[cold]
+    fn blocked_by_share(
+        &self,
+        service: ServiceHash,
+        limits: CallLimits,
+        class: Class,
+    ) -> Option<BlockedBy> {
+        let used = *self.isolated.get(&(service, class.level()))?;
+        let reported = limits.reported.map(|it| Reported { held: it.held + used.charged, ..it });
+        let (own, limits) = (self.levels[class.level()], CallLimits { reported, ..limits });
+        self.all.plus(used).blocked_by(own, limits, class).and(Some(BlockedBy::ServiceShare))
     }
 
     /// Returns whether a call could wait forever for the resource `blocked_by`. That is so if it
@@ -317,6 +374,7 @@ impl BlockedBy {
             Self::OwnReserve => {
                 "this node has promised streams as much as it may (`stream_reserve_max`, `held_max`)"
             }
+            Self::ServiceShare => "as many calls wait at the service as may (`handlers_max`)",
             Self::Socket => "too much waits to be written to the peer (`outbound_len_max`)",
         }
     }

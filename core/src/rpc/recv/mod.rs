@@ -1,6 +1,7 @@
 //! The receive path: parses incoming bytes into frames, and tracks the peer's open calls.
 
 pub(super) mod arena;
+pub(super) mod handler_queue;
 pub(super) mod inbound;
 pub(super) mod plain;
 pub(super) mod pool;

@@ -11,7 +11,6 @@ use core::time::Duration;
 
 use super::waiting_call::WaitingCall;
 use crate::id::{fnv1a, fnv1a_from};
-use crate::rpc::flow::depth_quotas::Class;
 use crate::rpc::types::ids::CallId;
 use crate::time::Instant;
 
@@ -50,6 +49,15 @@ pub(crate) struct Overload {
 /// The hash of the names of a service and one of its methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct MethodHash(u64);
+
+/// The properties of a waiting call by which it is judged.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wait {
+    method: MethodHash,
+    pub(crate) since: Instant,
+    pub(crate) timeout: Option<Duration>,
+    is_streaming: bool,
+}
 
 /// The times of one call that had to wait.
 #[derive(Clone, Copy, Debug)]
@@ -123,22 +131,16 @@ impl Overload {
 
     /// Decides whether `call`, which has waited until `now`, can still finish in time. The caller
     /// must take the call out of its queue in any case.
-    pub(crate) fn judge(
-        &mut self,
-        now: Instant,
-        call: CallId,
-        waiting: &WaitingCall,
-        class: Class,
-    ) -> Verdict {
+    pub(crate) fn judge(&mut self, now: Instant, call: CallId, waiting: Wait) -> Verdict {
         let (times, waited) = (CallTimes::of(waiting, now), now.since(waiting.since));
         let method = self.methods.entry(times.method).or_default();
         self.judged_at = Some(now);
         method.handle_age(waited);
-        if waiting.timeout().is_some_and(|timeout| method.is_too_late(waited, timeout)) {
+        if waiting.timeout.is_some_and(|timeout| method.is_too_late(waited, timeout)) {
             return Verdict::Refuse;
         }
         // A stream holds its memory by now, which a later one may need.
-        let outer_timeout = method.outer_timeout.filter(|_| !class.is_streaming);
+        let outer_timeout = method.outer_timeout.filter(|_| !waiting.is_streaming);
         if let Some(timeout) = outer_timeout.filter(|it| method.is_too_late(waited, *it)) {
             self.passed_over.push(Reverse((waiting.since + clearly_after(timeout), call)));
             return Verdict::PassOver;
@@ -147,13 +149,13 @@ impl Overload {
         Verdict::Begin
     }
 
-    /// Records the `outcome` of `call`, unless it never waited. `waiting` is its request if it has
+    /// Records the `outcome` of `call`, unless it never waited. `waiting` describes it if it has
     /// not begun.
     pub(crate) fn handle_outcome(
         &mut self,
         now: Instant,
         call: CallId,
-        waiting: Option<&WaitingCall>,
+        waiting: Option<Wait>,
         outcome: Outcome,
     ) {
         let begun = self.begun.remove(&call.slot).filter(|(begun, _)| *begun == call);
@@ -186,10 +188,26 @@ impl Overload {
     }
 }
 
+impl Wait {
+    pub(crate) fn new(
+        service: &str,
+        method: &str,
+        since: Instant,
+        timeout: Option<Duration>,
+    ) -> Self {
+        let method = MethodHash(fnv1a_from(fnv1a(service.as_bytes()), method.as_bytes()));
+        Self { method, since, timeout, is_streaming: false }
+    }
+
+    pub(crate) fn of(call: &WaitingCall) -> Self {
+        let wait = Self::new(&call.service, &call.method, call.since, call.timeout());
+        Self { is_streaming: call.shape.is_streaming(), ..wait }
+    }
+}
+
 impl CallTimes {
-    fn of(waiting: &WaitingCall, begun_at: Instant) -> Self {
-        let hash = fnv1a_from(fnv1a(waiting.service.as_bytes()), waiting.method.as_bytes());
-        Self { method: MethodHash(hash), made_at: waiting.since, begun_at }
+    fn of(waiting: Wait, begun_at: Instant) -> Self {
+        Self { method: waiting.method, made_at: waiting.since, begun_at }
     }
 }
 

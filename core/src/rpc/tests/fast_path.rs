@@ -30,8 +30,11 @@ fn story(seed: u64, is_short: bool) -> Vec<String> {
                     depth: [0, 1, 200][rng.index(3)],
                     ..request(&body)
                 };
-                let call =
-                    if is_short { a.request(*now, request) } else { a.request_any(*now, request) };
+                let call = if is_short {
+                    a.request(*now, request)
+                } else {
+                    a.request_any(*now, request, None)
+                };
                 seen.push(format!("{call:?}"));
                 calls.extend(call);
             }

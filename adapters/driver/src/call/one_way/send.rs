@@ -268,5 +268,5 @@ fn counted(meter: &Meter, len: usize, result: Result<(), Status>) -> Result<(), 
 fn request_of(Message { name, headers, body, attachments, .. }: Message) -> OutboundRequest {
     let MethodName { service, method, fingerprint } = name;
     let (body, attachments) = (body.into(), attachments.into());
-    OutboundRequest { service, method, fingerprint, headers, body, attachments }
+    OutboundRequest { service, method, fingerprint, headers, body, attachments, is_isolated: false }
 }

@@ -30,7 +30,9 @@ fn a_sender_is_notified_of_room_while_the_stream_takes_nothing() {
 
     let port = Arc::<Port>::default();
     let request = request(b"", Shape::CLIENT_STREAMING);
-    let begun = link.begin(pair.runtime.now(), || request, Some(&port), None).expect("it has room");
+    let begun = link
+        .begin(pair.runtime.now(), |it| it.request(pair.runtime.now(), request), Some(&port), None)
+        .expect("it has room");
     let call = Call::new(link, begun);
     let ours = RemoteEnd::of_call(&call, port);
     pair.runtime.run();
@@ -70,7 +72,9 @@ fn a_large_answer_that_is_taken_leaves_nothing_behind() {
 fn whatever_queues_bytes_wakes_the_task_of_the_link() {
     type Verb = fn(&Arc<Link>, &RemoteEnd, Now);
     let verbs: [(&str, Verb); 5] = [
-        ("call", |link, _, now| _ = link.begin(now, || request(b"", Shape::UNARY), None, None)),
+        ("call", |link, _, now| {
+            _ = link.begin(now, |it| it.request(now, request(b"", Shape::UNARY)), None, None)
+        }),
         ("gossip", |link, _, now| _ = link.gossip(now, b"news")),
         ("finish", |_, end, _| end.finish()),
         ("go away", |link, _, now| link.go_away(now)),

@@ -121,7 +121,7 @@ impl Arrivals {
         if let Some(endpoint) = short.filter(|_| may_begin) {
             label.into_iter().for_each(|label| queue.intake.take(label));
             drop(queue);
-            let refusal = start(&self.shared, handlers, endpoint, received, None);
+            let refusal = start(&self.shared, handlers, endpoint, received, None, None);
             match label {
                 Some(label) => visit.last = Some((label.number, refusal)),
                 None => self.counts.add(refusal),

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chinwag_core::rpc::{Code, MethodName, Shape, Status};
+use chinwag_core::rpc::{Admission, Code, MethodName, Shape, Status};
 use chinwag_core::time::Instant;
 
 use super::handlers::{Handlers, Permit};
@@ -21,6 +21,7 @@ use crate::base::sync::lock;
 use crate::message::archive::Packed;
 use crate::serve::begin::begin;
 use crate::serve::context::{Caller, InboundRequest};
+use crate::serve::limited::Place;
 use crate::serve::registry::{About, Endpoint, LastMethod, shaped};
 use crate::serve::shared::SharedRef;
 use crate::stats::meter::Meter;
@@ -113,7 +114,7 @@ impl HandlerStarter {
         mut report: impl FnMut(Pause),
     ) -> Option<Code> {
         self.streak += 1;
-        let mut permit = None;
+        let (mut permit, mut place) = (None, None);
         // The service may be replaced during a wait, so look the method up again after each wait.
         let endpoint = loop {
             let found = self.method.find(&self.shared.registry, name);
@@ -123,16 +124,24 @@ impl HandlerStarter {
             };
             let &About { service, method, is_serial, .. } = endpoint.about();
             self.note_service(service);
-            if permit.is_none() && !self.handlers.have_room() {
+            if permit.is_none() && place.is_none() && !self.handlers.have_room() {
                 drop(endpoint);
                 self.wait_for_room(&mut report).await;
             } else if is_serial && permit.is_none() {
                 let permit = permit.insert(self.handlers.all.permit(service));
-                if permit.lock.served.has_reached(permit.ticket) {
-                    break endpoint;
+                if !permit.lock.served.has_reached(permit.ticket) {
+                    drop(endpoint);
+                    self.wait_for_turn(permit, (service, method), &mut report).await;
                 }
+            } else if let Some(limit) = endpoint.limit().filter(|_| place.is_none()).cloned() {
                 drop(endpoint);
-                self.wait_for_turn(permit, (service, method), &mut report).await;
+                let runtime = &self.shared.node.runtime;
+                let place = place.insert(limit.join(runtime, received.caller.id, method, None));
+                if place.is(Admission::Waiting) {
+                    let progress = || Some(limit.decided.load(SeqCst));
+                    let holder = || format!("no handler of {service} has ended (`handlers_max`)");
+                    self.wait(place.decided(), progress, holder, &mut report).await;
+                }
             } else {
                 break endpoint;
             }
@@ -148,7 +157,7 @@ impl HandlerStarter {
         // Two clock readings cost as much as a short handler, so short handlers are only sampled.
         let is_timed = !is_long && (!about.pace.is_short() || self.streak % UNTIMED_MAX == 1);
         let began = is_timed.then(|| self.now());
-        let refusal = start(&self.shared, &self.handlers, &endpoint, received, permit);
+        let refusal = start(&self.shared, &self.handlers, &endpoint, received, permit, place);
         if let Some(began) = began {
             about.pace.polled(self.now().since(began));
         }
@@ -259,6 +268,7 @@ pub(super) fn start(
     endpoint: &Arc<dyn Endpoint>,
     received: ReceivedRequest,
     permit: Option<Permit>,
+    place: Option<Place>,
 ) -> Option<Code> {
     let about = endpoint.about();
     let len = count(&about.meter, &received);
@@ -267,6 +277,7 @@ pub(super) fn start(
     // A no-op waker is enough: a pending handler is spawned, and its task polls it again at once.
     let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
     if let Poll::Ready(response) = polled {
+        place.into_iter().for_each(Place::finish);
         return ended(&about.meter, &response.result);
     }
     shared.links.counters.handlers_spawned.add(1);
@@ -276,6 +287,7 @@ pub(super) fn start(
     let handled = async move {
         let _running = running;
         ended(&meter, &future.await.result);
+        place.into_iter().for_each(Place::finish);
     };
     OwnedTask::spawn(&shared.node, Box::pin(handled));
     None

@@ -1,0 +1,197 @@
+//! [`HandlerLimit`]: makes the handlers of one service wait for a place (`docs/protocol.md`
+//! §5.12.13).
+
+use std::future::{Future, poll_fn};
+use std::num::NonZeroUsize;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chinwag_core::id::NodeId;
+use chinwag_core::rpc::{Admission, CallId, Code, HandlerQueue, Status};
+use chinwag_core::time::Instant;
+
+use crate::base::runtime::{BoxFuture, Runtime};
+use crate::base::sync::{WaitList, lock};
+use crate::link::stream_halves::End;
+use crate::message::answer::Answer;
+use crate::serve::context::{Caller, InboundRequest};
+use crate::serve::registry::{About, Endpoint};
+use crate::serve::shared::SharedRef;
+
+/// The least bytes with which a waiting call counts, as any waiting handler does against `held_max`.
+const WAITING_LEN_MIN: usize = 16 * 1024;
+
+/// The queue that all methods of one service share, and the wakers of its waiting calls.
+pub(crate) struct HandlerLimit {
+    queue: Mutex<HandlerQueue>,
+    /// The wakers, by the slot of their call's id.
+    waiting: WaitList,
+    /// The bytes of the waiting calls.
+    waiting_len: AtomicUsize,
+    /// The number of calls that have stopped waiting. Mailboxes read it to detect progress.
+    pub(super) decided: AtomicU64,
+}
+
+/// A call's or message's place in a [`HandlerLimit`]. Dropping it lets the next handler run.
+pub(super) struct Place {
+    limit: Arc<HandlerLimit>,
+    runtime: Arc<dyn Runtime>,
+    call: CallId,
+    is_finished: bool,
+}
+
+/// A method whose calls wait for a place before their handler begins.
+pub(super) struct Limited {
+    pub(super) method: Arc<dyn Endpoint>,
+    pub(super) limit: Arc<HandlerLimit>,
+}
+
+/// A guard that subtracts the bytes of one waiting call from a total when dropped.
+struct WaitingLen<'a>(&'a AtomicUsize, usize);
+
+impl HandlerLimit {
+    pub(super) fn new(handlers_max: NonZeroUsize) -> Arc<Self> {
+        Arc::new(Self {
+            queue: Mutex::new(HandlerQueue::new(handlers_max)),
+            waiting: WaitList::default(),
+            waiting_len: AtomicUsize::new(0),
+            decided: AtomicU64::new(0),
+        })
+    }
+
+    /// Queues a call of `peer`. One without a `timeout` is never refused.
+    pub(super) fn join(
+        self: &Arc<Self>,
+        runtime: &Arc<dyn Runtime>,
+        peer: NodeId,
+        method: &str,
+        timeout: Option<Duration>,
+    ) -> Place {
+        let call = self.change(&**runtime, |queue, now| queue.join(now, peer, method, timeout));
+        Place { limit: self.clone(), runtime: runtime.clone(), call, is_finished: false }
+    }
+
+    /// Applies `change` to the queue, and wakes the calls that stop waiting.
+    fn change<T>(
+        &self,
+        runtime: &dyn Runtime,
+        change: impl FnOnce(&mut HandlerQueue, Instant) -> T,
+    ) -> T {
+        let now = runtime.now().mono;
+        let mut queue = lock(&self.queue);
+        let result = change(&mut queue, now);
+        let decided = Vec::from_iter(std::iter::from_fn(|| queue.poll_decided(now)));
+        drop(queue);
+        self.decided.fetch_add(decided.len() as u64, Relaxed);
+        decided.into_iter().for_each(|call| self.waiting.wake(call.slot() as u64));
+        result
+    }
+}
+
+impl Place {
+    /// Frees the place of a handler that has returned.
+    pub(super) fn finish(mut self) {
+        self.is_finished = true;
+    }
+
+    pub(super) fn is(&self, admission: Admission) -> bool {
+        lock(&self.limit.queue).admission(self.call) == Some(admission)
+    }
+
+    /// Waits until the handler may run, or the call is refused.
+    pub(super) fn decided(&self) -> impl Future<Output = ()> + Unpin {
+        poll_fn(|cx| {
+            self.limit.waiting.insert(Some(self.call.slot() as u64), cx.waker());
+            if self.is(Admission::Waiting) { Poll::Pending } else { Poll::Ready(()) }
+        })
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        // The slot is this call's own only until the call leaves the queue.
+        self.limit.waiting.remove(self.call.slot() as u64);
+        let leave = if self.is_finished { HandlerQueue::finish } else { HandlerQueue::cancel };
+        self.limit.change(&*self.runtime, |queue, now| leave(queue, now, self.call));
+    }
+}
+
+impl Limited {
+    /// Waits for a place for a call of `peer` that has `len` bytes.
+    async fn admit(
+        &self,
+        shared: &SharedRef,
+        peer: NodeId,
+        deadline: Option<Instant>,
+        len: usize,
+    ) -> Result<Place, Status> {
+        let (node, &About { service, method, .. }) = (&shared.node, self.about());
+        let refusal = |why| {
+            let text =
+                format!("{service:?} runs as many handlers as it may (`handlers_max`), {why}");
+            Status::never_ran(Code::Overloaded, text)
+        };
+        // The caller's deadline is a round trip earlier than it seems here. Guests and new members
+        // have no measured round trip, so a part of the timeout is kept in any case.
+        let rtt = shared.view.members().get(peer).and_then(|member| member.rtt).unwrap_or_default();
+        let left = deadline.map(|deadline| deadline.since(node.runtime.now().mono));
+        let timeout = left.map(|left| (left - left / 16).saturating_sub(rtt));
+        let place = self.limit.join(&node.runtime, peer, method, timeout);
+        if place.is(Admission::Waiting) {
+            let (total, len) = (&self.limit.waiting_len, len.max(WAITING_LEN_MIN));
+            let _waiting = WaitingLen(total, len);
+            if total.fetch_add(len, Relaxed) > node.budget.max() / 4 {
+                return Err(refusal("and its waiting calls fill a quarter of `held_max`"));
+            }
+            place.decided().await;
+        }
+        if place.is(Admission::Refused) {
+            return Err(refusal("and the call has less time left than recent calls have needed"));
+        }
+        Ok(place)
+    }
+}
+
+impl Endpoint for Limited {
+    fn begin(
+        self: Arc<Self>,
+        shared: &SharedRef,
+        caller: &Caller,
+        request: InboundRequest,
+        body: Bytes,
+        end: Option<End>,
+    ) -> BoxFuture<Answer> {
+        if request.is_one_way {
+            // The message has waited for its place in its mailbox.
+            return self.method.clone().begin(shared, caller, request, body, end);
+        }
+        let (shared, caller) = (shared.clone(), *caller);
+        Box::pin(async move {
+            let len = body.len() + request.attachments.bytes_len();
+            let place = match self.admit(&shared, caller.id, request.deadline, len).await {
+                Ok(place) => place,
+                Err(status) => return status.into(),
+            };
+            let answer = self.method.clone().begin(&shared, &caller, request, body, end).await;
+            place.finish();
+            answer
+        })
+    }
+
+    fn about(&self) -> &About {
+        self.method.about()
+    }
+
+    fn limit(&self) -> Option<&Arc<HandlerLimit>> {
+        Some(&self.limit)
+    }
+}
+
+impl Drop for WaitingLen<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Relaxed);
+    }
+}

@@ -1,0 +1,203 @@
+//! [`HandlerQueue`]: limits the handlers of one service that run at once (`docs/protocol.md`
+//! §5.12.13).
+
+use core::num::NonZeroUsize;
+use core::time::Duration;
+
+use crate::id::NodeId;
+use crate::rpc::send::overload::{Outcome, Overload, Verdict, Wait};
+use crate::rpc::send::wait_queue::{WaitQueue, Waiter};
+use crate::rpc::types::ids::CallId;
+use crate::slots::Slots;
+use crate::time::Instant;
+
+/// The calls of one service, from all peers. A limited number of them run. The others wait, with
+/// their peers taking turns, and give way when they can no longer finish in time.
+///
+/// Each call [joins](Self::join), and later either [finishes](Self::finish) or is
+/// [cancelled](Self::cancel). After each of these, the driver wakes the calls that
+/// [`poll_decided`](Self::poll_decided) returns. The queue has no timer.
+#[derive(Debug)]
+pub struct HandlerQueue {
+    /// The number of handlers that may still begin.
+    free: usize,
+    waiting: usize,
+    entries: Slots<Entry>,
+    serial: u32,
+    waiters: WaitQueue,
+    overload: Overload,
+}
+
+/// The state of a call in a [`HandlerQueue`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// The call waits for a running handler to end.
+    Waiting,
+    /// The call's handler may run.
+    Running,
+    /// The call cannot finish in time, and must be answered `Overloaded`.
+    Refused,
+}
+
+#[derive(Debug)]
+struct Entry {
+    serial: u32,
+    peer: NodeId,
+    wait: Wait,
+    admission: Admission,
+}
+
+impl HandlerQueue {
+    /// Creates an empty queue.
+    pub fn new(handlers_max: NonZeroUsize) -> Self {
+        Self {
+            free: handlers_max.get(),
+            waiting: 0,
+            entries: Slots::default(),
+            serial: 0,
+            waiters: WaitQueue::default(),
+            overload: Overload::default(),
+        }
+    }
+
+    /// Adds a call of `peer` to `method`, whose handler must end within `timeout` to be of use.
+    /// Returns its id, which is valid only in this queue.
+    pub fn join(
+        &mut self,
+        now: Instant,
+        peer: NodeId,
+        method: &str,
+        timeout: Option<Duration>,
+    ) -> CallId {
+        if self.waiting == 0 {
+            self.overload.handle_first_waiter(now);
+        }
+        self.waiting += 1;
+        self.serial = self.serial.wrapping_add(1);
+        let (serial, wait) = (self.serial, Wait::new("", method, now, timeout));
+        let slot = self.entries.insert(Entry { serial, peer, wait, admission: Admission::Waiting });
+        let call = CallId { slot, serial };
+        self.enqueue(call);
+        call
+    }
+
+    /// Removes a call whose handler has returned.
+    pub fn finish(&mut self, now: Instant, call: CallId) {
+        self.remove(now, call, Outcome::Answered);
+    }
+
+    /// Removes a call that has ended in any other way. Does nothing if it is removed already.
+    pub fn cancel(&mut self, now: Instant, call: CallId) {
+        let Some(&Entry { wait, .. }) = find(&self.entries, call) else { return };
+        let is_late = wait.timeout.is_some_and(|timeout| now.since(wait.since) >= timeout);
+        self.remove(now, call, if is_late { Outcome::DeadlineMissed } else { Outcome::Cancelled });
+    }
+
+    /// Returns the next call that has stopped waiting.
+    pub fn poll_decided(&mut self, now: Instant) -> Option<CallId> {
+        while let Some(call) = self.overload.pop_passed_over(now) {
+            self.enqueue(call);
+        }
+        while self.free > 0 && self.waiting > 0 {
+            let (call, verdict) = self.judge_next(now)?;
+            let admission = match verdict {
+                Verdict::Begin => Admission::Running,
+                Verdict::Refuse => Admission::Refused,
+                Verdict::PassOver => continue,
+            };
+            self.entries.get_mut(call.slot())?.admission = admission;
+            self.waiting -= 1;
+            self.free -= usize::from(admission == Admission::Running);
+            return Some(call);
+        }
+        None
+    }
+
+    /// Returns the state of `call`, or `None` if it has been removed.
+    pub fn admission(&self, call: CallId) -> Option<Admission> {
+        find(&self.entries, call).map(|entry| entry.admission)
+    }
+
+    /// Takes the next waiting call out of `waiters`. A call begins in any case if it delays no
+    /// other: if it waits alone, or all others were passed over too.
+    fn judge_next(&mut self, now: Instant) -> Option<(CallId, Verdict)> {
+        let is_waiting = |call| is_waiting(&self.entries, call);
+        let Some((waiter, _)) = self.waiters.next(is_waiting) else {
+            let mut passed_over =
+                core::iter::from_fn(|| self.overload.pop_passed_over(Instant::FAR_FUTURE));
+            return Some((passed_over.find(|call| is_waiting(*call))?, Verdict::Begin));
+        };
+        self.waiters.begin(waiter);
+        let verdict = match self.waiting {
+            1 => Verdict::Begin,
+            _ => self.overload.judge(now, waiter.call, find(&self.entries, waiter.call)?.wait),
+        };
+        Some((waiter.call, verdict))
+    }
+
+    fn enqueue(&mut self, call: CallId) {
+        let Some(entry) = find(&self.entries, call) else { return };
+        self.waiters.push(Waiter { call, caller: entry.peer.get(), since: entry.wait.since });
+        // Cancelled calls must not add up while all handlers hang.
+        if self.waiters.len() > 2 * self.waiting + 64 {
+            self.waiters.sweep(|call| is_waiting(&self.entries, call));
+        }
+    }
+
+    fn remove(&mut self, now: Instant, call: CallId, outcome: Outcome) {
+        let removed = self.entries.remove_if(call.slot, |entry| entry.serial == call.serial);
+        let Some(Entry { wait, admission, .. }) = removed else { return };
+        let was_waiting = admission == Admission::Waiting;
+        self.waiting -= usize::from(was_waiting);
+        self.free += usize::from(admission == Admission::Running);
+        self.overload.handle_outcome(now, call, was_waiting.then_some(wait), outcome);
+    }
+}
+
+fn find(entries: &Slots<Entry>, call: CallId) -> Option<&Entry> {
+    entries.get(call.slot()).filter(|entry| entry.serial == call.serial)
+}
+
+fn is_waiting(entries: &Slots<Entry>, call: CallId) -> bool {
+    find(entries, call).is_some_and(|entry| entry.admission == Admission::Waiting)
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::rng::Rng;
+
+    /// One call arrives each millisecond, and is cancelled at the age of 40 ms.
+    #[test]
+    fn s5_12_13_exactly_the_limit_runs_while_calls_wait_and_nothing_adds_up() {
+        for seed in 0..12 {
+            let (mut rng, limit) = (Rng::new(seed), NonZeroUsize::new(3).unwrap());
+            let (mut queue, mut now, mut calls) =
+                (HandlerQueue::new(limit), Instant::ZERO, Vec::new());
+            let patience = Duration::from_millis(40);
+            for _ in 0..1_000 {
+                now += Duration::from_millis(1);
+                let (peer, timeout) =
+                    (NodeId::new(rng.below_u64(4)), (seed % 2 == 0).then_some(patience));
+                calls.push((queue.join(now, peer, "method", timeout), now + patience));
+                calls.retain(|&(call, cancel_at)| {
+                    let is_running = queue.admission(call) == Some(Admission::Running);
+                    if is_running && rng.below_u64(24) < seed {
+                        queue.finish(now, call);
+                    } else if cancel_at <= now && !(is_running && seed < 2) {
+                        queue.cancel(now, call);
+                    }
+                    queue.admission(call).is_some()
+                });
+                while queue.poll_decided(now).is_some() {}
+                let count =
+                    |state| calls.iter().filter(|it| queue.admission(it.0) == Some(state)).count();
+                let running = count(Admission::Running);
+                assert_eq!(running, (running + count(Admission::Waiting)).min(limit.get()));
+                assert!(queue.waiters.len() < 150);
+            }
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Services that limit their handlers, as in front of a connection pool (`docs/protocol.md`
+//! §5.12.13).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use chinwag::protocol::rng::Rng;
+use chinwag::{AddServiceError, Bytes, Context, Outgoing, service};
+use chinwag_tests::seeds;
+use tokio::sync::Semaphore;
+
+use super::*;
+
+/// A service whose handlers fail if they find no free connection.
+struct Pool(Semaphore, AtomicU64);
+
+#[service(name = "pool", handlers_max = self.0.available_permits())]
+impl Pool {
+    #[method(name = "query")]
+    async fn query(&self, cx: &Context, time_ms: u64) {
+        let _connection = self.0.try_acquire().expect("no more handlers run than the limit");
+        cx.runtime().sleep(millis(time_ms)).await;
+    }
+
+    #[method(name = "log", one_way)]
+    async fn log(&self, cx: &Context, number: u64) {
+        assert_eq!(self.1.fetch_add(1, Relaxed), number, "messages begin in order");
+        self.query(cx, 10).await;
+    }
+
+    #[method(name = "scan")]
+    async fn scan(&self, cx: &Context, mut rows: Outgoing<u8>) -> Result<(), Status> {
+        self.query(cx, 10).await;
+        rows.send(&1).await
+    }
+
+    #[method(name = "hang")]
+    async fn hang(&self, cx: &Context, _held: Bytes) {
+        self.query(cx, ENDLESS).await;
+    }
+}
+
+fn pool(connections: usize) -> Arc<Pool> {
+    Arc::new(Pool(Semaphore::new(connections), AtomicU64::new(0)))
+}
+
+/// The same pool, for whose connections the handlers wait themselves.
+struct Unlimited(Semaphore);
+
+#[service(name = "pool")]
+impl Unlimited {
+    #[method(name = "query")]
+    async fn query(&self, cx: &Context, time_ms: u64) {
+        let _connection = self.0.acquire().await;
+        cx.runtime().sleep(millis(time_ms)).await;
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Timeout {
+    OfCall(Duration),
+    /// The caller drops the call, which has no deadline.
+    Outer(Duration),
+}
+
+/// Has `callers` make `rate` calls a second to node 1 for 40 s. Returns the successes per second of
+/// the last 10 s.
+async fn goodput(
+    world: &World,
+    callers: &[Node],
+    rate: u32,
+    timeout: Timeout,
+    time_ms: impl Fn() -> u64,
+) -> u64 {
+    let successes = Arc::new(AtomicU64::new(0));
+    for (number, caller) in (0..40 * rate).zip(callers.iter().cycle()) {
+        if number == 30 * rate {
+            successes.store(0, Relaxed);
+        }
+        let (client, outer) = match timeout {
+            Timeout::OfCall(time) => (caller.client(1).timeout(time), FAR),
+            Timeout::Outer(time) => (caller.client(1).without_timeout(), time),
+        };
+        let (runtime, successes, time_ms) = (caller.runtime(), successes.clone(), time_ms());
+        caller.spawn(async move {
+            match runtime.timeout(outer, PoolClient(client).query(time_ms)).await {
+                Ok(Ok(_)) => _ = successes.fetch_add(1, Relaxed),
+                Ok(Err(status)) if status.code != Code::DeadlineExceeded => {
+                    let is_refused = status.code == Code::Overloaded && !status.may_have_run();
+                    assert!(is_refused && status.message.contains("`handlers_max`"), "{status}");
+                }
+                Ok(Err(_)) | Err(_) => {}
+            }
+        });
+        world.run_for(secs(1) / rate).await;
+    }
+    successes.load(Relaxed) / 10
+}
+
+#[test]
+#[ignore = "slow"]
+fn s5_12_13_a_pool_at_130_percent_load_collapses_without_a_limit_and_not_with_one() {
+    check(0..1, |world| async move {
+        let (nodes, _) = cluster(&world, 6).await;
+        let measure = || goodput(&world, &nodes[1..], 130, Timeout::OfCall(secs(5)), || 100);
+        nodes[0].add_service(Unlimited(Semaphore::new(10))).expect("added");
+        let without = measure().await;
+        nodes[0].remove_service::<Unlimited>();
+        nodes[0].add_service(pool(10)).expect("added");
+        let with = measure().await;
+        assert!(without < 10 && with >= 90, "{without} and {with} calls a second");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn s5_12_13_any_overload_leaves_nine_tenths_of_the_rate_of_any_pool() {
+    check(seeds!(quick: 1, whole: 8), |world| async move {
+        let mut rng = Rng::new(world.seed());
+        let mut pick = |values: [u32; 3]| values[rng.below(3)];
+        let (callers, size, rate) = (pick([1, 2, 5]), pick([1, 4, 10]), pick([110, 130, 300]));
+        let (far, round_trip) = (Vec::from_iter(1..=callers), millis(pick([1, 20, 80]).into()));
+        world.regions(&[("eu", &[0]), ("us", &far)], &[("eu", "us", round_trip)]);
+        let (nodes, _) = cluster(&world, 1 + callers as usize).await;
+        nodes[0].add_service(pool(size as usize)).expect("added");
+        let kind = [Timeout::OfCall, Timeout::Outer][world.choose(2) as usize];
+        let (timeout, spread) = (kind(secs(pick([1, 2, 5]).into())), size * pick([0, 2, 8]));
+        let time_ms = || u64::from(10 * size - spread + world.choose(2 * spread + 1));
+        let rate_left = goodput(&world, &nodes[1..], rate, timeout, time_ms).await;
+        let drawn = (callers, size, rate, round_trip, timeout, spread);
+        assert!(rate_left >= 90, "{rate_left} calls a second with {drawn:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn s5_12_13_a_service_that_hangs_delays_no_other() {
+    for (count, len) in [(2_000, 0), (100, MIB)] {
+        check(0..1, move |world| async move {
+            let (nodes, _) = cluster(&world, 2).await;
+            nodes[0].add_service(pool(4)).expect("added");
+            let clients = (0..count).map(|_| PoolClient(nodes[1].client(1)));
+            let hang =
+                |client: PoolClient<Client<Pool>>| async move { client.hang(&zeros(len)).await };
+            let hanging = spawn_all(&nodes[1], clients.map(hang));
+            world.run_for(secs(1)).await;
+            PoolClient(nodes[1].client(1)).log(0).await.expect("accepted");
+
+            let other = WorkerClient(nodes[1].client(1));
+            assert!(timed(&world, other.put(&zeros(len))).await < millis(50));
+            other.0.send(&Note(Plan::default())).await.expect("accepted");
+            assert!(timed(&world, other.0.flush()).await < millis(50));
+
+            assert!(hanging.await.iter().all(Result::is_err));
+            PoolClient(nodes[1].client(1)).query(1).await.expect("the places are free again");
+        });
+    }
+}
+
+#[test]
+fn s5_12_13_calls_streams_and_messages_share_the_limit_and_none_is_refused() {
+    check(0..1, |world| async move {
+        let (nodes, _) = cluster(&world, 3).await;
+        let pool = pool(3);
+        nodes[0].add_service(pool.clone()).expect("added");
+        let [local, busy, modest] = [0, 1, 2].map(|host| PoolClient(nodes[host].client(1)));
+        for number in 0..50 {
+            local.log(number).await.expect("accepted");
+        }
+        let calls = join_all((0..600).map(|at| if at < 50 { &local } else { &busy }.query(10)));
+        let streams = join_all((0..20).map(async |_| busy.scan().await?.reply().await));
+        let late = async {
+            world.run_for(millis(100)).await;
+            assert!(timed(&world, modest.query(10)).await < millis(50), "nodes take turns");
+        };
+        let ((calls, streams), ()) = join(join(calls, streams), late).await;
+        assert_all_ok(calls);
+        assert_all_ok(streams);
+        for number in 50..100 {
+            local.0.flush().await.expect("none is lost");
+            busy.log(number).await.expect("accepted");
+        }
+        busy.0.flush().await.expect("none is lost");
+        assert_eq!(pool.1.load(Relaxed), 100);
+        assert!(nodes[0].stats().methods.iter().all(|method| method.errors.is_empty()));
+    });
+}
+
+#[test]
+fn s5_12_13_a_limit_of_zero_and_a_queue_beyond_the_nodes_memory_are_refused() {
+    check(0..1, |world| async move {
+        let (nodes, _) = cluster_with(&world, 1, |builder| builder.held_max(64 * MIB)).await;
+        assert_eq!(nodes[0].add_service(pool(0)), Err(AddServiceError::NoHandlers("pool")));
+        nodes[0].add_service(pool(1)).expect("added");
+        let (client, body) = (PoolClient(nodes[0].client(1)), zeros(MIB));
+        for _ in 0..2 {
+            let ends = join_all((0..20).map(|_| client.hang(&body))).await;
+            let errors = ends.into_iter().filter_map(Result::err);
+            assert_eq!(errors.filter(|it| it.message.contains("`held_max`")).count(), 2);
+        }
+    });
+}
