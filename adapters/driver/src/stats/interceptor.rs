@@ -49,6 +49,18 @@ use crate::stats::trace::{self, TraceContext, TraceIds};
 /// }
 /// ```
 pub trait Interceptor: Send + Sync + 'static {
+    /// Returns the span in which the call or its handler runs, in place of chinwag's own. It is
+    /// asked before any `before`, and the first interceptor that returns a span decides.
+    ///
+    /// The span has not been entered yet, so a tracing system such as OpenTelemetry can still give
+    /// it the parent in an inbound call's headers, or write its id into those of an outbound one.
+    /// If the span has a field `status`, a failure's code is recorded there. See the example
+    /// `opentelemetry`.
+    fn span(&self, call: &mut CallInfo) -> Option<Span> {
+        let _ = call;
+        None
+    }
+
     /// Runs before the call. An error ends the call: nothing is sent (outbound) or no handler runs
     /// (inbound), and the caller's status says so.
     ///
@@ -192,9 +204,11 @@ impl Chain {
     pub(crate) fn enter(
         &self,
         begun: Instant,
-        call: CallInfo,
+        mut call: CallInfo,
         parent: Option<TraceContext>,
     ) -> Result<(Entered, Passed), Status> {
+        let list = self.list.load_full();
+        let given = list.as_ref().and_then(|list| list.iter().find_map(|it| it.span(&mut call)));
         match self.role {
             // Run the interceptors first: one of them may set the trace header.
             Role::Outbound => {
@@ -202,11 +216,15 @@ impl Chain {
                     Status::unsent(status.code, &status.message)
                         .with_headers(status.headers().clone())
                 };
-                let mut entered = self.pass(begun, call, Span::none()).map_err(refused)?;
+                let span = given.clone().unwrap_or_else(Span::none);
+                let mut entered = self.pass(begun, call, list, span).map_err(refused)?;
                 let CallInfo { service, method, peer, deadline, .. } = entered.call;
                 let mut headers = entered.call.headers.clone();
                 let names = (service, method, peer);
-                entered.span = trace::call_span(&self.ids, parent, &mut headers, names);
+                match given {
+                    Some(_) => trace::forward(parent, &mut headers),
+                    None => entered.span = trace::call_span(&self.ids, parent, &mut headers, names),
+                }
                 Ok((entered, Passed { headers, deadline, trace: parent }))
             }
             // Open the span first, so that the interceptors' log lines belong to it.
@@ -216,17 +234,25 @@ impl Chain {
                         .with_headers(status.headers().clone())
                 };
                 let names = (call.service, call.method, call.peer);
-                let (span, trace) = trace::handler_span(&self.ids, &call.headers, names);
-                let passed = span.clone().in_scope(|| self.pass(begun, call, span));
-                let entered = passed.map_err(refused)?;
+                let (span, trace) = match given {
+                    Some(span) => (span, TraceContext::of(&call.headers)),
+                    None => trace::handler_span(&self.ids, &call.headers, names),
+                };
+                let entered = self.pass(begun, call, list, span).map_err(refused)?;
                 let (headers, deadline) = (entered.call.headers.clone(), entered.call.deadline);
                 Ok((entered, Passed { headers, deadline, trace }))
             }
         }
     }
 
-    fn pass(&self, begun: Instant, call: CallInfo, span: Span) -> Result<Entered, Status> {
-        let list = self.list.load_full();
+    fn pass(
+        &self,
+        begun: Instant,
+        call: CallInfo,
+        list: Option<Arc<List>>,
+        span: Span,
+    ) -> Result<Entered, Status> {
+        let _in_span = span.clone().entered();
         let runtime = self.runtime.clone();
         let mut entered = Entered { runtime, begun, call, list, passed: 0, span };
         while let Some(next) = entered.list.as_ref().and_then(|list| list.get(entered.passed)) {

@@ -145,8 +145,7 @@ pub(crate) fn call_span(
         None => {
             // With spans disabled this node adds no span, so forward the parent unchanged.
             let context = parent.filter(|_| !is_wanted).unwrap_or_else(|| ids.child(parent));
-            // If the headers are full, the call is sent without the trace context.
-            let _full = headers.push(TRACEPARENT, context.to_string().as_bytes());
+            forward(Some(context), headers);
             context
         }
     };
@@ -161,6 +160,13 @@ pub(crate) fn call_span(
         parent_id = parent.map(|parent| tracing::field::display(Id(parent.span_id))),
         status = Empty,
     )
+}
+
+/// Adds the `traceparent` of `context` to `headers`, unless they have a valid one or are full.
+pub(crate) fn forward(context: Option<TraceContext>, headers: &mut Headers) {
+    if let Some(context) = context.filter(|_| TraceContext::of(headers).is_none()) {
+        let _full = headers.push(TRACEPARENT, context.to_string().as_bytes());
+    }
 }
 
 /// Creates the span of an inbound call's handler, and returns it with its trace context. If spans
