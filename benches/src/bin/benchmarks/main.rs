@@ -40,11 +40,12 @@ struct Args {
 }
 
 /// Benches in the order of the page, and what is said of them.
-const BENCHES: [(&str, &str); 11] = [
+const BENCHES: [(&str, &str); 12] = [
     ("clock", "Clocks"),
     ("membership", "Membership"),
     ("detection", "Failure detection"),
     ("rpc", "Calls"),
+    ("network", "Distance and sick members"),
     ("secure", "Encryption"),
     ("sim", "The simulator"),
     ("store", "The store"),
