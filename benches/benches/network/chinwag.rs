@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use chinwag_share::{Item, TopicsExtension};
-use chinwag_tokio::{Bytes, Code, Config, Node, Outgoing, Planes, PowerOfTwo, Raw, Status, service};
+use chinwag_tokio::{
+    Bytes, Code, Config, Node, Outgoing, Planes, PowerOfTwo, Raw, Status, service,
+};
 
 use crate::relay::Relay;
 use crate::{Arrivals, Health, MEMBERS, percent_bad};

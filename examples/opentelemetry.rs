@@ -1,0 +1,155 @@
+//! One OpenTelemetry trace across three nodes:
+//! `cargo run --example opentelemetry --features ecosystem`.
+//!
+//! Copy [`Tracing`], and add it to each node for both roles. This program keeps its spans in memory
+//! and prints them. A real one would give the SDK an OTLP exporter.
+
+use std::error::Error;
+use std::time::Duration;
+
+use chinwag_tokio::{CallInfo, Context, Interceptor, Node, Outgoing, Role, Status, service};
+use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator as _};
+use opentelemetry::trace::TracerProvider as _;
+use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider, SpanData};
+use tracing::{Instrument as _, Span, field, info_span};
+use tracing_opentelemetry::OpenTelemetrySpanExt as _;
+use tracing_subscriber::layer::SubscriberExt as _;
+
+/// Gives each call and each handler a span, and links the two through the call's headers.
+struct Tracing;
+
+impl Interceptor for Tracing {
+    fn span(&self, call: &mut CallInfo) -> Option<Span> {
+        let (parent, kind) = match call.role() {
+            Role::Outbound => (Span::current().id(), "client"),
+            Role::Inbound => (None, "server"),
+        };
+        let span = info_span!(
+            parent: parent,
+            "rpc",
+            otel.name = format!("{}/{}", call.service(), call.method()),
+            otel.kind = kind,
+            peer = call.peer().get(),
+            status = field::Empty, // chinwag records a failure's code here
+        );
+        let propagator = TraceContextPropagator::new();
+        match call.role() {
+            Role::Outbound => propagator.inject_context(&span.context(), &mut Carrier(call)),
+            // This fails only if no subscriber exports the span.
+            Role::Inbound => _ = span.set_parent(propagator.extract(&Carrier(call))),
+        }
+        Some(span)
+    }
+}
+
+/// A call's headers, as OpenTelemetry reads and writes them.
+struct Carrier<'a>(&'a mut CallInfo);
+
+impl Injector for Carrier<'_> {
+    fn set(&mut self, key: &str, value: String) {
+        // If the headers are full, the call goes without its trace.
+        _ = self.0.headers_mut().push(key, value.as_bytes());
+    }
+}
+
+impl Extractor for Carrier<'_> {
+    fn get(&self, key: &str) -> Option<&str> {
+        std::str::from_utf8(self.0.headers().get(key)?).ok()
+    }
+
+    fn keys(&self) -> Vec<&str> {
+        self.0.headers().iter().map(|(key, _)| key).collect()
+    }
+}
+
+struct Shop;
+
+#[service(name = "shop")]
+impl Shop {
+    /// Makes a call, a streaming call and a one-way call to node 3.
+    #[method(name = "order")]
+    async fn order(&self, cx: &Context) -> Result<(), Status> {
+        let warehouse = ShopClient(cx.client(3));
+        warehouse.reserve().await?;
+        warehouse.list().await?.reply().await?;
+        warehouse.notify().await?;
+        warehouse.0.flush().await
+    }
+
+    #[method(name = "reserve")]
+    async fn reserve(&self) {}
+
+    #[method(name = "list")]
+    async fn list(&self, mut items: Outgoing<u8>) -> Result<(), Status> {
+        items.send(&7).await
+    }
+
+    #[method(name = "notify", one_way)]
+    async fn notify(&self) {}
+}
+
+/// Lets node 1 order from node 2, and returns the exported spans. `set_up` gets each node first.
+async fn trace_an_order(set_up: fn(&Node)) -> Result<Vec<SpanData>, Box<dyn Error>> {
+    let exporter = InMemorySpanExporter::default();
+    let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
+    let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("shop"));
+    let _subscriber = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
+
+    let mut nodes: Vec<Node> = Vec::new();
+    for id in 1..=3 {
+        let seeds = nodes.iter().map(|node| node.local_addr().to_string());
+        let node = Node::builder(id, "127.0.0.1:0".parse()?).seeds(seeds).start().await?;
+        set_up(&node);
+        node.add_service(Shop)?;
+        nodes.push(node);
+    }
+    for node in &nodes {
+        node.wait_for(|view| view.live() == 3, Duration::from_secs(60)).await?;
+    }
+    let shop = ShopClient(nodes[0].client(2).timeout(Duration::from_secs(60)));
+    shop.order().instrument(info_span!("checkout")).await?;
+    Ok(exporter.get_finished_spans()?)
+}
+
+fn add_tracing(node: &Node) {
+    node.add_interceptor(Role::Outbound, Tracing);
+    node.add_interceptor(Role::Inbound, Tracing);
+}
+
+/// Returns one line for each span of the trace of `checkout`, indented below its parent.
+fn render(spans: &[SpanData]) -> String {
+    fn below(span: &SpanData, spans: &[SpanData], indent: usize) -> String {
+        let id = (span.span_context.trace_id(), span.span_context.span_id());
+        let children =
+            spans.iter().filter(|it| (it.span_context.trace_id(), it.parent_span_id) == id);
+        let children = String::from_iter(children.map(|child| below(child, spans, indent + 2)));
+        format!("{:indent$}{} ({:?})\n{children}", "", span.name, span.span_kind)
+    }
+    spans.iter().filter(|span| span.name == "checkout").map(|root| below(root, spans, 0)).collect()
+}
+
+#[tokio::main(flavor = "current_thread")]
+#[expect(clippy::print_stdout, reason = "it prints the trace")]
+async fn main() -> Result<(), Box<dyn Error>> {
+    print!("{}", render(&trace_an_order(add_tracing).await?));
+    Ok(())
+}
+
+#[tokio::test]
+async fn calls_streams_and_messages_over_three_nodes_are_one_trace() {
+    let without = render(&trace_an_order(|_| {}).await.unwrap());
+    assert_eq!(without, "checkout (Internal)\n  call (Internal)\n");
+    let expected = "\
+checkout (Internal)
+  shop/order (Client)
+    shop/order (Server)
+      shop/reserve (Client)
+        shop/reserve (Server)
+      shop/list (Client)
+        shop/list (Server)
+      shop/notify (Client)
+        shop/notify (Server)
+";
+    assert_eq!(render(&trace_an_order(add_tracing).await.unwrap()), expected);
+}
