@@ -3,8 +3,3 @@
 
 pub mod crash;
 pub mod web;
-
-/// The code after, in the document, compiled and run.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/from-datacake.md")]
-struct FromDatacake;

@@ -70,7 +70,7 @@
 //!
 //! Guides, in the repository's `docs/`: [membership], [services and calls][rpc],
 //! [running nodes][operations], [what error messages mean][troubleshooting], [extensions],
-//! [testing under faults][simulation], [from datacake][from-datacake].
+//! [testing under faults][simulation], [porting].
 //!
 //! [security]: https://github.com/chinwag-rs/chinwag/blob/main/docs/security.md
 //! [membership]: https://github.com/chinwag-rs/chinwag/blob/main/docs/membership.md
@@ -81,7 +81,7 @@
 //! [sharding]: https://github.com/chinwag-rs/chinwag/blob/main/docs/sharding.md
 //! [extensions]: https://github.com/chinwag-rs/chinwag/blob/main/docs/extensions.md
 //! [simulation]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
-//! [from-datacake]: https://github.com/chinwag-rs/chinwag/blob/main/docs/from-datacake.md
+//! [porting]: https://github.com/chinwag-rs/chinwag/blob/main/docs/porting.md
 //!
 //! The feature `secure` enables encryption ([`Builder::secret`]), and `macros` enables `#[message]`
 //! and `#[service]`. The adapters have both on by default. `json`, `cbor` and `prost` add [bodies

@@ -19,6 +19,11 @@ struct Readme;
 #[doc = include_str!("../../../docs/membership.md")]
 struct MembershipGuide;
 
+/// The program of the guide to data centres.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/data-centres.md")]
+struct DataCentres;
+
 /// The program that joins the quickstart, compiled.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/examples.md")]
