@@ -117,7 +117,7 @@ fn s5_12_13_a_pool_at_130_percent_load_collapses_without_a_limit_and_not_with_on
 fn s5_12_13_any_overload_leaves_nine_tenths_of_the_rate_of_any_pool() {
     check(seeds!(quick: 1, whole: 8), |world| async move {
         let mut rng = Rng::new(world.seed());
-        let mut pick = |values: [u32; 3]| values[rng.below(3)];
+        let mut pick = |values: [u32; 3]| values[rng.below(3) as usize];
         let (callers, size, rate) = (pick([1, 2, 5]), pick([1, 4, 10]), pick([110, 130, 300]));
         let (far, round_trip) = (Vec::from_iter(1..=callers), millis(pick([1, 20, 80]).into()));
         world.regions(&[("eu", &[0]), ("us", &far)], &[("eu", "us", round_trip)]);

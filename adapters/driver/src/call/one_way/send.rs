@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use chinwag_core::id::Epoch;
-use chinwag_core::rpc::channel::{MailboxId, Message};
+use chinwag_core::rpc::channel::{MailboxId, Message, Ticket};
 use chinwag_core::rpc::{Code, MethodName, RequestError, Shape, Status};
 use chinwag_core::time::{Instant, Now};
 
 use super::channel_task::ChannelTask;
-use super::waiting::{Offer, UnacceptedMessage};
+use super::waiting::{Entry, Offer, UnacceptedMessage};
 use crate::call::admission::not_admitted;
 use crate::call::sending::RemoteCall;
 use crate::call::source::Source;
@@ -126,15 +126,14 @@ impl Target {
         let mut unaccepted = self.to_unaccepted(request, deadline)?;
         let must_yield = self.shared.node.quick_calls.is_due();
         let channels = &self.shared.links.channels;
-        if !must_yield
-            && channels
-                .with_latest(self.peer, mailbox, |it| unaccepted.pass(now, it, self.group()))
-                .is_some()
-        {
-            return Ok(());
-        }
+        let enter = |it: &_| unaccepted.enter(now, it, self.group(), must_yield);
+        let joined = match channels.with_latest(self.peer, mailbox, enter) {
+            Some(Entry::Accepted) => return Ok(()),
+            Some(Entry::Joined(shared_channel, ticket)) => Some((shared_channel, ticket)),
+            None => None,
+        };
         // Boxed, so that the slow path does not enlarge the future of every send.
-        Box::pin(self.send_slowly(now, mailbox, unaccepted, must_yield)).await
+        Box::pin(self.send_slowly(now, mailbox, unaccepted, joined)).await
     }
 
     async fn send_slowly(
@@ -142,15 +141,18 @@ impl Target {
         began: Now,
         mailbox: MailboxId,
         mut unaccepted: UnacceptedMessage,
-        mut must_yield: bool,
+        mut joined: Option<(Arc<SharedChannel>, Ticket)>,
     ) -> Result<(), Status> {
         let patience = self.patience(began.mono);
         loop {
-            let shared_channel =
-                self.shared_channel(self.shared.node.runtime.now(), mailbox, unaccepted.message())?;
-            match self
-                .wait_for_capacity(&shared_channel, &mut unaccepted, patience, must_yield)
-                .await?
+            let (shared_channel, ticket) = match joined.take() {
+                Some((shared_channel, ticket)) => (shared_channel, Some(ticket)),
+                None => {
+                    let now = self.shared.node.runtime.now();
+                    (self.shared_channel(now, mailbox, unaccepted.message())?, None)
+                }
+            };
+            match self.wait_for_capacity(&shared_channel, &mut unaccepted, patience, ticket).await?
             {
                 Some(Offer::Accepted) => return Ok(()),
                 Some(Offer::Unfit(error)) => {
@@ -160,7 +162,7 @@ impl Target {
                 Some(Offer::NoMailbox) => {
                     return self.send_as_call(began, unaccepted.into_message()).await;
                 }
-                None => must_yield = true,
+                None => {}
             }
         }
     }

@@ -4,6 +4,7 @@
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -32,6 +33,13 @@ pub(super) enum Offer {
     Full,
     /// The peer has no flow control for one-way messages, so the sender must make a call instead.
     NoMailbox,
+}
+
+/// The result of a send's first step on a connected shared channel.
+pub(super) enum Entry {
+    Accepted,
+    /// The sender has a place in the queue of senders.
+    Joined(Arc<SharedChannel>, Ticket),
 }
 
 /// The time limits of a one-way send or a flush that waits for the receiver.
@@ -112,20 +120,30 @@ impl UnacceptedMessage {
         })?
     }
 
-    /// Moves the message into `shared_channel` if the receiver has capacity now and no waiting
-    /// sender must go first. Otherwise keeps the message and returns `None`. `group` identifies the
-    /// senders whose messages must stay in order.
+    /// Moves the message into `shared_channel` if the receiver has capacity now, no waiting sender
+    /// must go first, and the task need not yield. Otherwise joins the queue of senders. Returns
+    /// `None` if the channel first needs a connection, or may refuse the message. `group`
+    /// identifies the senders whose messages must stay in order.
     #[inline]
-    pub(super) fn pass(
+    pub(super) fn enter(
         &mut self,
         now: Now,
-        shared_channel: &SharedChannel,
+        shared_channel: &Arc<SharedChannel>,
         group: Group,
-    ) -> Option<()> {
+        must_yield: bool,
+    ) -> Option<Entry> {
         shared_channel.with(now, By::Sender, |channel, carrier| {
-            let passes = self.objection(carrier).is_none()
-                && channel.has_room(group, self.message(), carrier);
-            passes.then(|| channel.accept(now.mono, self.take()))
+            if matches!(carrier, Carrier::None | Carrier::Finishing(_))
+                || self.objection(carrier).is_some()
+            {
+                None
+            } else if !must_yield && channel.has_room(group, self.message(), carrier) {
+                channel.accept(now.mono, self.take());
+                Some(Entry::Accepted)
+            } else {
+                let ticket = channel.join(now.mono, group, self.message())?;
+                Some(Entry::Joined(shared_channel.clone(), ticket))
+            }
         })?
     }
 
@@ -166,22 +184,22 @@ impl Target {
 
     /// Waits in the sender queue of `shared_channel` until the receiver has capacity, then offers
     /// the message and returns the result. Returns `None` if the shared channel has closed or the
-    /// sender has lost its place, so that it must look up the shared channel again. If `must_yield`
-    /// is set, yields once after joining the queue, so that no later sender overtakes it.
+    /// sender has lost its place, so that it must look up the shared channel again. `joined` is the
+    /// sender's place, if it has one already.
     pub(super) async fn wait_for_capacity(
         &self,
         shared_channel: &SharedChannel,
         unaccepted: &mut UnacceptedMessage,
         patience: Patience,
-        must_yield: bool,
+        joined: Option<Ticket>,
     ) -> Result<Option<Offer>, Status> {
         let runtime = &*self.shared.node.runtime;
-        let now = runtime.now();
-        let group = self.group();
-        let join = |channel: &mut Channel, _: &mut Carrier<'_>| {
-            channel.join(now.mono, group, unaccepted.message())
+        let join = || {
+            let (now, group) = (runtime.now(), self.group());
+            shared_channel
+                .with(now, By::Sender, |it, _| it.join(now.mono, group, unaccepted.message()))
         };
-        let Some(ticket) = shared_channel.with(now, By::Sender, join) else { return Ok(None) };
+        let Some(ticket) = joined.map(Some).or_else(join) else { return Ok(None) };
         let Some(ticket) = ticket else { return Ok(Some(Offer::Full)) };
         let mut place = Place {
             shared_channel,
@@ -191,9 +209,9 @@ impl Target {
             has_parked: false,
             is_behind: false,
         };
-        if must_yield {
-            yield_now().await;
-        }
+        // The tasks that share a client usually run in the order in which they have yielded. They
+        // then need not wake each other, and their messages share one write.
+        yield_now().await;
         if !shared_channel.called.has_reached(ticket.due_at()) {
             // Wake the shared channel's task, which must expire the capacity reserved for earlier
             // senders.

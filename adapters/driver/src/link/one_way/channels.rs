@@ -35,7 +35,7 @@ impl SharedChannels {
         &self,
         peer: NodeId,
         mailbox: MailboxId,
-        work: impl FnOnce(&SharedChannel) -> Option<R>,
+        work: impl FnOnce(&Arc<SharedChannel>) -> Option<R>,
     ) -> Option<R> {
         // A range with one bound searches the tree once.
         let (all, runs) = (self.by_address.load(), all_runs(peer, mailbox));
