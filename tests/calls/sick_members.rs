@@ -210,6 +210,37 @@ fn a_far_member_is_not_sick_and_stands_in_for_near_ones_that_are() {
     });
 }
 
+#[test]
+#[ignore = "slow"]
+fn the_next_region_shares_the_calls_of_a_sick_one_also_long_after_a_common_outage() {
+    check(0..1, |world| async move {
+        world.regions(
+            &[("eu", &[0, 1, 2, 3]), ("uk", &[4, 5]), ("ap", &[6, 7])],
+            &[("eu", "uk", millis(20)), ("eu", "ap", millis(150)), ("uk", "ap", millis(150))],
+        );
+        let cluster = Cluster::start(&world, 7).await;
+        cluster.caller.set_selector(Nearest);
+        let failing = |id| (id, Sickness::Fails(Code::Internal));
+        cluster.set_sick((2..=8).map(failing));
+        cluster.load_with(1, |it| it.selector(chinwag::Spread), || 20).await;
+        world.run_for(secs(70)).await;
+        cluster.set_sick((2..=4).map(failing));
+        let outcome = cluster.load(2).await;
+        assert!(outcome.bad < 30 && outcome.calls.keys().all(|id| *id <= 6), "{outcome:?}");
+        assert_eq!(outcome.members_with(120), 2, "{outcome:?}");
+    });
+}
+
+#[test]
+fn calls_whose_deadline_has_passed_count_against_no_member() {
+    check(0..1, |world| async move {
+        world.regions(&[("eu", &[0, 1]), ("us", &[2])], &[("eu", "us", millis(20))]);
+        let cluster = Cluster::start(&world, 2).await;
+        cluster.load_with(1, |it| it.selector(Nearest).timeout(secs(0)), || 20).await;
+        assert_eq!(cluster.caller.stats().ejections, 0);
+    });
+}
+
 /// A seed draws the cluster's size, the selector, and a sequence of episodes. Calls of a slow
 /// method run beside them. After each episode all members recover, and must get calls again.
 #[test]

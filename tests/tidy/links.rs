@@ -164,7 +164,7 @@ fn links_are_read_outside_of_code_alone() {
 #[test]
 fn headings_are_named_as_on_the_web() {
     let text = "# From datacake\n## What `x` is, and isn't\n```sh\n# not one\n```\n#not\n";
-    assert_eq!(anchors(text), ["porting", "what-x-is-and-isnt"]);
+    assert_eq!(anchors(text), ["from-datacake", "what-x-is-and-isnt"]);
 }
 
 #[test]

@@ -71,7 +71,10 @@ pub trait Service: Sized + Send + Sync + 'static {
     ///
     /// Further calls and messages wait, and calling nodes take turns. A call that can no longer
     /// finish in time fails as `Overloaded`, and has not run. A stream counts until its handler
-    /// returns. A handler that calls its own service needs a second place, as with any pool.
+    /// returns. A service that replaces a removed one has a limit of its own.
+    ///
+    /// A handler keeps its place while it makes a call. So handlers that call the same service,
+    /// here or on another node, can wait for each other until their deadlines.
     fn handlers_max(&self) -> Option<usize> {
         None
     }

@@ -4,6 +4,8 @@
 //! age, so a silent member shows long before any call times out. A member is an *outlier* if even
 //! its best sample is far worse than the worst sample of a typical other member. A method that is
 //! slow everywhere, or only for some requests, therefore makes no outlier.
+//!
+//! An outlier is *ejected*: calls pass over it, except for a trial now and then.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,8 +40,9 @@ const COMPARED_MAX: usize = 16;
 const TRIAL_WAIT_MIN: Duration = Duration::from_secs(1);
 const TRIAL_WAIT_MAX: Duration = Duration::from_secs(16);
 
-/// The time after its last trial from which a member's next ejection counts as a new one.
-const FORGIVEN_AFTER: Duration = Duration::from_secs(60);
+/// The time after which old calls no longer count in comparisons, and after which a member's next
+/// ejection is a new one.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
 /// The recent balanced calls of one method, by member.
 #[derive(Debug, Default)]
@@ -54,6 +57,8 @@ struct Record {
     samples: [Sample; SAMPLES],
     /// The index of the sample to replace next.
     next: usize,
+    /// The start of the last call.
+    called_at: Option<Instant>,
     /// The longest time of a recent successful call; `None` before the first.
     peak: Option<Duration>,
     /// Whether the last call was refused, as by a member without the service.
@@ -90,11 +95,11 @@ pub(crate) enum Outcome {
     Success,
     /// An error of the application or of the request. It may come sooner than any success, so its
     /// time is no measure for other members.
-    Rejection,
+    RequestError,
     Failure,
     /// The member does not take such calls: it lacks the method, is leaving, or is gone.
     Refusal,
-    /// The caller stopped waiting.
+    /// The caller stopped waiting, or never sent the call. Only the time of its wait counts.
     Abandoned,
 }
 
@@ -104,7 +109,7 @@ pub(crate) enum Verdict {
     Admit,
     /// The member is passed over for the first time, which the caller reports.
     Eject(Symptom),
-    PassOver,
+    StillEjected,
 }
 
 /// The reason why a member is an outlier.
@@ -124,11 +129,12 @@ impl Outliers {
 
     /// Decides whether a call that could go to any member of `among` may go to `member`.
     pub(crate) fn judge(&mut self, now: Instant, member: NodeId, among: &Topology) -> Verdict {
-        let symptom = self.symptom(now, member, among).filter(|_| self.can_spare(member, among));
+        let symptom =
+            self.symptom(now, member, among).filter(|_| self.can_spare(now, member, among));
         let Some(record) = self.members.get_mut(&member) else { return Verdict::Admit };
         let was_ejected = std::mem::replace(&mut record.is_ejected, symptom.is_some());
         let Some(symptom) = symptom else { return Verdict::Admit };
-        record.trial.take_if(|trial| !was_ejected && trial.at + FORGIVEN_AFTER <= now);
+        record.trial.take_if(|trial| !was_ejected && trial.at + FORGOTTEN_AFTER <= now);
         match record.trial {
             None => {
                 record.trial = Some(Trial { at: now + TRIAL_WAIT_MIN, wait: TRIAL_WAIT_MIN });
@@ -142,13 +148,14 @@ impl Outliers {
                 *sample = Sample { took: sample.time(now), open_since: None };
                 Verdict::Admit
             }
-            Some(_) => Verdict::PassOver,
+            Some(_) => Verdict::StillEjected,
         }
     }
 
     /// Records the start of a call. Returns `None` if all samples of `member` have open calls.
     pub(crate) fn begin(&mut self, now: Instant, member: NodeId) -> Option<Sampled> {
-        let Record { samples, next, .. } = self.members.entry(member).or_default();
+        let Record { samples, next, called_at, .. } = self.members.entry(member).or_default();
+        *called_at = Some(now);
         let index =
             (*next..SAMPLES).chain(0..*next).find(|&it| samples[it].open_since.is_none())?;
         samples[index].open_since = Some(now);
@@ -165,7 +172,7 @@ impl Outliers {
         }
         let took = now.since(call.since);
         sample.took = match outcome {
-            Outcome::Success | Outcome::Rejection | Outcome::Refusal => took,
+            Outcome::Success | Outcome::RequestError | Outcome::Refusal => took,
             Outcome::Failure => FAILED,
             Outcome::Abandoned => sample.took.max(took),
         };
@@ -179,10 +186,10 @@ impl Outliers {
     fn symptom(&self, now: Instant, member: NodeId, among: &Topology) -> Option<Symptom> {
         let record = self.members.get(&member)?;
         let best = record.times(now).min().filter(|best| *best > SLOW_MIN)?;
-        let others = self.others(member, among).filter(|it| !it.has_refused);
+        let others = self.others(now, member, among).filter(|it| !it.has_refused);
         if best == FAILED {
-            let failing = others.filter(|it| it.times(now).any(|time| time == FAILED)).count();
-            return (2 * failing < self.serving(member, among)).then_some(Symptom::Failing);
+            let failing = others.filter(|it| it.often_fails()).count();
+            return (2 * failing < self.serving(now, member, among)).then_some(Symptom::Failing);
         }
         let mut worst = Vec::from_iter(others.filter_map(|it| it.worst(now)).take(COMPARED_MAX));
         worst.sort_unstable();
@@ -194,20 +201,29 @@ impl Outliers {
     }
 
     /// Returns whether half of the members would remain if `member` were passed over too.
-    fn can_spare(&self, member: NodeId, among: &Topology) -> bool {
-        let ejected = self.others(member, among).filter(|it| it.is_ejected).count();
-        2 * (ejected + 1) <= self.serving(member, among)
+    fn can_spare(&self, now: Instant, member: NodeId, among: &Topology) -> bool {
+        let ejected = self.others(now, member, among).filter(|it| it.is_ejected).count();
+        2 * (ejected + 1) <= self.serving(now, member, among)
     }
 
     /// Returns the number of members that may have the method: `member`, and all others that have
     /// not refused their last call.
-    fn serving(&self, member: NodeId, among: &Topology) -> usize {
-        among.len() - self.others(member, among).filter(|it| it.has_refused).count()
+    fn serving(&self, now: Instant, member: NodeId, among: &Topology) -> usize {
+        among.len() - self.others(now, member, among).filter(|it| it.has_refused).count()
     }
 
-    fn others(&self, member: NodeId, among: &Topology) -> impl Iterator<Item = &Record> {
+    /// Returns the records of the other members of `among` that have been called recently.
+    fn others(
+        &self,
+        now: Instant,
+        member: NodeId,
+        among: &Topology,
+    ) -> impl Iterator<Item = &Record> {
         let is_other = move |id| id != member && among.load(id).is_some();
-        self.members.iter().filter_map(move |(id, record)| is_other(*id).then_some(record))
+        self.members
+            .iter()
+            .filter_map(move |(id, record)| is_other(*id).then_some(record))
+            .filter(move |it| it.called_at.is_some_and(|at| now < at + FORGOTTEN_AFTER))
     }
 }
 
@@ -218,7 +234,13 @@ impl Record {
 
     /// Returns the longest recent time, or `None` before the first success.
     fn worst(&self, now: Instant) -> Option<Duration> {
-        Some(self.times(now).fold(self.peak?, Duration::max))
+        let times = self.times(now).filter(|time| *time != FAILED || self.often_fails());
+        Some(times.fold(self.peak?, Duration::max))
+    }
+
+    /// Returns whether more than one sample has failed. A single failure can happen anywhere.
+    fn often_fails(&self) -> bool {
+        self.samples.iter().filter(|sample| sample.took == FAILED).count() > 1
     }
 }
 
@@ -232,7 +254,8 @@ impl Outcome {
     pub(crate) fn of<T>(result: &Result<T, Status>) -> Self {
         let Err(status) = result else { return Self::Success };
         match status.code {
-            Code::AppError | Code::TooLarge | Code::Cancelled => Self::Rejection,
+            Code::AppError | Code::TooLarge | Code::Cancelled => Self::RequestError,
+            Code::DeadlineExceeded | Code::Overloaded if status.never_sent() => Self::Abandoned,
             Code::DeadlineExceeded | Code::Overloaded => Self::Failure,
             _ if status.may_have_run() => Self::Failure,
             _ => Self::Refusal,

@@ -30,6 +30,7 @@ pub struct HandlerQueue {
 
 /// The state of a call in a [`HandlerQueue`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Admission {
     /// The call waits for a running handler to end.
     Waiting,

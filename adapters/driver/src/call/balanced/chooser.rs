@@ -58,16 +58,18 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    /// Records that an attempt at `member` begins now.
+    /// Records that an attempt at `member` begins now. Calls that are bound to their member, as by
+    /// a key, may differ from those of other members, and so are not recorded.
     pub(super) fn observe(&self, member: NodeId) -> Observation<'_> {
-        let (now, view) = (self.now(), self.shared.view.topology());
-        let mut outliers = lock(self.outliers);
-        outliers.prune(&view);
-        Observation {
-            chooser: self,
-            call: outliers.begin(now, member),
-            outcome: Outcome::Abandoned,
-        }
+        let of_node = || self.shared.selector.load().allows_ejection();
+        let is_observed = self.selector.map_or_else(of_node, NodeSelector::allows_ejection);
+        let call = is_observed.then(|| {
+            let (now, view) = (self.now(), self.shared.view.topology());
+            let mut outliers = lock(self.outliers);
+            outliers.prune(&view);
+            outliers.begin(now, member)
+        });
+        Observation { chooser: self, call: call.flatten(), outcome: Outcome::Abandoned }
     }
 
     /// Returns a member for the next attempt that is not in `tried`, preferably a reachable one. If
@@ -182,8 +184,20 @@ impl<'a> Chooser<'a> {
         let mut sick = None;
         let (mut picks, mut seen) = (Picks::new(), Picks::new());
         for level in [Consistency::One, Consistency::Two, Consistency::Three, Consistency::All] {
-            for _ in 0..if level == Consistency::One { TURNS_MAX } else { 1 } {
-                let selected = selector.select(on, level, &mut picks);
+            // `All` has a fixed order, in which one member would stand in for all sick ones.
+            let picks_from_rest = level == Consistency::All && sick.is_some();
+            let turns = if level == Consistency::One { TURNS_MAX } else { 1 };
+            for _ in 0..if picks_from_rest { on.len() } else { turns } {
+                let selected = if picks_from_rest {
+                    let rest = on.part(None, |id| !seen.contains(&id));
+                    selector.select(
+                        &rest.seeded(shared.node.runtime.seed()),
+                        Consistency::One,
+                        &mut picks,
+                    )
+                } else {
+                    selector.select(on, level, &mut picks)
+                };
                 let seen_before = seen.len();
                 for &pick in picks.iter().filter(|_| selected.is_ok()) {
                     if seen.contains(&pick) {
