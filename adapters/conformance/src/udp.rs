@@ -1,5 +1,6 @@
 //! Datagrams.
 
+use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -23,14 +24,16 @@ pub async fn datagrams_go_both_ways(host: &dyn Host) {
     }
 }
 
-/// And the next datagram is the next.
+/// Checks that a datagram beyond the buffer is shortened or gives an error, as on Windows, and that
+/// the next one arrives whole.
 pub async fn what_does_not_fit_is_cut_off(host: &dyn Host) {
     let ((mut one, at_one), (mut two, at_two)) = zip(udp(host), udp(host)).await;
     send(&mut *one, b"a long datagram", at_two).await.expect("sent");
     send(&mut *one, b"short", at_two).await.expect("sent");
     let mut buf = [0; 6];
-    assert_eq!(receive(&mut *two, &mut buf).await, (6, at_one));
-    assert_eq!(&buf, b"a long");
+    if let Ok(received) = poll_fn(|cx| two.poll_recv_from(cx, &mut buf)).await {
+        assert_eq!((received, &buf), ((6, at_one), b"a long"));
+    }
     assert_eq!(receive(&mut *two, &mut buf).await, (5, at_one));
     assert_eq!(&buf[..5], b"short");
 }

@@ -207,8 +207,10 @@ impl Timer for TokioTimer {
         let Some(sleep) = &mut self.sleep else { return Poll::Pending };
         let has_ended = &self.runtime.has_ended;
         if !has_ended.load(Ordering::SeqCst) {
+            // tokio would not store the waker of a task that has spent its budget.
+            let sleep = std::pin::pin!(tokio::task::unconstrained(sleep));
             // A runtime that had no task of ours when it ended shows that by its panic only.
-            match catch_unwind(AssertUnwindSafe(|| sleep.as_mut().poll(cx))) {
+            match catch_unwind(AssertUnwindSafe(|| sleep.poll(cx))) {
                 Ok(polled) => return polled,
                 Err(_) => has_ended.store(true, Ordering::SeqCst),
             }

@@ -211,16 +211,19 @@ pub trait Timer: Send {
 
     /// Returns `Ready` once [`Runtime::now`] has reached the deadline, and on every further call
     /// until the next reset. A timer may fire late, but never early by the clock of `now`.
+    ///
+    /// After `Pending`, the waker must be woken at the deadline. An earlier wake, as when a runtime
+    /// makes the task yield, does not replace that: the timer may not be polled again meanwhile.
     fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
 /// A bound UDP socket.
 pub trait UdpSocket: Send {
     /// Receives one datagram into `buf`, and returns its length and sender. Bytes that do not fit
-    /// in `buf` are lost.
+    /// in `buf` are lost. The call may also drop such a datagram and fail, as it does on Windows.
     ///
-    /// An error concerns an earlier datagram, such as one to an unreachable port. The socket stays
-    /// usable.
+    /// Any other error concerns an earlier datagram, such as one to an unreachable port. The socket
+    /// stays usable.
     fn poll_recv_from(
         &mut self,
         cx: &mut Context<'_>,

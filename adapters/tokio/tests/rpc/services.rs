@@ -197,12 +197,14 @@ mod endings {
     }
 
     #[test]
+    #[cfg_attr(not(unix), ignore = "Windows takes 2 s to refuse a connection")]
     fn an_aborted_node_is_found_dead_by_its_refusals() {
         abort_right_after_the_join(Duration::ZERO);
     }
 
     /// §4.15.1: a node finds out at once whom it observes, and does not wait for a timer.
     #[test]
+    #[cfg_attr(not(unix), ignore = "Windows takes 2 s to refuse a connection")]
     fn late_timers_do_not_hide_an_abort_right_after_the_join() {
         abort_right_after_the_join(Duration::from_millis(50));
     }

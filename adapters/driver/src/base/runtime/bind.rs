@@ -60,10 +60,13 @@ mod tests {
         let (udp, tcp) =
             (bind_std_udp(any).expect("bound"), bind_std_listener(any).expect("bound"));
         let four = |addr: io::Result<SocketAddr>| {
-            SocketAddr::from((Ipv4Addr::UNSPECIFIED, addr.expect("it is bound").port()))
+            SocketAddr::from((Ipv4Addr::LOCALHOST, addr.expect("it is bound").port()))
         };
-        let udp_error = bind_std_udp(four(udp.local_addr())).expect_err("it is taken");
-        let tcp_error = bind_std_listener(four(tcp.local_addr())).expect_err("it is taken");
-        assert_eq!([udp_error.kind(), tcp_error.kind()], [io::ErrorKind::AddrInUse; 2]);
+        std::net::TcpStream::connect(four(tcp.local_addr())).expect("it listens on IPv4");
+        let sender = std::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("bound");
+        sender.send_to(b"four", four(udp.local_addr())).expect("sent");
+        udp.set_nonblocking(false).expect("it can block");
+        udp.set_read_timeout(Some(std::time::Duration::from_secs(60))).expect("a timeout");
+        assert_eq!(udp.recv(&mut [0; 8]).expect("it receives on IPv4"), 4);
     }
 }

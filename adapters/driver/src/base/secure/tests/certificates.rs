@@ -284,7 +284,7 @@ fn s5_14_4_a_certificate_that_cannot_be_used_is_refused_at_the_start() {
     let half = fs::read(authority.path("1.pem")).expect("read");
     fs::write(authority.path("odd.pem"), &half[..half.len() / 2]).expect("written");
     assert!(fault(authority.certificates("odd")).contains("odd.pem"));
-    assert!(fault(authority.certificates("missing")).contains("No such file"));
+    assert!(fault(authority.certificates("missing")).contains("missing."));
     let runtime: Arc<dyn Runtime> = Arc::new(FakeRuntime::default());
     let certificates = Some(authority.certificates("1"));
     let wanted = Wanted { certificates, ..Wanted::default() };
