@@ -34,7 +34,8 @@ spec:
     spec:
       # leave_timeout and drain_timeout, with some seconds to spare.
       terminationGracePeriodSeconds: 45
-      # One host must not take two voters with it.
+      # Spreads the voters over hosts where it can. With three hosts or more, write DoNotSchedule,
+      # so that the loss of one never takes two voters.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
