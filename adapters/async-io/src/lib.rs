@@ -14,7 +14,7 @@
 //! assert!(io.now().mono >= earlier.mono);
 //! ```
 //!
-//! Guides: [runtimes][guide], [running nodes][operations]. Status: before 0.1.
+//! Guides: [runtimes][guide], [running nodes][operations].
 //!
 //! [guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/runtimes.md
 //! [operations]: https://github.com/chinwag-rs/chinwag/blob/main/docs/operations.md

@@ -59,23 +59,24 @@ impl Display for Verdict {
 }
 
 pub(super) fn judge(history: &History, plan: &Plan, warnings: &Log) -> Verdict {
-    let mut court = Court { history, plan, broken: BTreeMap::new() };
-    court.judge_calls();
-    court.judge_messages(warnings);
+    let mut checker = Checker { history, plan, broken: BTreeMap::new() };
+    checker.judge_calls();
+    checker.judge_messages(warnings);
     for damage in &history.damage {
-        court.find(Rule::BytesArriveWhole, damage);
+        checker.find(Rule::BytesArriveWhole, damage);
     }
     for remains in &history.remains {
-        court.find(Rule::EverythingEndsAndIsFreed, remains);
+        checker.find(Rule::EverythingEndsAndIsFreed, remains);
     }
     for op in history.ops.iter().filter(|op| !op.is_over()) {
-        court.find(Rule::EverythingEndsAndIsFreed, format_args!("it or its handler goes on: {op}"));
+        checker
+            .find(Rule::EverythingEndsAndIsFreed, format_args!("it or its handler goes on: {op}"));
     }
     let handled = history.ops.iter().filter(|op| op.is_ok() && op.begun().is_some()).count();
     if handled < 200 {
-        court.find(Rule::TheProgramDidSomething, format_args!("{handled} operations succeeded"));
+        checker.find(Rule::TheProgramDidSomething, format_args!("{handled} operations succeeded"));
     }
-    Verdict { broken: court.broken, setting: setting(history, plan) }
+    Verdict { broken: checker.broken, setting: setting(history, plan) }
 }
 
 fn setting(history: &History, plan: &Plan) -> String {
@@ -96,13 +97,13 @@ fn setting(history: &History, plan: &Plan) -> String {
     text
 }
 
-struct Court<'a> {
+struct Checker<'a> {
     history: &'a History,
     plan: &'a Plan,
     broken: BTreeMap<Rule, Vec<String>>,
 }
 
-impl Court<'_> {
+impl Checker<'_> {
     fn find(&mut self, rule: Rule, case: impl Display) {
         self.broken.entry(rule).or_default().push(case.to_string());
     }

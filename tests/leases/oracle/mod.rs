@@ -18,7 +18,6 @@ use self::ledger::{Ledger, OnEnding, SLOTS};
 
 const HOSTS: u32 = 5;
 
-/// Returns the `n`-th secret of the cluster.
 /// Starts nodes that all compete, with the voters 1, 2 and 3.
 async fn cluster(world: &World) -> Ledger {
     let ledger = Ledger::default();

@@ -55,6 +55,10 @@ const BENCHES: [(&str, &str); 12] = [
     ("instructions", "Instructions"),
 ];
 
+/// The tables whose plots `docs/benchmarks.md` shows.
+const PLOTTED: [&str; 6] =
+    ["vanished-all", "idle-bytes", "rpc-one", "store-puts", "leases-failover", "join-time"];
+
 #[expect(clippy::print_stderr, reason = "what is wrong is reported")]
 fn main() -> ExitCode {
     match run(&Args::parse()) {
@@ -85,8 +89,10 @@ fn run(args: &Args) -> io::Result<()> {
         }
         page.section(title, bench);
         for table in Tables::read(&path)?.tables.into_iter().filter(has_numbers) {
-            let plot = plot::draw(&table).map_err(io::Error::other)?;
-            fs::write(plots.join(format!("{}.svg", table.id)), plot)?;
+            if PLOTTED.contains(&&*table.id) {
+                let plot = plot::draw(&table).map_err(io::Error::other)?;
+                fs::write(plots.join(format!("{}.svg", table.id)), plot)?;
+            }
             page.table(&table);
             tables.push(table);
         }

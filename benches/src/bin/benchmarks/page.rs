@@ -12,7 +12,7 @@ const HEAD: &str = "\
 
 `benches/run` writes this page, up to the experiments. `docs/benchmarks.md` has the main figures
 and the method. A figure is a median, and the brackets give the median ratio to the row that has no
-brackets. A dash means not measured. Plots show the median and the range from p10 to p90.
+brackets. A dash means not measured.
 ";
 
 /// The heading of the page's last section, which no bench writes and every run keeps.
@@ -53,7 +53,7 @@ impl Page {
         if !new.is_empty() {
             self.text += &format!("\n{}\n", new.join(" "));
         }
-        self.text += &format!("\n![Plot](plots/{}.svg)\n\n{table}", table.id);
+        self.text += &format!("\n{table}");
     }
 
     /// Returns the whole page, which ends with the experiments of the page that it replaces.

@@ -5,12 +5,12 @@ use std::time::Duration;
 use chinwag_sim::{millis, secs};
 
 use super::excuses::life_of;
-use super::{Court, Rule};
+use super::{Checker, Rule};
 use crate::program::load::{FLOOD, HOLD};
 use crate::program::op::{Kind, Letter, Op, OpId, Outcome, Timeout};
 use crate::program::record::{Group, Trouble};
 
-impl Court<'_> {
+impl Checker<'_> {
     pub(super) fn judge_calls(&mut self) {
         let history = self.history;
         for op in history.ops.iter().filter(|op| !matches!(op.order.kind, Kind::Flush(_))) {

@@ -7,7 +7,7 @@ use chinwag::protocol::rpc::config::COPY_LEN_MAX;
 use chinwag::{Code, Status};
 use chinwag_sim::{millis, secs};
 
-use super::Court;
+use super::Checker;
 use crate::program::op::{GUEST, Host, Kind, Letter, Op, RunId, Timeout};
 use crate::program::record::Trouble;
 
@@ -27,7 +27,7 @@ fn crosses(op: &Op, one: Host, other: Host) -> bool {
     way == (one, other) || way == (other, one)
 }
 
-impl Court<'_> {
+impl Checker<'_> {
     /// Whether some trouble of this kind overlaps `time`.
     pub(super) fn was(&self, time: &Range<Duration>, is_it: impl Fn(Trouble) -> bool) -> bool {
         self.history.episodes.iter().any(|episode| {

@@ -9,7 +9,7 @@ use chinwag_sim::secs;
 use chinwag_tests::log::Log;
 
 use super::excuses::life_of;
-use super::{Court, Rule};
+use super::{Checker, Rule};
 use crate::program::op::{Host, Kind, Letter, Mailbox, Op, RunId, Timeout, id_of};
 use crate::program::record::Trouble;
 
@@ -33,7 +33,7 @@ fn is_same_client(one: &Op, other: &Op) -> bool {
     one.via.made == other.via.made && one.order.kind.service() == other.order.kind.service()
 }
 
-impl Court<'_> {
+impl Checker<'_> {
     pub(super) fn judge_messages(&mut self, warnings: &Log) {
         let history = self.history;
         let mut channels: BTreeMap<(RunId, Host, Mailbox), Channel<'_>> = BTreeMap::new();

@@ -1,7 +1,6 @@
 //! The tool as a user has it: its binary beside a running cluster.
 
 mod browser;
-#[allow(dead_code, reason = "`whole` uses the rest")]
 mod cluster;
 #[cfg(unix)]
 mod descriptors;

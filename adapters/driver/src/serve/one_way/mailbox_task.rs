@@ -57,7 +57,7 @@ impl MailboxTask {
         let mut last = None;
         while let Some(queued) = self.shared.mailboxes.pop(&self.mailbox, last.take()) {
             let Queued { method, received, confirm, .. } = queued;
-            if starter.is_tired() {
+            if starter.should_yield() {
                 if starter.was_long || self.shared.node.runtime.now().mono >= self.report_at {
                     self.report(Pause::Begins);
                 }

@@ -86,13 +86,13 @@ impl HandlerStarter {
 
     /// Returns whether the task has run enough handlers in a row that [`HandlerStarter::pace`] will
     /// yield.
-    pub(super) const fn is_tired(&self) -> bool {
+    pub(super) const fn should_yield(&self) -> bool {
         self.streak >= STREAK_MAX
     }
 
     /// Yields to other tasks after `STREAK_MAX` messages in a row, or after one slow handler.
     pub(crate) async fn pace(&mut self) {
-        if self.is_tired() {
+        if self.should_yield() {
             self.streak = 0;
             yield_now().await;
         }
