@@ -29,13 +29,13 @@ pub(crate) async fn chat(
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let registry = node.add_extension(RegistryExtension::new()).await?;
     let topics = node.add_extension(TopicsExtension::new()).await?;
-    // Before it has joined, a subscriber would be warned of the lines that it has missed.
+    // Subscribing before the node has joined would warn of missed lines.
     if let Err(error) = node.ready(Duration::from_secs(10)).await {
         show(format!("* {error}"));
     }
     let mut room = "lobby".to_owned();
     loop {
-        // Subscribed first, so that whoever sees this person in the room is heard.
+        // Subscribe first, to receive the lines of everyone who sees this person in the room.
         let mut heard = topics.subscribe::<Said>(&room).await?;
         let prefix = format!("{room} ");
         let mut people = registry.watch(&prefix);
@@ -88,7 +88,7 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         let mut all = std::io::stdin().lines().map_while(Result::ok);
         all.try_for_each(|line| lines.blocking_send(line))
     };
-    // Not a task of the runtime, whose end would wait for the next line.
+    // A plain thread reads stdin, because a task would block shutdown until the next line.
     std::thread::Builder::new().spawn(read)?;
     chat(&node, name, typed, |line| println!("{line}")).await?;
     node.leave().await?;

@@ -1,4 +1,4 @@
-//! A driver of one's own: chinwag's core on one thread, with std's sockets and nothing
+//! A custom driver that runs chinwag's core on one thread, with std's sockets and nothing
 //! asynchronous. This command joins the cluster of `quickstart --stay`:
 //!
 //! ```text
@@ -6,9 +6,9 @@
 //!     --cluster demo --secret target/quickstart.key
 //! ```
 //!
-//! It is a member like any other. It serves the README's greeter, calls that of each member that
-//! joins, and leaves when its stdin ends (ctrl-D). One [`Endpoint`] decides whom to dial and which
-//! connection to use. Each TCP stream has a [`Connection`], and with a secret a [`Session`].
+//! It is a member like any other. It serves the README's greeter, calls the greeter of each member
+//! that joins, and leaves when its stdin ends (ctrl-D). One [`Endpoint`] decides whom to dial and
+//! which connection to use. Each TCP stream has a [`Connection`], and with a secret a [`Session`].
 //!
 //! std cannot wait for all sockets at once, so this driver polls them, and dials and look-ups block
 //! it. With epoll it would sleep until a socket is ready, or until the earliest `poll_timeout`.
@@ -65,19 +65,19 @@ struct Driver {
 struct Stream {
     machine: Connection,
     receiver: Receiver,
-    /// Bytes that the machine has given out and the socket has not taken yet.
+    /// Bytes from the connection that have not been written to the socket yet.
     unsent: Transmit,
     /// Where to dial and when, until there is a socket.
     dial: Option<(SocketAddr, Instant)>,
     socket: Option<Box<dyn Socket>>,
-    /// The member that was called. A machine that has closed no longer knows its peer.
+    /// The member that was called. A closed connection no longer knows its peer.
     callee: Option<u64>,
 }
 
 trait Socket: Read + Write {}
 impl<T: Read + Write> Socket for T {}
 
-/// Runs until it has left, or nobody reads its stdout.
+/// Runs until the node has left or stdout is closed.
 #[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "I/O is a driver's job")]
 pub(crate) fn main() -> Result<()> {
     let Args { id, addr, seeds, cluster, secret } = clap::Parser::parse();
@@ -93,7 +93,7 @@ pub(crate) fn main() -> Result<()> {
     let udp = UdpSocket::bind(addr)?;
     udp.set_read_timeout(Some(TURN))?;
 
-    // The seed decides all that is left to chance: any number that others do not have.
+    // The seed drives all random choices. It only has to differ between nodes.
     let (seed, id, started) = (now.wall.as_nanos() ^ id, id.into(), Timestamp::at(now.wall));
     let secret = secret.map(Secret::from_file).transpose()?;
     let seal = secret.as_ref().map(|secret| Seal::new(Ring, &cluster, id, secret.bytes(), started));
@@ -107,7 +107,7 @@ pub(crate) fn main() -> Result<()> {
 
     let mut datagram = vec![0; 65_536];
     loop {
-        // An error is the end of the wait, or concerns a datagram that was sent earlier.
+        // An error is either the read timeout or about a datagram that was sent earlier.
         let (received, now) = (driver.udp.recv_from(&mut datagram), clock());
         if let Ok((len, from)) = received {
             _ = driver.endpoint.handle_datagram(now, from, &mut datagram[..len]);
@@ -118,7 +118,7 @@ pub(crate) fn main() -> Result<()> {
             driver.open(now, id, Side::Acceptor).socket =
                 socket(tcp, Side::Acceptor, driver.tls.as_ref());
         }
-        // Input comes before time, or a pause of this node looks like the silence of others.
+        // Handle input before timeouts, or a pause of this node would make its peers look silent.
         for (&id, stream) in &mut driver.streams {
             stream.read(now, id, &mut driver.endpoint)?;
         }
@@ -152,7 +152,7 @@ impl Driver {
         while let Some(output) = self.endpoint.poll_output(now, &mut buf) {
             let mut report = None;
             match output {
-                // What does not get out is lost, as on any network.
+                // A failed send counts as packet loss.
                 Output::Datagram(to) => _ = self.udp.send_to(&buf, to),
                 Output::Gossip(id, to) => {
                     let stream = self.streams.get_mut(&id);
@@ -238,7 +238,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Writes what the socket takes. If it has failed, the next read says so.
+    /// Writes as much as the socket accepts. The next read detects a failed socket.
     fn write(&mut self, now: Now) {
         if let Some(socket) = &mut self.socket {
             while !self.unsent.is_empty() || self.machine.poll_transmit(now, &mut self.unsent) > 0 {
@@ -270,7 +270,7 @@ fn failed(error: impl Error) -> Status {
     Status::new(Code::Internal, error.to_string())
 }
 
-/// The stream as its machine sees it: through TLS, if the cluster has a secret.
+/// Configures the stream, and wraps it in TLS if the cluster has a secret.
 fn socket(tcp: TcpStream, side: Side, tls: Option<&Tls>) -> Option<Box<dyn Socket>> {
     tcp.set_nonblocking(true).and_then(|()| tcp.set_nodelay(true)).ok()?;
     Some(match (tls, side) {
@@ -280,14 +280,14 @@ fn socket(tcp: TcpStream, side: Side, tls: Option<&Tls>) -> Option<Box<dyn Socke
     })
 }
 
-/// Only a refusal is evidence that no node runs at `addr`, so it is told from other failures.
+/// Connects to `addr`. A refusal has its own error, as only it shows that no node runs there.
 fn dial(addr: SocketAddr) -> Result<TcpStream, Dialed> {
     TcpStream::connect_timeout(&addr, DIAL_TIMEOUT).map_err(|error| {
         if error.kind() == ErrorKind::ConnectionRefused { Dialed::Refused } else { Dialed::Failed }
     })
 }
 
-/// One line on stdout, as an agent's with `--json`.
+/// Prints an event in the format of `agent --json`.
 fn say(event: &str, Member { id, epoch, addr, .. }: &Member) -> io::Result<()> {
     let line = json!({"event": event, "id": id.get(), "epoch": epoch.get(), "addr": addr});
     writeln!(io::stdout(), "{line}")

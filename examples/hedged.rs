@@ -14,21 +14,20 @@ use chinwag_tokio::{
     Code, Config, Context, Message, NodeId, Role, Service, Status, View, message, service,
 };
 
-/// How long a replica pauses: on the scale of a collection of garbage, or of a slow disk.
+/// The length of a replica's pause, similar to a garbage collection or a slow disk access.
 const PAUSE: Duration = Duration::from_millis(200);
-/// A replica pauses at one key in so many. Each has its own, so that a second one asked for the
-/// same key does not pause.
+/// A replica pauses for one key in this many. No two replicas pause for the same key.
 const PAUSE_EVERY: u64 = 20;
 const LOOKUPS: u64 = 200;
 
-/// Asks for what a key holds. Only an idempotent call can be hedged.
+/// Asks for the value of a key. Only an idempotent call can be hedged.
 #[message(name = "lookup", reply = u64, idempotent)]
 struct Lookup {
     /// The key to look up.
     key: u64,
 }
 
-/// One of several that hold the same. Its clones are one.
+/// One of several replicas of the same data. Clones share their counter.
 #[derive(Clone, Default)]
 struct Replica {
     abandoned: Arc<AtomicU64>,
@@ -47,7 +46,7 @@ impl Replica {
     }
 }
 
-/// Counts itself when it is dropped: when nobody waits for the answer any more.
+/// A guard that counts a cancelled call when it is dropped.
 struct Abandoned<'a>(&'a AtomicU64);
 
 impl Drop for Abandoned<'_> {
@@ -56,8 +55,8 @@ impl Drop for Abandoned<'_> {
     }
 }
 
-/// Asks the first of `replicas`, and one more each time that `patience` passes without an answer,
-/// or that one fails; gives the first answer that is well, and cancels the other calls.
+/// Calls the first of `replicas`, and one more whenever a call fails or `patience` passes without
+/// an answer. Returns the first successful answer and cancels the other calls.
 ///
 /// # Errors
 /// The last failure, when all have failed.
@@ -93,10 +92,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Runs the story of these nodes, all but its last line.
+/// Measures plain and hedged lookups, and prints the results.
 ///
 /// # Errors
-/// What fell short.
+/// A lookup fails, or a result is not as expected.
 async fn run_story(
     client: &Node,
     replicas: &[(Node, Replica)],
@@ -115,8 +114,8 @@ async fn run_story(
     .await?;
     report("plain", plain);
 
-    // What nine in ten calls took, as the node has counted it; not less than a timer can tell
-    // apart.
+    // Hedge after the 90th percentile of the latency so far. The minimum allows for the timer's
+    // resolution.
     let stats = client.stats();
     let taken = stats
         .method(Role::Outbound, Replica::NAME, <Lookup as Message>::NAME)
@@ -170,7 +169,7 @@ async fn cluster() -> Result<(Node, Vec<(Node, Replica)>), Box<dyn std::error::E
     Ok((client, replicas))
 }
 
-/// Of many lookups, one after the other.
+/// The latencies of a series of sequential lookups.
 #[derive(Clone, Copy)]
 struct Times {
     median: Duration,
@@ -207,7 +206,7 @@ fn report(how: &str, times: Times) {
     line(format_args!("{how:>8}  {LOOKUPS} lookups: median {median:?}, longest {longest:?}"));
 }
 
-/// One line on stdout. Without a reader the story is still run, for its exit code.
+/// Prints one line. A closed stdout is not an error: the exit code still gives the result.
 fn line(text: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{text}");
 }

@@ -64,13 +64,13 @@ fn settings(file: &str) -> Result<Settings, config::ConfigError> {
     config::Config::builder().add_source(file).add_source(variables).build()?.try_deserialize()
 }
 
-/// Why a node did not do what it was asked.
+/// The reason why a node rejected a request.
 #[message(app_error = "shards")]
 #[derive(Debug, PartialEq)]
 pub(crate) enum ShardError {
     /// As this node sees the cluster, the key belongs to others.
     NotOwner,
-    /// The value has so many bytes.
+    /// The value is too long. The field is its length in bytes.
     TooLong(u64),
 }
 
@@ -83,7 +83,7 @@ impl fmt::Display for ShardError {
     }
 }
 
-/// When a value was written, and the value. The later write wins, in whatever order they arrive.
+/// A write's timestamp and value. The later write wins, regardless of the order of arrival.
 #[message]
 #[derive(Clone, Default)]
 struct Entry(u64, Vec<u8>);
@@ -107,7 +107,7 @@ impl Shard {
         change(&mut self.entries.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Fewer than `COPIES` while there are fewer nodes.
+    /// Returns the `COPIES` owners of `key`, or all nodes if there are fewer.
     fn owners(&self, key: &str) -> Picks {
         let nodes = self.group.topology();
         let count = COPIES.min(nodes.len() + usize::from(nodes.has_local()));
@@ -152,7 +152,7 @@ impl Shards {
     }
 }
 
-/// The cache, as a program uses it on each of its nodes.
+/// One node's handle to the cache.
 #[derive(Clone)]
 pub(crate) struct Cache {
     node: WeakNode,
@@ -160,7 +160,7 @@ pub(crate) struct Cache {
 }
 
 impl Cache {
-    /// Makes `node` one of those that have keys. Fails if it is one already.
+    /// Starts a shard on `node`. Fails if the node already has one.
     pub(crate) fn start(node: &Node) -> Result<Self, Box<dyn Error + Send + Sync>> {
         let group = node.group(|member| member.has("role", "shards"));
         let shard = Arc::new(Shard { entries: Mutex::default(), group });
@@ -187,7 +187,7 @@ impl Cache {
         if results.iter().any(Result::is_ok) { Ok(()) } else { results.into_iter().collect() }
     }
 
-    /// What each owner of the key says.
+    /// Sends `put` to each owner of its key, and returns their results.
     async fn place(&self, put: &Put) -> Result<Vec<Result<(), Status>>, Status> {
         let mut results = Vec::new();
         for owner in self.shard.owners(&put.0) {
@@ -196,8 +196,8 @@ impl Cache {
         Ok(results)
     }
 
-    /// Members have changed: each entry goes to its owners. If this node is none of them, it drops
-    /// the entry once all owners have it, unless a newer one has come meanwhile.
+    /// Sends each entry to its owners after a membership change. If this node is not an owner, it
+    /// drops the entry once all owners have it, unless a newer one has arrived meanwhile.
     async fn move_keys(&self) {
         for (key, entry) in self.shard.with(|entries| entries.clone()) {
             let stamp = entry.0;
@@ -222,7 +222,7 @@ impl Cache {
         result
     }
 
-    /// All keys, of all nodes. Fails if one of them does.
+    /// Returns the keys of all nodes. Fails if any node fails.
     pub(crate) async fn keys(&self) -> Result<BTreeSet<String>, Status> {
         let (node, mut all) = (self.node()?, BTreeSet::new());
         for member in self.shard.group.topology().iter().chain([node.id()]) {
@@ -270,7 +270,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     }
     let (stop, stopped) = async_channel::bounded(1);
     ctrlc::set_handler(move || _ = stop.try_send(()))?; // SIGTERM, too
-    let seeds = seeds.into_iter().filter(|seed| !seed.is_empty()); // as of `SHARDS_SEEDS=`
+    let seeds = seeds.into_iter().filter(|seed| !seed.is_empty()); // allows `SHARDS_SEEDS=`
     let mut node = chinwag_tokio::Node::builder(id, listen).config(membership).seeds(seeds);
     if let Some(file) = secret {
         node = node.secret(Secret::from_file(file)?);
@@ -285,7 +285,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let (view, http) = (node.members(), http.await?);
     eprintln!("node {} is at {} and serves http://{http}", view.local(), node.advertised_addr());
     stopped.recv().await?;
-    node.leave().await?; // /ready says no from here on, and calls in flight end
+    node.leave().await?; // /ready fails from here on, and calls in flight finish
     node.shutdown().await;
     Ok(())
 }

@@ -10,7 +10,7 @@ use clap::Parser;
 /// The two ways to run the program.
 pub(super) enum Mode {
     Node(Box<NodeArgs>),
-    /// The demo, with the command line less `--demo`.
+    /// The demo, with the command line without `--demo`.
     Demo(Vec<OsString>),
 }
 

@@ -1,4 +1,4 @@
-//! [`Commands`]: what the store can be asked on stdin.
+//! [`Commands`] answers the store commands on stdin.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// All of this program's documents are in one keyspace.
 pub(super) const KEYSPACE: &str = "kv";
-/// Documents of one `fill` at most.
+/// The maximum number of documents that one `fill` writes.
 const FILL_MAX: usize = 100_000;
 
 pub(super) struct Commands {
@@ -24,7 +24,7 @@ impl Commands {
         Ok(Self { store, keyspace, level: Mutex::new(Consistency::Quorum) })
     }
 
-    /// The answer to a line, if it is one for the store.
+    /// Runs a store command and returns its reply, or `None` if the line is not one.
     pub(super) async fn answer(&self, line: &str) -> Option<Value> {
         let (name, rest) = line.split_once(' ').unwrap_or((line, ""));
         let level = *self.level.lock().unwrap_or_else(PoisonError::into_inner);

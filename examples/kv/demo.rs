@@ -1,9 +1,9 @@
-//! The story of three processes with a store each: what one writes the others read; one is killed
-//! and misses writes, comes back with what it had, and catches up; all are killed at once, and
-//! nothing is lost.
+//! A demo of three processes with a store each. One writes and the others read. One is killed,
+//! misses writes, restarts from its file and catches up. Then all are killed at once, and no data
+//! is lost.
 //!
-//! Every step has a bound. One that misses it ends the story with what was expected; the processes
-//! and their files end with the story in any case.
+//! Every step has a timeout, after which the demo fails and names the step. The processes and their
+//! files are always cleaned up.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -20,14 +20,14 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 const STEP_MAX: Duration = Duration::from_secs(30);
-/// A suspicion with two observers lasts 9 s at most, after a probe that failed and with the scaling
-/// of a busy host.
+/// After a failed probe, a suspicion with two observers lasts at most 9 s, including the scaling on
+/// a busy host.
 const DEATH_MAX: Duration = Duration::from_secs(20);
-/// Replicas compare themselves every 10 s or so when nothing calls for it sooner.
+/// Replicas compare their contents about every 10 s, unless something triggers it sooner.
 const CATCH_UP_MAX: Duration = Duration::from_secs(40);
-/// How often a replica is asked for what no event reports.
+/// The interval for polling state that no event reports.
 const ASK_EVERY: Duration = Duration::from_millis(20);
-/// Written while one is away.
+/// The number of documents written while one node is down.
 const BULK: u64 = 2_000;
 
 /// Three processes keep the same documents, through kill -9 of one and of all.
@@ -39,8 +39,7 @@ struct Args {
     runtime: Kind,
 }
 
-/// Runs the story on stdout. `program` is what the nodes run; `args` are the command line, the
-/// program's own name first.
+/// Runs the demo. The nodes run `program`. `args` is the command line, including the program name.
 pub(crate) fn main(
     program: io::Result<Program>,
     args: impl IntoIterator<Item = OsString>,
@@ -49,10 +48,10 @@ pub(crate) fn main(
     story::main("kv", program, async |program: &Program| run_story(program, args.runtime).await)
 }
 
-/// Runs the story, all but its last line.
+/// Runs the steps of the demo. The caller prints the final result.
 ///
 /// # Errors
-/// The first step that fell short.
+/// Returns the error of the first step that fails.
 pub(crate) async fn run_story(program: &Program, runtime: Kind) -> Result<(), Shortfall> {
     line(format_args!(
         "chinwag: three processes on {} keep the same documents, through kill -9 of one and of \
@@ -80,14 +79,14 @@ struct Story<'a> {
     began: Instant,
     program: &'a Program,
     runtime: Kind,
-    /// Where each node has a file.
+    /// The folder with the nodes' data files.
     files: TempDir,
     /// Nodes 1, 2 and 3.
     nodes: Vec<Agent>,
 }
 
 impl Story<'_> {
-    /// One step within its bound.
+    /// Runs one step with the timeout `bound`.
     async fn step(
         &mut self,
         wanted: &str,
@@ -97,7 +96,7 @@ impl Story<'_> {
         story::within(bound, wanted, step(self)).await
     }
 
-    /// Says what happened and when.
+    /// Prints a progress line with the elapsed time.
     fn say(&self, what: &str, how: fmt::Arguments<'_>) {
         story::say(self.began, what, how);
     }
@@ -120,7 +119,7 @@ impl Story<'_> {
         for id in [2, 3] {
             self.reads(id, "color", Some("blue")).await?;
         }
-        // Each on its own: what a majority has, the third gets in the background.
+        // Read each replica locally. A quorum write reaches the third one in the background.
         for id in 1..=3 {
             self.ask(id, "at none").await?;
             self.comes_to_read(id, "short-lived", "yes").await?;
@@ -217,17 +216,17 @@ impl Story<'_> {
         Ok(())
     }
 
-    // ---- their parts ----
+    // ---- helpers ----
 
     async fn start_node(&self, id: u64) -> Result<Agent, Shortfall> {
-        // Node 1 is the first one there; the others join through it.
+        // Node 1 starts first, and the others join through it.
         let seeds: Vec<_> = self.nodes.first().map(Agent::addr).into_iter().collect();
         let file = self.files.path().join(format!("node-{id}")).display().to_string();
         let more = ["--cluster", "kv", "--runtime", self.runtime.name(), "--data", &file];
         Ok(Agent::start(self.program, id, "127.0.0.1:0", &seeds, &more).await?)
     }
 
-    /// Waits until each knows both others.
+    /// Waits until each node knows the other two as replicas.
     async fn all_are_replicas(&mut self) -> Result<(), Shortfall> {
         for id in 1..=3 {
             while self.ask(id, "contents").await?["replicas"]
@@ -241,7 +240,7 @@ impl Story<'_> {
         Ok(())
     }
 
-    /// Waits until all three hold the same, and gives it.
+    /// Waits until all three digests are equal, and returns the reply to `contents`.
     async fn are_equal(&mut self) -> Result<Value, Shortfall> {
         let begun = Instant::now();
         loop {

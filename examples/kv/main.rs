@@ -5,10 +5,10 @@
 //! kv --id N --listen ADDR [--seed HOST:PORT]... [--data FILE] [..as an agent]
 //! ```
 //!
-//! With `--data` the documents are in that file and survive the process, whatever its end; without
-//! it they are in memory. It says what an agent says, then `opened`, with `documents` and
-//! `tombstones`: what was there already. Besides the agent's commands it knows these, each answered
-//! by one line:
+//! With `--data` the documents are kept in that file and survive a crash. Without it they are in
+//! memory. The program prints the agent's events, and an `opened` event with the number of
+//! `documents` and `tombstones` found at the start. It adds these commands to the agent's, each
+//! answered by one line:
 //!
 //! | command | fields of the answer |
 //! |---|---|
@@ -19,7 +19,8 @@
 //! | `at LEVEL` | `level` for what follows: at first `quorum`. `none` is this replica alone |
 //! | `contents` | `documents`, `tombstones`, `digest`: the same on two replicas if they hold the same; `replicas`: ids of the other live ones |
 //!
-//! One that failed has `error`; of a write also `kept`: `no`, `yes` or `maybe`.
+//! The reply to a failed command has `error`. A failed write also has `kept`: `no`, `yes` or
+//! `maybe`.
 
 mod args;
 mod commands;
@@ -41,7 +42,7 @@ use serde_json::json;
 use args::Mode;
 use commands::Commands;
 
-/// Entries looked at in one step.
+/// The number of entries read from the storage at a time.
 const PAGE_LEN: usize = 1_024;
 
 /// Starts the node of this process. It joins its seeds in the background.
@@ -54,7 +55,7 @@ async fn start(args: Args, runtime: Arc<dyn Runtime>) -> Started {
     Ok((node, events))
 }
 
-/// What a storage held before its node announced that it has a store.
+/// The contents of a storage before its node announced that it has a store.
 #[derive(Default)]
 struct InitialContents {
     documents: u64,

@@ -1,8 +1,8 @@
-//! The story of three processes: they find each other, call each other, lose one, take it back, and
-//! see one leave.
+//! A demo of three processes. They form a cluster and call each other. One is killed and rejoins,
+//! and another leaves.
 //!
-//! Every step has a bound. One that misses it ends the story with what fell short; the agents end
-//! with the story in any case.
+//! Every step has a timeout, after which the demo fails and names the step. The agents always exit
+//! with the demo.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -22,23 +22,23 @@ use tokio::time::{Instant, timeout};
 
 /// The name of the agents' cluster, and of the one in the README's program.
 const CLUSTER: &str = "demo";
-/// Where agent 1 listens if it is to stay. The README's program names it as its seed.
+/// The address of agent 1 with `--stay`. The README's program uses it as its seed.
 const STAY_LISTEN: &str = "127.0.0.1:7001";
-/// Where the cluster's secret is if it is to stay, from where the command is run. The README's
-/// program reads it.
+/// The secret's file with `--stay`, relative to the working directory. The README's program reads
+/// it.
 const STAY_SECRET: &str = "target/quickstart.key";
 
 const START_MAX: Duration = Duration::from_secs(5);
 const CONVERGE_MAX: Duration = Duration::from_secs(8);
 const CALLS_MAX: Duration = Duration::from_secs(5);
 const STAMPS_MAX: Duration = Duration::from_secs(4);
-/// The host of a killed process says so at once. On a host that is too busy to hear it the death
-/// comes by silence: a suspicion with two observers lasts 9 s at most, after a probe that failed.
+/// Refused connections normally reveal a killed process at once. On a busy host, detection can need
+/// a failed probe and a suspicion, which lasts at most 9 s with two observers.
 const DEATH_MAX: Duration = Duration::from_secs(20);
 const RETURN_MAX: Duration = Duration::from_secs(8);
 const LEAVE_MAX: Duration = Duration::from_secs(8);
-/// After the leave: longer than a probe and its timeouts, so that a death that hides behind the
-/// leave shows.
+/// The wait after the leave. It is longer than a probe and its timeouts, so that a false report of
+/// a death has time to appear.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
 const _: () = assert!(
@@ -86,7 +86,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Writes a new secret to `path`, unless there is one.
+    /// Writes a new secret to `path`, unless `--secret` was given.
     fn or_new_secret(mut self, path: &Path) -> Result<Self, Shortfall> {
         if self.secret.is_none() {
             // An earlier run may have left one.
@@ -109,8 +109,7 @@ impl Files {
     }
 }
 
-/// Runs the story on stdout. `program` is what the agents run; `args` are the command line, the
-/// program's own name first.
+/// Runs the demo. The agents run `program`. `args` is the command line, including the program name.
 pub(crate) fn main(
     program: io::Result<Program>,
     args: impl IntoIterator<Item = OsString>,
@@ -127,10 +126,10 @@ pub(crate) fn main(
     })
 }
 
-/// Runs the story, all but its last line.
+/// Runs the steps of the demo. The caller prints the final result.
 ///
 /// # Errors
-/// The first step that fell short.
+/// Returns the error of the first step that fails.
 pub(crate) async fn run_once(
     program: &Program,
     runtime: Kind,
@@ -141,7 +140,7 @@ pub(crate) async fn run_once(
     run(program, runtime, "127.0.0.1:0", files).await.map(drop)
 }
 
-/// Runs the story with agent 1 at `listen`. Returns it with the agents that run at its end.
+/// Runs the demo with agent 1 at `listen`. The result owns the agents that are still running.
 async fn run<'a>(
     program: &'a Program,
     runtime: Kind,
@@ -178,7 +177,7 @@ struct Story<'a> {
 }
 
 impl Story<'_> {
-    /// One step within its bound.
+    /// Runs one step with the timeout `bound`. An error includes each agent's last event.
     async fn step(
         &mut self,
         wanted: &str,
@@ -195,18 +194,18 @@ impl Story<'_> {
         Err(Shortfall(reason))
     }
 
-    /// Says what happened and when.
+    /// Prints a progress line with the elapsed time.
     fn say(&self, what: &str, how: fmt::Arguments<'_>) {
         story::say(self.began, what, how);
     }
 
-    /// Says more of what was said last.
+    /// Prints an indented continuation of the previous line.
     fn say_more(&self, more: fmt::Arguments<'_>) {
         line(format_args!("{:>21}{more}", ""));
     }
 
     async fn start_agent(&self, id: u64) -> Result<Agent, Shortfall> {
-        // Agent 1 is the first one there; the others join through it.
+        // Agent 1 starts first, and the others join through it.
         let seeds: Vec<_> = self.agents.first().map(Agent::addr).into_iter().collect();
         let runtime = self.runtime.name();
         let options = self.files.options(id);
@@ -257,8 +256,8 @@ impl Story<'_> {
         Ok(())
     }
 
-    /// A call carries the caller's stamp there and the server's back, so stamps rise along a chain
-    /// of calls, whatever the clocks of the hosts say.
+    /// Requests and replies carry their sender's timestamp, so timestamps increase along a chain of
+    /// calls, even if the hosts' clocks differ.
     async fn compare_stamps(&mut self) -> Result<(), Shortfall> {
         let mut stamps: Vec<(u64, String)> = Vec::new();
         for (from, to) in [(1, 2), (2, 3), (3, 1)] {
@@ -272,7 +271,7 @@ impl Story<'_> {
         for (at, stamp) in &stamps {
             self.say_more(format_args!("{stamp} at agent {at}"));
         }
-        // As text they sort as they do as numbers.
+        // Timestamps have the same order as text and as numbers.
         if stamps.is_sorted_by(|(_, before), (_, after)| before < after) {
             Ok(())
         } else {
@@ -311,7 +310,7 @@ impl Story<'_> {
                 ),
             );
         }
-        // Who leaves before it was known there is not reported there.
+        // Agent 3 must know the others first, because it reports only the leave of a known member.
         for at in 0..2 {
             let (other, epoch) = (self.agents[at].id(), self.agents[at].epoch());
             self.agents[2].reports("joined", other, epoch).await?;
@@ -338,12 +337,12 @@ impl Story<'_> {
         Ok(())
     }
 
-    /// Nobody was reported dead but the one that was killed, and it once by each of the others.
+    /// Checks that only the killed agent was reported dead, and at most once by each observer.
     async fn look_back(&mut self) -> Result<(), Shortfall> {
         tokio::time::sleep(AFTERMATH).await;
         for (at, deaths_max) in [(0, 1), (2, 0)] {
             let agent = &mut self.agents[at];
-            // The answer comes after whatever was reported before it.
+            // Waiting for a reply also reads all earlier events.
             timeout(AFTERMATH, agent.ask("members"))
                 .await
                 .map_err(|_| Shortfall("no answer".to_owned()))??;

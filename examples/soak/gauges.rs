@@ -1,24 +1,24 @@
-//! [`Sample`]: what a process holds, and [`faults`]: whether that grows.
+//! [`Sample`] records the resource usage of the process, and [`faults`] checks it for growth.
 
 use std::fmt;
 use std::fs;
 use std::io;
 
-/// Rounds at the beginning that are not counted: pools fill, tables get their size.
+/// The number of initial rounds that are ignored, because pools and tables are still growing.
 const WARM_UP: usize = 1;
-/// Samples after that, at least: two in each third.
+/// The minimum number of samples after the warm-up: two for each third of the run.
 const SAMPLES_MIN: usize = 6;
 
-/// What the process held at the end of one round, and what the round had been.
+/// The activity of one round, and the resource usage at its end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sample {
-    /// Since the start.
+    /// The time since the start of the run.
     pub(super) seconds: u64,
-    /// Nodes that were started in the round, and those that ended in either way.
+    /// The numbers of nodes that started, were dropped and left in the round.
     pub(super) started: u64,
     pub(super) dropped: u64,
     pub(super) left: u64,
-    /// Calls of the round that were answered, and that were not: their peer had gone.
+    /// The numbers of calls that succeeded, and that failed because the peer was gone.
     pub(super) calls: u64,
     pub(super) calls_failed: u64,
     pub(super) tasks: u64,
@@ -31,7 +31,7 @@ impl Sample {
     pub(super) const HEADER: &str = "      s  started  dropped  left    calls  failed | \
                                      tasks  descriptors  threads  memory KiB";
 
-    /// Takes in what the system knows of this process.
+    /// Fills in descriptors, threads and memory from `/proc/self`.
     pub(super) fn with_system(self) -> io::Result<Self> {
         let status = fs::read_to_string("/proc/self/status")?;
         let field = |name: &str| {
@@ -57,7 +57,7 @@ impl fmt::Display for Sample {
     }
 }
 
-/// One thing that is measured, and by how much its median may grow from `before`.
+/// A measured resource, and the allowed growth of its median from `before`.
 struct Gauge {
     name: &'static str,
     of: fn(&Sample) -> u64,
@@ -75,7 +75,7 @@ const GAUGES: [Gauge; 4] = [
     },
 ];
 
-/// Why these samples are not flat, by the criterion that the module above states; none if they are.
+/// Returns a message for each violation of the criteria in the parent module's documentation.
 pub(super) fn faults(samples: &[Sample]) -> Vec<String> {
     let counted = samples.get(WARM_UP..).unwrap_or_default();
     if counted.len() < SAMPLES_MIN {
@@ -100,7 +100,7 @@ pub(super) fn faults(samples: &[Sample]) -> Vec<String> {
     faults
 }
 
-/// The middle one, the higher of two.
+/// Returns the median, or the higher of the two middle values for an even count.
 fn median(samples: &[Sample], of: fn(&Sample) -> u64) -> u64 {
     let mut values: Vec<u64> = samples.iter().map(of).collect();
     values.sort_unstable();

@@ -1,4 +1,4 @@
-//! [`Soak`]: the nodes, what they do to each other, and how they end.
+//! [`Soak`] starts and stops the nodes, and makes calls between them.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -18,21 +18,21 @@ use futures_lite::future::or;
 
 use super::gauges::Sample;
 
-/// Nodes beside node 1.
+/// The number of nodes other than node 1.
 const OTHERS: u64 = 5;
 /// Callers at each node, and how long each waits between its calls.
 const CALLERS: u64 = 8;
 const CALL_PAUSE: Duration = Duration::from_millis(5);
-/// One call in so many is a large one.
+/// One call in this many has a large body.
 const LARGE_EVERY: u64 = 64;
 const LARGE_LEN: usize = 300_000;
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a node lives, from and to, and how long its place is empty at most.
+/// The range of a node's lifetime, and the longest pause before it restarts.
 const LIFE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// How long node 1 may take to be at rest when the others have left. Those that vanished are probed
-/// one by one, on a host so busy that awareness is at its worst each 4.5 s after the other, and
-/// the last of them is suspected for another 12 s.
+/// The time that node 1 may take to become idle after the others have left. It probes dropped nodes
+/// one by one, 4.5 s apart at the worst awareness on a busy host. It then suspects the last one for
+/// another 12 s.
 const REST_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -44,12 +44,12 @@ struct Counters {
     calls_failed: AtomicU64,
 }
 
-/// What all nodes' stories share.
+/// The state shared by the tasks that run the nodes.
 struct Stage {
     runtime: Arc<Counted>,
     began: Instant,
     counters: Counters,
-    /// Where the nodes are that are there.
+    /// The addresses of the running nodes.
     addrs: Mutex<BTreeMap<u64, SocketAddr>>,
     rng: Mutex<Rng>,
 }
@@ -60,7 +60,7 @@ pub(super) struct Soak {
 }
 
 impl Soak {
-    /// Node 1, alone.
+    /// Starts node 1.
     pub(super) async fn start(runtime: Arc<dyn Runtime>, seed: u64) -> io::Result<Self> {
         let stage = Arc::new(Stage {
             began: runtime.now().mono,
@@ -73,7 +73,7 @@ impl Soak {
         Ok(Self { stage, first })
     }
 
-    /// Churn and load for so long, then all but node 1 leave; what is there then.
+    /// Runs churn and load for `time`. Takes a sample after all nodes except node 1 have left.
     pub(super) async fn round(&mut self, time: Duration) -> io::Result<Sample> {
         let end = self.stage.runtime.now().mono + time;
         let stories: Vec<_> =
@@ -105,8 +105,8 @@ impl Soak {
         sample.with_system()
     }
 
-    /// Waits until node 1 is alone and without connections. What is there a while later than that
-    /// has been forgotten, and counts.
+    /// Waits until node 1 has no members and no connections, then a little longer. Resources still
+    /// held after that count as leaked.
     async fn rest(&self) -> io::Result<()> {
         let began = self.first.now().mono;
         let is_at_rest =
@@ -143,7 +143,7 @@ impl Stage {
         self.addrs.lock().expect("nobody panics with it")
     }
 
-    /// Below `bound`.
+    /// Returns a random number below `bound`.
     #[expect(clippy::expect_used, reason = "no code panics with the lock")]
     fn below(&self, bound: u64) -> u64 {
         self.rng.lock().expect("nobody panics with it").below_u64(bound.max(1))
@@ -164,7 +164,7 @@ impl Stage {
     }
 }
 
-/// Runs a story as a task, and gives how it ended. The task is one of those counted while it lasts.
+/// Spawns `story` and returns a receiver for its result. The task counter includes this task.
 fn spawned<F>(stage: &Arc<Stage>, story: impl FnOnce(Arc<Stage>) -> F) -> Receiver<io::Result<()>>
 where
     F: Future<Output = io::Result<()>> + Send + 'static,
@@ -175,8 +175,7 @@ where
     signalled
 }
 
-/// One place among the others: nodes that live in it, one after another, until it is time. The last
-/// one leaves.
+/// Starts and stops the node `id` repeatedly until `end`. Its last run leaves gracefully.
 fn others_story(id: u64, end: Instant) -> impl FnOnce(Arc<Stage>) -> BoxedStory {
     move |stage| {
         Box::pin(async move {
@@ -205,14 +204,14 @@ fn others_story(id: u64, end: Instant) -> impl FnOnce(Arc<Stage>) -> BoxedStory 
 
 type BoxedStory = std::pin::Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
-/// Calls of several callers to whoever is in view, for ever.
+/// Runs `CALLERS` loops that call random members. Never returns.
 async fn load(stage: &Stage, node: &Node) {
     let callers = (0..CALLERS).map(|_| {
         Box::pin(calls(stage, node)) as std::pin::Pin<Box<dyn Future<Output = ()> + Send + '_>>
     });
     let mut callers: Vec<_> = callers.collect();
     std::future::poll_fn(|cx| {
-        // None of them ends.
+        // The callers never complete.
         callers.iter_mut().for_each(|caller| _ = caller.as_mut().poll(cx));
         std::task::Poll::<()>::Pending
     })

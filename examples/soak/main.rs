@@ -1,29 +1,29 @@
-//! Nodes in one process, on real sockets, that start, call each other, vanish and leave, round
-//! after round; and what is left at the end of each round.
+//! A soak test for resource leaks. Nodes in one process start, call each other over real sockets,
+//! and are dropped or leave. Resource usage is measured after each round.
 //!
 //! ```text
 //! cargo run --release --example soak -- --minutes M [--runtime tokio|smol|async-std] [--seed N]
 //! ```
 //!
-//! A round is five seconds of churn under load. Node 1 is there all the time; the others live for a
-//! second or a few, then are dropped or leave, and start again under the same id on another port. A
-//! round ends with all but node 1 having left, and once it is at rest, what the process
-//! holds is read: its tasks as the runtime's wrapper counts them, descriptors, threads and resident
-//! memory from `/proc/self`. Since the state is the same each time, what is held must be the same.
+//! A round is five seconds of churn under load. Node 1 runs all the time. The others run for up to
+//! a few seconds, are dropped or leave, and restart with the same id on another port. At the end of
+//! a round they all leave. Once node 1 is idle, the test reads the task count from a wrapper of the
+//! runtime, and descriptors, threads and resident memory from `/proc/self`. The state is the same
+//! after each round, so the usage must be too.
 //!
-//! # Flat
+//! # Pass criteria
 //!
-//! The first round warms up and is not counted. Of the rest, at least six, the median of the last
-//! third is held against the median of the first third:
+//! The first round is a warm-up, and at least six more must follow. The median of their last third
+//! is compared with the median of their first third:
 //!
 //! | gauge | may grow by |
 //! |---|---|
 //! | tasks, descriptors | nothing |
-//! | threads | 4: pools for blocking work let threads go when they please |
-//! | memory | 10 % and 8 MiB: what an allocator keeps for later differs from round to round |
+//! | threads | 4: blocking pools release idle threads at unpredictable times |
+//! | memory | 10 % plus 8 MiB: the allocator's cache varies between rounds |
 //!
-//! And every round must have had calls that were answered: a soak without load shows nothing. If
-//! all holds, the exit code is 0, otherwise 1, after a line for each gauge that grew.
+//! Every round must also have successful calls, because a soak without load proves nothing. The
+//! test exits with 0 if it passes. Otherwise it prints a line for each failure and exits with 1.
 
 mod gauges;
 mod load;
@@ -97,7 +97,7 @@ async fn run(runtime: Arc<dyn Runtime>, seed: u64, time: Duration) -> io::Result
     Ok(samples)
 }
 
-/// One line on stdout. Without a reader there is still the exit code.
+/// Prints one line. A closed stdout is not an error: the exit code still gives the result.
 fn line(text: &str) {
     let _ = writeln!(io::stdout(), "{text}");
 }

@@ -1,10 +1,9 @@
-//! A process that writes documents to a file until it is killed, and what has to be in the file
-//! afterwards.
+//! A process that writes documents to a file until it is killed, and a check of that file.
 //!
-//! Each lane writes batch after batch: all of its keys at once, each with a value that follows from
-//! lane, key and batch. Once a batch is acknowledged, the lane says so on stdout. So of a process
-//! killed at any moment, each lane's keys hold one and the same batch, whole: the last that it
-//! spoke of, or the next one.
+//! Each lane (a writer thread) writes all of its keys in one batch, repeatedly. Values are derived
+//! from the lane, key and batch number. The lane prints each acknowledged batch on stdout. After a
+//! kill at any moment, all keys of a lane must hold the same batch: the last one printed, or the
+//! next one.
 
 use std::ffi::OsString;
 use std::io::{self, Write as _};
@@ -17,15 +16,15 @@ use chinwag::{Bytes, NodeId, Timestamp};
 use chinwag_store::{Document, Key, RedbStorage, Storage as _, Version};
 use futures_lite::future::block_on;
 
-/// Writers at once, so that they share transactions.
+/// The number of concurrent writers. There are several so that they share transactions.
 pub const LANES: usize = 6;
 const KEYS_PER_LANE: u64 = 5;
 const KEYSPACE: &str = "crash";
-/// A page of the file and more, so that values lie over several.
+/// This exceeds the file's page size, so that some values span pages.
 const VALUE_LEN_MAX: u32 = 6_000;
 
-/// Writes to the file that is the one argument, until it is killed: it ends by itself only when
-/// something fails, or when nobody reads what it says.
+/// Writes to the file named by the only argument until the process is killed. Returns only after an
+/// error, which includes a closed stdout.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let Some(path) = args.into_iter().nth(1).map(PathBuf::from) else {
         let _ = writeln!(io::stderr(), "usage: chinwag-store-writer FILE");
@@ -60,15 +59,15 @@ async fn write(storage: &RedbStorage, lane: usize) -> Result<(), String> {
         let documents =
             keys(lane).map(|key| (Key::from(key), document(lane, key, batch))).collect();
         storage.merge(KEYSPACE, documents).await.map_err(|error| error.to_string())?;
-        // One write of one line: lines of lanes do not mix.
+        // Each line is one write, so the output of different lanes does not mix.
         writeln!(io::stdout(), "{lane} {batch}").map_err(|error| error.to_string())?;
     }
 }
 
-/// Which batch each lane holds in the file, 0 for none.
+/// Returns the number of each lane's batch in the file, or 0 if it has none.
 ///
 /// # Errors
-/// When the file does not open, or something in it is torn.
+/// The file cannot be opened, or contains a torn write.
 pub async fn inspect(path: &Path) -> Result<[u64; LANES], String> {
     let storage = RedbStorage::open(path).await.map_err(|error| error.to_string())?;
     let mut batches = [0; LANES];
@@ -78,7 +77,7 @@ pub async fn inspect(path: &Path) -> Result<[u64; LANES], String> {
     Ok(batches)
 }
 
-/// The batch that all keys of the lane hold, each with the very bytes that it has to have.
+/// Returns the lane's batch number, after checking that each key holds that batch's exact bytes.
 async fn held(storage: &RedbStorage, lane: usize) -> Result<u64, String> {
     let asked: Vec<Key> = keys(lane).map(Key::from).collect();
     let documents = storage.get(KEYSPACE, &asked).await.map_err(|error| error.to_string())?;
@@ -97,7 +96,7 @@ async fn held(storage: &RedbStorage, lane: usize) -> Result<u64, String> {
 }
 
 fn keys(lane: usize) -> impl Iterator<Item = u64> {
-    // Lanes' keys lie among each other, so that they meet in pages.
+    // The keys of different lanes are interleaved, so that they share pages.
     (0..KEYS_PER_LANE).map(move |at| at * LANES as u64 + lane as u64)
 }
 

@@ -1,9 +1,9 @@
-//! What a node shows of itself over HTTP, on hyper: `/metrics` for Prometheus, `/health` and
-//! `/ready` for whoever starts and stops it, and what the program adds.
+//! A node's HTTP endpoints, on hyper: `/metrics` for Prometheus, `/health` and `/ready` for an
+//! orchestrator, and the program's own routes.
 //!
-//! Both follow [`Node::health`], and give its reason. Restart a node that is not healthy, and send
-//! requests to one that is ready. A node that lost its network is healthy and not ready, because a
-//! restart would not help it.
+//! `/health` and `/ready` follow [`Node::health`], and give its reason. Restart a node that is not
+//! healthy, and send requests to one that is ready. A node that lost its network is healthy and not
+//! ready, because a restart would not help it.
 
 use std::convert::Infallible;
 use std::io;
@@ -21,7 +21,7 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 
-/// An answer whose body is held whole.
+/// An HTTP response with a fully buffered body.
 pub type Answer = Response<Full<Bytes>>;
 
 /// An answer with this status and body.
@@ -31,8 +31,8 @@ pub fn answer(status: StatusCode, body: impl Into<Bytes>) -> Answer {
     answer
 }
 
-/// Serves `node` at `addr` until it ends, and has `other` answer what is not asked of the node.
-/// Returns where it listens.
+/// Serves the endpoints of `node` at `addr` until the node ends. `other` handles all other paths.
+/// Returns the bound address.
 ///
 /// # Errors
 /// When the address cannot be bound.
@@ -50,7 +50,7 @@ where
     node.spawn(async move {
         loop {
             let Ok((stream, _)) = listener.accept().await else {
-                // Perhaps there is no descriptor left: others may close theirs meanwhile.
+                // The process may be out of descriptors, so wait for some to be closed.
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             };

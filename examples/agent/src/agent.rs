@@ -1,4 +1,4 @@
-//! One node as a process: its events are lines on stdout, its commands lines on stdin.
+//! Runs one node as a process. It prints events on stdout and reads commands from stdin.
 //!
 //! ```text
 //! agent --id N --listen ADDR [--advertise ADDR] [--seed HOST:PORT]... [--cluster NAME]
@@ -10,18 +10,18 @@
 //! agent --generate-secret FILE
 //! ```
 //!
-//! The second one writes a new secret, for `--secret` on every node, and exits.
+//! The second form writes a new secret, for `--secret` on every node, and exits.
 //!
-//! SIGTERM (and ctrl-C) leaves the cluster in good order and exits with 0; a second one does not
-//! wait for the leave. The end of stdin ends nothing. What a node is given and says is the same on
-//! every runtime, and so is this program: only [`runtime`](crate::runtime) names them. A bad
-//! argument exits with 2, a node that cannot start with 1, each after one line on stderr.
+//! On SIGTERM or ctrl-C the agent leaves the cluster gracefully and exits with 0. A second signal
+//! stops the wait for the leave. The agent keeps running when stdin closes. It behaves the same on
+//! every runtime, and only [`runtime`](crate::runtime) names them. It exits with 2 for a bad
+//! argument and with 1 if the node cannot start, after printing one line on stderr.
 //!
 //! # Lines with `--json`
 //!
-//! Each is one object. The first is `listening`, with the port that was bound, the id and the epoch
-//! of this run. `at_ms` is in milliseconds since the process started. Each object takes one line;
-//! the second is wrapped here.
+//! Each line is one object. The first is `listening`, with the port that was bound, the id and the
+//! epoch of this run. `at_ms` is in milliseconds since the process started. Each object takes one
+//! line; the second is wrapped here.
 //!
 //! ```json
 //! {"at_ms":2,"event":"listening","addr":"127.0.0.1:8001","id":1,"epoch":1785000000000}
@@ -46,7 +46,7 @@
 //!
 //! # Commands
 //!
-//! Each line is answered with one object, in order. `reply` names the command; one that failed has
+//! Each line is answered with one object, in order. `reply` names the command; a failed command has
 //! `error` instead of its fields.
 //!
 //! | command | fields of the answer |
@@ -62,7 +62,7 @@
 //! | `keys`, `install FILE`, `use KEY`, `remove KEY`, `require`, `reload` | `in_use`, `keys`, `is_transitional`, `peers`: `id`, `key`; `in_clear`, `uncertified`: ids; `refusals`: connections by reason |
 //! | `leave` | `acked`, `needed`; then the process exits with 0 |
 //!
-//! Without `--json` the same is written in words.
+//! Without `--json` the agent prints the same information as plain text.
 
 pub mod args;
 pub mod commands;
@@ -88,8 +88,7 @@ use commands::Ended;
 use output::Output;
 pub use services::{Echo, Greeter};
 
-/// Events that the end itself causes have this long to get out: a reader that has stalled must not
-/// keep the process.
+/// The time allowed for printing the last events, so that a stalled reader cannot block the exit.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A started node with a watch of all its events, or the cause of its failure.
@@ -113,12 +112,12 @@ pub fn main(
         Ok(args) => args,
         Err(exit) => return exit,
     };
-    // It has no commands but its own.
+    // The plain agent has no extra commands.
     run(args, start, async |_, _| Ok(async |_: &str| None))
 }
 
-/// An agent to which `begin` adds something once its node has started: it gives what answers lines
-/// that the agent itself does not know.
+/// Runs an agent with extra commands. `begin` is called once the node has started, and returns the
+/// handler for those commands.
 pub fn run<M: AsyncFn(&str) -> Option<Value>>(
     args: Args,
     start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started,
@@ -132,7 +131,7 @@ pub fn run<M: AsyncFn(&str) -> Option<Value>>(
 }
 
 fn failed(reason: &str) -> ExitCode {
-    // Without a stderr the exit code has to do.
+    // If stderr is closed, the exit code still reports the failure.
     let _ = writeln!(io::stderr(), "error: {reason}");
     ExitCode::FAILURE
 }
@@ -158,11 +157,11 @@ async fn live<M: AsyncFn(&str) -> Option<Value>>(
         Ended::Asked
     };
     if or(commands::serve(&node, &output, is_tethered, more), asked).await == Ended::Asked {
-        // In good order or not, this is the end.
+        // The node shuts down even if the leave fails or a second signal interrupts it.
         or(async { _ = node.leave().await }, is_asked()).await;
     }
     node.shutdown().await;
-    // The node's end is the watch's.
+    // The watch ends when the node has shut down.
     or(reported, node.sleep(LAST_LINES_TIMEOUT)).await;
     Ok(())
 }
@@ -192,7 +191,7 @@ fn explain(error: &(dyn Error + 'static)) -> String {
     }
 }
 
-/// The wish of the system or the user that the process ends, as often as it is said from now on.
+/// Returns a channel that receives one item for each SIGTERM or ctrl-C.
 fn termination() -> Result<Receiver<()>, ctrlc::Error> {
     let (asks, is_asked) = async_channel::unbounded();
     ctrlc::set_handler(move || _ = asks.try_send(()))?;

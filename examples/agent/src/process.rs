@@ -1,4 +1,4 @@
-//! [`Agent`]: an agent as a child process, known by the lines it prints.
+//! [`Agent`] runs an agent as a child process and reads its output.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-/// A program that is an agent, perhaps after some first arguments.
+/// The executable and the leading arguments that start an agent.
 #[derive(Clone, Debug)]
 pub struct Program {
     path: PathBuf,
@@ -26,13 +26,13 @@ impl Program {
     /// This program, which is an agent when its first argument is `subcommand`.
     ///
     /// # Errors
-    /// When the system does not say where this program is.
+    /// The path of the current executable is not available.
     pub fn this_as(subcommand: &str) -> io::Result<Self> {
         Ok(Self { path: std::env::current_exe()?, first_args: vec![subcommand.into()] })
     }
 
-    /// This program, started by `path` with `args`, as by `nice`, whose last arguments are the
-    /// program and its own arguments.
+    /// Wraps this program in a launcher such as `nice`. The command line becomes `path`, `args`,
+    /// then this program with its arguments.
     #[must_use]
     pub fn started_by(self, path: impl Into<PathBuf>, args: &[&str]) -> Self {
         let mut first_args: Vec<OsString> = args.iter().map(OsString::from).collect();
@@ -42,10 +42,9 @@ impl Program {
     }
 }
 
-/// A running agent. Dropping it kills it, and so does the death of this process, since the agent's
-/// stdin ends then.
+/// A running agent, killed on drop. It also exits if this process dies, because its stdin closes.
 ///
-/// Waiting is without bounds here: whoever waits sets one.
+/// The methods have no timeouts, so callers must add their own.
 #[derive(Debug)]
 pub struct Agent {
     id: u64,
@@ -59,11 +58,11 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Starts an agent with JSON output, timings for one host, and further arguments; ready once
-    /// it listens.
+    /// Starts an agent with JSON output, the `local` preset and the arguments in `more`. Returns
+    /// once it listens. The agent inherits this process's stderr.
     ///
     /// # Errors
-    /// When there is no such program, or it ends without listening. (Its stderr is this process's.)
+    /// The program cannot be started, or exits before it listens.
     pub async fn start(
         program: &Program,
         id: u64,
@@ -79,7 +78,7 @@ impl Agent {
         Self::start_like(program, id, &args).await
     }
 
-    /// Starts a program that says what an agent says, with just these arguments; ready once it
+    /// Starts a program that has an agent's output format, with only `args`. Returns once it
     /// listens.
     ///
     /// # Errors
@@ -121,7 +120,7 @@ impl Agent {
         &self.addr
     }
 
-    /// Which run of the node it is, as it said when it began to listen.
+    /// Returns the node's epoch, from its `listening` event.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
@@ -136,7 +135,7 @@ impl Agent {
         &self.events
     }
 
-    /// Whether it has reported `event` about the member `id`, in what was read so far.
+    /// Returns whether the events read so far include `event` about the member `id`.
     pub fn has_reported(&self, event: &str, id: u64) -> bool {
         self.events.iter().any(|line| line["event"] == event && line["id"] == id)
     }
@@ -144,7 +143,7 @@ impl Agent {
     /// Reads until `condition` holds for all events so far.
     ///
     /// # Errors
-    /// When the agent ends first, or prints what is not JSON.
+    /// The agent exits first, or prints invalid JSON.
     pub async fn until(&mut self, condition: impl Fn(&[Value]) -> bool) -> io::Result<()> {
         while !condition(&self.events) {
             self.read().await?;
@@ -152,7 +151,7 @@ impl Agent {
         Ok(())
     }
 
-    /// The first event that `is_wanted`, read already or not.
+    /// Waits for the first event that matches `is_wanted`, including events already read.
     ///
     /// # Errors
     /// As [`Agent::until`].
@@ -167,7 +166,7 @@ impl Agent {
         }
     }
 
-    /// `event` about the member `id`, in its run `epoch` or a later one.
+    /// Waits for `event` about the member `id` with an epoch of at least `epoch`.
     ///
     /// # Errors
     /// As [`Agent::until`].
@@ -176,8 +175,8 @@ impl Agent {
         self.event(|line| line["event"] == event && line["id"] == id && is_late_enough(line)).await
     }
 
-    /// Sends one command and gives its answer, whether that is an `error` or not. To be awaited to
-    /// its end: the answer to a command that was given up would be taken for the next one's.
+    /// Sends a command and returns its reply, which may hold an `error`. This is not cancel-safe:
+    /// the next command would receive the reply to the cancelled one.
     ///
     /// # Errors
     /// As [`Agent::until`].
@@ -193,23 +192,23 @@ impl Agent {
         }
     }
 
-    /// Ends its stdin, and so the agent.
+    /// Closes the agent's stdin, which makes it exit.
     pub fn hang_up(&mut self) {
         self.stdin = None;
     }
 
-    /// Kills it at once (SIGKILL), and waits until it is gone.
+    /// Kills the agent with SIGKILL and waits for it to exit.
     ///
     /// # Errors
-    /// The system's.
+    /// Killing the process or waiting for it fails.
     pub async fn kill(&mut self) -> io::Result<()> {
         self.child.kill().await
     }
 
-    /// Reads what it still says, and waits until it has ended by itself.
+    /// Reads the remaining output and waits for the agent to exit.
     ///
     /// # Errors
-    /// The system's, and when it prints what is not JSON.
+    /// Reading or waiting fails, or the agent prints invalid JSON.
     pub async fn ends(&mut self) -> io::Result<ExitStatus> {
         loop {
             match self.read().await {
@@ -222,7 +221,7 @@ impl Agent {
         }
     }
 
-    /// Takes one more line in. Cancelling it loses nothing.
+    /// Reads one line of output. This is cancel-safe.
     async fn read(&mut self) -> io::Result<()> {
         let ended =
             || io::Error::new(io::ErrorKind::UnexpectedEof, format!("agent {} has ended", self.id));

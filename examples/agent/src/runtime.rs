@@ -1,4 +1,4 @@
-//! [`Kind`]: which runtime an example is on. The one place that names them all.
+//! [`Kind`] selects the runtime of an example. Only this module names all runtimes.
 
 use std::future::Future;
 use std::io;
@@ -23,7 +23,7 @@ impl Kind {
     /// The list of all runtimes.
     pub const EVERY: [Self; 3] = [Self::Tokio, Self::Smol, Self::AsyncStd];
 
-    /// Its name on the command line.
+    /// Returns the runtime's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Tokio => "tokio",
@@ -32,7 +32,7 @@ impl Kind {
         }
     }
 
-    /// Runs `main` on this thread, and what it spawns on the runtime.
+    /// Runs `main` on this thread. Tasks that it spawns run on the runtime.
     ///
     /// # Errors
     /// When the runtime does not start, or this program was built without the feature for it.
@@ -48,7 +48,7 @@ impl Kind {
                 let runtime = Arc::new(Tokio::new(executor.handle().clone()));
                 Ok(executor.block_on(main(runtime)))
             }
-            // These two have threads of their own, so what waits here may wait on anything.
+            // smol and async-std have their own threads, so any `block_on` works here.
             #[cfg(feature = "smol")]
             Self::Smol => {
                 Ok(futures_lite::future::block_on(main(Arc::new(chinwag_smol::Smol::new()))))

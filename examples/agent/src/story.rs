@@ -1,5 +1,4 @@
-//! What stories of several processes have in common: steps with bounds, lines that say when, an
-//! exit code.
+//! Helpers for multi-process demos: steps with timeouts, timestamped output and the exit code.
 
 use std::fmt;
 use std::future::Future;
@@ -12,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::process::{Agent, Program};
 
-/// What a story fell short of.
+/// The reason why a demo failed.
 #[derive(Debug)]
 pub struct Shortfall(pub String);
 
@@ -30,8 +29,7 @@ impl From<io::Error> for Shortfall {
     }
 }
 
-/// Runs the story called `name` on stdout, and ends it with `name: ok` there, or with what it fell
-/// short of on stderr.
+/// Runs the demo `name`. Prints `name: ok` on stdout, or the failure on stderr.
 pub fn main(
     name: &str,
     program: io::Result<Program>,
@@ -53,7 +51,7 @@ pub fn main(
     ExitCode::FAILURE
 }
 
-/// One step within its bound.
+/// Runs one step with the timeout `bound`. `wanted` describes the step in the error.
 pub async fn within(
     bound: Duration,
     wanted: &str,
@@ -67,17 +65,17 @@ pub async fn within(
     Err(Shortfall(format!("did not {wanted}: {reason}")))
 }
 
-/// Says what happened, and how long after the story `began`.
+/// Prints a progress line with the time since `began`.
 pub fn say(began: Instant, what: &str, how: fmt::Arguments<'_>) {
     line(format_args!("{:>7.3} s  {what:<9} {how}", began.elapsed().as_secs_f64()));
 }
 
-/// One line on stdout. Without a reader the story still runs, for its exit code.
+/// Prints one line. A closed stdout is not an error: the exit code still gives the result.
 pub fn line(text: fmt::Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{text}");
 }
 
-/// What the one of `agents` with this id answers to `command`.
+/// Sends `command` to the agent `id` and returns its reply.
 ///
 /// # Errors
 /// There is no such agent, it has ended, or its answer is an error.
@@ -89,10 +87,10 @@ pub async fn ask(agents: &mut [Agent], id: u64, command: &str) -> Result<Value, 
     }
 }
 
-/// The one of `agents` with this id.
+/// Returns the agent with this id.
 ///
 /// # Errors
-/// There is none.
+/// There is no such agent.
 pub fn find(agents: &mut [Agent], id: u64) -> Result<&mut Agent, Shortfall> {
     let agent = agents.iter_mut().find(|agent| agent.id() == id);
     agent.ok_or_else(|| Shortfall(format!("there is no node {id}")))

@@ -23,7 +23,7 @@ pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// The nodes that vote for Raft and for leases. Further nodes only work.
 const VOTERS: [u64; 3] = [1, 2, 3];
-/// The open jobs of a tenant that has no limit of its own.
+/// The maximum number of open jobs for a tenant without its own limit.
 const LIMIT_DEFAULT: u64 = 1_000;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

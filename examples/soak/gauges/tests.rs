@@ -1,6 +1,6 @@
 use super::*;
 
-/// A hundred rounds; `change` makes of each what it is to be.
+/// Returns `count` samples with constant usage, each then modified by `change`.
 fn rounds(count: u64, change: impl Fn(u64, &mut Sample)) -> Vec<Sample> {
     let sample = |round| {
         let mut sample = Sample { seconds: round * 10, calls: 1_000, ..Sample::default() };
@@ -17,7 +17,7 @@ fn what_stays_as_it_is_is_flat() {
     let noisy = rounds(100, |round, sample| {
         sample.memory_kib += round * 37 % 5_000;
         sample.threads += round % 4;
-        // A round in three is read a moment too early.
+        // Every third sample is taken just before the cleanup ends.
         sample.tasks += u64::from(round % 3 == 0);
         sample.descriptors += u64::from(round % 3 == 0);
     });
@@ -53,7 +53,7 @@ fn what_grows_is_named() {
             |round, sample| sample.threads += round / 10,
             "threads grew from 6 to 13; 10 is the limit",
         ),
-        // 200 bytes a call.
+        // A leak of 200 bytes per call.
         (
             |round, sample| sample.memory_kib += round * 195,
             "memory in KiB grew from 23315 to 36185; 33838 is",
@@ -98,6 +98,6 @@ fn a_sample_is_of_this_process() {
     let files: Vec<_> =
         (0..20).map(|_| fs::File::open("/proc/self/status").expect("it is there")).collect();
     let after = Sample::default().with_system().expect("Linux has /proc");
-    // Other tests of this process may open and close some.
+    // Other tests of this process may open and close descriptors.
     assert!(after.descriptors >= before.descriptors + 10, "{before:?} {after:?} {}", files.len());
 }

@@ -1,4 +1,4 @@
-//! The `custom_driver` example, where the tests find it.
+//! The example `custom_driver` as a binary, whose path cargo gives to the tests.
 
 use std::error::Error;
 

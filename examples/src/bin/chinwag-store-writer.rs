@@ -1,4 +1,4 @@
-//! What the crash test kills: `chinwag_examples::crash`.
+//! The process that the crash test kills. See `chinwag_examples::crash`.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! One agent and what can be asked of it.
+//! Tests of a single agent and its commands.
 
 use std::collections::BTreeSet;
 use std::net::{TcpListener, UdpSocket};

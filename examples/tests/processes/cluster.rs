@@ -1,4 +1,4 @@
-//! What happens to clusters of real processes at the `local` preset.
+//! Tests of clusters of real processes with the `local` preset.
 
 use std::net::{TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -37,7 +37,7 @@ async fn a_process_stopped_for_two_seconds_is_not_reported_dead_and_reports_nobo
     tokio::time::sleep(Duration::from_secs(2)).await;
     signal(&cluster[2], Signal::CONT);
     cluster.calms_down().await;
-    // The shortest suspicion is 2.7 s: one that lingers shows within that.
+    // The shortest suspicion is 2.7 s, so an unrefuted one would end in a death during this wait.
     cluster.stay_without_deaths_but_of(&[], Duration::from_secs(4)).await;
     cluster.converges().await;
 }
@@ -64,7 +64,7 @@ async fn agents_converge_in_whatever_order_they_start() {
         let addrs = [free_addr(), free_addr()];
         let mut cluster = Cluster::empty();
         for id in order {
-            // Agents 1 and 2 are everybody's seeds, their own and each other's too.
+            // All agents, including 1 and 2, use agents 1 and 2 as seeds.
             let listen = if id <= 2 { addrs[id - 1].as_str() } else { ANY_PORT };
             cluster.start(id as u64, listen, &addrs).await;
         }
@@ -103,11 +103,10 @@ async fn all_but_one_die_and_come_back_elsewhere_through_the_one() {
     }
 }
 
-/// A loopback address that is free for UDP and TCP now, with a port that the system does not give
-/// to others by itself.
+/// Returns a loopback address that is free for UDP and TCP, with a port below the ephemeral range.
 fn free_addr() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Test runs at one time begin apart.
+    // Concurrent test runs start at different ports.
     let offset = u16::try_from(std::process::id() % 600 * 17).expect("below 10,200");
     loop {
         let port = 20_000 + (offset + NEXT.fetch_add(1, Ordering::Relaxed)) % 12_000;

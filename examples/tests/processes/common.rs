@@ -1,5 +1,5 @@
-//! Clusters of agents, each a process of its own. Waiting is for conditions, with a bound that a
-//! busy host keeps to.
+//! Clusters of agent processes. Tests wait for conditions, with a timeout that is long enough for a
+//! busy host.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -21,7 +21,7 @@ pub(crate) fn program() -> Program {
     Program::at(AGENT)
 }
 
-/// What `future` gives, in time.
+/// Returns the result of `future`. Panics if it fails or takes longer than `PATIENCE`.
 pub(crate) async fn within<T>(what: &str, future: impl Future<Output = io::Result<T>>) -> T {
     let ended = timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("not in time: {what}"));
     ended.unwrap_or_else(|error| panic!("{what}: {error}"))
@@ -36,7 +36,7 @@ pub(crate) fn signal(agent: &Agent, signal: Signal) {
     kill_process(pid, signal).expect("it is ours");
 }
 
-/// Agents of one test. If the test fails, it ends with what each of them reported.
+/// The agents of one test. Their events are printed if the test fails.
 pub(crate) struct Cluster(Vec<Agent>);
 
 impl Cluster {
@@ -70,7 +70,7 @@ impl Cluster {
         self.start_as(&program(), id, listen, seeds.as_slice(), more).await
     }
 
-    /// An agent that is started in another way than by its path alone.
+    /// Starts an agent with a custom `program`.
     pub(crate) async fn start_as(
         &mut self,
         program: &Program,
@@ -83,7 +83,7 @@ impl Cluster {
         self.push(agent)
     }
 
-    /// The agent at `index` is no longer of the cluster.
+    /// Removes the agent at `index` and returns it.
     pub(crate) fn take(&mut self, index: usize) -> Agent {
         self.0.remove(index)
     }
@@ -93,8 +93,8 @@ impl Cluster {
         self.0.last_mut().expect("it was pushed")
     }
 
-    /// Waits until every agent's events fold to all the others in their present runs, and checks
-    /// that `members` says the same.
+    /// Waits until each agent's events show all other agents with their current epochs, and checks
+    /// that `members` agrees.
     pub(crate) async fn converges(&mut self) {
         let runs: BTreeMap<_, _> = self.iter().map(|agent| (agent.id(), agent.epoch())).collect();
         for agent in &mut self.0 {
@@ -126,12 +126,11 @@ impl Cluster {
         }
     }
 
-    /// Reads what the agents have said for a while, and then checks that they reported no deaths
-    /// but those of `dead`.
+    /// Waits for `time`, then checks that only members in `dead` were reported dead.
     pub(crate) async fn stay_without_deaths_but_of(&mut self, dead: &[u64], time: Duration) {
         tokio::time::sleep(time).await;
         for agent in &mut self.0 {
-            // The answer comes after whatever was reported before it.
+            // Waiting for a reply also reads all earlier events.
             ask(agent, "now").await;
             let mut deaths = agent.events().iter().filter(|event| event["event"] == "died");
             let wrong = deaths.find(|event| !dead.iter().any(|&id| event["id"] == id));
@@ -139,8 +138,7 @@ impl Cluster {
         }
     }
 
-    /// Kills all of `ids` before it waits for any of them to be gone; they are no longer of the
-    /// cluster.
+    /// Kills and removes the agents `ids`. Signals all of them before waiting for any.
     pub(crate) async fn kill(&mut self, ids: &[u64]) {
         let (mut killed, left): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.0).into_iter().partition(|agent| ids.contains(&agent.id()));
@@ -180,7 +178,7 @@ impl Drop for Cluster {
     }
 }
 
-/// Ids and epochs of the members that the events leave.
+/// Replays `events` and returns the ids and epochs of the remaining members.
 pub(crate) fn fold(events: &[Value]) -> BTreeMap<u64, u64> {
     let mut view = BTreeMap::new();
     for event in events {
@@ -198,8 +196,8 @@ fn run(of: &Value) -> Option<(u64, u64)> {
     Some((of["id"].as_u64()?, of["epoch"].as_u64()?))
 }
 
-/// Names a check that cannot run here, past what the test harness captures. `.ci/run` looks for
-/// these lines.
+/// Reports a skipped check, bypassing the test harness's output capture. `.ci/run` looks for these
+/// lines.
 pub(crate) fn skipped(why: &str) {
     use std::io::Write as _;
     writeln!(std::io::stderr(), "skipped: {why}").expect("stderr is open");

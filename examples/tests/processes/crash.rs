@@ -1,9 +1,8 @@
-//! A process that writes to a file is killed at moments drawn from a seed; nothing that it
-//! acknowledged is lost, and nothing is torn.
+//! Kills a writing process at random moments, and checks that no acknowledged write is lost or
+//! torn.
 //!
 //! `CRASH_KILLS=200 cargo test --release -p chinwag-examples --test processes crash --
-//! --include-ignored --nocapture`
-//! kills more often, `CRASH_SEED` at other moments.
+//! --include-ignored --nocapture` kills more often. `CRASH_SEED` selects other moments.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -19,16 +18,15 @@ use super::common::PATIENCE;
 
 const WRITER: &str = env!("CARGO_BIN_EXE_chinwag-store-writer");
 const KILLS: u64 = 30;
-/// A file is given up for a new one after so many, so that the making of files is met too.
+/// A new file is used after this many kills, so that file creation is tested too.
 const KILLS_PER_FILE: u64 = 10;
 
 /// When the process is killed.
 #[derive(Clone, Copy, Debug)]
 enum Moment {
-    /// It has said so many lines.
+    /// After it has printed this many lines.
     Lines(u32),
-    /// So long after it was started, whatever it has said: while it makes its file, or opens it, or
-    /// later.
+    /// This long after its start, possibly while it is creating or opening its file.
     After(Duration),
 }
 
@@ -47,7 +45,7 @@ async fn a_writer_killed_at_any_moment_loses_nothing_acknowledged() {
             held = [0; LANES];
         }
         let moment = match chance.below(3) {
-            // Its first milliseconds, in which it makes the file.
+            // The writer creates the file in its first milliseconds.
             _ if kill % KILLS_PER_FILE == 0 => {
                 Moment::After(Duration::from_micros(chance.below_u64(8_000)))
             }
@@ -88,7 +86,7 @@ struct Said {
     lines: u64,
 }
 
-/// Starts the writer, kills it, and gives what it said until then.
+/// Starts the writer, kills it at `moment`, and returns the batches that it acknowledged.
 async fn write_until(path: &Path, moment: Moment, held: &[u64; LANES]) -> Said {
     let mut command = Command::new(WRITER);
     let mut child =
@@ -107,7 +105,7 @@ async fn write_until(path: &Path, moment: Moment, held: &[u64; LANES]) -> Said {
                 is_killed = true;
                 child.start_kill().expect("it runs");
             }
-            // What it said before it died is still in the pipe.
+            // Lines printed before the kill are still in the pipe.
             let Some(line) = stdout.next_line().await.expect("text") else { return };
             said.hear(&line);
         }
@@ -140,7 +138,7 @@ impl Said {
     }
 }
 
-/// A test has no arguments of its own.
+/// Reads a number from the environment, because a test cannot take arguments.
 #[allow(clippy::disallowed_methods, reason = "how a test is asked to do more")]
 fn number(name: &str) -> Option<u64> {
     Some(std::env::var(name).ok()?.parse().unwrap_or_else(|_| panic!("{name} is a number")))

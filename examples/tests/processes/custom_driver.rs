@@ -1,4 +1,4 @@
-//! The core on std's sockets, among agents: a member like any other.
+//! Tests that the example `custom_driver` works as a normal member among agents.
 
 use std::time::Duration;
 
@@ -10,13 +10,12 @@ use tokio::time::timeout;
 
 use crate::common::{ANY_PORT, Cluster, PATIENCE, ask, fold, within};
 
-/// `more` is its seeds and its options.
+/// Starts the custom driver with the seeds and options in `more`.
 async fn start(id: u64, more: &[&str]) -> Agent {
     let program = Program::at(env!("CARGO_BIN_EXE_chinwag-custom-driver"));
     let id_text = id.to_string();
     let args = [&[&*id_text, ANY_PORT], more].concat();
-    // The port that it gets for TCP may be another's for UDP: then it ends, and the next is another
-    // one.
+    // The driver exits if its TCP port is already in use for UDP. A retry gets another port.
     for _ in 0..5 {
         if let Ok(agent) =
             timeout(PATIENCE, Agent::start_like(&program, id, &args)).await.expect("in time")
@@ -27,7 +26,7 @@ async fn start(id: u64, more: &[&str]) -> Agent {
     panic!("it does not listen");
 }
 
-/// Waits until the member that cannot be asked has all of `others` in view, by its events.
+/// Waits until the events of `member` show exactly `others`. The driver has no `members` command.
 async fn sees(member: &mut Agent, others: &[u64]) {
     let sees = |events: &[Value]| fold(events).keys().eq(others);
     within("it sees the others", member.until(sees)).await;
@@ -41,7 +40,7 @@ async fn it_and_agents_find_each_other_and_find_each_other_dead() {
     for agent in cluster.iter_mut() {
         within("it joins", agent.reports("joined", 3, custom.epoch())).await;
     }
-    // Calls reach it, over the streams that gossip is on. It has no echo.
+    // Calls reach the driver over the streams that carry gossip, but it has no echo service.
     let answer = ask(&mut cluster[0], "call 3 hello").await;
     assert!(answer["error"].as_str().is_some_and(|error| error.contains("no service")), "{answer}");
     cluster.stay_without_deaths_but_of(&[], Duration::from_secs(4)).await;
@@ -55,7 +54,7 @@ async fn it_and_agents_find_each_other_and_find_each_other_dead() {
     within("it is killed", custom.kill()).await;
     within("the death is reported", cluster[0].reports("died", 3, custom.epoch())).await;
 
-    // Its next run is another, and joins through the seed that it is given.
+    // After a restart it has a new epoch, and joins through its seed.
     let mut again = start(3, &[cluster[0].addr()]).await;
     within("it joins", cluster[0].reports("joined", 3, custom.epoch() + 1)).await;
     sees(&mut again, &[1]).await;
@@ -79,7 +78,7 @@ async fn it_is_a_seed_too_and_sees_who_leaves_and_leaves() {
     within("the leave is reported", custom.reports("left", 3, epoch)).await;
     assert!(!custom.has_reported("died", 3));
 
-    // It leaves in good order as well: its stdin ends, the others know, and then it ends.
+    // When its stdin closes, the driver leaves gracefully and exits.
     custom.hang_up();
     for agent in [0, 2] {
         within("the leave is reported", cluster[agent].reports("left", 1, custom.epoch())).await;
@@ -134,7 +133,7 @@ async fn it_joins_an_encrypted_cluster_and_calls_and_answers() {
         assert!(*reply == *format!("Hello, {name}!"));
     }
 
-    // A probe is acknowledged in a sealed datagram, which only then gives a round trip.
+    // A round-trip time is known only after the driver acknowledges a probe in a sealed datagram.
     let is_probed = || node.topology().rtt(NodeId::new(3)).is_some();
     within("it answers a probe", async {
         while !is_probed() {

@@ -1,6 +1,6 @@
-//! The recipes of `deploy/`: the example `shards` starts with the settings of each, is ready, and
-//! leaves in good order when it is asked to stop. Only addresses are replaced: they are of hosts
-//! that are not here. Where systemd is installed, it checks its unit.
+//! Tests the recipes of `deploy/`. With each one's settings, the example `shards` must start,
+//! become ready and leave gracefully on a signal. Addresses are replaced, because those hosts do
+//! not exist here. If systemd is installed, it checks the unit file.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -39,12 +39,12 @@ fn run(settings: impl IntoIterator<Item = (String, String)>) -> String {
         assert!(given.is_some_and(|given| !given.is_empty()), "{name} differs from node to node");
     }
     if let Some(ip) = settings.get_mut("SHARDS_IP") {
-        // As Kubernetes gives it: without brackets.
+        // Kubernetes passes an IPv6 address without brackets.
         let has_ipv6 = std::net::UdpSocket::bind("[::1]:0").is_ok();
         *ip = if has_ipv6 { "::1" } else { "127.0.0.1" }.into();
     }
     let ip = settings.get("SHARDS_IP").cloned().unwrap_or_default();
-    // A secret is a file of the host's.
+    // The recipe's secret file does not exist on this host, so create one.
     let folder = tempfile::tempdir().expect("a folder");
     if let Some(file) = settings.get_mut("SHARDS_SECRET") {
         let here = folder.path().join("cluster.key");
@@ -55,7 +55,7 @@ fn run(settings: impl IntoIterator<Item = (String, String)>) -> String {
     let mut child = Command::new(PROGRAM)
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/shards.toml"))
         .envs(settings)
-        // What outlives a failure keeps nobody waiting for the end of the output.
+        // A child that outlives a failed test must not keep the test's stdout open.
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
@@ -88,7 +88,7 @@ fn a_node_runs_with_the_settings_of_each_compose_service() {
         let settings = service["environment"].as_object().expect("settings");
         run(settings.iter().map(|(name, value)| (name.clone(), text(value))));
         assert!(settings["SHARDS_LISTEN"] == "0.0.0.0:7001" && service["networks"].is_null());
-        // Longer than the leave and the calls in flight may take.
+        // The grace period must cover the leave and the calls in flight.
         assert_eq!(service["stop_grace_period"], "45s");
     }
 }
@@ -134,8 +134,7 @@ fn run_pod(file: &str, kind: &str) -> (Value, Value, String) {
     assert_eq!(service["spec"]["publishNotReadyAddresses"], true);
     let volume = &set["spec"]["template"]["spec"]["volumes"][0]["secret"];
     assert_eq!(volume["defaultMode"], 0o440, "by default everybody can read it");
-    // Else the cluster sets variables that are named like the program's own: SHARDS_PORT and
-    // others.
+    // Otherwise Kubernetes sets variables with the program's own prefix, such as SHARDS_PORT.
     assert_eq!(set["spec"]["template"]["spec"]["enableServiceLinks"], false);
     (service.clone(), set.clone(), said)
 }

@@ -1,4 +1,4 @@
-//! The story of the `kv` example on each runtime, and that it can fail.
+//! Tests that the `kv` demo passes on each runtime, and that it can fail.
 
 use chinwag_agent::process::Program;
 use chinwag_agent::runtime::Kind;

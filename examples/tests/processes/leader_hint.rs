@@ -5,10 +5,10 @@ use chinwag_sim::{Handles, World, check, secs};
 
 use crate::examples::leader_hint::{Leader, LeaderHint};
 
-/// Host 0, whose node has the lowest id, does not run it.
+/// The node that does not run the extension. It is on host 0 and has the lowest id.
 const BYSTANDER: u64 = 1;
 
-/// What the nodes say; a bystander says nothing.
+/// Each node's handle to the extension, or `None` for the bystander.
 #[derive(Clone)]
 struct Hints(Handles<Option<Leader>>);
 
@@ -25,7 +25,7 @@ impl Hints {
         (nodes, Self(hints))
     }
 
-    /// Who the node with this id says leads; nobody while it runs no extension.
+    /// Returns the leader according to node `id`, or `None` if it is not running the extension.
     fn of(&self, id: u32) -> Option<u64> {
         self.0.get(id - 1).flatten()?.current().map(NodeId::get)
     }

@@ -1,5 +1,5 @@
-//! Agents as processes: what one of them says and does, on one runtime and on several. The other
-//! examples and the recipes are tested here too, so that all their waits overlap.
+//! Tests of agent processes, on one runtime and on several. The other examples and the recipes are
+//! tested here too, so that all their waits overlap.
 
 #![cfg(unix)]
 

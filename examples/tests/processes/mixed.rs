@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::common::{ANY_PORT, Cluster, ask, program, within};
 use crate::examples::quickstart;
 
-/// Agents 1 to 3, one on each runtime, and agent 4 on the `fourth`: all have joined.
+/// Starts agents 1 to 3, one on each runtime, and agent 4 on `fourth`. Waits until all have joined.
 async fn mixed(fourth: Kind) -> Cluster {
     let mut cluster = Cluster::empty();
     for (id, kind) in (1..).zip(Kind::EVERY.into_iter().chain([fourth])) {
@@ -19,7 +19,7 @@ async fn mixed(fourth: Kind) -> Cluster {
     cluster
 }
 
-/// Everybody calls everybody, and the stamps rise along each call.
+/// Checks that all agents can call each other, and that timestamps increase along each call.
 async fn all_call_all(cluster: &mut Cluster) {
     let ids: Vec<u64> = cluster.iter().map(|agent| agent.id()).collect();
     for from in cluster.iter_mut() {
@@ -39,8 +39,7 @@ async fn agents_on_three_runtimes_make_one_cluster() {
     let mut cluster = mixed(Kind::Smol).await;
     all_call_all(&mut cluster).await;
 
-    // One on each runtime in turn is killed, found dead by the two others, and comes back on the
-    // next runtime.
+    // For each runtime, one agent is killed, is reported dead, and restarts on the next runtime.
     for (at, kind) in [(1, Kind::AsyncStd), (2, Kind::Tokio), (0, Kind::Smol)] {
         let (id, epoch) = (cluster[at].id(), cluster[at].epoch());
         cluster.kill(&[id]).await;
@@ -50,7 +49,7 @@ async fn agents_on_three_runtimes_make_one_cluster() {
         let seed = [cluster[0].addr().to_owned()];
         cluster.start_with(id, ANY_PORT, &seed, &["--runtime", kind.name()]).await;
         cluster.converges().await;
-        // Where it was: the order of starting is lost, the places are not.
+        // Move the restarted agent back to its old index.
         cluster.sort_by_key(|agent| agent.id());
     }
     all_call_all(&mut cluster).await;

@@ -1,6 +1,6 @@
-//! The dashboard and the alert rules of `deploy/monitoring/` use metrics that exist, and the JSON and the
-//! rules load. Where `promtool` is installed (Debian's package `prometheus`), it checks the rules
-//! and the queries, and the alerts fire when they should.
+//! The dashboard and the alert rules of `deploy/monitoring/` use metrics that exist, and the JSON
+//! and the rules load. Where `promtool` is installed (Debian's package `prometheus`), it checks the
+//! rules and the queries, and the alerts fire when they should.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,7 +20,7 @@ fn read(file: &str) -> String {
     fs::read_to_string(monitoring(file)).expect("it is in the repository")
 }
 
-/// Every word of `text` that begins as the name of a metric does.
+/// Returns the words of `text` that have the prefix of a metric name.
 fn names(text: &str) -> BTreeSet<&str> {
     let words = text.split(|char: char| !char.is_ascii_alphanumeric() && char != '_');
     words.filter(|word| word.starts_with("chinwag_")).collect()
@@ -70,7 +70,6 @@ fn the_dashboard_loads_and_its_panels_lie_beside_each_other() {
     }
 }
 
-/// What Prometheus itself says.
 #[test]
 fn prometheus_accepts_rules_and_queries() {
     let run = |args: &[&std::ffi::OsStr]| {
@@ -89,7 +88,7 @@ fn prometheus_accepts_rules_and_queries() {
             run(&[args[0].as_ref(), args[1].as_ref(), file.as_ref()]).expect("it is there");
         assert!(is_good, "{version}{said}");
     }
-    // A query is a rule that records it.
+    // Each query is wrapped in a recording rule, so that `promtool` can check it.
     let dashboard: Value = serde_json::from_str(&read("dashboard.json")).expect("JSON");
     let rules: Vec<_> = queries(&dashboard)
         .into_iter()
@@ -115,7 +114,7 @@ fn prometheus_accepts_the_metrics() {
         let mut page = String::new();
         nodes[0].stats().to_openmetrics(&mut page);
         assert!(page.contains("chinwag_method_duration_seconds_sum{"));
-        // `promtool check metrics` reads only the older text format, and the import OpenMetrics.
+        // `promtool check metrics` reads only the older text format. The import reads OpenMetrics.
         let stamped =
             |line: &str| format!("{line}{}\n", if line.starts_with('#') { "" } else { " 1" });
         let dir = tempfile::tempdir().expect("a directory");

@@ -6,18 +6,18 @@ use tokio::time::Instant;
 
 use crate::common::{Cluster, within};
 
-/// Deaths that are timed.
+/// The default number of deaths to time.
 const KILLS: u64 = 3;
 
-/// Kills the last agent, again and again, and says how long it took until all others had reported
-/// it: because its host refused connections, and not because it was silent for long. `KILLS` in the
-/// environment is another number of deaths.
+/// Kills the last agent repeatedly, and returns the times until all others reported each death.
+/// Most deaths must be detected by refused connections, not by timeouts. The environment variable
+/// `KILLS` overrides the number of deaths.
 async fn deaths(count: u64) -> Vec<Duration> {
     let kills = setting("KILLS").unwrap_or(KILLS);
     let mut cluster = Cluster::of(count).await;
     let (mut took, mut by_silence) = (Vec::new(), 0);
     for nth in 0..kills {
-        // It has to be observed: lifelines are made when the view has come to rest.
+        // The agent needs observers, which open their lifelines only once the view is stable.
         tokio::time::sleep(Duration::from_secs(2)).await;
         let (id, epoch) = (count + nth, cluster.last().expect("there are some").epoch());
         let killed = Instant::now();
@@ -33,7 +33,7 @@ async fn deaths(count: u64) -> Vec<Duration> {
         cluster.start(id + 1, crate::common::ANY_PORT, &seed).await;
         cluster.converges().await;
     }
-    // An observer that has no processor for a while drops its evidence (§4.15.6).
+    // An observer that gets no CPU time for a while drops its evidence (§4.15.6).
     assert!(2 * by_silence < kills, "{by_silence} of {kills} deaths are not by refusal");
     took.sort_unstable();
     took
@@ -51,8 +51,8 @@ async fn are_known_at_once(count: u64) {
     );
 }
 
-/// Three processes; `PROCESSES=50 KILLS=100 cargo test -p chinwag-examples --test processes --
-/// --nocapture refusal` measures others.
+/// Uses three processes. For other sizes, run
+/// `PROCESSES=50 KILLS=100 cargo test -p chinwag-examples --test processes -- --nocapture refusal`.
 #[tokio::test]
 async fn killed_processes_are_known_at_once() {
     are_known_at_once(setting("PROCESSES").unwrap_or(3)).await;

@@ -9,8 +9,9 @@ use chinwag_tests::authority::Authority;
 
 use crate::common::{ANY_PORT, Cluster, ask, within};
 
-/// Every agent calls every other one, and nobody has died. (That nobody is even suspected is shown
-/// in simulated time, where no process waits for a core: `tests/stories/rollout.rs`.)
+/// Checks that all agents can call each other and none has died.
+/// `tests/stories/security/rollout.rs` checks in simulated time, where CPU load has no effect, that
+/// none is even suspected.
 async fn all_is_well(cluster: &mut Cluster) {
     cluster.converges().await;
     let ids: Vec<u64> = cluster.iter().map(Agent::id).collect();
@@ -34,7 +35,7 @@ fn new_secret(folder: &Path, name: &str) -> String {
     path.display().to_string()
 }
 
-/// The agent at `index` leaves, and is started again with `more` arguments where it was.
+/// Makes the agent at `index` leave, and restarts it at the same address with `more` arguments.
 async fn restart(cluster: &mut Cluster, index: usize, more: &[&str]) {
     let (id, addr) = (cluster[index].id(), cluster[index].addr().to_owned());
     let seed = cluster[(index + 1) % cluster.len()].addr().to_owned();
@@ -57,7 +58,7 @@ async fn s2_10_5_running_processes_are_given_a_secret_and_change_it() {
     all_is_well(&mut cluster).await;
     assert!(ask(&mut cluster[0], "keys").await["error"].is_string(), "it has no secret");
     for _ in 0..3 {
-        // The one that has waited longest: a new one is the last.
+        // Index 0 is the oldest agent, because a restarted one moves to the end.
         restart(&mut cluster, 0, &["--secret", &first, "--transitional"]).await;
         all_is_well(&mut cluster).await;
         let refused = ask(&mut cluster[2], "require").await;
@@ -83,7 +84,7 @@ async fn s2_10_5_running_processes_are_given_a_secret_and_change_it() {
         }
         for agent in cluster.iter_mut() {
             let removed = async {
-                // Until it has heard that nobody uses the key.
+                // The removal fails until the agent learns that no peer uses the key.
                 while agent.ask(&format!("remove {old}")).await?["error"].is_string() {
                     tokio::time::sleep(std::time::Duration::from_millis(20)).await;
                 }
@@ -102,8 +103,8 @@ fn arguments(authority: &Authority, id: u64) -> [String; 8] {
     ["--cert", &cert, "--key", &key, "--ca", &roots, "--domain", "example.org"].map(String::from)
 }
 
-/// Each process starts again with a certificate, then requires them, then starts as one that has
-/// required them from the beginning.
+/// Each process restarts with a certificate, is told to require certificates, and then restarts
+/// with that requirement in place.
 #[tokio::test]
 async fn s5_14_7_running_processes_are_given_certificates() {
     let folder = tempfile::tempdir().expect("a folder");

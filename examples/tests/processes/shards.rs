@@ -37,7 +37,7 @@ fn keys_survive_the_death_of_each_node_in_turn() {
                 let found = cache.get(&key.to_string()).await.expect("an owner answers");
                 assert_eq!(found, Some(value_of(key)), "{key}, while {dies} is away");
             }
-            // It comes back without a key, and gets its share.
+            // The node restarts empty and receives its share of the keys.
             world.calm().converges_within(secs(60)).await;
             world.run_for(secs(20)).await;
         }
@@ -47,7 +47,7 @@ fn keys_survive_the_death_of_each_node_in_turn() {
     });
 }
 
-/// Each gives its keys to those who stay, and hears no more that these are leaving, too.
+/// Each leaving node sends its keys to the others, and does not learn that they are leaving too.
 #[test]
 fn all_stop_at_once_in_seconds() {
     check(0..8, |world: World| async move {
@@ -71,7 +71,7 @@ fn all_stop_at_once_in_seconds() {
 /// One node as a process, killed when it is dropped.
 struct Process {
     child: KillOnDrop,
-    /// Where its node is, and where it serves HTTP.
+    /// The node's cluster address and its HTTP address.
     node: String,
     http: String,
 }
@@ -96,7 +96,7 @@ impl Process {
         Self { child: KillOnDrop(child), node: node.into(), http: http.into() }
     }
 
-    /// The status and the body of the answer.
+    /// Sends an HTTP request, and returns the response's status and body.
     fn ask(&self, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
         let mut stream = TcpStream::connect(&self.http).expect("it listens");
         let len = body.len();
@@ -176,7 +176,7 @@ fn of_three_processes_one_is_killed_and_comes_back() {
     wait_until("it is back", || [&one, &two, &three].iter().all(|of| sees(of, 3)));
     wait_until("it finds all keys", || has_all(&three));
 
-    // Another node is asked to stop, at once: no key is dropped before all its owners have it.
+    // Stop another node right away. No key may be dropped before all its owners have it.
     #[cfg(unix)]
     {
         let mut two = two;

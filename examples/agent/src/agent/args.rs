@@ -91,7 +91,7 @@ pub(super) struct Generate {
 }
 
 impl Generate {
-    /// `None` if it is not asked for.
+    /// Returns `None` if `args` do not contain `--generate-secret`.
     pub(super) fn parse(args: &[OsString]) -> Option<Result<Self, ExitCode>> {
         let is_asked = |arg: &OsString| arg.to_string_lossy().starts_with("--generate-secret");
         args.iter().any(is_asked).then(|| parsed(Self::try_parse_from(args)))
@@ -161,7 +161,7 @@ impl Args {
     }
 }
 
-/// The arguments, or the exit that they lead to: help is printed in full, a mistake as one line on
+/// Returns the parsed arguments or an exit code. Prints help in full, and an error as one line on
 /// stderr.
 pub fn parsed<A>(args: Result<A, clap::Error>) -> Result<A, ExitCode> {
     args.map_err(|error| {
@@ -174,7 +174,7 @@ pub fn parsed<A>(args: Result<A, clap::Error>) -> Result<A, ExitCode> {
     })
 }
 
-/// clap's message without the usage that follows it: its first paragraph, as one line.
+/// Returns the first paragraph of clap's message as one line, without the usage text.
 fn one_line(message: &str) -> String {
     let paragraph = message.lines().take_while(|line| !line.trim().is_empty());
     paragraph.map(str::trim).collect::<Vec<_>>().join(" ")
@@ -188,7 +188,7 @@ fn seeds(list: &str) -> Result<String, &'static str> {
     chinwag::text::seeds(list).all(is_good).then(|| list.to_owned()).ok_or("a seed is HOST:PORT")
 }
 
-/// `K=V`, as on the command line and in the command `set`.
+/// Parses `K=V`, for `--meta` and the command `set`.
 pub(super) fn pair(text: &str) -> Result<(String, String), &'static str> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),

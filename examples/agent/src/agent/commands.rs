@@ -1,4 +1,4 @@
-//! What an agent can be asked on stdin, and how it answers.
+//! Parses and answers the commands that an agent reads from stdin.
 
 use std::fmt;
 use std::future::pending;
@@ -15,21 +15,21 @@ use super::keys::{self, KeyCommand};
 use super::output::Output;
 use super::services::{Echo, Say};
 
-/// Bytes of one command at most: the longest text that a call can carry at its default limits is
-/// shorter.
+/// The maximum length of a command, in bytes. It exceeds the longest text that a call can carry
+/// with the default limits.
 const LINE_LEN_MAX: u64 = 1 << 24;
 
 /// Why [`serve`] returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
-    /// The node shall leave, or has left.
+    /// The node was asked to leave, and may have left already.
     Asked,
-    /// Stdin has ended, and with it whoever started this agent.
+    /// Stdin has closed, which means that the parent process is gone.
     Untethered,
 }
 
-/// Answers commands one by one until one is `leave`, or stdin ends and the agent is tied to it.
-/// `more` is asked first.
+/// Answers commands in order until `leave`, or until stdin closes if `is_tethered` is set. Each
+/// line is offered to `more` first.
 pub(super) async fn serve(
     node: &Node,
     output: &Output,
@@ -57,12 +57,12 @@ pub(super) async fn serve(
     if is_tethered { Ended::Untethered } else { pending().await }
 }
 
-/// The next line, `None` at the end of stdin. One that is too long is skipped, and an error.
+/// Reads the next line, or `None` at the end of stdin. Skips an overlong line and returns an error.
 async fn next_line(stdin: &mut BufReader<Unblock<Stdin>>) -> Option<Result<String, Value>> {
     let mut line = Vec::new();
     let mut is_too_long = false;
     loop {
-        // An unreadable stdin is as good as one that has ended.
+        // A read error counts as the end of stdin.
         let len = (&mut *stdin).take(LINE_LEN_MAX).read_until(b'\n', &mut line).await.ok()?;
         if len == 0 && line.is_empty() && !is_too_long {
             return None;
@@ -79,7 +79,7 @@ async fn next_line(stdin: &mut BufReader<Unblock<Stdin>>) -> Option<Result<Strin
     }
 }
 
-/// All there are.
+/// The help text that lists all commands.
 const COMMANDS: &str = "commands: members, call ID TEXT, select LEVEL, set K=V, broadcast TEXT, \
     advertise ADDR, now, stats, keys, install FILE, use KEY, remove KEY, require, reload, leave";
 
@@ -98,7 +98,7 @@ enum Command {
 }
 
 impl Command {
-    /// The command a line is, or the answer that says why it is none.
+    /// Parses a line. The error is the reply to print.
     fn parse(line: &str) -> Result<Self, Value> {
         let (name, rest) = line.split_once(' ').unwrap_or((line, ""));
         let alone = |command| {
@@ -133,7 +133,7 @@ impl Command {
     }
 }
 
-/// A level by its name in any case, its words apart or not.
+/// Parses a consistency level, ignoring case, `-` and `_`.
 pub fn level(name: &str) -> Result<Consistency, String> {
     let is_named = |level: &Consistency| {
         name.replace(['-', '_'], "").eq_ignore_ascii_case(&format!("{level:?}"))
@@ -248,7 +248,7 @@ fn set(node: &Node, key: &str, value: &str) -> Value {
     }
 }
 
-/// An object of the named fields of a struct, after `first` ones.
+/// Builds a JSON object from the entries of `$first` and the named fields of a struct.
 macro_rules! fields {
     ($first:expr, $of:expr, $($name:ident)*) => {{
         let mut fields: Map<String, Value> = $first;

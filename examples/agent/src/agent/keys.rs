@@ -1,5 +1,4 @@
-//! What an agent can be asked about its keys: `keys`, `install FILE`, `use KEY`, `remove KEY`,
-//! `require`, `reload`.
+//! The agent's key commands: `keys`, `install FILE`, `use KEY`, `remove KEY`, `require`, `reload`.
 
 use std::path::Path;
 
@@ -15,12 +14,12 @@ pub(super) enum KeyCommand {
     Use(KeyId),
     Remove(KeyId),
     Require,
-    /// Reads the files of certificates again.
+    /// Reloads the certificate files.
     Reload,
 }
 
 impl KeyCommand {
-    /// The command of this name, if it is one of these.
+    /// Parses a key command. Returns `None` if `name` is not one.
     pub(super) fn parse(name: &str, rest: &str) -> Option<Result<Self, String>> {
         let key = || rest.parse().map_err(|error| format!("{name} KEY: {error}"));
         Some(match (name, rest) {
@@ -48,7 +47,7 @@ impl KeyCommand {
     }
 }
 
-/// Every answer lists the keys as they are afterwards.
+/// Runs a key command. On success, the reply lists the resulting keys.
 pub(super) fn answer(node: &Node, command: &KeyCommand) -> Value {
     let name = command.name();
     let Some(security) = node.security() else {
@@ -80,8 +79,7 @@ pub(super) fn read_secret(file: &Path) -> Result<Secret, String> {
     })
 }
 
-/// Both steps: nobody is heard any more who has no secret, and nobody connected with who has no
-/// certificate, where this node has one.
+/// Requires the secret from all peers, and also a certificate if this node has one.
 fn require(security: &Security<'_>) -> Result<(), String> {
     security.require().map_err(|error| error.to_string())?;
     match security.require_certificates() {

@@ -1,4 +1,4 @@
-//! [`Output`]: what the agent says, as JSON or in words.
+//! [`Output`] prints the agent's events and replies, as JSON or plain text.
 
 use std::fmt::Write as _;
 use std::io::Stdout;
@@ -12,8 +12,8 @@ use futures_lite::io::AsyncWriteExt as _;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 
-/// Lines on stdout. A reader that stalls holds up the line that is being written and nothing else;
-/// one that is gone is written to in vain, and the node goes on.
+/// A writer of lines to stdout. A stalled reader blocks only the output. If the reader is gone,
+/// lines are discarded and the node keeps running.
 pub struct Output {
     is_json: bool,
     runtime: Arc<dyn Runtime>,
@@ -27,7 +27,7 @@ impl Output {
         Self { is_json, runtime, started, stdout: Mutex::new(Unblock::new(std::io::stdout())) }
     }
 
-    /// Says one object in one line; in words, what it lists follows in lines of their own.
+    /// Prints an object as one line. In plain text, each object in a list gets its own line.
     pub(super) async fn say(&self, object: &Value) {
         let mut text = if self.is_json { object.to_string() } else { in_words(object) };
         text.push('\n');
@@ -60,9 +60,9 @@ impl Output {
     }
 }
 
-/// Says what happens, until the node ends.
+/// Prints events until the node ends.
 pub(super) async fn report(mut watch: Watch, output: Arc<Output>) {
-    // Who was there before the watch began has joined, too.
+    // Members that joined before the watch started are reported too.
     let members = watch.members().clone();
     for member in members.members() {
         output.event("joined", member_event(member)).await;
@@ -87,8 +87,8 @@ pub(super) async fn report(mut watch: Watch, output: Arc<Output>) {
             Event::Broadcast { from, payload, .. } | Event::Message { from, payload } => {
                 json!({ "from": from.get(), "text": String::from_utf8_lossy(&payload) })
             }
-            // What is left is of a member, but for the end of a leave: `leave` is answered when it
-            // is done.
+            // The other events are about a member, except the end of a leave, which the reply to
+            // `leave` reports.
             event => match event.member() {
                 Some(member) => member_event(member),
                 None => continue,
@@ -113,8 +113,8 @@ fn member_event(member: &Member) -> Value {
     fields
 }
 
-/// `at_ms` and the name of the event or reply, then the fields; objects in a list each on a line of
-/// its own.
+/// Formats an object as plain text: `at_ms`, the name of the event or reply, then the fields. Each
+/// object in a list gets its own line.
 fn in_words(object: &Value) -> String {
     let Value::Object(fields) = object else { return object.to_string() };
     let mut text = String::new();
@@ -138,7 +138,7 @@ fn in_words(object: &Value) -> String {
     text
 }
 
-/// Each field after a `gap`, but for those that head the line; an object's in braces.
+/// Formats the fields that follow the name, each preceded by `gap`. Nested objects go in braces.
 fn in_line(fields: &Map<String, Value>, gap: &str) -> String {
     let mut text = String::new();
     for (key, value) in

@@ -1,4 +1,4 @@
-//! Hosts that are heard from other addresses than their nodes advertise, or whose addresses and
+//! Tests of hosts whose source address differs from the advertised one, or whose addresses and
 //! names change (`docs/protocol.md` §4.8.1, §4.9.6, §4.9.7).
 
 use std::fmt::Write as _;
@@ -11,7 +11,7 @@ use crate::common::{Cluster, ask, program, within};
 /// Longer than the longest suspicion among four at the `local` preset.
 const LONG: Duration = Duration::from_secs(10);
 
-/// Agents on all hosts, which listen at `listens` and advertise the address of their number.
+/// Starts an agent on each host. Each listens at `listens` and advertises its host's address.
 async fn advertising(network: &Network, listens: &str) -> Cluster {
     let mut cluster = Cluster::empty();
     for (place, at) in (1..).take(network.hosts.len()).enumerate() {
@@ -25,8 +25,7 @@ async fn advertising(network: &Network, listens: &str) -> Cluster {
     cluster
 }
 
-/// Nobody is suspected for long enough to die, everybody is called, and a leave is acknowledged at
-/// once.
+/// Checks that all calls succeed, no agent is declared dead, and a leave is acknowledged at once.
 async fn is_sound(mut cluster: Cluster) {
     let ids: Vec<u64> = cluster.iter().map(|agent| agent.id()).collect();
     for from in cluster.iter_mut() {
@@ -88,7 +87,7 @@ async fn hosts_may_send_from_a_second_address() {
         network.move_to(place, 100 + at).expect("it moves");
         network.add_address(place, at).expect("it has both");
     }
-    // One link is cut, so that the others have to answer for both ends of it.
+    // One link is cut, so that its two ends depend on indirect probes.
     let cut = super::wire::Line { is_cut: true, ..Default::default() };
     let mut cluster = advertising(&network, &format!("0.0.0.0:{PORT}")).await;
     network.wire.set_between(&[3, 103], &[2, 102], cut);
@@ -96,7 +95,7 @@ async fn hosts_may_send_from_a_second_address() {
     network.wire.set_between(&[3, 103], &[2, 102], super::wire::Line::default());
     cluster.converges().await;
     cluster.calms_down().await;
-    // The connection between the two may still wait for TCP to try again.
+    // The connection between the two may still be waiting for a TCP retransmission.
     all_reach_all(&mut cluster).await;
     is_sound(cluster).await;
 }
@@ -138,8 +137,8 @@ async fn an_address_changes_under_a_running_process() {
     cluster.converges().await;
 }
 
-/// Each half of the hosts has an `/etc/hosts` of its own, in which the name of the seeds stands for
-/// that half. Once the files are right, the two clusters become one.
+/// Each half of the hosts has its own `/etc/hosts`, which resolves the seeds' name to that half.
+/// Once the files are corrected, the two clusters merge.
 #[tokio::test]
 #[ignore = "slow"]
 async fn islands_that_names_have_made_become_one() {
@@ -151,7 +150,7 @@ async fn islands_that_names_have_made_become_one() {
             writeln!(text, "{} seeds.test", addr(at)).expect("a string takes all");
         }
         let path = folder.path().join(name);
-        // In place: the file is mounted, not its name.
+        // Overwrite in place, because a bind mount follows the inode and not the path.
         std::fs::write(&path, text).expect("written");
         path.to_str().expect("a plain path").to_owned()
     };
@@ -181,6 +180,7 @@ async fn islands_that_names_have_made_become_one() {
     }
     let began = tokio::time::Instant::now();
     all.converges().await;
-    // For `--nocapture`. The bound is tested in simulated time: `tests/stories/seeds.rs`.
+    // This shows with `--nocapture`. `tests/stories/membership/seeds.rs` tests the bound in
+    // simulated time.
     println!("the islands became one after {:?}", began.elapsed());
 }

@@ -1,9 +1,8 @@
-//! Several hosts on this host: each a network namespace with an address of its own, and agents
-//! in them.
+//! Runs agents on emulated hosts. Each host is a network namespace with its own address.
 //!
-//! This needs root (or CAP_NET_ADMIN and CAP_SYS_ADMIN), `ip`, `nsenter` and `/dev/net/tun`. Where
-//! one of them is missing, each story says so in one line and is skipped. A line of
-//! `what_this_host_allows` is shown by every `cargo test`.
+//! This needs root (or CAP_NET_ADMIN and CAP_SYS_ADMIN), `ip`, `nsenter` and `/dev/net/tun`. If one
+//! is missing, each test prints a line and is skipped. `what_this_host_allows` prints its line even
+//! when output is captured.
 
 mod addresses;
 mod overheard;
@@ -26,7 +25,7 @@ use wire::Wire;
 /// The port of every agent.
 const PORT: u16 = 7946;
 
-/// Hosts with a wire between them. Dropping it takes them down.
+/// Hosts connected by a [`Wire`]. Dropping the network deletes them.
 struct Network {
     wire: Wire,
     hosts: Vec<Host>,
@@ -41,8 +40,8 @@ struct Host {
     device: Arc<AsyncDevice>,
 }
 
-/// The address of host `at`. The range is for documentation: no packet to it leaves a host,
-/// should one ever get out.
+/// Returns the address of host `at`. The range is reserved for documentation, so a packet that
+/// escapes is not routed.
 fn addr(at: u8) -> Ipv4Addr {
     Ipv4Addr::new(192, 0, 2, at)
 }
@@ -52,21 +51,21 @@ fn listen(at: u8) -> String {
 }
 
 impl Network {
-    /// Hosts 1 to `count`; `None`, said aloud, where the host does not allow that.
+    /// Creates hosts 1 to `count`. Prints the reason and returns `None` if this system cannot.
     #[expect(clippy::print_stdout, reason = "the line that says what is skipped")]
     fn of(count: u8) -> Option<Self> {
         let made = Self::make(count);
         made.inspect_err(|reason| println!("skipped: hosts in network namespaces: {reason}")).ok()
     }
 
-    /// Hosts 1 to `count`, or why the host does not allow that.
+    /// Creates hosts 1 to `count`. Fails if this system does not allow it.
     fn make(count: u8) -> io::Result<Self> {
         sweep();
         let mut network = Self { wire: Wire::new(), hosts: Vec::new(), carriers: JoinSet::new() };
         for at in 1..=count {
             match network.add(at) {
                 Ok(()) => {}
-                // The first of them shows what the host allows; from then on a failure is one.
+                // The first host shows whether the system allows this. A later failure is a bug.
                 Err(reason) if at == 1 => return Err(reason),
                 Err(reason) => panic!("host {at}: {reason}"),
             }
@@ -78,7 +77,7 @@ impl Network {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let name = format!("{}{number}", prefix(std::process::id()));
-        // At most 15 bytes, and nobody else's while it is here and not in its namespace yet.
+        // The name has at most 15 bytes, and must be unique until it moves into its namespace.
         let interface = format!("cw{}.{number}", std::process::id());
         run("nsenter", &["--version"])?;
         ip(&["netns", "add", &name])?;
@@ -89,7 +88,7 @@ impl Network {
                 return Err(io::Error::new(error.kind(), format!("/dev/net/tun: {error}")));
             }
         };
-        // From here on it goes with the network.
+        // From here on, dropping the network deletes the namespace.
         self.hosts.push(Host {
             name: name.clone(),
             interface: interface.clone(),
@@ -102,7 +101,7 @@ impl Network {
         Ok(())
     }
 
-    /// The host in this place is at another address from now on.
+    /// Changes the address of the host at index `place`.
     fn move_to(&self, place: usize, at: u8) -> io::Result<()> {
         let Host { name, interface, device } = &self.hosts[place];
         ip(&["-n", name, "addr", "flush", "dev", interface])?;
@@ -112,7 +111,7 @@ impl Network {
         Ok(())
     }
 
-    /// The host in this place has a second address, `at`, besides the one that it sends from.
+    /// Adds the address `at` to the host at index `place`. Its source address stays the same.
     fn add_address(&self, place: usize, at: u8) -> io::Result<()> {
         let Host { name, interface, device } = &self.hosts[place];
         ip(&["-n", name, "addr", "add", &format!("{}/24", addr(at)), "dev", interface])?;
@@ -120,24 +119,23 @@ impl Network {
         Ok(())
     }
 
-    /// What starts programs on the host in this place.
+    /// Returns the `nsenter` argument that enters the host at index `place`.
     fn entry(&self, place: usize) -> String {
         format!("--net=/run/netns/{}", self.hosts[place].name)
     }
 
-    /// An agent on the host in `place`, counted from 0, with `listen(at)` and the seeds given.
+    /// Starts an agent that listens at `listen(at)` on the host at index `place`.
     async fn start(&self, cluster: &mut Cluster, place: usize, id: u64, at: u8, seeds: &[&str]) {
         let program = self.program(place);
         cluster.start_as(&program, id, &listen(at), seeds, &[]).await;
     }
 
-    /// The agent, as it is started on the host in `place`.
+    /// Returns the program that runs an agent on the host at index `place`.
     fn program(&self, place: usize) -> Program {
         program().started_by("nsenter", &[&self.entry(place)])
     }
 
-    /// Agents 1 to the number of hosts, each on the host of its number, all of which have the first
-    /// two as seeds.
+    /// Starts agent n on host n for all hosts, with the first two as seeds.
     async fn agents(&self) -> Cluster {
         let mut cluster = Cluster::empty();
         for (place, at) in (1..).take(self.hosts.len()).enumerate() {
@@ -150,18 +148,18 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         for host in &self.hosts {
-            // One that is in use still goes with its last process.
+            // A namespace that is still in use is freed when its last process exits.
             _ = ip(&["netns", "del", &host.name]);
         }
     }
 }
 
-/// What the names of the namespaces of one process begin with.
+/// Returns the prefix of the names of a process's namespaces.
 fn prefix(process: u32) -> String {
     format!("chinwag-{process}-")
 }
 
-/// Takes down what processes that were killed have left.
+/// Deletes the namespaces left behind by killed test processes.
 fn sweep() {
     let Ok(left) = std::fs::read_dir("/run/netns") else { return };
     for name in left.flatten().filter_map(|entry| entry.file_name().into_string().ok()) {
@@ -171,7 +169,7 @@ fn sweep() {
         if process
             .is_some_and(|process| !std::path::Path::new(&format!("/proc/{process}")).exists())
         {
-            // Another test may be at it too.
+            // Another test may be deleting it too.
             _ = ip(&["netns", "del", &name]);
         }
     }

@@ -1,15 +1,15 @@
-//! What somebody learns who captures every packet between hosts (`docs/security.md`).
+//! Tests what an eavesdropper learns from all packets between hosts (`docs/security.md`).
 
 use chinwag::Secret;
 
 use super::{Network, listen};
 use crate::common::{Cluster, ask, within};
 
-/// The id of one agent, which is no number that turns up by itself.
+/// An agent id that is unlikely to appear in a packet by chance.
 const ID: u64 = 0x0123_4567_89ab_cdef;
 
-/// All packets of two agents on two hosts that meet, call each other, broadcast something, and
-/// leave; `None` where the host has no such hosts.
+/// Captures all packets while two agents join, call, broadcast and leave. Returns `None` if network
+/// namespaces are not available.
 async fn whispers(secret: &[&str]) -> Option<Vec<u8>> {
     let network = Network::of(2)?;
     network.wire.listen();
@@ -39,7 +39,7 @@ async fn who_captures_all_packets_finds_no_word_in_clear() {
     let words: [&[u8]; 7] =
         [b"whispers", b"password", b"hunter2", b"a word in a call", b"a word to all", b"echo", &id];
     let is_in = |packets: &[u8], word: &[u8]| packets.windows(word.len()).any(|it| it == word);
-    // So that a capture would show it.
+    // As a control, every word must appear in an unencrypted capture.
     let Some(packets) = whispers(&[]).await else { return };
     for word in words {
         assert!(is_in(&packets, word), "not found in clear: {}", word.escape_ascii());

@@ -1,4 +1,4 @@
-//! What happens to clusters whose network is not a perfect one.
+//! Tests of clusters on a faulty network.
 
 use std::io::{self, Write as _};
 use std::process::Command;
@@ -34,8 +34,8 @@ async fn all_call_all(cluster: &mut Cluster) {
     }
 }
 
-/// [`all_call_all`] where packets are lost, or all were a moment ago: a call may still be lost with
-/// the stream that it is on, or wait longer than it has time for TCP to try again.
+/// Like [`all_call_all`], with retries. During or just after packet loss, a call can fail with its
+/// connection, or time out before TCP retransmits.
 pub(super) async fn all_reach_all(cluster: &mut Cluster) {
     let ids: Vec<u64> = cluster.iter().map(|agent| agent.id()).collect();
     for from in cluster.iter_mut() {
@@ -51,8 +51,8 @@ pub(super) async fn all_reach_all(cluster: &mut Cluster) {
     }
 }
 
-/// Says whether the host allows the others, past what the test harness captures: everybody who
-/// runs the tests is to see what was skipped.
+/// Prints whether the other tests can run here. It bypasses the harness's output capture, so that
+/// skipped tests are always visible.
 #[tokio::test]
 #[ignore = "slow"]
 async fn what_this_host_allows() {
@@ -68,7 +68,7 @@ async fn what_this_host_allows() {
     writeln!(io::stderr(), "{said}").expect("stderr is open");
 }
 
-/// A host that has neither `ip` nor `nsenter` is one that does not.
+/// An unusable `PATH` hides `ip` and `nsenter`.
 #[test]
 #[ignore = "slow"]
 fn where_a_host_does_not_allow_them_a_line_says_so() {
@@ -104,7 +104,7 @@ async fn a_partition_divides_and_heals() {
         assert_eq!(members["members"].as_array().map(Vec::len), Some(here), "{members}");
     }
     network.wire.set_between(&small, &large, Line::default());
-    // The same runs as before: nobody has started anew.
+    // The epochs are unchanged, because no agent has restarted.
     cluster.converges().await;
     all_reach_all(&mut cluster).await;
 }
@@ -117,7 +117,7 @@ async fn a_host_that_vanishes_is_found_dead_and_welcome_when_it_is_back() {
     cluster.converges().await;
     all_call_all(&mut cluster).await;
     let epoch = cluster[3].epoch();
-    // No packet says that it is gone: no reset, no unreachable port.
+    // The host disappears silently, with no TCP reset and no ICMP error.
     network.wire.set_between(&[4], &[1, 2, 3], CUT);
     for agent in &mut cluster[..3] {
         within("its death is reported", agent.reports("died", 4, epoch)).await;
@@ -149,7 +149,7 @@ async fn nobody_dies_with(line: Line) {
     let counts = network.wire.counts();
     assert!(counts.udp_lost > 0 && counts.udp > counts.udp_lost, "{counts:?}");
 
-    // And one that does die is found out all the same.
+    // A real death is still detected.
     let epoch = cluster[4].epoch();
     cluster.kill(&[5]).await;
     for agent in cluster.iter_mut() {
@@ -239,10 +239,9 @@ async fn a_host_comes_back_with_another_address() {
         assert_eq!(joined["addr"], Value::from(listen(33)));
     }
     cluster.converges().await;
-    // A dial to where it was, which nobody answers, holds no call up.
+    // An unanswered dial to the old address must not delay calls.
     all_call_all(&mut cluster).await;
-    // Whether it was found dead before it was back or not: nobody takes the new run for the old
-    // one.
+    // The old run may have been declared dead, but the new run must not be.
     let is_wrong =
         |event: &Value| event["event"] == "died" && event["epoch"].as_u64() > Some(epoch);
     assert!(cluster.iter().all(|agent| !agent.events().iter().any(is_wrong)));

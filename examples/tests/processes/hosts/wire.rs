@@ -1,8 +1,8 @@
-//! [`Wire`]: the network between hosts, packet by packet, in this process.
+//! [`Wire`] forwards packets between the hosts, inside this process.
 //!
-//! Each host's only interface is a TUN device whose other end is here, so that loss, delay and cuts
-//! need nothing of the kernel but that (`tc netem` is a module that many hosts do not have).
-//! What the hosts run is the kernel's own UDP and TCP.
+//! Each host's only link is a TUN device that this process serves. Loss, delay and cuts therefore
+//! do not need the module for `tc netem`, which many kernels lack. The hosts still use the kernel's
+//! UDP and TCP.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,27 +11,27 @@ use std::time::Duration;
 use chinwag::protocol::rng::Rng;
 use tun_rs::AsyncDevice;
 
-/// Longer than what a device hands over at once.
+/// This is longer than any packet read from a device.
 const PACKET_LEN_MAX: usize = 65_536;
 
-/// What happens to packets on their way from one host to another.
+/// The faults applied to packets from one host to another.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Line {
-    /// Nothing passes.
+    /// Whether all packets are dropped.
     pub(crate) is_cut: bool,
-    /// Of a hundred packets, so many are lost.
+    /// The percentage of packets that are dropped.
     pub(crate) loss_percent: u32,
-    /// How long a packet is on its way, at least.
+    /// The minimum delay of a packet.
     pub(crate) delay: Duration,
-    /// Up to so much longer, each as it comes: packets overtake each other.
+    /// The maximum random extra delay of a packet. It causes reordering.
     pub(crate) jitter: Duration,
-    /// Datagrams do not pass.
+    /// Whether UDP packets are dropped.
     pub(crate) without_udp: bool,
-    /// Streams do not pass.
+    /// Whether TCP packets are dropped.
     pub(crate) without_tcp: bool,
 }
 
-/// Packets since the wire was laid.
+/// Packet counts since the wire was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) udp: u64,
@@ -40,7 +40,7 @@ pub(crate) struct Counts {
     pub(crate) tcp_lost: u64,
 }
 
-/// Where packets go, by the last byte of their addresses.
+/// A switch that routes packets by the last byte of their destination address.
 #[derive(Clone)]
 pub(crate) struct Wire(Arc<Mutex<Switch>>);
 
@@ -50,7 +50,7 @@ struct Switch {
     /// Inner and outer addresses of translated hosts.
     translated: BTreeMap<u8, u8>,
     counts: Counts,
-    /// Every packet since somebody has begun to listen.
+    /// The packets captured since [`Wire::listen`].
     overheard: Option<Vec<u8>>,
     rng: Rng,
 }
@@ -72,30 +72,29 @@ impl Wire {
         self.0.lock().expect("nobody panics with it")
     }
 
-    /// The host behind `device` is at `host` from now on, and nowhere else.
+    /// Routes the address `host` to `device`, replacing the device's other addresses.
     pub(crate) fn plug(&self, host: u8, device: &Arc<AsyncDevice>) {
         let mut switch = self.switch();
         switch.ends.retain(|_, known| !Arc::ptr_eq(known, device));
         switch.ends.insert(host, device.clone());
     }
 
-    /// The host behind `device` is at `host`, too.
+    /// Routes the additional address `host` to `device`.
     pub(crate) fn plug_too(&self, host: u8, device: &Arc<AsyncDevice>) {
         self.switch().ends.insert(host, device.clone());
     }
 
-    /// A translator before `inner` gives what it sends the address `outer`, and brings to it what
-    /// is sent there.
+    /// Puts the host `inner` behind a NAT with the external address `outer`.
     pub(crate) fn translate(&self, inner: u8, outer: u8) {
         self.switch().translated.insert(inner, outer);
     }
 
-    /// One direction.
+    /// Sets the faults for one direction.
     pub(crate) fn set_one_way(&self, from: u8, to: u8, line: Line) {
         self.switch().lines.insert((from, to), line);
     }
 
-    /// Both directions between every one of `ones` and every one of `others`.
+    /// Sets the faults in both directions between each of `ones` and each of `others`.
     pub(crate) fn set_between(&self, ones: &[u8], others: &[u8], line: Line) {
         for (&one, &other) in
             ones.iter().flat_map(|one| others.iter().map(move |other| (one, other)))
@@ -109,24 +108,24 @@ impl Wire {
         self.switch().counts
     }
 
-    /// Keeps every packet from now on, as whoever listens to the network would.
+    /// Starts capturing all packets.
     pub(crate) fn listen(&self) {
         self.switch().overheard = Some(Vec::new());
     }
 
-    /// All packets since [`Wire::listen`], one after the other.
+    /// Ends the capture that [`Wire::listen`] started, and returns the packets concatenated.
     pub(crate) fn overheard(&self) -> Vec<u8> {
         self.switch().overheard.take().unwrap_or_default()
     }
 
-    /// Carries what comes out of `device`, for ever.
+    /// Forwards the packets from `device` until reading fails.
     pub(crate) async fn carry(self, device: Arc<AsyncDevice>) {
         let mut packet = vec![0; PACKET_LEN_MAX];
         while let Ok(len) = device.recv(&mut packet).await {
             let packet = &mut packet[..len];
             let Some((to, delay)) = self.switch().pass(packet) else { continue };
             if delay.is_zero() {
-                // As on any wire, what does not fit into the receiver is lost.
+                // The packet is lost if the receiver's queue is full, as on a real network.
                 _ = to.try_send(packet);
                 continue;
             }
@@ -140,7 +139,7 @@ impl Wire {
 }
 
 impl Switch {
-    /// Where an IPv4 packet goes and how long that takes, unless it is lost.
+    /// Returns the destination and delay of an IPv4 packet, or `None` if it is dropped.
     fn pass(&mut self, packet: &mut [u8]) -> Option<(Arc<AsyncDevice>, Duration)> {
         if let Some(overheard) = &mut self.overheard {
             overheard.extend_from_slice(packet);
@@ -148,8 +147,8 @@ impl Switch {
         if packet.len() < 20 || packet[0] >> 4 != 4 {
             return None;
         }
-        // As with the table of connections of a real one: what goes to an outer address is an
-        // answer, and keeps its source.
+        // As in a NAT with connection tracking, a packet to an outer address is a reply and keeps
+        // its source.
         let inner = self.translated.iter().find(|&(_, outer)| *outer == packet[19]);
         if let Some((&inner, _)) = inner {
             readdress(packet, 19, inner);
@@ -177,7 +176,7 @@ impl Switch {
     }
 }
 
-/// Changes the last byte of an address, which is at `at` of an IPv4 header without options, and the
+/// Sets the last byte of an address, at offset `at` of an IPv4 header without options. Updates the
 /// checksums that cover it (RFC 1624).
 fn readdress(packet: &mut [u8], at: usize, to: u8) {
     let before = u16::from_be_bytes([packet[at - 1], packet[at]]);
@@ -191,7 +190,7 @@ fn readdress(packet: &mut [u8], at: usize, to: u8) {
     for sum_at in [Some(10), of_payload].into_iter().flatten() {
         let Some(bytes) = packet.get_mut(sum_at..sum_at + 2) else { continue };
         let sum = u16::from_be_bytes([bytes[0], bytes[1]]);
-        // UDP's may be absent.
+        // A UDP checksum of zero means that there is none.
         if sum == 0 && sum_at == 26 {
             continue;
         }
