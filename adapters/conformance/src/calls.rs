@@ -13,7 +13,7 @@ use crate::probe::{
 };
 use crate::tools::{Tally, eventually, sleep_until, spawn};
 
-/// Both dial at once, so there may be two connections; both sides keep the same one.
+/// Both nodes dial at once, which may open two connections. Both must keep the same one.
 pub async fn many_calls_at_once_from_both_sides_all_end_well(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let runtime = host.runtime();
@@ -30,7 +30,7 @@ pub async fn many_calls_at_once_from_both_sides_all_end_well(host: &dyn Host) {
     assert_eq!(nodes.iter().map(|(node, _)| node.stats().connections).sum::<usize>(), 2);
 }
 
-/// Up to the limit, which fails the call and nothing else.
+/// A message over the size limit fails only its own call.
 pub async fn large_messages_arrive_whole(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let text = "x".repeat(3_000_000);
@@ -59,7 +59,7 @@ pub async fn large_messages_arrive_whole(host: &dyn Host) {
     }
 }
 
-/// Neither here nor there, and the handler is not even begun.
+/// The handler never starts, for both local and remote calls.
 pub async fn a_deadline_that_has_passed_runs_nothing(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     for peer in [1, 2] {
@@ -67,7 +67,7 @@ pub async fn a_deadline_that_has_passed_runs_nothing(host: &dyn Host) {
         let status = client.call(&Hang).await.expect_err("too late");
         assert_eq!((status.code, status.may_have_run()), (Code::DeadlineExceeded, false), "{peer}");
         client.one_way(&Hang).expect("dropped, which is no error");
-        // Whatever was sent before it has been handled.
+        // Once this call returns, all earlier messages have been handled.
         assert_eq!(echo(&nodes[0].0, peer).await, Ok((1, peer)));
     }
     for (_, probe) in &nodes {
@@ -75,7 +75,7 @@ pub async fn a_deadline_that_has_passed_runs_nothing(host: &dyn Host) {
     }
 }
 
-/// Before it answers, over the same connection.
+/// The handler calls its caller over the same connection before it replies.
 pub async fn a_handler_calls_its_caller_back(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let reply =
@@ -83,7 +83,7 @@ pub async fn a_handler_calls_its_caller_back(host: &dyn Host) {
     assert_eq!(*reply, *"back from 1");
 }
 
-/// At its first poll, in the connection's task, or later, in its own.
+/// The handler panics at its first poll, in the connection's task, or later in its own task.
 pub async fn a_panicking_handler_fails_its_call_alone(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     for peer in [1, 2] {
@@ -96,7 +96,7 @@ pub async fn a_panicking_handler_fails_its_call_alone(host: &dyn Host) {
     }
 }
 
-/// Wherever it runs. The call has no deadline, so that nothing but its drop ends the handler.
+/// Covers local and remote handlers. The call has no deadline, so only the drop can end it.
 pub async fn dropping_a_call_drops_its_handler(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let runtime = host.runtime();
@@ -129,7 +129,7 @@ pub async fn a_deadline_ends_the_call_and_its_handler(host: &dyn Host) {
     probe.dropped.reaches(probe.begun.count()).await;
 }
 
-/// By another node and by this one.
+/// Checks that one-way messages reach local and remote handlers.
 pub async fn one_way_messages_are_handled(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     for peer in [1, 2] {
@@ -138,14 +138,14 @@ pub async fn one_way_messages_are_handled(host: &dyn Host) {
     }
 }
 
-/// Without asking the network.
+/// A call to an unknown member fails without using the network.
 pub async fn nobody_there_is_known_at_once(host: &dyn Host) {
     let nodes = cluster(host, 1).await;
     let status = echo(&nodes[0].0, 9).await.expect_err("no such member");
     assert_eq!((status.code, status.never_sent()), (Code::Unavailable, true));
 }
 
-/// Also those without a deadline.
+/// Pending calls fail when the peer shuts down, even if they have no deadline.
 pub async fn pending_calls_end_when_the_peer_does(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let client = nodes[0].0.client::<Probe>(2).without_timeout();
@@ -161,7 +161,7 @@ pub async fn pending_calls_end_when_the_peer_does(host: &dyn Host) {
     nodes[1].1.dropped.reaches(1).await;
 }
 
-/// By however much the caller's clock is ahead.
+/// Timestamps follow the order of a call, even if the caller's clock is ahead.
 pub async fn a_stamp_after_a_call_is_later_than_one_before_it(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let before = nodes[0].0.clock().now_at(nodes[0].0.now().wall + Duration::from_millis(200));
@@ -170,7 +170,7 @@ pub async fn a_stamp_after_a_call_is_later_than_one_before_it(host: &dyn Host) {
     assert!(nodes[1].0.clock().now_coarse() > before);
 }
 
-/// A node whose connections take so many calls at once.
+/// Starts a node that accepts `in_flight_max` concurrent calls per connection.
 async fn start_narrow(host: &dyn Host, id: u64, seeds: &[&Node], in_flight_max: u32) -> Node {
     let seeds = seeds.iter().map(|node| node.advertised_addr().to_string());
     let narrow = rpc::Config { in_flight_max, ..rpc::Config::default() };
@@ -178,7 +178,7 @@ async fn start_narrow(host: &dyn Host, id: u64, seeds: &[&Node], in_flight_max: 
     node.rpc(narrow).start_on(host.runtime()).await.expect("starts")
 }
 
-/// As many as the peer takes run; the others wait, in order, until they run or their time is over.
+/// Calls beyond the peer's limit wait in order, until they run or their deadline passes.
 pub async fn calls_wait_for_room_until_their_deadlines(host: &dyn Host) {
     let one = start(host, 1, &[]).await;
     let two = start_narrow(host, 2, &[&one], 4).await;
@@ -210,7 +210,7 @@ pub async fn calls_wait_for_room_until_their_deadlines(host: &dyn Host) {
     let late = hurried.call(&Echo { text: String::new() }).await.expect_err("no room");
     assert_eq!((late.code, late.never_sent()), (Code::DeadlineExceeded, true), "{late}");
 
-    // One that waits without a deadline runs once one of those that hang is given up.
+    // A queued call without a deadline runs once a hanging call is cancelled.
     let waits = one.client::<Probe>(2).without_timeout();
     let at_last = Echo { text: "at last".into() };
     let waiting = waits.call(&at_last);
@@ -231,8 +231,8 @@ pub async fn calls_wait_for_room_until_their_deadlines(host: &dyn Host) {
     probe.dropped.reaches(3).await;
 }
 
-/// Two calls share a slot for a moment when the first one ends before anybody has looked: neither
-/// takes the other's end.
+/// A slot can be reused before the previous call's result is read. Each call must still get its own
+/// result.
 pub async fn a_slot_that_is_used_again_keeps_calls_apart(host: &dyn Host) {
     let one = start(host, 1, &[]).await;
     let two = start_narrow(host, 2, &[&one], 1).await;
@@ -240,8 +240,7 @@ pub async fn a_slot_that_is_used_again_keeps_calls_apart(host: &dyn Host) {
     sees(&one, 1).await;
     assert_eq!(echo(&one, 2).await, Ok((1, 2)));
     for _ in 0..50 {
-        // It ends as it is made, in the only slot there is, which the second call takes in the same
-        // breath.
+        // The first call expires at once, and the second reuses the only slot in the same poll.
         let late = one.client::<Probe>(2).timeout(Duration::ZERO);
         let ended = async { late.call(&Echo { text: String::new() }).await.map(drop) };
         let (late, echoed) = zip(ended, echo(&one, 2)).await;

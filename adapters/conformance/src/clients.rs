@@ -1,5 +1,4 @@
-//! What clients do beyond one call to one member, what is around calls, and what is counted of
-//! them.
+//! Raw bodies, headers, interceptors, call statistics, balanced calls and fan-outs.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,20 +13,20 @@ use crate::Host;
 use crate::probe::{Echo, Hang, PATIENCE, Probe, cluster, start};
 use crate::tools::{Tally, eventually};
 
-/// A service with every kind of body, whose instances tell apart who answered.
+/// A service with every kind of body.
 #[derive(Clone, Default)]
 struct Mixed {
     handled: Arc<Tally>,
 }
 
-/// Typed in, raw out.
+/// A typed request with a raw reply.
 #[message(name = "repeat", reply = Raw, idempotent)]
 struct Repeat {
     byte: u8,
     times: u32,
 }
 
-/// Answers with the header that it was asked with, in a header, and fails if asked to.
+/// Echoes a request header in a reply header, and fails if `fails` is set.
 #[message(name = "tell", reply = String)]
 struct EchoHeader {
     fails: bool,
@@ -35,7 +34,7 @@ struct EchoHeader {
 
 #[service(name = "mixed")]
 impl Mixed {
-    /// Raw both ways.
+    /// Takes a raw request and returns a raw reply.
     #[method(name = "reverse", marker = Reverse)]
     async fn reverse(&self, bytes: Bytes) -> Raw {
         let mut bytes = bytes.to_vec();
@@ -68,7 +67,7 @@ async fn pair_with_mixed(host: &dyn Host) -> (Vec<(Node, Probe)>, Mixed) {
     (nodes, mixed)
 }
 
-/// Between nodes, and within one; of a few bytes, of none, and of more than is copied.
+/// Covers local and remote calls, with bodies that are empty, small, or too large to be copied.
 pub async fn raw_bodies_go_both_ways(host: &dyn Host) {
     let (nodes, _) = pair_with_mixed(host).await;
     for peer in [1, 2] {
@@ -89,7 +88,7 @@ pub async fn raw_bodies_go_both_ways(host: &dyn Host) {
     }
 }
 
-/// Those of the client, of the call, and of the answer.
+/// Checks headers set on the client, on one call, and on the reply.
 pub async fn headers_go_both_ways(host: &dyn Host) {
     let (nodes, _) = pair_with_mixed(host).await;
     for peer in [1, 2] {
@@ -117,7 +116,7 @@ pub async fn headers_go_both_ways(host: &dyn Host) {
     }
 }
 
-/// What an interceptor has seen, in order.
+/// An interceptor that records the calls it sees, in order.
 #[derive(Clone)]
 struct Watcher {
     name: &'static str,
@@ -151,7 +150,8 @@ impl Interceptor for Watcher {
     }
 }
 
-/// Nested, the first one outermost, at both ends; each hears of the end of what it let pass, once.
+/// Interceptors nest at both ends, with the first one outermost. Each is notified once of the end
+/// of every call that it admitted.
 pub async fn interceptors_see_change_and_refuse_calls(host: &dyn Host) {
     let (nodes, _) = pair_with_mixed(host).await;
     let seen = Arc::new(Mutex::new(Vec::new()));
@@ -174,7 +174,7 @@ pub async fn interceptors_see_change_and_refuse_calls(host: &dyn Host) {
     ];
     assert_eq!(taken(), all);
 
-    // Whoever refuses hears no end, and says for certain that nothing has run.
+    // The refusing interceptor is not notified of the end. The status says that no handler ran.
     for (by, sent) in [("inner", false), ("there", true)] {
         let forbidden = client.clone().header("forbidden", by.as_bytes()).expect("fits");
         let status = forbidden.call(&EchoHeader { fails: false }).await.expect_err("refused");
@@ -188,7 +188,7 @@ pub async fn interceptors_see_change_and_refuse_calls(host: &dyn Host) {
         assert_eq!(seen.last().map(String::as_str), Some("outer Outbound tell Err(AppError)"));
     }
 
-    // One that is given up has ended too.
+    // Interceptors are also notified of a cancelled call.
     let hangs = nodes[0].0.client::<Probe>(2).timeout(PATIENCE);
     or(async { drop(hangs.call(&Hang).await) }, nodes[1].1.begun.reaches(1)).await;
     nodes[1].1.dropped.reaches(1).await;
@@ -200,7 +200,7 @@ pub async fn interceptors_see_change_and_refuse_calls(host: &dyn Host) {
     .await;
 }
 
-/// By method, at the end that calls and at the one that answers.
+/// Checks the per-method statistics of the caller and the server.
 pub async fn methods_are_counted_at_both_ends(host: &dyn Host) {
     let (nodes, _) = pair_with_mixed(host).await;
     let client = nodes[0].0.client::<Mixed>(2).timeout(PATIENCE);
@@ -220,7 +220,7 @@ pub async fn methods_are_counted_at_both_ends(host: &dyn Host) {
     or(async { drop(hangs.call(&Hang).await) }, hanging).await;
     nodes[1].1.dropped.reaches(1).await;
 
-    // The handler's task counts its end when it is gone.
+    // The call counts as ended only when the handler's task has been dropped.
     eventually(&*host.runtime(), || {
         let stats = nodes[1].0.stats();
         stats.method(Role::Inbound, "probe", "hang").is_some_and(|hang| hang.in_flight == 0)
@@ -249,7 +249,7 @@ pub async fn methods_are_counted_at_both_ends(host: &dyn Host) {
     assert!(slowest.is_some_and(|slowest| slowest > Duration::ZERO));
 }
 
-/// Past members that do not have the service, and past one that is gone and not yet known to be.
+/// A balanced call skips members that lack the service.
 pub async fn a_balanced_call_finds_a_member_that_can(host: &dyn Host) {
     let nodes = cluster(host, 4).await;
     let mixed = Mixed::default();
@@ -271,7 +271,7 @@ pub async fn a_balanced_call_finds_a_member_that_can(host: &dyn Host) {
     }
     assert!(refused > 0, "a single attempt is not tried again");
 
-    // A failure of the handler's own is an answer.
+    // An error from the handler is not retried.
     let before = nodes[0].0.stats().retries;
     for (node, _) in &nodes[1..3] {
         node.add_service(mixed.clone()).expect("added");
@@ -288,7 +288,7 @@ pub async fn a_balanced_call_finds_a_member_that_can(host: &dyn Host) {
     assert_eq!((nobody.code, nobody.never_sent()), (Code::Unavailable, true));
 }
 
-/// The wanted number, or an error that says who failed.
+/// A fan-out returns the requested number of answers, or an error that lists the failed members.
 pub async fn a_fan_out_takes_the_first_answers(host: &dyn Host) {
     let nodes = cluster(host, 4).await;
     let mixed = Mixed::default();
@@ -316,7 +316,7 @@ pub async fn a_fan_out_takes_the_first_answers(host: &dyn Host) {
         "nobody is called for nothing"
     );
 
-    // What is kept goes on; what is not is cancelled.
+    // The remaining calls continue with `keep_rest`, and are cancelled without it.
     let hang = one.fan_out::<Probe>([2_u64, 3]).timeout(PATIENCE);
     assert!(hang.keep_rest().first(0, &Hang).await.is_ok_and(|answers| answers.is_empty()));
     for (_, probe) in &nodes[1..3] {
@@ -362,14 +362,14 @@ impl Relays {
                 .map_or(u64::MAX, |left| left.as_millis().try_into().unwrap_or(u64::MAX));
             return Ok((trace.into_owned(), millis));
         }
-        // An hour is what it would like.
+        // The inherited deadline must override this timeout.
         let client = cx.client::<Relays>(relay.to.to_native()).timeout(Duration::from_secs(3_600));
         let reply = client.call(&Relay { to: 0 }).await?;
         Ok((reply.0.as_str().to_owned(), reply.1.to_native()))
     }
 }
 
-/// To the last of a chain of calls: the trace, and what is left of the time.
+/// The last call of a chain receives the trace context and the remaining time.
 pub async fn nested_calls_inherit_trace_and_deadline(host: &dyn Host) {
     let nodes = cluster(host, 3).await;
     for (node, _) in &nodes {

@@ -1,5 +1,5 @@
-//! Where features meet: failures passed on, calls nested deep, services replaced under a stream,
-//! limits met exactly.
+//! Interactions between features: propagated failures, deeply nested calls, services replaced
+//! during a stream, and exact limits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,14 +16,14 @@ use crate::flows::{Flows, Repeat, Sum};
 use crate::probe::{Hang, PATIENCE, Probe, cluster, echo};
 use crate::tools::{Tally, eventually};
 
-/// Passes on whatever becomes of a call of its own.
+/// Makes a nested call and returns its result.
 #[message(name = "pass on")]
 #[derive(Clone, Copy)]
 struct PassOn {
     of: Nested,
 }
 
-/// Calls of which it is certain that nobody has handled them.
+/// Kinds of nested calls that fail without running a handler.
 #[message]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[rkyv(compare(PartialEq))]
@@ -41,14 +41,14 @@ const NESTED: [(Nested, Code); 4] = [
     (Nested::TooLarge, Code::TooLarge),
 ];
 
-/// The same, of a method that streams.
+/// Like [`PassOn`], for a streaming method.
 #[message(name = "pass on late", incoming = Raw, outgoing = Raw)]
 struct PassOnLate {
     of: Nested,
 }
 
-/// Calls itself on the next of two members, so many times; the last one says how much time it has
-/// left, or panics.
+/// Calls itself `depth` times, alternating between two members. The last handler returns its
+/// remaining time, or panics.
 #[message(name = "dive", reply = u64)]
 struct Dive {
     depth: u32,
@@ -62,20 +62,20 @@ struct Headed {
     len: u32,
 }
 
-/// The first one to be handled on any member waits for ever, the others answer.
+/// The first handler on any member hangs, and later ones reply.
 #[message(name = "once")]
 struct Once;
 
-/// The same, which may be handled twice.
+/// Like [`Once`], but idempotent.
 #[message(name = "again", idempotent)]
 struct Again;
 
-/// The service: its clones are one.
+/// The service of these cases. Clones share their state.
 #[derive(Clone, Default)]
 struct Corners {
     /// Handlers that have begun.
     begun: Arc<Tally>,
-    /// On which member each of them did, in order.
+    /// The member on which each handler started, in order.
     at: Arc<std::sync::Mutex<Vec<u64>>>,
 }
 
@@ -160,7 +160,7 @@ impl Corners {
     }
 }
 
-/// As it was archived.
+/// Converts an archived [`Nested`] back.
 fn nested(of: &ArchivedNested) -> Nested {
     NESTED.into_iter().map(|(nested, _)| nested).find(|nested| of == nested).expect("all are there")
 }
@@ -173,8 +173,8 @@ async fn cluster_with_corners(host: &dyn Host, count: u64) -> (Vec<(Node, Probe)
     (nodes, corners)
 }
 
-/// What is certain of the nested call is not true of the handler that made it: it has run, and
-/// nobody runs it again.
+/// The nested call never ran, but the handler that returns its error did. The status must say so,
+/// and the outer call must not be retried.
 pub async fn a_failure_that_a_handler_passes_on_says_that_it_ran(host: &dyn Host) {
     let (nodes, corners) = cluster_with_corners(host, 3).await;
     for (of, code) in NESTED {
@@ -206,8 +206,8 @@ pub async fn a_failure_that_a_handler_passes_on_says_that_it_ran(host: &dyn Host
     assert_eq!(nodes[0].0.stats().retries, 0);
 }
 
-/// Within a node and over one connection, up and down again; the deadline and a failure go through
-/// all of them.
+/// Calls nest 40 deep, within one node and over one connection. The deadline and a failure
+/// propagate through all levels.
 pub async fn calls_that_call_back_and_themselves_nest_deep(host: &dyn Host) {
     let (nodes, corners) = cluster_with_corners(host, 2).await;
     for members in [[1, 1], [2, 1], [2, 2]] {
@@ -226,7 +226,7 @@ pub async fn calls_that_call_back_and_themselves_nest_deep(host: &dyn Host) {
     assert_eq!(echo(&nodes[0].0, 2).await, Ok((1, 2)));
 }
 
-/// Refuses what has this header, with any status; gives everything no more than this time.
+/// Refuses calls with the header `forbidden`, and limits calls with the header `hurried` to `time`.
 struct Strict {
     time: Duration,
 }
@@ -246,8 +246,8 @@ impl Interceptor for Strict {
     fn after(&self, _: &CallInfo, _: Result<(), &Status>, _: Duration) {}
 }
 
-/// Neither stream nor handler is there for what is refused, its chunks take nobody's room, and a
-/// shorter deadline is the deadline.
+/// A refused stream starts no handler, and its chunks release their credit. A deadline that an
+/// interceptor shortens takes effect.
 pub async fn interceptors_refuse_streams_and_shorten_deadlines(host: &dyn Host) {
     let (nodes, _) = cluster_with_corners(host, 2).await;
     let flows = Flows::default();
@@ -255,7 +255,7 @@ pub async fn interceptors_refuse_streams_and_shorten_deadlines(host: &dyn Host) 
     nodes[1].0.add_interceptor(Role::Inbound, Strict { time: PATIENCE });
     let client = nodes[0].0.client::<Flows>(2).timeout(PATIENCE);
     let forbidden = client.clone().header("forbidden", b"").expect("fits");
-    // Much more than all windows together: what came for nobody was given back.
+    // This sends far more than all windows hold, so it needs discarded chunks to return credit.
     for _ in 0..100 {
         let mut stream =
             forbidden.open(&Repeat { chunks_max: 9 }).await.expect("open: nobody has looked yet");
@@ -287,8 +287,7 @@ pub async fn interceptors_refuse_streams_and_shorten_deadlines(host: &dyn Host) 
     flows.gone.reaches(flows.begun.count()).await;
 }
 
-/// Those that were open go on with the old one, both ways, while new ones reach the one that took
-/// its place.
+/// Open streams continue with the old service in both directions. New ones reach its replacement.
 pub async fn a_service_that_is_replaced_keeps_its_streams(host: &dyn Host) {
     let (nodes, _) = cluster_with_corners(host, 2).await;
     let services = [(); 3].map(|()| Flows::default());
@@ -304,7 +303,7 @@ pub async fn a_service_that_is_replaced_keeps_its_streams(host: &dyn Host) {
             flows.begun.reaches(before + 1).await;
             streams.push(stream);
             assert!(node.remove_service::<Flows>());
-            // Between two lives of the service there is nobody.
+            // Calls fail until the replacement is added.
             let status = match client.open(&Sum { times: 1 }).await {
                 Ok(call) => call.reply().await.map(drop).expect_err("removed"),
                 Err(status) => status,
@@ -326,11 +325,11 @@ pub async fn a_service_that_is_replaced_keeps_its_streams(host: &dyn Host) {
     }
 }
 
-/// To the byte: of a request, and of an answer, which has run then. The connection is none the
-/// worse.
+/// Checks the exact limit for request and reply headers. A call whose reply is too large counts as
+/// having run. The connection stays usable.
 pub async fn headers_pass_up_to_their_limit(host: &dyn Host) {
     let (nodes, _) = cluster_with_corners(host, 2).await;
-    // A pair is its lengths, in three bytes, a key of one, and a value.
+    // Besides its value, the header takes three bytes for lengths and one for the key.
     let most = rpc::Config::default().headers_len_max as usize - 4;
     let client = nodes[0].0.client::<Corners>(2).timeout(PATIENCE);
     for (len, fits) in [(most, true), (most + 1, false)] {
@@ -356,8 +355,8 @@ pub async fn headers_pass_up_to_their_limit(host: &dyn Host) {
     eventually(&*host.runtime(), || nodes[0].0.stats().connections == 1).await;
 }
 
-/// A member is lost while it handles: the call goes to another one if it may run twice, and else
-/// fails as one that may have run.
+/// A member is lost while it handles a call. An idempotent call is retried on another member. Any
+/// other call fails with a status that says it may have run.
 pub async fn what_a_lost_member_may_have_done_is_done_again_only_if_it_may(host: &dyn Host) {
     for is_idempotent in [true, false] {
         let (nodes, corners) = cluster_with_corners(host, 4).await;

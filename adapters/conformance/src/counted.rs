@@ -1,4 +1,4 @@
-//! [`Counted`]: a runtime that knows how many tasks there are.
+//! [`Counted`]: a runtime wrapper that counts live tasks.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use chinwag::protocol::time::Now;
 use chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
 
-/// A runtime whose tasks are counted; all else is the inner one's. Clones count together.
+/// A runtime that counts its tasks and delegates to an inner runtime. Clones share their counter.
 #[derive(Clone)]
 pub struct Counted {
     runtime: Arc<dyn Runtime>,
@@ -21,7 +21,7 @@ impl Counted {
         Self { runtime, tasks: Arc::default() }
     }
 
-    /// Tasks that are there: spawned, and not over yet with all that they own.
+    /// Returns the number of tasks that have been spawned and not yet fully dropped.
     pub fn tasks(&self) -> usize {
         self.tasks.load(Ordering::SeqCst)
     }
@@ -38,7 +38,7 @@ impl Runtime for Counted {
         self.tasks.fetch_add(1, Ordering::SeqCst);
         let ends = Ends(self.tasks.clone());
         self.runtime.spawn(Box::pin(async move {
-            // Dropped in reverse, so it is counted until the task and all it owns are gone.
+            // The guard is dropped last, so the count includes the task until its state is freed.
             let _ends = ends;
             task.await;
         }));

@@ -1,4 +1,4 @@
-//! The service of the cases of streams: every shape, and handlers that do as they are asked.
+//! The service for the streaming cases, with a method for each kind of stream.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,8 +17,7 @@ pub(crate) struct Sum {
     pub(crate) times: u64,
 }
 
-/// Server-streaming: raw chunks of the given length, so many of them, and then what the last field
-/// says.
+/// Server-streaming: sends `to` raw chunks of `chunk_len` bytes, and ends as `then` says.
 #[message(name = "count", reply = String, outgoing = Raw)]
 #[derive(Clone, Copy)]
 pub(crate) struct Count {
@@ -37,17 +36,17 @@ pub(crate) enum Then {
     Hang,
 }
 
-/// Bidirectional: each chunk comes back, with its attachments, until there were as many as wanted.
+/// Bidirectional: echoes up to `chunks_max` chunks, with their attachments.
 #[message(name = "repeat", reply = u64, incoming = Raw, outgoing = Raw, chunk_len_max = 1 << 20)]
 pub(crate) struct Repeat {
     pub(crate) chunks_max: u64,
 }
 
-/// Takes chunks only when it is let: one for each count of the gate.
+/// Client-streaming: reads one chunk for each increment of the gate.
 #[message(name = "swallow", reply = u64, incoming = Raw)]
 pub(crate) struct Swallow;
 
-/// Unary, with attachments: what came beside the request goes back beside the answer.
+/// Unary: returns the request's attachments with the reply.
 #[message(name = "carry", reply = u64)]
 pub(crate) struct Carry;
 
@@ -55,11 +54,11 @@ pub(crate) struct Carry;
 pub(crate) struct Flows {
     /// Handlers that have begun.
     pub(crate) begun: Arc<Tally>,
-    /// Handlers that are no more.
+    /// Handlers that have finished or been dropped.
     pub(crate) gone: Arc<Tally>,
     /// Chunks that handlers have sent.
     pub(crate) sent: Arc<AtomicUsize>,
-    /// Chunks that may be swallowed.
+    /// The number of chunks that the handler of [`Swallow`] may read.
     pub(crate) gate: Arc<Tally>,
 }
 
@@ -161,7 +160,7 @@ pub(crate) async fn pair(host: &dyn Host) -> (Vec<(Node, Probe)>, [Flows; 2]) {
     (nodes, flows)
 }
 
-/// Clients for the other node, and for this one; and the services that they call.
+/// Starts two nodes. Returns them with a remote and a local client, each paired with its service.
 pub(crate) async fn clients(host: &dyn Host) -> (Vec<(Node, Probe)>, Vec<(Client<Flows>, Flows)>) {
     let (nodes, [here, there]) = pair(host).await;
     let client = |id: u64| nodes[0].0.client::<Flows>(id).timeout(PATIENCE);

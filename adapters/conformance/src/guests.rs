@@ -1,4 +1,4 @@
-//! Guests: programs that call members and are none (`docs/protocol.md` §5.15).
+//! Guests: programs that call members without joining (`docs/protocol.md` §5.15).
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use crate::Host;
 use crate::flows::{Count, Flows, Then};
 use crate::probe::{Echo, PATIENCE, Probe, cluster, echo, sees, start};
 
-/// Says who asks.
+/// Returns the caller's id and whether it is a guest.
 #[message(name = "who am i", reply = (u64, bool))]
 struct WhoAmI;
 
-/// For members alone.
+/// The service that a case restricts to members.
 struct Door;
 
 #[service(name = "door")]
@@ -28,7 +28,7 @@ impl Door {
     }
 }
 
-/// Lets no guest into one service.
+/// An interceptor that refuses calls from guests to the named service.
 struct MembersAlone(&'static str);
 
 impl Interceptor for MembersAlone {
@@ -62,7 +62,7 @@ async fn knows(guest: &Guest, ids: &[u64]) {
     });
 }
 
-/// With one node that stands alone, which is plain RPC, and with three.
+/// Covers a standalone node, which is plain RPC, and a cluster of three.
 pub async fn a_guest_calls_members_and_is_in_nobodys_view(host: &dyn Host) {
     for count in [1, 3] {
         let nodes = cluster(host, count).await;
@@ -78,7 +78,7 @@ pub async fn a_guest_calls_members_and_is_in_nobodys_view(host: &dyn Host) {
         }
         let balanced = guest.balanced::<Probe>().timeout(PATIENCE).call(&question).await;
         assert!(balanced.expect("answered").server >= 1);
-        // A majority of the members, of which the guest is none.
+        // The guest does not count towards the quorum.
         let quorum = guest.select(Consistency::Quorum).expect("they are there");
         assert_eq!(quorum.len() as u64, count / 2 + 1);
         let answers = guest.fan_out::<Probe>(quorum.clone()).first(quorum.len(), &question).await;
@@ -90,8 +90,8 @@ pub async fn a_guest_calls_members_and_is_in_nobodys_view(host: &dyn Host) {
     }
 }
 
-/// What members hear of each other a guest hears of its source, and of the next one when that is
-/// gone.
+/// A guest receives membership changes from one member, its source. It switches to another source
+/// when that member is gone.
 pub async fn a_guest_follows_the_members(host: &dyn Host) {
     let mut nodes: Vec<Node> = cluster(host, 3).await.into_iter().map(|(node, _)| node).collect();
     let guest = guest(host, &[&nodes[0]]).await.expect("connected");
@@ -115,7 +115,7 @@ pub async fn a_guest_follows_the_members(host: &dyn Host) {
         sees(node, 3).await;
     }
 
-    // The source, which the guest knows as its only seed.
+    // Drop the source, which is the guest's only seed.
     drop(nodes.remove(0));
     knows(&guest, &[2, 3, 4]).await;
     nodes.remove(0).leave().await.expect("in good order");
@@ -128,13 +128,13 @@ pub async fn a_guest_follows_the_members(host: &dyn Host) {
             _ => {}
         }
     }
-    // The next source may have heard of either later: then the guest is notified once more.
+    // The guest gets an event twice if the next source learned of the change later.
     gone.sort_unstable();
     gone.dedup();
     assert_eq!(gone, [(1, "died"), (2, "left")]);
 }
 
-/// A handler by its context, and an interceptor for a whole service.
+/// A handler recognizes a guest by its context, and an interceptor can close a service to guests.
 pub async fn services_tell_guests_from_members(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let node = &nodes[0].0;
@@ -154,12 +154,12 @@ pub async fn services_tell_guests_from_members(host: &dyn Host) {
     assert!(guest.client::<Probe>(1).call(&Echo { text: "hello".into() }).await.is_ok());
 }
 
-/// A guest with the id of a member takes nothing from it: not its calls, not its place
+/// A guest with a member's id neither replaces that member nor receives its calls
 /// (`docs/protocol.md` §5.15.2).
 pub async fn a_guest_with_the_id_of_a_member_takes_nothing(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let mut guests = Vec::new();
-    // It learns of the other member, and of its namesake.
+    // The guest sees both members, including the one with its own id.
     for (node, _) in &nodes {
         let builder = Guest::builder([node.advertised_addr().to_string()]).cluster("test").id(2);
         let builder = match host.secret() {
@@ -181,7 +181,7 @@ pub async fn a_guest_with_the_id_of_a_member_takes_nothing(host: &dyn Host) {
     assert!(watch.try_next().is_none(), "nobody is in conflict with anybody");
 }
 
-/// As a member's: over the same connections, with the same credit.
+/// A guest's streams use the same connections and flow control as a member's.
 pub async fn a_guest_takes_streams(host: &dyn Host) {
     let nodes = cluster(host, 1).await;
     nodes[0].0.add_service(Flows::default()).expect("added");
@@ -198,7 +198,7 @@ pub async fn a_guest_takes_streams(host: &dyn Host) {
     stream.reply().await.expect("answered");
 }
 
-/// The stream by which a guest follows a member is no call that a leave waits for.
+/// A leave does not wait for the stream that sends membership changes to a guest.
 pub async fn a_leave_does_not_wait_for_guests(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let guest = guest(host, &[&nodes[0].0]).await.expect("connected");
@@ -210,7 +210,7 @@ pub async fn a_leave_does_not_wait_for_guests(host: &dyn Host) {
     sees(&nodes[1].0, 0).await;
 }
 
-/// Whom it asked, and what came of each.
+/// The error lists the seeds that the guest tried, and why each failed.
 pub async fn a_guest_that_reaches_nobody_says_why(host: &dyn Host) {
     let nobody = Guest::builder(Vec::<String>::new()).connect_on(host.runtime()).await;
     assert!(nobody.expect_err("no seeds").to_string().contains("give it a seed"));

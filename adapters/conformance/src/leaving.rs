@@ -1,5 +1,4 @@
-//! What a leave does to calls: those in flight finish, new ones go elsewhere, and nothing holds it
-//! up for ever.
+//! Calls during a leave: calls in flight finish, new calls go elsewhere, and the wait is bounded.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,8 +39,8 @@ impl Gate {
     }
 }
 
-/// Calls and streams of the leaver and to it, also a call that their handlers make meanwhile.
-/// `docs/protocol.md` §5.9.5
+/// Covers calls and streams from and to the leaving node, and nested calls that their handlers make
+/// during the leave (`docs/protocol.md` §5.9.5).
 pub async fn a_leave_lets_calls_in_flight_finish(host: &dyn Host) {
     drains(host, Config::local()).await;
 }
@@ -69,7 +68,7 @@ async fn drains(host: &dyn Host, config: Config) {
     let mut streams = [open(stayer, 2).await, open(leaver, 1).await];
     gate.begun.reaches(2).await;
 
-    // One poll is enough for it to begin.
+    // The first poll starts the leave.
     assert!(poll_and_drop(leaver.leave()).is_pending(), "calls are in flight");
     for _ in 0..3 {
         let status = echo(stayer, 2).await.expect_err("it takes no new calls");
@@ -88,7 +87,7 @@ async fn drains(host: &dyn Host, config: Config) {
             report
         }
     });
-    // The others know long before the calls are over, and let them go on.
+    // The other members learn of the leave while the calls are open, and let them continue.
     sees(stayer, 1).await;
     sees(&nodes[2].0, 1).await;
     for stream in &mut streams {
@@ -117,14 +116,14 @@ async fn open(from: &Node, to: u64) -> StreamCall<Repeat> {
     stream
 }
 
-/// There and back.
+/// Sends one chunk and checks its echo.
 async fn goes(stream: &mut StreamCall<Repeat>) {
     let chunk = Raw::from(vec![7; 100_000]);
     stream.send(&chunk).await.expect("sent");
     assert_eq!(stream.next().await.expect("one more").expect("well"), chunk.0);
 }
 
-/// And what is open then ends at both sides, as a call that may have run.
+/// Calls still open at the drain timeout end on both sides, and count as possibly having run.
 pub async fn a_leave_waits_no_longer_than_its_drain_time(host: &dyn Host) {
     const DRAIN: Duration = Duration::from_millis(200);
     let runtime = host.runtime();

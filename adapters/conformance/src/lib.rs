@@ -31,20 +31,20 @@
 //!
 //! | for | see |
 //! |---|---|
-//! | what a runtime has to do, method by method | [`chinwag::runtime`] |
+//! | the contract of a runtime, method by method | [`chinwag::runtime`] |
 //! | the cases of that contract | [`timers`], [`tasks`], [`udp`], [`tcp`], [`names`], [`threads`] |
-//! | how nodes start, meet and end | [`membership`], [`leaving`], [`life`] |
+//! | how nodes start, join and end | [`membership`], [`leaving`], [`life`] |
 //! | that a program ends when its `main` returns | [`endings`] |
-//! | what nodes do for each other | [`calls`], [`clients`], [`streams`], [`room`], [`services`] |
-//! | who calls members and is none | [`guests`] |
-//! | what libraries get from a node | [`libraries`] |
-//! | where features meet | [`corners`] |
-//! | one case alone | [`run`] |
+//! | RPC between nodes | [`calls`], [`clients`], [`streams`], [`room`], [`services`] |
+//! | callers that are not members | [`guests`] |
+//! | time and tasks for libraries | [`libraries`] |
+//! | interactions between features | [`corners`] |
+//! | running a single case | [`run`] |
 //!
-//! A case waits for a condition, never for time to pass, except where a timer is what is tested. A
-//! case that hangs fails by name after [`CASE_MAX`], and a [`Watchdog`] does that for an adapter's
-//! own tests. The cases themselves are tested: this crate's own `tests/broken` breaks a runtime in
-//! one way after the other, and names the case that fails.
+//! A case waits for a condition, never for time to pass, except where it tests a timer. A case that
+//! hangs fails by name after [`CASE_MAX`], and a [`Watchdog`] does that for an adapter's own tests.
+//! The cases themselves are tested: this crate's own `tests/broken` injects one fault at a time
+//! into a runtime, and names the case that must fail.
 //!
 //! The suite does not measure speed, and it does not test the protocol under faults: the simulator
 //! does that.
@@ -97,11 +97,11 @@ use chinwag::{Runtime, Secret};
 
 pub use crate::watchdog::Watchdog;
 
-/// How long one case may take, in real time. The slowest takes about a second on a free host.
+/// How long one case may take, in real time. The slowest takes about a second on an idle host.
 pub const CASE_MAX: Duration = Duration::from_secs(90);
 
-/// A case on its way. It need not be [`Send`]: it stays on the thread that [`Host::block_on`] was
-/// called on.
+/// The future of a running case. It need not be [`Send`]: it stays on the thread that
+/// [`Host::block_on`] was called on.
 pub type Story<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
 
 /// A running runtime. Dropping it may stop everything that runs on it.
@@ -109,16 +109,15 @@ pub trait Host {
     /// Returns the runtime that nodes are started on.
     fn runtime(&self) -> Arc<dyn Runtime>;
 
-    /// Runs `story` to its end, and meanwhile whatever it spawns on [`Host::runtime`].
+    /// Runs `story` to completion, along with the tasks that it spawns on [`Host::runtime`].
     fn block_on(&self, story: Story<'_>);
 
-    /// Where sockets are bound: an address of this host, with port 0. Default 127.0.0.1.
+    /// Returns the local address that sockets bind to, with port 0. The default is 127.0.0.1.
     fn addr(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, 0).into()
     }
 
-    /// The secret of the clusters that the cases start: with one, all of them run encrypted.
-    /// Default none.
+    /// Returns the secret that encrypts all clusters in the cases. The default is `None`.
     fn secret(&self) -> Option<Secret> {
         None
     }
@@ -136,10 +135,10 @@ where
     run_within(CASE_MAX, make, case);
 }
 
-/// [`run`] with another limit in real time than [`CASE_MAX`].
+/// Like [`run`], with the real-time `limit` instead of [`CASE_MAX`].
 ///
 /// # Panics
-/// If the case fails, or is not done in time. Its thread is left behind then.
+/// If the case fails or times out. After a timeout, its thread keeps running.
 pub fn run_within<H, C>(limit: Duration, make: impl FnOnce() -> H + Send + 'static, case: C)
 where
     H: Host + 'static,
@@ -174,7 +173,7 @@ fn on_a_thread(limit: Duration, work: Box<dyn FnOnce() + Send>) {
         let _dropped_at_the_end = done;
         work();
     });
-    // Nothing is ever sent: the other end is dropped, by a panic too.
+    // Nothing is sent. The wait ends when the sender is dropped, which a panic also does.
     if is_done.recv_timeout(limit) == Err(mpsc::RecvTimeoutError::Timeout) {
         panic!("not done after {limit:?}");
     }
@@ -183,8 +182,8 @@ fn on_a_thread(limit: Duration, work: Box<dyn FnOnce() + Send>) {
     }
 }
 
-/// A `#[test]` for every case, in modules named like those of this crate, on the [`Host`] that the
-/// expression makes.
+/// Defines a `#[test]` for every case, in modules named like this crate's. The argument is an
+/// expression that creates the [`Host`].
 #[macro_export]
 macro_rules! suite {
     ($host:expr) => {
@@ -349,7 +348,7 @@ macro_rules! suite {
     };
 }
 
-/// What [`suite!`] expands to.
+/// Generates the test modules for [`suite!`].
 #[doc(hidden)]
 #[macro_export]
 macro_rules! cases {

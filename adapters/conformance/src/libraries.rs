@@ -1,4 +1,4 @@
-//! What a library gets from a node: time, tasks and randomness, with a handle or without one.
+//! The time, tasks and randomness that a node gives to libraries, with or without a handle.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ impl ClusterExtension for Library {
     }
 }
 
-/// Several nodes share the threads, and each finds its own.
+/// Each handler and task finds its own node, although several nodes share the threads.
 pub async fn handlers_and_tasks_find_their_node(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let (one, two, found) = (&nodes[0].0, &nodes[1].0, Arc::new(Tally::default()));
@@ -73,7 +73,7 @@ pub async fn handlers_and_tasks_find_their_node(host: &dyn Host) {
     assert_eq!(guest.runtime().spawn(async { current() }).await, Ok([9, 0]));
 }
 
-/// Its clock and its randomness go on after the node's end, and its tasks do not.
+/// After the node ends, its runtime's clock and randomness still work, but its tasks stop.
 pub async fn the_runtime_of_a_node_does_not_keep_it_alive(host: &dyn Host) {
     let node = start(host, 1, &[]).await;
     let runtime = node.downgrade().runtime();
@@ -89,7 +89,7 @@ pub async fn the_runtime_of_a_node_does_not_keep_it_alive(host: &dyn Host) {
     runtime.sleep(Duration::from_millis(1)).await;
 }
 
-/// What the task held is free when its handle is ready. A dropped handle stops nothing.
+/// A task's resources are freed before its handle is ready. Dropping the handle does not stop it.
 pub async fn a_task_has_a_result_or_a_reason(host: &dyn Host) {
     let node = start(host, 1, &[]).await;
     let (runtime, begun) = (node.runtime(), Arc::new(Tally::default()));
@@ -110,7 +110,7 @@ pub async fn a_task_has_a_result_or_a_reason(host: &dyn Host) {
     begun.reaches(2).await;
 }
 
-/// Both go by the node's clock.
+/// Checks that a timeout expires and a sleep can be reset, both on the node's clock.
 pub async fn a_timeout_gives_up_and_a_sleep_moves(host: &dyn Host) {
     let node = start(host, 1, &[]).await;
     let (runtime, moment) = (node.runtime(), Duration::from_millis(5));

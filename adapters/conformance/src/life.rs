@@ -1,4 +1,4 @@
-//! How a node starts and ends, and that nothing of it stays.
+//! Starting and stopping a node, and the release of its resources.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use crate::probe::{Echo, Hang, PATIENCE, Probe, builder, builder_at, cluster, ec
 use crate::tools::{eventually, poll_and_drop, read, takes_a_port_again, tick};
 use crate::{Host, Story};
 
-/// Another node can have it then, and connections of the first do not stand in its way.
+/// Another node can bind the port afterwards, despite the first node's old connections.
 pub async fn shutdown_frees_the_port(host: &dyn Host) {
     takes_a_port_again(async || a_node_takes_the_port_of_another(host).await).await;
 }
@@ -53,8 +53,8 @@ async fn a_node_takes_the_port_of_another(host: &dyn Host) -> io::Result<()> {
     Ok(())
 }
 
-/// What tasks and handlers of a node hold is free when `shutdown` returns: a file, say, that the
-/// next run of the program opens.
+/// When `shutdown` returns, tasks and handlers have released their resources, such as a file that
+/// the next run opens.
 pub async fn shutdown_waits_for_every_task(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let file = Arc::new(());
@@ -70,7 +70,7 @@ pub async fn shutdown_waits_for_every_task(host: &dyn Host) {
             }
         });
     }
-    // One that starts another one as it ends.
+    // This task spawns another one when it is dropped.
     let (held, weak) = (file.clone(), node.downgrade());
     let starts = OnDrop(move || {
         let held = held.clone();
@@ -82,7 +82,7 @@ pub async fn shutdown_waits_for_every_task(host: &dyn Host) {
         let _starts = starts;
         std::future::pending::<()>().await;
     });
-    // And handlers that wait, of a call from elsewhere and of one from here.
+    // Two handlers hang as well: one for a remote call and one for a local call.
     let (far, near) = (nodes[0].0.client::<Probe>(2), node.client::<Probe>(2));
     let (far, near) = (far.without_timeout(), near.without_timeout());
     let end = async {
@@ -113,8 +113,8 @@ impl<F: FnMut()> Drop for OnDrop<F> {
     }
 }
 
-/// Dropping the last handle ends every task and frees every socket, whatever is in flight; other
-/// things of the node do not hold it.
+/// Dropping the last handle ends all tasks and frees all sockets, even with calls in flight.
+/// Clients, clocks, watches and weak handles do not keep the node alive.
 pub async fn a_node_leaves_nothing_behind(host: &dyn Host) {
     takes_a_port_again(async || nodes_end_with_their_handles(host).await).await;
 }
@@ -150,11 +150,11 @@ async fn nodes_end_with_their_handles(host: &dyn Host) -> io::Result<()> {
     Ok(())
 }
 
-/// Strangers take what room there is: further connections are closed and counted, and whoever needs
-/// one gets an error at once.
+/// Idle connections from non-members fill the limit. Further connections are closed and counted,
+/// and a call that needs a new one fails at once.
 pub async fn connections_are_limited_and_those_there_are_go_on(host: &dyn Host) {
     let runtime = host.runtime();
-    // Strangers that say nothing stay for the whole case.
+    // The long timeout keeps silent connections open for the whole case.
     let rpc = chinwag::protocol::rpc::Config { hello_timeout: 3 * PATIENCE, ..Default::default() };
     let one = builder(host, 1).cluster("test").config(Config::local()).rpc(rpc).connections_max(2);
     let one = one.start_on(host.runtime()).await.expect("starts");
@@ -167,8 +167,8 @@ pub async fn connections_are_limited_and_those_there_are_go_on(host: &dyn Host) 
     assert_eq!(both_ways().await, (Ok((1, 2)), Ok((2, 1))));
     eventually(&*runtime, || one.stats().connections == 1).await;
 
-    // Whoever is let in stays. Not yet, perhaps, if the two nodes have dialed each other at once
-    // and one connection is still too many.
+    // Retry until a connection is admitted. If both nodes dialled at once, their duplicate
+    // connection may still fill the limit.
     let stranger = loop {
         let mut stranger = runtime.connect(one.local_addr()).await.expect("the system takes it");
         let is_in = async {
@@ -199,7 +199,7 @@ pub async fn connections_are_limited_and_those_there_are_go_on(host: &dyn Host) 
     assert!(one.stats().connections <= 2);
 
     drop(stranger);
-    // There is room again, once it is seen that the stranger has gone; whichever node takes it.
+    // Once the node notices the closed connection, either side can open a new one.
     let echoed = loop {
         match echo(&one, 3).await {
             Err(status) if status.code == Code::Overloaded => tick(&*runtime).await,
@@ -209,7 +209,7 @@ pub async fn connections_are_limited_and_those_there_are_go_on(host: &dyn Host) 
     assert_eq!(echoed, Ok((1, 3)));
 }
 
-/// And a seed that does not is no reason not to start.
+/// Invalid settings fail the start with a specific error. An unreachable seed does not fail it.
 pub async fn a_start_that_cannot_work_says_why(host: &dyn Host) {
     let anywhere: SocketAddr = ([0, 0, 0, 0], 0).into();
     let everywhere = Node::builder(1, anywhere).start_on(host.runtime()).await;
@@ -233,7 +233,7 @@ pub async fn a_start_that_cannot_work_says_why(host: &dyn Host) {
     assert!(matches!(long.expect_err("too long"), StartError::Metadata(_)));
 }
 
-/// A host that counts the tasks that are there.
+/// A host that counts live tasks.
 struct CountedHost<'a> {
     host: &'a dyn Host,
     counted: Counted,

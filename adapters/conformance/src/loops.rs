@@ -27,7 +27,7 @@ pub(crate) enum Loop {
 impl Loop {
     /// The loops that wait for time.
     pub(crate) const ON_TIMERS: [Self; 3] = [Self::Sleep, Self::Interval, Self::Timeout];
-    /// The loops whose operation ends at once after the node has.
+    /// The loops whose operation returns immediately once the node has ended.
     pub(crate) const ON_NODES: [Self; 8] = [
         Self::Call,
         Self::Balanced,

@@ -1,4 +1,4 @@
-//! Who is in the cluster, and how that is reported.
+//! Cluster membership and its events.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::Host;
 use crate::probe::{PATIENCE, Probe, cluster, cluster_with, echo, sees, start, start_with};
 use crate::tools::Tally;
 
-/// The first event that `wanted` knows something of.
+/// Reads events until `wanted` returns `Some`, and returns that value.
 async fn hear<T>(watch: &mut Watch, mut wanted: impl FnMut(Event) -> Option<T>) -> T {
     loop {
         let event = watch.next().await.expect("the watcher's node is there");
@@ -40,7 +40,7 @@ pub async fn three_nodes_see_each_other_and_call_both_ways(host: &dyn Host) {
     assert!(nodes[0].0.select(Consistency::Three).is_err());
 }
 
-/// By all others, and never as one that left.
+/// All other members report a dropped node as dead, and never as having left.
 pub async fn a_node_that_is_dropped_is_found_dead(host: &dyn Host) {
     let mut nodes = cluster(host, 3).await;
     let mut watches: Vec<_> = nodes[..2].iter().map(|(node, _)| node.watch()).collect();
@@ -60,7 +60,7 @@ pub async fn a_node_that_is_dropped_is_found_dead(host: &dyn Host) {
     }
 }
 
-/// At another address, while the old one may still be thought alive.
+/// The node restarts at another address, while its old run may still be considered alive.
 pub async fn a_restart_replaces_the_old_run(host: &dyn Host) {
     let mut nodes = cluster(host, 3).await;
     assert_eq!(echo(&nodes[0].0, 3).await, Ok((1, 3)));
@@ -81,7 +81,8 @@ pub async fn a_restart_replaces_the_old_run(host: &dyn Host) {
     }
 }
 
-/// Neither the place of the incumbent nor its calls (`docs/protocol.md` §4.9, §4.9.5).
+/// A node with a live member's id neither replaces that member nor receives its calls
+/// (`docs/protocol.md` §4.9, §4.9.5).
 pub async fn a_second_node_with_a_live_id_takes_nothing(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let (one, two) = (&nodes[0].0, &nodes[1].0);
@@ -104,7 +105,7 @@ pub async fn a_second_node_with_a_live_id_takes_nothing(host: &dyn Host) {
     assert_eq!(one.members().get(2.into()).map(|member| member.epoch), Some(held));
 }
 
-/// By all others; and leaving twice is leaving once.
+/// All other members report the leave. A second `leave` returns the same report.
 pub async fn a_leave_is_reported_as_left_and_never_as_died(host: &dyn Host) {
     let nodes = cluster(host, 3).await;
     let mut watches: Vec<_> = nodes[..2].iter().map(|(node, _)| node.watch()).collect();
@@ -124,7 +125,7 @@ pub async fn a_leave_is_reported_as_left_and_never_as_died(host: &dyn Host) {
     sees(&nodes[0].0, 1).await;
 }
 
-/// And `wait_for` ends with its time, or with the node.
+/// Also checks that `wait_for` returns at its timeout, or when the node ends.
 pub async fn an_event_comes_after_the_view_that_contains_it(host: &dyn Host) {
     let node = start(host, 1, &[]).await;
     let mut watch = node.watch();
@@ -132,15 +133,15 @@ pub async fn an_event_comes_after_the_view_that_contains_it(host: &dyn Host) {
     assert_eq!(lonely.expect_err("alone"), WaitError::TimedOut);
     let peer = start(host, 2, &[&node]).await;
     sees(&node, 1).await;
-    // Published after the view that contains it, under one lock, so perhaps a moment later.
+    // The event is published after the view, under the same lock, so it may arrive slightly later.
     let joined = watch.next().await.expect("an event");
     assert!(matches!(joined, Event::Joined(member) if member.id == peer.id()));
     node.shutdown().await;
     assert_eq!(node.wait_for(|_| false, PATIENCE).await.expect_err("ended"), WaitError::Closed);
 }
 
-/// And joins neither. Names are said in clear alone: with secrets, both would know no more than
-/// that the other has another key.
+/// Neither node joins the other's cluster. The case uses no secret, because encrypted nodes learn
+/// only that the other has a different key, not its cluster's name.
 pub async fn a_foreign_cluster_is_reported_by_name_on_both_sides(host: &dyn Host) {
     let here = Node::builder(1, host.addr()).cluster("test").config(Config::local());
     let here = here.start_on(host.runtime()).await.expect("starts");
@@ -197,7 +198,7 @@ impl ClusterExtension for Listen {
     }
 }
 
-/// Services, watches and tasks of its own.
+/// An extension can add services, watch events and spawn tasks.
 pub async fn an_extension_uses_the_node_like_anybody(host: &dyn Host) {
     let node = start(host, 1, &[]).await;
     let (joined, heard) = (Arc::new(Mutex::default()), Arc::new(Tally::default()));
@@ -210,7 +211,7 @@ pub async fn an_extension_uses_the_node_like_anybody(host: &dyn Host) {
     assert_eq!(echo(&peer, 1).await, Ok((2, 1)));
     assert_eq!(node.add_extension(listen()).await, Err(AddServiceError::DuplicateService("probe")));
 
-    // It says so in an entry of its own, and leaves those of others alone.
+    // Changing one metadata entry leaves the other entries unchanged.
     for (key, value) in [("one", "1"), ("listen", "1"), ("listen", "2")] {
         node.set_metadata_entry(key, value).expect("there is room");
     }
@@ -240,7 +241,7 @@ pub async fn an_extension_uses_the_node_like_anybody(host: &dyn Host) {
     }
 }
 
-/// And whoever waits for a seed is woken once it is in the view.
+/// Checks member names, and that `wait_for_seed` returns once the seed is in the view.
 pub async fn members_have_names_and_a_seed_is_waited_for(host: &dyn Host) {
     let named = |name: &str| match host.secret() {
         Some(secret) => Node::builder(name, host.addr()).cluster("names").secret(secret),
@@ -258,7 +259,7 @@ pub async fn members_have_names_and_a_seed_is_waited_for(host: &dyn Host) {
     assert_eq!(never.expect_err("it is none of its seeds"), WaitError::TimedOut);
 }
 
-/// The same to all of them.
+/// After a shutdown, every command reports that the node has ended.
 pub async fn after_its_end_a_node_says_so_to_every_verb(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let node = &nodes[0].0;
@@ -276,7 +277,7 @@ pub async fn after_its_end_a_node_says_so_to_every_verb(host: &dyn Host) {
     assert_eq!(waited.expect_err("no view comes"), WaitError::Closed);
 }
 
-/// Also if it answers; and the node itself is notified.
+/// Eviction removes even a responsive member, and the evicted node is notified.
 pub async fn who_is_evicted_is_out_until_it_starts_anew(host: &dyn Host) {
     let nodes = cluster(host, 3).await;
     let (one, out) = (&nodes[0].0, &nodes[2].0);

@@ -1,4 +1,4 @@
-//! Looking names up.
+//! Name resolution.
 
 use crate::Host;
 use crate::tools::poll_and_drop;
@@ -11,7 +11,7 @@ pub async fn an_address_is_its_own_name(host: &dyn Host) {
     }
 }
 
-/// With an error or an empty list; both mean the same.
+/// An invalid name resolves to an error or an empty list, which are equivalent.
 pub async fn a_name_that_is_none_fails(host: &dyn Host) {
     for name in ["no such host.invalid:1", "127.0.0.1", "127.0.0.1:no port", ""] {
         let found = host.runtime().lookup(name).await.unwrap_or_default();
@@ -19,7 +19,7 @@ pub async fn a_name_that_is_none_fails(host: &dyn Host) {
     }
 }
 
-/// Before it was polled, or after.
+/// A look-up can be dropped before or after its first poll.
 pub async fn a_dropped_look_up_harms_nothing(host: &dyn Host) {
     for _ in 0..10 {
         drop(host.runtime().lookup("127.0.0.1:80"));

@@ -14,10 +14,10 @@ use futures_lite::future::yield_now;
 use crate::Host;
 use crate::tools::Tally;
 
-/// How long a cluster may take to do what takes it well under a second on a free host.
+/// The timeout for cluster operations that take well under a second on an idle host.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Answered with the same text, and who asked whom.
+/// A request whose reply has the same text, and the ids of the caller and the server.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub struct Echo {
     /// The text to send back.
@@ -40,7 +40,7 @@ pub struct Echoed {
     pub server: u64,
 }
 
-/// Waits until it is dropped.
+/// A request whose handler waits until it is dropped.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub struct Hang;
 
@@ -49,10 +49,10 @@ impl Message for Hang {
     const NAME: &'static str = "hang";
 }
 
-/// Panics in its handler.
+/// A request whose handler panics.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub struct Panic {
-    /// At the first poll, or at the second.
+    /// Whether the handler panics at its first poll instead of its second.
     pub before_waiting: bool,
 }
 
@@ -61,7 +61,7 @@ impl Message for Panic {
     const NAME: &'static str = "panic";
 }
 
-/// Calls back into the caller while it handles.
+/// A request whose handler calls the caller before it replies.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub struct CallBack;
 
@@ -70,7 +70,7 @@ impl Message for CallBack {
     const NAME: &'static str = "call back";
 }
 
-/// The service: its clones are one.
+/// The service that most cases call. Clones share their counters.
 #[derive(Default, Clone)]
 pub struct Probe {
     /// Handlers of [`Hang`] that have begun.
@@ -124,7 +124,7 @@ impl Handler<CallBack> for Probe {
     }
 }
 
-/// The start of a node on `host`, with its secret if it has one.
+/// Returns a builder for a node on `host`, with the host's secret if it has one.
 pub fn builder(host: &dyn Host, id: u64) -> Builder<OnRuntime> {
     builder_at(host, id, host.addr())
 }
@@ -138,7 +138,7 @@ pub fn builder_at(host: &dyn Host, id: u64, addr: SocketAddr) -> Builder<OnRunti
     }
 }
 
-/// A node of the cluster `test` without services.
+/// Starts a node of the cluster `test` without services.
 pub async fn start(host: &dyn Host, id: u64, seeds: &[&Node]) -> Node {
     start_with(host, id, seeds, Config::local()).await
 }
@@ -152,8 +152,8 @@ pub async fn start_with(host: &dyn Host, id: u64, seeds: &[&Node], config: Confi
     node
 }
 
-/// Waits until a run of the same id that starts now has another epoch than `node`: a case may be
-/// over within the millisecond that an epoch counts (`docs/protocol.md` §1.2).
+/// Waits until a restart would get a later epoch than `node` has. Epochs count milliseconds, and a
+/// case can finish within one (`docs/protocol.md` §1.2).
 pub async fn outlives_its_millisecond(host: &dyn Host, node: &Node) {
     let runtime = host.runtime();
     let mut timer = runtime.timer();
@@ -163,7 +163,7 @@ pub async fn outlives_its_millisecond(host: &dyn Host, node: &Node) {
     }
 }
 
-/// Waits until `node` has exactly so many others in view.
+/// Waits until `node` sees exactly `others` other members.
 pub async fn sees(node: &Node, others: usize) {
     let seen = node.wait_for(|view| view.members().len() == others, PATIENCE).await;
     seen.unwrap_or_else(|error| {
@@ -171,7 +171,7 @@ pub async fn sees(node: &Node, others: usize) {
     });
 }
 
-/// `count` nodes with ids from 1 that all see each other, each with a [`Probe`].
+/// Starts nodes 1 to `count`, each with a [`Probe`], and waits until all see each other.
 pub async fn cluster(host: &dyn Host, count: u64) -> Vec<(Node, Probe)> {
     cluster_with(host, count, Config::local()).await
 }
@@ -192,10 +192,10 @@ pub async fn cluster_with(host: &dyn Host, count: u64, config: Config) -> Vec<(N
     nodes
 }
 
-/// One call: who asked, and who answered.
+/// Calls [`Echo`], and returns the ids of the caller and the server.
 ///
 /// # Errors
-/// The call's.
+/// Returns the status of a failed call.
 pub async fn echo(from: &Node, to: u64) -> Result<(u64, u64), Status> {
     let client = from.client::<Probe>(to).timeout(PATIENCE);
     let echoed = client.call(&Echo { text: "hello".into() }).await?;

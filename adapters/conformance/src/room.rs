@@ -1,4 +1,4 @@
-//! Streaming calls where their connection has little room: for calls, for large requests.
+//! Streaming calls on connections with low limits for concurrent calls and request bytes.
 
 use std::sync::Arc;
 
@@ -52,8 +52,7 @@ async fn pair_with(host: &dyn Host, config: rpc::Config) -> (Node, Node, Watches
     (one, two, watches)
 }
 
-/// More streams at once than the peer takes, the first of which find no connection: nobody knows
-/// yet how many it takes.
+/// Opens more streams than the peer accepts, before a connection exists and its limit is known.
 pub async fn streams_wait_for_room_before_there_is_a_connection(host: &dyn Host) {
     let narrow = rpc::Config { in_flight_max: 3, ..rpc::Config::default() };
     let (one, _two, watches) = pair_with(host, narrow).await;
@@ -76,12 +75,11 @@ pub async fn streams_wait_for_room_before_there_is_a_connection(host: &dyn Host)
     }
 }
 
-/// Handlers that live for long have released their requests: what those held goes back, and others
-/// can be sent.
+/// A long-running handler that drops its request returns the credit, so more requests can be sent.
 pub async fn a_request_that_was_released_leaves_its_room_to_others(host: &dyn Host) {
     let tight = rpc::Config {
         message_len_max: 100_000,
-        // Half of it, for calls that no handler makes: three of the largest.
+        // Calls from outside a handler get half of this, enough for three of the largest requests.
         request_budget: 400_000,
         ..rpc::Config::default()
     };
@@ -90,7 +88,7 @@ pub async fn a_request_that_was_released_leaves_its_room_to_others(host: &dyn Ho
     let (large, blob) = (Raw(vec![7; 40_000].into()), Bytes::from(vec![8; 20_000]));
     let mut open = Vec::new();
     for count in 1..=20 {
-        // With bytes beside it, which the context would hold for as long as the handler lives.
+        // Only the last has an attachment, which the context holds until the handler ends.
         let beside = if count == 20 { std::slice::from_ref(&blob) } else { &[] };
         let mut watch = client.open_with::<Watch>(&large, beside).await.expect("open");
         assert_eq!(watch.next().await.expect("one").expect("well"), b"40000"[..]);

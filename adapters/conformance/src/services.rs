@@ -56,7 +56,7 @@ impl Handler<Missing> for Twice {
     }
 }
 
-/// Has a method with somebody else's fingerprint.
+/// A service with two methods that have the same fingerprint.
 struct Alike;
 
 #[derive(rkyv::Archive, rkyv::Serialize)]
@@ -87,7 +87,7 @@ impl Handler<Copied> for Alike {
     }
 }
 
-/// Has no name.
+/// A service with an empty name.
 struct Nameless;
 
 impl Service for Nameless {
@@ -95,7 +95,7 @@ impl Service for Nameless {
     fn methods(_: &mut Methods<Self>) {}
 }
 
-/// Answers when it is asked to.
+/// A service that replies once `open` is incremented.
 #[derive(Clone, Default)]
 struct Gate {
     begun: Arc<Tally>,
@@ -114,8 +114,7 @@ impl Gate {
     }
 }
 
-/// Called from another node and from its own; new calls are refused before and after the answers to
-/// the old ones.
+/// Covers local and remote calls. New calls are refused both before and after the old ones finish.
 pub async fn a_removed_service_answers_calls_in_flight_and_refuses_new_ones(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let (two, gate) = (&nodes[1].0, Gate::default());
@@ -169,7 +168,7 @@ pub async fn services_come_and_go_while_the_node_runs(host: &dyn Host) {
     assert_eq!(two.add_service(Probe::default()), Err(AddServiceError::DuplicateService("probe")));
 }
 
-/// On another node and on this one.
+/// An unknown method and a schema mismatch have different codes, for local and remote calls.
 pub async fn what_is_missing_and_what_is_otherwise_are_told_apart(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     for peer in [1, 2] {
@@ -188,7 +187,7 @@ pub async fn what_is_missing_and_what_is_otherwise_are_told_apart(host: &dyn Hos
     assert_eq!(echo(&nodes[0].0, 2).await, Ok((1, 2)), "the connection is none the worse");
 }
 
-/// Each by name, and nothing of the service is there afterwards.
+/// Each error names the method or service at fault, and a refused service is not registered.
 pub async fn mistakes_in_a_service_are_refused(host: &dyn Host) {
     let nodes = cluster(host, 1).await;
     let node = &nodes[0].0;
@@ -202,7 +201,7 @@ pub async fn mistakes_in_a_service_are_refused(host: &dyn Host) {
     assert!(!node.remove_service::<Twice>() && !node.remove_service::<Alike>());
 }
 
-/// A counter as it was: it adds one.
+/// The old version of a counter service, which only adds one.
 mod old {
     use super::*;
 
@@ -219,7 +218,7 @@ mod old {
     }
 }
 
-/// The same service as it has become: a second version beside the first one.
+/// The new version of the service, with a second method beside the old one.
 mod new {
     use super::*;
     use chinwag::Client;
@@ -242,7 +241,7 @@ mod new {
         }
     }
 
-    /// As a new program calls, which may meet an old one.
+    /// Calls the new method, and falls back to the old one on an old server if `by` is 1.
     pub(super) async fn add(counter: &Client<Counter>, by: u64) -> Result<u64, Status> {
         match counter.call(&Add { by }).await {
             Err(status) if status.code == Code::UnknownMethod && by == 1 => {
@@ -253,7 +252,7 @@ mod new {
     }
 }
 
-/// An old client on a new server, a new one on an old server, and what only the new server can do.
+/// Checks old and new clients against old and new servers.
 pub async fn versions_live_side_by_side(host: &dyn Host) {
     let nodes = cluster(host, 3).await;
     let one = &nodes[0].0;

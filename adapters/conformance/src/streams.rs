@@ -1,4 +1,4 @@
-//! Streaming calls between nodes, and of a node to itself: every shape, every ending.
+//! Local and remote streaming calls of every kind, and all the ways in which they end.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,7 +21,8 @@ fn chunk(of: u8, len: usize) -> Raw {
     vec![of; len].into()
 }
 
-/// In, out, and both ways; of none, one and many chunks; of no bytes, and of more than a window.
+/// Covers client, server and bidirectional streams with zero, one and many chunks. Chunk sizes
+/// range from empty to more than a window.
 pub async fn each_shape_carries_its_chunks(host: &dyn Host) {
     let (_nodes, clients) = clients(host).await;
     for (client, _) in &clients {
@@ -59,7 +60,7 @@ pub async fn each_shape_carries_its_chunks(host: &dyn Host) {
     }
 }
 
-/// Beside requests, answers and chunks; as many as fit, and no more.
+/// Requests, replies and chunks carry attachments, up to the limit.
 pub async fn attachments_ride_beside_messages_and_chunks(host: &dyn Host) {
     let (_nodes, clients) = clients(host).await;
     let blobs: Vec<Bytes> = [0, 5, 100_000].map(|len| Bytes::from(vec![7; len])).into();
@@ -89,8 +90,8 @@ pub async fn attachments_ride_beside_messages_and_chunks(host: &dyn Host) {
     }
 }
 
-/// With what the handler says: what it has sent is there before it, and a failure is reported once
-/// to who reads and to who sends.
+/// The handler's chunks arrive before its result. A failure is reported once, to both the reader
+/// and the sender.
 pub async fn a_stream_ends_as_its_handler_does(host: &dyn Host) {
     let (_nodes, clients) = clients(host).await;
     for (client, flows) in &clients {
@@ -107,7 +108,7 @@ pub async fn a_stream_ends_as_its_handler_does(host: &dyn Host) {
             assert_eq!(numbers.reply().await.expect_err("failed").code, code);
         }
 
-        // It has had enough, and what is still sent goes nowhere.
+        // The handler returns after one chunk, so a later send fails.
         let mut repeat = client.open(&Repeat { chunks_max: 1 }).await.expect("open");
         repeat.send(&chunk(1, 1)).await.expect("sent");
         assert!(repeat.next().await.expect("one").is_ok());
@@ -119,7 +120,8 @@ pub async fn a_stream_ends_as_its_handler_does(host: &dyn Host) {
     }
 }
 
-/// All of it, either half, or who waits for its answer: never is a part taken for the whole.
+/// Drops the whole stream, either half, or the future of the reply. A truncated stream must never
+/// look complete.
 pub async fn dropping_a_stream_cancels_its_handler(host: &dyn Host) {
     let (_nodes, clients) = clients(host).await;
     for (client, flows) in &clients {
@@ -149,8 +151,8 @@ pub async fn dropping_a_stream_cancels_its_handler(host: &dyn Host) {
     }
 }
 
-/// A sender stops when nobody takes; other streams and calls on the connection go on; and it goes
-/// on when somebody takes.
+/// A sender blocks while its chunks are unread, and resumes when they are read. Other streams and
+/// calls on the connection are not affected.
 pub async fn a_slow_reader_slows_its_sender_alone(host: &dyn Host) {
     const CHUNK_LEN: u32 = 10_000;
     let (nodes, clients) = clients(host).await;
@@ -160,7 +162,7 @@ pub async fn a_slow_reader_slows_its_sender_alone(host: &dyn Host) {
         let mut slow = client.open(&count).await.expect("open");
         let sent = || flows.sent.load(Ordering::SeqCst);
 
-        // Wait until it stands still: its window is full.
+        // Wait until the sender fills its window and blocks.
         let window = rpc::Config::default().stream_window as usize;
         eventually(&*runtime, || sent() > window / 2 / CHUNK_LEN as usize).await;
         for _ in 0..50 {
@@ -187,7 +189,7 @@ pub async fn a_slow_reader_slows_its_sender_alone(host: &dyn Host) {
         drop(slow);
         eventually(&*runtime, || flows.gone.count() == flows.begun.count()).await;
 
-        // The other way round: the handler does not take.
+        // In the other direction, the handler is the slow reader.
         let mut swallow = client.open(&Swallow).await.expect("open");
         let taken = Arc::new(AtomicUsize::new(0));
         let sending = async {
@@ -213,10 +215,10 @@ pub async fn a_slow_reader_slows_its_sender_alone(host: &dyn Host) {
     }
 }
 
-/// On both sides, whatever either is doing.
+/// The deadline ends the stream on both sides, whether they are sending or receiving.
 pub async fn a_deadline_ends_a_stream(host: &dyn Host) {
     let (nodes, clients) = clients(host).await;
-    // So that no deadline is spent on dialling.
+    // Connect first, so that dialling does not use up a deadline.
     assert_eq!(echo(&nodes[0].0, 2).await, Ok((1, 2)));
     for (client, flows) in &clients {
         let hurried = client.clone().timeout(Duration::from_millis(100));
@@ -236,7 +238,7 @@ pub async fn a_deadline_ends_a_stream(host: &dyn Host) {
     }
 }
 
-/// For who reads, who sends, and who waits for the answer; and for the handlers.
+/// When the peer shuts down, reads, sends and waits for a reply fail, and its handlers end.
 pub async fn streams_end_with_their_peer(host: &dyn Host) {
     let (nodes, [_, there]) = pair(host).await;
     let client = nodes[0].0.client::<Flows>(2).without_timeout();
@@ -263,7 +265,7 @@ pub async fn streams_end_with_their_peer(host: &dyn Host) {
     there.gone.reaches(2).await;
 }
 
-/// A namesake of `Flows` that has other ideas of who streams.
+/// A service with the same name as `Flows`, whose methods stream in different directions.
 struct Otherwise;
 
 #[derive(rkyv::Archive, rkyv::Serialize)]
@@ -343,7 +345,7 @@ impl StreamHandler<Absent> for Otherwise {
     }
 }
 
-/// Which is a clear error and never a misunderstanding.
+/// A call with the wrong streaming directions fails with `SchemaMismatch`.
 pub async fn who_streams_is_part_of_the_schema(host: &dyn Host) {
     let (nodes, _) = pair(host).await;
     for peer in [1, 2] {
@@ -368,8 +370,7 @@ pub async fn who_streams_is_part_of_the_schema(host: &dyn Host) {
     assert_eq!(echo(&nodes[0].0, 2).await, Ok((1, 2)), "the connection is none the worse");
 }
 
-/// Chunks that came with a call of no method, or of one that was over at once, leave their room to
-/// others.
+/// Chunks sent to an unknown method, or to a call that has already ended, return their credit.
 pub async fn what_no_handler_takes_is_given_back(host: &dyn Host) {
     let (nodes, _) = pair(host).await;
     let client = nodes[0].0.client::<Otherwise>(2).timeout(PATIENCE);
@@ -397,7 +398,7 @@ pub async fn what_no_handler_takes_is_given_back(host: &dyn Host) {
     assert_eq!(sum.reply().await.expect("answered").body.to_native(), 7);
 }
 
-/// One sends while the other receives, as any `Stream` of the ecosystem.
+/// One task sends while another reads through the standard `Stream` trait.
 pub async fn both_directions_go_on_in_tasks_of_their_own(host: &dyn Host) {
     let (_nodes, clients) = clients(host).await;
     let runtime = host.runtime();
@@ -421,7 +422,7 @@ pub async fn both_directions_go_on_in_tasks_of_their_own(host: &dyn Host) {
     }
 }
 
-/// More calls and streams at once than a connection takes: those that come later wait.
+/// Calls and streams beyond the connection's limit wait for capacity.
 pub async fn streams_and_calls_share_a_connection(host: &dyn Host) {
     let (nodes, _) = pair(host).await;
     let runtime = host.runtime();

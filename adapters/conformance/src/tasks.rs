@@ -12,7 +12,7 @@ use futures_lite::future::{yield_now, zip};
 use crate::Host;
 use crate::tools::{Tally, spawn};
 
-/// A hundred generations, each spawned by the one before.
+/// Runs a chain of 100 tasks, each spawned by the previous one.
 pub async fn tasks_spawn_tasks(host: &dyn Host) {
     fn generation(runtime: &Arc<dyn Runtime>, left: usize, ended: Arc<Tally>) {
         let own = runtime.clone();
@@ -28,14 +28,14 @@ pub async fn tasks_spawn_tasks(host: &dyn Host) {
     ended.reaches(100).await;
 }
 
-/// So a lock may be held around `spawn`.
+/// `spawn` must not poll the task, so that callers can hold a lock around it.
 pub async fn a_task_is_not_polled_inside_spawn(host: &dyn Host) {
     thread_local! {
         static IS_SPAWNING: Cell<bool> = const { Cell::new(false) };
     }
     let runtime = host.runtime();
     let own = runtime.clone();
-    // From outside, and from inside a task.
+    // This runs once outside a task and once inside one.
     let spawns = move || {
         IS_SPAWNING.set(true);
         let inside = spawn(&*own, async { IS_SPAWNING.get() });
@@ -47,7 +47,7 @@ pub async fn a_task_is_not_polled_inside_spawn(host: &dyn Host) {
     assert!(!inside.await, "polled by the task that spawned it");
 }
 
-/// One slot; who finds it wrong waits for the other side.
+/// A channel for one value. `put` waits while it is full, and `take` while it is empty.
 #[derive(Default)]
 struct Slot(Mutex<(Option<u32>, Option<Waker>)>);
 
@@ -98,7 +98,7 @@ pub async fn no_wake_up_is_lost(host: &dyn Host) {
     assert!(zip(puts, takes).await.1, "each once, in order");
 }
 
-/// It wakes itself at every poll.
+/// Other tasks still run while one task wakes itself at every poll.
 pub async fn a_task_that_is_always_ready_starves_nobody(host: &dyn Host) {
     let runtime = host.runtime();
     let is_enough = Arc::new(AtomicBool::new(false));
@@ -112,7 +112,7 @@ pub async fn a_task_that_is_always_ready_starves_nobody(host: &dyn Host) {
     busy.await;
 }
 
-/// Others go on, and new ones can be spawned.
+/// After a task panics, other tasks keep running and new ones can be spawned.
 pub async fn a_task_that_panics_ends_alone(host: &dyn Host) {
     struct Dropped(Arc<Tally>);
     impl Drop for Dropped {
@@ -136,7 +136,7 @@ pub async fn a_task_that_panics_ends_alone(host: &dyn Host) {
     assert_eq!(spawn(&*runtime, async { 7 }).await, 7);
 }
 
-/// A thread that no runtime knows.
+/// A thread outside the runtime can wake a task.
 #[expect(clippy::disallowed_methods, reason = "a thread that no runtime knows")]
 pub async fn a_task_is_woken_from_another_thread(host: &dyn Host) {
     let (runtime, tally) = (host.runtime(), Arc::new(Tally::default()));

@@ -18,7 +18,7 @@ use crate::tools::{
 /// More than any system buffers for one stream.
 const BUFFERED_MAX: usize = 256 << 20;
 
-/// And each end knows the other's address.
+/// Also checks that each end knows the other's address.
 pub async fn bytes_go_both_ways(host: &dyn Host) {
     let (mut listener, addr) = listen(host).await;
     let runtime = host.runtime();
@@ -34,7 +34,7 @@ pub async fn bytes_go_both_ways(host: &dyn Host) {
     }
 }
 
-/// What was written before the end arrives before the end.
+/// Bytes written before a close arrive before the end of the stream.
 pub async fn a_half_closed_stream_still_carries_the_other_half(host: &dyn Host) {
     let (mut one, mut two) = streams(host).await;
     write(&mut *one, b"question").await.expect("written");
@@ -46,8 +46,8 @@ pub async fn a_half_closed_stream_still_carries_the_other_half(host: &dyn Host) 
     assert_eq!(read_up_to(&mut *one, 100).await.expect("read to the end"), b"answer");
 }
 
-/// A stream that is dropped with bytes unread resets the connection. Where there are no resets it
-/// is an end.
+/// A stream that is dropped with bytes unread resets the connection. On systems without resets, the
+/// peer sees the end of the stream.
 pub async fn a_reset_ends_reading_and_writing(host: &dyn Host) {
     let (mut one, mut two) = streams(host).await;
     write(&mut *one, b"never read").await.expect("written");
@@ -62,7 +62,7 @@ pub async fn a_reset_ends_reading_and_writing(host: &dyn Host) {
     }
 }
 
-/// After what was written.
+/// The peer reads all written bytes, and then the end of the stream.
 pub async fn a_dropped_stream_ends_the_others_reading(host: &dyn Host) {
     let (mut one, two) = streams(host).await;
     write(&mut *one, b"farewell").await.expect("written");
@@ -71,11 +71,11 @@ pub async fn a_dropped_stream_ends_the_others_reading(host: &dyn Host) {
     assert_eq!(read_up_to(&mut *two, 100).await.expect("all, and the end"), b"farewell");
 }
 
-/// And once it reads, everything arrives, in order.
+/// The writer blocks until the reader reads. All bytes then arrive in order.
 pub async fn a_reader_that_does_not_read_holds_the_writer_back(host: &dyn Host) {
     let (mut one, mut two) = streams(host).await;
     let mut buf = vec![0; 65_536];
-    // Long enough for a buffer's length from anywhere in its period.
+    // The pattern repeats every 251 bytes, and covers a full buffer from any offset below that.
     let bytes: Vec<u8> = (0..=250).cycle().take(buf.len() + 251).collect();
     let mut written = 0;
     while let Poll::Ready(taken) = poll_with(Waker::noop(), |cx| {
@@ -111,7 +111,7 @@ pub async fn a_reader_that_does_not_read_holds_the_writer_back(host: &dyn Host) 
     assert_eq!(zip(writes, reads).await.1, written + rest);
 }
 
-/// More slices than a system takes at once, some of them empty, more bytes than it takes at once.
+/// Writes more slices and more bytes than one system call accepts. Some slices are empty.
 pub async fn many_slices_arrive_in_order(host: &dyn Host) {
     let (mut one, mut two) = streams(host).await;
     let parts: Vec<Vec<u8>> =
@@ -130,14 +130,14 @@ pub async fn many_slices_arrive_in_order(host: &dyn Host) {
     assert!(read == whole, "in order");
 }
 
-/// That is an error, and soon where the system says so.
+/// Connecting to a closed port fails, promptly if the system refuses the connection.
 pub async fn nobody_listens(host: &dyn Host) {
     let (listener, addr) = listen(host).await;
     drop(listener);
     assert!(host.runtime().connect(addr).await.is_err());
 }
 
-/// Before it was polled, or after.
+/// A connection attempt can be dropped before or after its first poll.
 pub async fn a_dropped_connect_harms_nothing(host: &dyn Host) {
     let (mut listener, addr) = listen(host).await;
     let runtime = host.runtime();
@@ -150,7 +150,7 @@ pub async fn a_dropped_connect_harms_nothing(host: &dyn Host) {
         write(&mut *one, b"here").await.expect("written");
         one
     };
-    // Attempts that were dropped may have got as far as being accepted, and failing or ending then.
+    // Skip dropped attempts, which may be accepted and then fail or end.
     let accept = async {
         loop {
             if let Ok(mut two) = poll_fn(|cx| listener.poll_accept(cx)).await
@@ -164,7 +164,7 @@ pub async fn a_dropped_connect_harms_nothing(host: &dyn Host) {
     assert_eq!(one.peer_addr().expect("connected").ip(), two.peer_addr().expect("connected").ip());
 }
 
-/// Even while connections that it accepted are there.
+/// The port can be bound again even while accepted connections linger.
 pub async fn a_port_is_free_once_its_listener_is_dropped(host: &dyn Host) {
     takes_a_port_again(async || {
         let (mut listener, addr) = listen(host).await;
@@ -185,8 +185,8 @@ pub async fn a_port_is_free_once_its_listener_is_dropped(host: &dyn Host) {
     .await;
 }
 
-/// `TCP_NODELAY`, on both ends: without it, a second small write waits for the acknowledgement of
-/// the first, 40 ms.
+/// Both ends must set `TCP_NODELAY`. Without it, a second small write waits about 40 ms for the
+/// acknowledgement of the first.
 pub async fn small_writes_are_not_held_back(host: &dyn Host) {
     const ROUNDS: usize = 60;
     async fn twice(stream: &mut dyn Stream) {
@@ -204,12 +204,11 @@ pub async fn small_writes_are_not_held_back(host: &dyn Host) {
         assert_eq!(read_up_to(&mut *one, 2).await.expect("read"), b"ab");
         fastest = fastest.min(runtime.now().mono.since(began));
     }
-    // A wait for an acknowledgement is in every round; what a busy host adds is not.
+    // A delayed acknowledgement slows every round, but a busy host slows only some.
     assert!(fastest < Duration::from_millis(30), "{fastest:?}");
 }
 
-/// A poll to write, by whichever waker, leaves the waker of the poll to read where it is, and the
-/// other way round.
+/// Reads and writes have separate wakers. Polling one direction must not replace the other's waker.
 pub async fn writing_does_not_forget_who_waits_to_read(host: &dyn Host) {
     let (mut one, mut two) = streams(host).await;
     let (reader, writer) = (Arc::new(Tally::default()), Arc::new(Tally::default()));

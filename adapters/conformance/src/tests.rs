@@ -1,4 +1,4 @@
-//! The suite runs every case there is.
+//! Checks that the suite lists every case.
 
 use std::collections::BTreeSet;
 use std::fs;

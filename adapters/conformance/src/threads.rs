@@ -1,4 +1,4 @@
-//! Which thread may call what: a node is used on threads that its runtime does not know.
+//! Use of a runtime and a node from threads outside that runtime.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -16,7 +16,7 @@ use crate::tools::{
 
 const A_MOMENT: Duration = Duration::from_millis(5);
 
-/// The clock, seeds, timers and `spawn`.
+/// Checks the clock, seeds, timers and `spawn` on a thread outside the runtime.
 pub async fn time_and_tasks_work_on_any_thread(host: &dyn Host) {
     let runtime = host.runtime();
     let before = runtime.now().mono;
@@ -31,7 +31,7 @@ pub async fn time_and_tasks_work_on_any_thread(host: &dyn Host) {
     .await;
 }
 
-/// It is armed on one thread and awaited or dropped on another one, in both directions.
+/// A timer is armed on one thread and awaited or dropped on another one, in both directions.
 pub async fn a_timer_moves_between_threads(host: &dyn Host) {
     let runtime = host.runtime();
     let mut timer = runtime.timer();
@@ -54,8 +54,8 @@ pub async fn a_timer_moves_between_threads(host: &dyn Host) {
     on_another_thread(|| drop(timer));
 }
 
-/// They work in the runtime's tasks, and their ports are free after the drop, also where a
-/// receive or an accept was waiting.
+/// Sockets bound on another thread work in the runtime's tasks. Dropping them frees their ports,
+/// even with a receive or an accept pending.
 pub async fn sockets_are_bound_and_dropped_on_any_thread(host: &dyn Host) {
     let (runtime, any) = (host.runtime(), host.addr());
     takes_a_port_again(async || {
@@ -77,7 +77,7 @@ pub async fn sockets_are_bound_and_dropped_on_any_thread(host: &dyn Host) {
     .await;
 }
 
-/// Its whole life: the start, waits, calls, tasks, the leave and the shutdown.
+/// Covers the start, waits, calls, tasks, the leave and the shutdown.
 pub async fn a_node_is_used_from_a_second_thread(host: &dyn Host) {
     let first = cluster(host, 1).await.remove(0).0;
     let builder = builder(host, 2).cluster("test").config(Config::local());
@@ -119,7 +119,7 @@ pub async fn services_stay_where_the_runtime_is(host: &dyn Host) {
     }
 }
 
-/// A service that records whether it is where its runtime is.
+/// A service that records whether it is used inside its runtime.
 struct Homebody {
     runtime: Arc<dyn Runtime>,
     seen: Arc<Mutex<Vec<(&'static str, bool)>>>,

@@ -1,4 +1,4 @@
-//! Timers, and the clock they go by.
+//! Timers and the monotonic clock.
 
 use std::sync::Arc;
 use std::task::{Poll, Waker};
@@ -12,10 +12,10 @@ use crate::tools::{Tally, expired, poll_with, sleep_until, spawn};
 
 const SOON: Duration = Duration::from_millis(20);
 const LATER: Duration = Duration::from_millis(100);
-/// Longer than a case may take: whoever waits for it has not noticed that it was moved.
+/// This exceeds a case's time limit, so a timer that ignores a reset fails the case.
 const NEVER: Duration = Duration::from_secs(3_600);
 
-/// Not before, and from then on at every poll, until it is disarmed.
+/// A timer is pending before its deadline, and then ready at every poll until it is disarmed.
 pub async fn a_timer_fires_when_its_time_has_come_and_stays_so(host: &dyn Host) {
     let runtime = host.runtime();
     let mut timer = runtime.timer();
@@ -35,7 +35,7 @@ pub async fn a_timer_fires_when_its_time_has_come_and_stays_so(host: &dyn Host) 
     assert!(poll_with(Waker::noop(), |cx| timer.poll_expired(cx)).is_pending(), "disarmed");
 }
 
-/// Also when somebody waits for the later time already.
+/// The earlier deadline applies even if the timer was already polled with the later one.
 pub async fn a_timer_can_be_moved_earlier(host: &dyn Host) {
     let runtime = host.runtime();
     let mut timer = runtime.timer();
@@ -48,7 +48,7 @@ pub async fn a_timer_can_be_moved_earlier(host: &dyn Host) {
     assert!(runtime.now().mono >= deadline, "it is never early");
 }
 
-/// The earlier time passes without it.
+/// The timer must not fire at its original deadline.
 pub async fn a_timer_can_be_moved_later(host: &dyn Host) {
     let runtime = host.runtime();
     let mut timer = runtime.timer();
@@ -69,7 +69,7 @@ pub async fn a_deadline_in_the_past_has_come(host: &dyn Host) {
     }
 }
 
-/// Not armed, disarmed, or armed for the end of time.
+/// Covers a new timer, a disarmed one, and one with a deadline in the far future.
 pub async fn a_timer_without_a_deadline_never_fires(host: &dyn Host) {
     let runtime = host.runtime();
     let (mut fresh, mut disarmed, mut far) = (runtime.timer(), runtime.timer(), runtime.timer());
@@ -85,7 +85,7 @@ pub async fn a_timer_without_a_deadline_never_fires(host: &dyn Host) {
     }
 }
 
-/// As when a timer moves from one task to another.
+/// A timer wakes the waker of its latest poll, so that it can move between tasks.
 pub async fn the_latest_waker_is_woken(host: &dyn Host) {
     let runtime = host.runtime();
     let (old, new) = (Arc::new(Tally::default()), Arc::new(Tally::default()));
@@ -101,7 +101,7 @@ pub async fn the_latest_waker_is_woken(host: &dyn Host) {
     }
 }
 
-/// A hundred tasks, each with another time.
+/// Runs 100 tasks with different deadlines.
 pub async fn many_timers_fire_each_at_its_own_time(host: &dyn Host) {
     let runtime = host.runtime();
     let start = runtime.now().mono;
@@ -118,7 +118,7 @@ pub async fn many_timers_fire_each_at_its_own_time(host: &dyn Host) {
     }
 }
 
-/// Seen by one task, and by two that signal each other.
+/// The clock is monotonic within one task and across tasks.
 pub async fn time_does_not_run_back(host: &dyn Host) {
     let runtime = host.runtime();
     let watch = |runtime: Arc<dyn chinwag::Runtime>| async move {

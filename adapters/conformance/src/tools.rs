@@ -1,4 +1,4 @@
-//! What the cases are made of: waiting for a condition, tasks with a result, sockets as futures.
+//! Helpers for the cases: waiting for a condition, tasks with a result, and socket futures.
 
 use std::future::{Future, poll_fn};
 use std::io::{self, IoSlice};
@@ -42,7 +42,7 @@ impl Tally {
         lock(&self.state).0
     }
 
-    /// Waits until there are `wanted`, or more.
+    /// Waits until the count is at least `wanted`.
     pub async fn reaches(&self, wanted: usize) {
         poll_fn(|cx| {
             let mut state = lock(&self.state);
@@ -62,7 +62,7 @@ impl Wake for Tally {
     }
 }
 
-/// Runs `future` as a task, and gives its result. Dropping the result leaves the task running.
+/// Spawns `future` and returns a future of its result. Dropping that leaves the task running.
 pub fn spawn<T, F>(runtime: &dyn Runtime, future: F) -> impl Future<Output = T> + use<T, F>
 where
     T: Send + 'static,
@@ -93,12 +93,11 @@ pub async fn expired(timer: &mut dyn Timer) {
     poll_fn(|cx| timer.poll_expired(cx)).await;
 }
 
-/// Tries of a story that takes a port again: see [`takes_a_port_again`].
+/// The maximum number of attempts in [`takes_a_port_again`].
 const TRIES: usize = 10;
 
-/// Plays a story that takes a port again which it had released. Other tests run at the same time,
-/// and the system may have given one of them the port: then the story is played again, with
-/// another port. A port that is never free fails.
+/// Runs a test that releases a port and binds it again. A concurrent test may get the port in
+/// between, so `AddrInUse` causes a retry with a new port. Panics if all attempts fail.
 pub(crate) async fn takes_a_port_again(story: impl AsyncFn() -> io::Result<()>) {
     for _ in 0..TRIES {
         match story().await {
@@ -110,10 +109,10 @@ pub(crate) async fn takes_a_port_again(story: impl AsyncFn() -> io::Result<()>) 
     panic!("a port that was released is not free, in {TRIES} tries");
 }
 
-/// Asks again and again until it is so, for what notifies nobody when it changes.
+/// Polls `is_so` until it returns true. Use it for state that has no change notification.
 ///
 /// # Panics
-/// If it is not so after twice [`PATIENCE`].
+/// If the condition is still false after twice [`PATIENCE`].
 pub async fn eventually(runtime: &dyn Runtime, mut is_so: impl FnMut() -> bool) {
     let limit = runtime.now().mono + 2 * PATIENCE;
     while !is_so() {
@@ -122,28 +121,28 @@ pub async fn eventually(runtime: &dyn Runtime, mut is_so: impl FnMut() -> bool) 
     }
 }
 
-/// Until something is to be looked at again.
+/// Sleeps for one polling interval of 5 ms.
 pub async fn tick(runtime: &dyn Runtime) {
     sleep_until(runtime, runtime.now().mono + Duration::from_millis(5)).await;
 }
 
-/// One poll with the waker given.
+/// Calls `poll` once with `waker`.
 pub fn poll_with<T>(waker: &Waker, poll: impl FnOnce(&mut Context<'_>) -> Poll<T>) -> Poll<T> {
     poll(&mut Context::from_waker(waker))
 }
 
-/// One poll of a future that is dropped then.
+/// Polls `future` once and drops it.
 pub fn poll_and_drop<T>(future: impl Future<Output = T>) -> Poll<T> {
     pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// Runs `work` on a thread that no runtime knows, and waits for it.
+/// Runs `work` on a thread outside any runtime, and waits for it.
 pub fn on_another_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     let done = std::thread::scope(|scope| scope.spawn(work).join());
     done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Awaits `future` with each of its polls on a new thread that no runtime knows. The calling thread
+/// Awaits `future` with each of its polls on a new thread outside any runtime. The calling thread
 /// waits meanwhile, so this also works where time is simulated.
 pub async fn elsewhere<T: Send>(future: impl Future<Output = T> + Send) -> T {
     let mut future = pin!(future);
@@ -154,7 +153,7 @@ pub async fn elsewhere<T: Send>(future: impl Future<Output = T> + Send) -> T {
     .await
 }
 
-/// A datagram into `buf`. Errors, which concern earlier datagrams, are passed over.
+/// Receives a datagram into `buf`. Ignores errors, because they concern earlier datagrams.
 pub async fn receive(socket: &mut dyn UdpSocket, buf: &mut [u8]) -> (usize, SocketAddr) {
     loop {
         if let Ok(received) = poll_fn(|cx| socket.poll_recv_from(cx, buf)).await {
@@ -191,12 +190,12 @@ pub async fn streams(host: &dyn Host) -> (Box<dyn Stream>, Box<dyn Stream>) {
     (dialled.expect("connected"), accepted.expect("accepted"))
 }
 
-/// What is there to read; empty at the end.
+/// Reads into `buf`. Returns the number of bytes, which is 0 at the end of the stream.
 pub async fn read(stream: &mut dyn Stream, buf: &mut [u8]) -> io::Result<usize> {
     poll_fn(|cx| stream.poll_read(cx, buf)).await
 }
 
-/// Everything up to the end, or up to `len` bytes.
+/// Reads `len` bytes, or fewer if the stream ends first.
 pub async fn read_up_to(stream: &mut dyn Stream, len: usize) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; len];
     let mut at = 0;

@@ -50,10 +50,10 @@ pub(crate) enum Fault {
     IsNowhere,
 }
 
-/// What the parts of one broken runtime share.
+/// The state shared by the parts of one broken runtime.
 pub(crate) struct Shared {
     pub(crate) fault: Fault,
-    /// Something has happened after which nothing works.
+    /// Whether the fault has been triggered and has disabled the runtime.
     pub(crate) is_stuck: AtomicBool,
     pub(crate) count: AtomicU64,
     pub(crate) timers: AtomicU64,
@@ -66,14 +66,13 @@ impl Shared {
         self.fault == fault
     }
 
-    /// With `fault` it panics on another thread, as a thread-local runtime does.
+    /// Panics outside the executor's thread if `fault` is active, like a thread-local runtime.
     pub(crate) fn needs_home(&self, fault: Fault) {
         assert!(!self.has(fault) || thread::current().id() == self.home, "not in a runtime");
     }
 }
 
-/// Where both directions of a socket leave their waker, if the fault is that there is but one
-/// place.
+/// The single waker slot that both directions of a socket share under [`Fault::OneWaker`].
 #[derive(Default)]
 pub(crate) struct OnePlace(Arc<Place>);
 
@@ -94,7 +93,7 @@ impl Wake for Place {
 }
 
 impl OnePlace {
-    /// Polls with the waker in its proper place, or in the only one.
+    /// Calls `poll`, through the shared waker slot if the fault is active.
     pub(crate) fn poll<T>(
         &self,
         shared: &Shared,
@@ -109,7 +108,7 @@ impl OnePlace {
     }
 }
 
-/// A waker that does `wake`.
+/// Returns a waker that calls `wake`.
 pub(crate) fn waker(wake: impl Fn() + Send + Sync + 'static) -> Waker {
     struct Does<F>(F);
     impl<F: Fn() + Send + Sync + 'static> Wake for Does<F> {

@@ -1,5 +1,5 @@
-//! The suite notices: a runtime that works, broken in one way after the other, and the case that
-//! catches each.
+//! Tests the suite itself. Each test injects one fault into a working runtime, and checks that a
+//! given case detects it.
 
 mod fault;
 mod runtime;
@@ -14,15 +14,14 @@ use chinwag_conformance::{Host, names, run_within, tasks, tcp, threads, timers, 
 use fault::Fault;
 use runtime::Broken;
 
-/// How long a case may take that hangs for good. One that would end by itself later has failed as
-/// well.
+/// The time after which a case counts as hung, even if it would finish later.
 const LIMIT: Duration = Duration::from_secs(3);
 
-/// Times that a fault may go unnoticed: on a host that is busy enough a timer that fires early
-/// may still be polled late.
+/// The number of attempts to detect a fault. On a busy host, a timer that fires early may still be
+/// polled late.
 const ATTEMPTS_MAX: usize = 5;
 
-/// The case fails on a runtime with this fault.
+/// Asserts that `case` fails on a runtime with `fault`.
 fn is_caught<C: AsyncFnOnce(&dyn Host) + Copy + Send + 'static>(fault: Fault, case: C) {
     let passes = || {
         catch_unwind(AssertUnwindSafe(|| run_within(LIMIT, move || Broken::new(fault), case)))
@@ -113,12 +112,12 @@ faults! {
     a_runtime_that_is_nowhere: IsNowhere is caught by threads::services_stay_where_the_runtime_is;
 }
 
-/// What breaks a runtime is not what it is wrapped in.
+/// Without a fault, the wrapper must pass the whole suite.
 mod without_a_fault {
     chinwag_conformance::suite!(crate::runtime::Broken::new(crate::fault::Fault::None));
 }
 
-/// Each case of a runtime's contract can fail; those of nodes stand on them.
+/// Every case of the runtime contract must detect a fault. The cases for nodes build on them.
 #[test]
 fn every_case_of_the_contract_catches_something() {
     let suite = include_str!("../../src/lib.rs");

@@ -1,4 +1,4 @@
-//! [`Broken`]: smol on the story's own thread, with one fault.
+//! [`Broken`]: smol on the test's own thread, with one fault.
 
 use std::cell::Cell;
 use std::future::{Future, pending};
@@ -20,7 +20,7 @@ use smol::Executor;
 use crate::fault::{Fault, Shared, waker};
 use crate::sockets;
 
-/// How long a task that starves others does so. Longer than a case may take, but not for ever.
+/// How long a task starves the others. It exceeds a case's time limit, but is finite.
 const STARVATION: Duration = Duration::from_secs(5);
 
 pub(crate) struct Broken {
@@ -60,7 +60,7 @@ pub(crate) struct Faulty {
 }
 
 impl Faulty {
-    /// `attempt`, which must not be dropped before its end if the fault is that.
+    /// Wraps `attempt` so that dropping it unfinished breaks the runtime, if `fault` is active.
     fn careful<T: 'static>(
         &self,
         fault: Fault,
@@ -212,7 +212,7 @@ impl Task {
         })
     }
 
-    /// Again and again as long as it wakes itself.
+    /// Polls the task repeatedly while it wakes itself, for at most [`STARVATION`].
     fn poll_to_exhaustion(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let give_up = self.runtime.now().mono + STARVATION;
         loop {
@@ -260,7 +260,7 @@ impl Future for Task {
 struct FaultyTimer {
     inner: Box<dyn Timer>,
     runtime: Faulty,
-    /// Of the timers that are there.
+    /// The ordinal of this timer among the live timers.
     number: u64,
     deadline: Instant,
     has_fired: bool,

@@ -11,7 +11,7 @@ use chinwag_smol::{Runtime, Smol};
 
 use crate::fault::{Fault, OnePlace, Shared};
 
-/// As a stream without `TCP_NODELAY` on a peer that delays its acknowledgements.
+/// The write delay of a stream without `TCP_NODELAY` whose peer delays acknowledgements.
 const DELAY: Duration = Duration::from_millis(40);
 
 fn ended() -> io::Error {
@@ -24,10 +24,10 @@ pub(crate) fn udp(inner: Box<dyn UdpSocket>, shared: Arc<Shared>) -> Box<dyn Udp
 }
 
 struct Udp {
-    /// `None` once it is forgotten.
+    /// The socket, or `None` once it has been leaked.
     inner: Option<Box<dyn UdpSocket>>,
     shared: Arc<Shared>,
-    /// What did not fit, and from whom it came.
+    /// The remainder of a truncated datagram, and its sender.
     rest: Option<(Vec<u8>, SocketAddr)>,
     has_ended: bool,
     place: OnePlace,
@@ -96,7 +96,7 @@ impl UdpSocket for Udp {
             ready!(self.place.poll(&self.shared, cx, |cx| inner.poll_send_to(cx, datagram, to)));
         self.has_ended = match self.shared.fault {
             Fault::EndsOnError => sent.is_err(),
-            // Who can bind it now finds it closed.
+            // If the port can be bound, it was closed.
             Fault::EndsOnClosedPort => std::net::UdpSocket::bind(to).is_ok(),
             _ => false,
         };
@@ -158,10 +158,10 @@ struct Bytes {
     inner: Option<Box<dyn Stream>>,
     shared: Arc<Shared>,
     place: OnePlace,
-    /// For delays alone.
+    /// The clock for injected delays.
     clock: Smol,
     timer: Box<dyn Timer>,
-    /// Since it last read.
+    /// Whether the stream has been written to since the last read.
     has_written: bool,
 }
 
