@@ -123,7 +123,7 @@ fn shared(harness: &mut Harness) -> Table {
     table
 }
 
-/// One that two threads run, each as often as it is asked.
+/// Returns an entrant that runs `iteration` on two threads at once, each for the full count.
 fn contended<'a>(role: Role, name: &str, iteration: impl Fn() + Sync + 'a) -> Entrant<'a> {
     Entrant::timed(role, name, move |count| {
         let barrier = Barrier::new(2);
@@ -180,7 +180,7 @@ fn observe(harness: &mut Harness) -> Table {
     table
 }
 
-/// The stamp after the last.
+/// Increments `last` and returns it as a timestamp.
 fn following(last: &RefCell<u64>) -> Timestamp {
     let mut raw = last.borrow_mut();
     *raw += 1;

@@ -1,7 +1,6 @@
 //! `cargo bench -p chinwag-benches --features peers --bench detection [-- --quick] [--json FILE]`:
-//! how soon clusters of chinwag and of other projects know that a member is gone, and whom they
-//! take for dead on a bad network. All of it is virtual time, so a busy host changes nothing but
-//! how long the bench takes.
+//! the time to detect a failed member, and false deaths on a lossy network, for chinwag and other
+//! projects. It uses virtual time, so a busy host does not change the results.
 
 use chinwag_benches::args::Common;
 use chinwag_benches::cluster::{self, Ending, Virtual};
@@ -19,15 +18,15 @@ struct Args {
     common: Common,
 }
 
-/// One whose clusters take part.
+/// A project in the comparison.
 struct Kind {
     name: &'static str,
     role: Role,
-    /// More would take minutes.
+    /// The largest cluster size. Larger clusters would take minutes.
     nodes_max: u32,
     /// Whether its nodes have connections, on which they could notice that a process has ended.
     has_connections: bool,
-    /// So many nodes, whose network loses so many datagrams of a hundred, by this seed.
+    /// Starts a cluster, given the number of nodes, the loss in percent and the seed.
     start: fn(u32, u32, u64) -> Box<dyn Virtual>,
 }
 
@@ -98,7 +97,7 @@ fn main() {
     common.report(tables);
 }
 
-/// Four tables: a host vanishes, a process is killed; until half of the others know, until all do.
+/// Returns four tables: the times until half and all members detect a lost host or killed process.
 fn ends(sizes: &[u32], count: usize) -> Vec<Table> {
     let counted = format!(
         "{count} members fail in turn, so p99 is the slowest case. A failure that is still \
@@ -145,7 +144,7 @@ fn add(
     pick: fn(&DetectionTimes) -> f64,
 ) {
     let mut times: Vec<f64> = known.iter().map(pick).collect();
-    // Ratios are those of the rounds: the shortest to the shortest, the longest to the longest.
+    // Ratios pair values by position, so sorting compares times of the same rank.
     times.sort_by(f64::total_cmp);
     let longest = percentile(&times, 99);
     let nodes = if nodes < 1_000 { nodes.to_string() } else { figure(f64::from(nodes)) };
@@ -153,7 +152,7 @@ fn add(
     table.add(kind.role, kind.name, &format!("{nodes} nodes, p99"), vec![longest]);
 }
 
-/// Datagrams of a hundred that are lost.
+/// The percentage of datagrams that are lost.
 const LOSS: u32 = 20;
 
 /// Two tables: false deaths, and bytes, on a network that loses a fifth of all datagrams.

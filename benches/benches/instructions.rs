@@ -1,10 +1,10 @@
 //! `cargo bench -p chinwag-benches [--features peers] --bench instructions [-- --json FILE]`: how
-//! many instructions single cases take, counted by valgrind's callgrind: the figures that are the
-//! same on a busy host, and from one run to the next.
+//! many instructions single cases take, counted by valgrind's callgrind. The counts are repeatable,
+//! even on a busy host.
 //!
-//! It runs itself under valgrind twice for each case, with a small count of iterations and a larger
-//! one, and divides the difference: what starts a process and prepares a case drops out. (gungraun
-//! does more, but takes a second program, installed in exactly its version.)
+//! The bench runs itself under valgrind twice per case, with two iteration counts. Taking the
+//! difference removes the cost of startup and preparation. gungraun has more features, but needs a
+//! second program installed in a matching version.
 
 use std::hint::black_box;
 use std::num::NonZeroU32;
@@ -48,13 +48,13 @@ enum Topic {
     RemoteCall,
 }
 
-/// What is counted.
+/// An operation whose instructions are counted.
 struct Case {
     group: String,
     name: String,
     role: Role,
     topic: Topic,
-    /// What is to be divided by: updates in a datagram, calls in a batch.
+    /// The divisor of the count, such as the updates per datagram or the calls per batch.
     by: u64,
     run: Box<dyn Fn(u64)>,
 }
@@ -231,7 +231,7 @@ fn membership(make: Make) -> [Case; 3] {
     ]
 }
 
-/// Of every member in turn; both runs prepare as many datagrams.
+/// Applies updates about each member in turn. Both runs prepare the same number of datagrams.
 fn updates(make: Make, count: u64, is_new: bool) {
     let mut machine = make.start(MEMBERS);
     let [.., most] = COUNTS;
@@ -256,7 +256,7 @@ fn frames_out(size: u64, count: u64) {
 
 fn frames_in(size: u64, count: u64) {
     let (mut pair, body) = (Pair::open(), body(size));
-    // The second frame, since the first brings the method's name along.
+    // Take the second frame, since the first also carries the method's name.
     pair.one_way(&body);
     let frame = pair.one_way(&body);
     for _ in 0..count {

@@ -34,7 +34,7 @@ fn main() {
     let title = "Until all slots have new holders";
     let mut table = Table::new("leases-failover", title, "ms", Better::Lower).about(ABOUT);
     for end in ENDS {
-        // By seed, because some seeds run twice.
+        // Times are keyed by seed, because some seeds run twice.
         let times = Arc::new(Mutex::new(BTreeMap::new()));
         check(0..seeds, |world| {
             let times = times.clone();

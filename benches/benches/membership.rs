@@ -36,13 +36,13 @@ const KNOWN: &str = "One state machine receives datagrams of 20 updates with not
 const NEW: &str = "The same, but every update raises a member's incarnation, as a refutation does: \
     the record changes, and the news is queued to be passed on.";
 
-/// A column of a table.
+/// Returns a column heading.
 fn group(count: u64, of: &str) -> String {
     let count = if count < 1_000 { count.to_string() } else { figure(count as f64) };
     format!("{count} {of}")
 }
 
-/// Nanoseconds an update.
+/// Measures the nanoseconds per update.
 fn update(members: &[u64], harness: &mut Harness, is_new: bool) -> Table {
     let (id, title, about) = match is_new {
         false => ("membership-known", "An update that says what is known", KNOWN),
@@ -127,14 +127,14 @@ fn heap(members: &[u64]) -> Table {
     table
 }
 
-/// One whose clusters take part.
+/// A project in the comparison.
 struct Kind {
     name: &'static str,
     role: Role,
-    /// More would take minutes.
+    /// The largest cluster size. Larger clusters would take minutes.
     nodes_max: u32,
-    /// Seconds after which its news has been gossiped, and as many in which its idle bytes are
-    /// counted.
+    /// The seconds to wait for gossip about the joins to end. Idle bytes are then counted for the
+    /// same time.
     settles_for: u64,
     start: fn(u32) -> Box<dyn Virtual>,
 }
@@ -168,7 +168,7 @@ const KINDS: &[Kind] = &[
         name: "chitchat",
         role: Role::Peer,
         nodes_max: 256,
-        // It says the same every second from the first.
+        // chitchat's traffic per second is constant from the start.
         settles_for: 5,
         start: |nodes| Box::new(cluster::Chitchat::new(nodes, false)),
     },
@@ -252,7 +252,7 @@ struct Joins {
     cpu: Table,
 }
 
-/// Lets clusters of each kind join, in turns; gives those that became whole.
+/// Measures the join of each kind of cluster in turn, and returns the clusters that converged.
 fn join(tables: &mut Joins, nodes: u32, rounds: usize) -> Vec<(&'static Kind, Box<dyn Virtual>)> {
     let group = group(u64::from(nodes), "nodes");
     let mut cpu = vec![Vec::new(); KINDS.len()];
@@ -285,7 +285,7 @@ fn join(tables: &mut Joins, nodes: u32, rounds: usize) -> Vec<(&'static Kind, Bo
     last
 }
 
-/// All bytes of it.
+/// Returns the sum of datagram and stream bytes.
 fn total(sent: Sent) -> f64 {
     (sent.datagram_bytes + sent.stream_bytes) as f64
 }

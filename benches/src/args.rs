@@ -24,7 +24,7 @@ pub struct Common {
 }
 
 impl Common {
-    /// Prints what was found, and writes it down if that is wanted.
+    /// Prints the tables, and writes them to the `--json` file if one was given.
     ///
     /// # Panics
     /// The file cannot be written.

@@ -6,7 +6,7 @@
 //!   Cluster<M>  -- events, in order of time -->  M: Machine   (foca, kinship)
 //!       ^                                           |
 //!       +---- Net: parcels, alarms, deaths <--------+
-//!   Chitchat    tasks on a runtime whose time is virtual, since its machine cannot be had without
+//!   Chitchat    tasks on a runtime with virtual time, since its machine needs its tasks
 //! ```
 
 mod chinwag;
@@ -38,45 +38,45 @@ pub use self::kinship::Kinship;
 
 /// One second, in nanoseconds.
 pub const SECOND: u64 = 1_000_000_000;
-/// Everybody is given the first so many nodes for seeds.
+/// The number of seeds. They are the first nodes of the cluster.
 pub const SEEDS: u32 = 3;
-/// Seconds of virtual time that a cluster gets to become whole.
+/// Seconds of virtual time that a cluster gets to converge.
 pub const JOINS_FOR_MAX: u64 = 1_800;
-/// Nodes start so long after one another.
+/// The interval between node starts, in nanoseconds.
 const START_EVERY: u64 = SECOND / 1_000;
 
 /// One node's machine. Its driver is the [`Cluster`].
 pub trait Machine: Sized {
     /// A payload that travels between nodes.
     type Parcel;
-    /// A timer that says what it is for; a machine that reports its next deadline has none.
+    /// A token that identifies a timer. Machines that report their next deadline do not use it.
     type Alarm;
 
-    /// A node of a cluster that will have `nodes`, which is to join through `seeds`.
+    /// Starts `node` in a cluster of `nodes` nodes, and begins to join through the seeds.
     fn start(node: u32, nodes: u32, net: &mut Net<Self>) -> Self;
 
-    /// A parcel comes.
+    /// Handles a parcel from the node `from`.
     fn receive(&mut self, from: u32, parcel: Self::Parcel, net: &mut Net<Self>);
 
-    /// An alarm that it has set goes off.
+    /// Handles an expired alarm.
     fn alarm(&mut self, alarm: Self::Alarm, net: &mut Net<Self>);
 
-    /// When it wants to be woken next.
+    /// Returns the machine's next deadline, in nanoseconds since the cluster began.
     fn deadline(&self) -> Option<u64>;
 
     /// Handles the machine's deadline when it is reached.
     fn wake(&mut self, net: &mut Net<Self>);
 
-    /// How many are alive in its view, itself included.
+    /// Returns the number of live members in the machine's view, including itself.
     fn live_count(&self) -> usize;
 
-    /// The nodes that it has connections with; none of a machine that sends datagrams alone, which
-    /// gets no [`Notice`] either.
+    /// Returns the nodes that this one is connected to. A machine that uses only datagrams has no
+    /// connections and gets no [`Notice`].
     fn connections(&self) -> Vec<u32> {
         Vec::new()
     }
 
-    /// It learns something of the host of another node.
+    /// Handles a transport failure that concerns the node `of`.
     fn notice(&mut self, of: u32, notice: Notice<Self::Parcel>, net: &mut Net<Self>) {
         let _ = (of, notice, net);
     }
@@ -93,7 +93,7 @@ enum ClusterEvent<M: Machine> {
 /// The network as a machine sees it.
 pub struct Net<M: Machine> {
     now: u64,
-    /// Whose turn it is.
+    /// The node whose event is being handled.
     node: u32,
     queue: Queue<ClusterEvent<M>>,
     spares: Vec<Vec<u8>>,
@@ -132,7 +132,7 @@ impl<M: Machine> Net<M> {
         self.now
     }
 
-    /// A datagram of so many bytes.
+    /// Sends a datagram of `len` bytes.
     pub fn send(&mut self, to: SocketAddr, len: usize, parcel: M::Parcel) {
         self.sent.datagrams += 1;
         self.sent.datagram_bytes += len as u64;
@@ -142,8 +142,7 @@ impl<M: Machine> Net<M> {
         }
     }
 
-    /// Something on a stream, where what is sent first comes first; its opening and its end have no
-    /// bytes.
+    /// Sends `len` bytes on an ordered stream. Opening and closing a stream count as zero bytes.
     pub fn stream(&mut self, to: SocketAddr, len: usize, parcel: M::Parcel) {
         self.sent.stream_bytes += len as u64;
         let link = (self.node, node_at(to));
@@ -158,17 +157,17 @@ impl<M: Machine> Net<M> {
         self.queue.push(at, what);
     }
 
-    /// Sets an alarm for the node whose turn it is.
+    /// Sets an alarm for the current node.
     pub fn set_alarm(&mut self, after: Duration, alarm: M::Alarm) {
         self.queue.push(self.now + nanos(after), ClusterEvent::Alarm(self.node, alarm));
     }
 
-    /// An empty buffer, with room if there is one that has been given back.
+    /// Returns an empty buffer, from the pool if possible.
     pub fn buffer(&mut self) -> Vec<u8> {
         self.spares.pop().unwrap_or_default()
     }
 
-    /// Gives a buffer back.
+    /// Puts a buffer back into the pool.
     pub fn give_back(&mut self, mut buffer: Vec<u8>) {
         buffer.clear();
         self.spares.push(buffer);
@@ -177,19 +176,19 @@ impl<M: Machine> Net<M> {
 
 /// A cluster in virtual time.
 pub trait Virtual {
-    /// Runs so much virtual time, in nanoseconds.
+    /// Runs the cluster for `span` nanoseconds of virtual time.
     fn run_for(&mut self, span: u64);
 
-    /// Nanoseconds since it began.
+    /// Returns the nanoseconds since the cluster began.
     fn now(&self) -> u64;
 
-    /// Whether every node has started and sees every node, those left out that have ended.
+    /// Returns whether all nodes have started and see each other, ignoring stopped nodes.
     fn is_converged(&self) -> bool;
 
-    /// What has been sent so far.
+    /// Returns the traffic sent so far.
     fn sent(&self) -> Sent;
 
-    /// A node ends, for good. Returns how many are left.
+    /// Stops a node permanently, and returns the number of remaining nodes.
     fn end(&mut self, node: u32, ending: Ending) -> usize;
 
     /// The deaths that were declared since this was called last. The first call begins the record.
@@ -198,7 +197,7 @@ pub trait Virtual {
 
 /// A cluster of machines on a bare event queue.
 pub struct Cluster<M: Machine> {
-    /// Those that have started.
+    /// The machines of the nodes that have started.
     machines: Vec<M>,
     nodes: u32,
     timers: Timers,
@@ -206,7 +205,7 @@ pub struct Cluster<M: Machine> {
 }
 
 impl<M: Machine> Cluster<M> {
-    /// So many nodes, which start one after the other as time goes on.
+    /// Creates a cluster whose nodes start one after another as it runs.
     pub fn new(nodes: u32) -> Self {
         let mut queue = Queue::default();
         for node in 0..nodes {
@@ -226,8 +225,8 @@ impl<M: Machine> Cluster<M> {
         Self { machines: Vec::with_capacity(nodes as usize), nodes, timers, net }
     }
 
-    /// The same with a network that, from [`LOSES_FROM`] on, loses so many datagrams of a hundred,
-    /// and makes streams late by losing their segments. The seed says which.
+    /// Makes the network lose `percent` of all packets from [`LOSES_FROM`] on, chosen by `seed`.
+    /// Lost segments delay streams.
     #[must_use]
     pub fn with_loss(mut self, percent: u32, seed: u64) -> Self {
         self.net.choices = Seeded::new(seed);
@@ -358,7 +357,7 @@ impl<M: Machine> Virtual for Cluster<M> {
     }
 }
 
-/// Where the seeds of a node are: those of the first nodes that have started before it.
+/// Returns the addresses of the seeds that start before `node`.
 #[cfg(feature = "peers")]
 fn seeds(node: u32) -> Vec<SocketAddr> {
     (0..SEEDS.min(node)).map(addr).collect()

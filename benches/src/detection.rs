@@ -1,5 +1,5 @@
-//! How soon the members of a cluster know that one of them has ended, and how many of the living
-//! they declare dead where datagrams are lost: in virtual time, for clusters of any make.
+//! Measures failure detection times, and false deaths under packet loss, for any project's cluster
+//! in virtual time.
 
 use std::collections::BTreeSet;
 
@@ -7,15 +7,14 @@ use chinwag_core::rng::Rng;
 
 use crate::cluster::{Ending, JOINS_FOR_MAX, SECOND, SEEDS, Sent, Virtual};
 
-/// Seconds that follow: news of the join is gossiped, and detectors learn what is usual.
+/// The seconds to wait after the join, for gossip to end and failure detectors to calibrate.
 const SETTLES_FOR: u64 = 30;
-/// Seconds from when all know of one end to the next, which has a moment of its own in the second
-/// after.
+/// The seconds between one failure's detection and the next failure, plus a random second at most.
 const APART: u64 = 3;
-/// Seconds after which an end that somebody does not know of counts as known.
+/// The limit on a detection time, in seconds. An undetected failure counts as this long.
 pub const KNOWN_FOR_MAX: u64 = 60;
 
-/// How long after the end of a node it was known, in seconds.
+/// The times that the other nodes took to detect one failure.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct DetectionTimes {
     /// The time until half of the other nodes knew, in seconds.
@@ -24,17 +23,17 @@ pub struct DetectionTimes {
     pub all: f64,
 }
 
-/// What a cluster did in a span of time in which nobody ended.
+/// The measurements of a period in which no node failed.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Calm {
-    /// Deaths declared, each by each node that declares it. All are false.
+    /// The number of false deaths, counted once for each node that declares one.
     pub deaths: usize,
-    /// Bytes that a node sent a second.
+    /// The bytes sent per node per second.
     pub bytes: f64,
 }
 
-/// Ends `count` nodes in each of these ways, by turns and one after another, in as many clusters as
-/// that takes. Returns a list for each way.
+/// Stops `count` nodes with each of `endings`, one at a time and alternating. Starts new clusters
+/// as needed. Returns the detection times for each ending.
 pub fn end_nodes(
     start: &dyn Fn() -> Box<dyn Virtual>,
     nodes: u32,
@@ -43,7 +42,7 @@ pub fn end_nodes(
 ) -> Vec<Vec<DetectionTimes>> {
     let mut rng = Rng::new(u64::from(nodes));
     let mut known = vec![Vec::new(); endings.len()];
-    // A quarter of a cluster at most, so that it stays the size that it is said to have.
+    // Stop at most a quarter of a cluster, so that it stays close to its nominal size.
     let each = (nodes as usize / 4 / endings.len()).max(1);
     while known.iter().any(|known| known.len() < count) {
         let mut cluster = start();
@@ -60,8 +59,8 @@ pub fn end_nodes(
     known
 }
 
-/// Runs a cluster in which nobody ends for so many seconds, once it has had a minute to join.
-/// Where datagrams are lost it may never be whole.
+/// Gives a cluster a minute to join, then measures it for `seconds` without failures. The wait is
+/// fixed because a cluster with packet loss may never converge.
 pub fn leave_alone(cluster: &mut dyn Virtual, nodes: u32, seconds: u64) -> Calm {
     cluster.run_for(60 * SECOND);
     cluster.take_deaths();
@@ -72,7 +71,7 @@ pub fn leave_alone(cluster: &mut dyn Virtual, nodes: u32, seconds: u64) -> Calm 
     Calm { deaths: cluster.take_deaths().len(), bytes }
 }
 
-/// The `percent`th percentile, by the nearest rank: of a few values the 99th is the greatest.
+/// Returns a percentile by the nearest-rank method. With few values, the 99th is the maximum.
 ///
 /// # Panics
 /// There are no values.

@@ -116,7 +116,7 @@ pub fn prepared<T>(
     mut prepare: impl FnMut() -> T,
     mut iteration: impl FnMut(&T),
 ) -> Duration {
-    // So many that reading the clock does not show, so few that they stay in the cache.
+    // A batch is large enough to hide the cost of the clock, and small enough to stay in the cache.
     const BATCH: u64 = 64;
     let mut took = Duration::ZERO;
     let mut left = count;

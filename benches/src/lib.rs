@@ -1,13 +1,13 @@
-//! What chinwag costs; `benches/run` runs everything and writes `benches/RESULTS.md`, `cargo bench
-//! -p chinwag-benches` one bench.
+//! The benchmarks of chinwag. `benches/run` runs them all and writes `benches/RESULTS.md`.
+//! `cargo bench -p chinwag-benches` runs one with these options:
 //!
 //! ```text
 //!   --bench core          operations of the core that no peer has
 //!   --bench clock         stamps, beside other clocks
 //!   --bench membership    nodes and clusters, beside other projects        `membership`, `cluster`
-//!   --bench detection     how soon clusters know who is gone               `detection`
+//!   --bench detection     how soon clusters detect a failure               `detection`
 //!   --bench rpc           calls over sockets, beside a minimal baseline    `rpc`
-//!   --bench secure        what encryption costs beside none                `secure`
+//!   --bench secure        the overhead of encryption                       `secure`
 //!   --bench sim           how fast virtual clusters run
 //!   --bench store         writes to three replicas, beside datacake's      `store`
 //!   --bench leases        how soon slots have new holders

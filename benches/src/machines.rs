@@ -1,4 +1,4 @@
-//! Chinwag's machines, to which everybody else is played: what benches of one machine run.
+//! Chinwag's state machines with scripted peers, for benches of a single machine.
 
 pub mod membership;
 pub mod rpc;

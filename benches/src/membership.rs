@@ -1,9 +1,7 @@
-//! One membership machine of each make, which knows so many members and is given the same things by
-//! one of them.
+//! Runs each project's membership machine with the same number of members and the same input.
 //!
-//! Its peers are scripted: the datagrams are those that the make's own kind would send, in its
-//! own format. No network, no sockets, no time: what is measured is the machine, with the polls by
-//! which a driver takes out of it what it wants.
+//! The peers are scripted, and send datagrams in each project's own format. There is no network and
+//! time does not advance. Only the machine is measured, including the polls for its output.
 
 #[cfg(feature = "peers")]
 mod foca;
@@ -18,17 +16,17 @@ use crate::table::Role;
 
 /// A machine that knows a number of members.
 pub trait Machine {
-    /// A datagram that says that [`UPDATES`] members are alive, the first of them this one, at an
-    /// incarnation.
+    /// Returns a datagram that reports [`UPDATES`] members from `first` on as alive at
+    /// `incarnation`.
     fn updates(&self, first: u64, incarnation: u32) -> Vec<u8>;
 
-    /// A datagram comes which is not answered, and the machine's events are taken out.
+    /// Handles a datagram that needs no reply, and drains the events.
     fn hear(&mut self, datagram: &[u8]);
 
-    /// A datagram with a ping alone.
+    /// Returns a datagram that contains only a ping.
     fn ping(&self) -> Vec<u8>;
 
-    /// A ping comes; the bytes of the answer.
+    /// Handles a ping, and returns the length of the reply in bytes.
     fn answer(&mut self, ping: &[u8]) -> usize;
 }
 
@@ -37,16 +35,16 @@ pub trait Machine {
 pub enum Make {
     /// The machine of `chinwag-core`.
     Chinwag,
-    /// foca 2, with its postcard codec, a socket's address for an identity.
+    /// foca 2, with its postcard codec and socket addresses as identities.
     #[cfg(feature = "peers")]
     Foca,
-    /// kinship-core 0.5, without its encryption, which no other here has.
+    /// kinship-core 0.5, unencrypted like the other machines here.
     #[cfg(feature = "peers")]
     Kinship,
 }
 
 impl Make {
-    /// All that this build has.
+    /// All projects enabled in this build.
     pub const EVERY: &[Self] = &[
         Self::Chinwag,
         #[cfg(feature = "peers")]
@@ -66,7 +64,7 @@ impl Make {
         }
     }
 
-    /// The one of that name.
+    /// Returns the project with this name.
     pub fn of_name(name: &str) -> Option<Self> {
         Self::EVERY.iter().copied().find(|make| make.name() == name)
     }
@@ -76,18 +74,18 @@ impl Make {
         if self == Self::Chinwag { Role::Main } else { Role::Peer }
     }
 
-    /// One that knows so many members and has finished gossiping about them.
+    /// Returns a machine that knows `members` members and has finished gossiping about them.
     pub fn start(self, members: u64) -> Box<dyn Machine> {
         let mut machine = self.know(members);
         let ping = machine.ping();
-        // News of oneself rides on the answers, until it has been gossiped often enough.
+        // Replies carry the node's own update until it has been gossiped often enough.
         for _ in 0..200 {
             assert!(machine.answer(&ping) > 0, "{}: a ping is answered", self.name());
         }
         machine
     }
 
-    /// One that knows so many members: what its memory is measured by.
+    /// Returns a machine that has just learned of `members` members, for measuring memory.
     pub fn know(self, members: u64) -> Box<dyn Machine> {
         match self {
             Self::Chinwag => Box::new(Chinwag::new(members)),

@@ -1,9 +1,9 @@
 //! Calls over loopback TCP: the contenders, and how they are measured.
 //!
 //! ```text
-//!   Setup            servers, and so many connections to them     floor, pingpong, node, peers
-//!     Caller         one caller's call: an echo of so many bytes, whose answer is checked
-//!   Contender        a setup that runs, type forgotten             contender
+//!   Setup            servers, and the connections to them         floor, pingpong, node, peers
+//!     Caller         one caller's call: an echo of a given size, whose answer is checked
+//!   Contender        a running setup, type-erased                 contender
 //!   measure          latency, throughput, CPU of one contender for a while
 //!   mesh             eight nodes that all call each other
 //!   counted          a fixed number of calls, for callgrind
@@ -11,9 +11,8 @@
 //!   tables           a table for each metric
 //! ```
 //!
-//! Clients and servers share the process and the runtime's threads, two but where a contender says
-//! otherwise: what is compared is the work of a call on both sides, in the same minute on the same
-//! host.
+//! Clients and servers share one process and runtime, with two threads unless a contender says
+//! otherwise. The figures cover both sides of a call, measured in the same minute on the same host.
 
 mod contender;
 mod counted;
@@ -34,15 +33,13 @@ pub use mesh::Mesh;
 pub use node::local_calls;
 pub use plan::{Only, Plan};
 
-/// Bytes of a small payload, of one that still fits a small frame, of a large one, and of a very
-/// large one.
+/// The payload sizes in bytes. The second still fits a small frame.
 pub const SIZES: [usize; 4] = [32, 1_024, 64 * 1_024, 1_024 * 1_024];
 
-/// Connections of every setup: cells on one connection use the first.
+/// The number of connections of each setup. Single-connection measurements use the first.
 pub const CONNECTIONS: usize = 4;
 
-/// Calls in flight on each connection, less where that would be more than 64 MiB of payload on all
-/// of them.
+/// Returns the calls in flight per connection: 64, or fewer to keep all payloads within 64 MiB.
 pub fn in_flight(size: usize, connections: usize) -> usize {
     64.min((64 << 20) / size / connections)
 }

@@ -32,7 +32,7 @@ const DATAGRAM: usize = 512;
 const FROM: NodeId = NodeId::new(1);
 const TO: NodeId = NodeId::new(2);
 
-/// Rows.
+/// The names of the table rows.
 mod names {
     pub(super) const RING: &str = "baseline: ring";
     pub(super) const BLOCKS: &str = "ring, whole blocks alone";
@@ -48,7 +48,7 @@ fn secret() -> Secret {
 /// Bytes that a sealed datagram has in clear before the sealed part.
 const HEAD: usize = 9;
 
-/// What the crate `ring` does for a datagram, and nothing else.
+/// The baseline: only the calls to `ring` that seal and open a datagram.
 struct Bare {
     key: LessSafeKey,
     count: Cell<u64>,
@@ -68,7 +68,7 @@ impl Bare {
         Nonce::assume_unique_for_key(bytes)
     }
 
-    /// Seals, and says under which number.
+    /// Seals `datagram`, and returns the counter used for its nonce.
     fn seal(&self, datagram: &mut Vec<u8>) -> u64 {
         self.count.set(self.count.get() + 1);
         let (nonce, beside) = (Self::nonce(self.count.get()), Aad::from(&[1; HEAD][..self.head]));
@@ -208,7 +208,7 @@ pub fn refusals(harness: &mut Harness) -> Table {
     table
 }
 
-/// How many connections one core can begin.
+/// Measures the handshakes per second on one core.
 pub fn handshakes(harness: &mut Harness) -> Table {
     let encryption = encryption();
     let mut table = Table::new("secure-handshakes", "Handshakes", "a second", Better::Higher);
@@ -226,7 +226,7 @@ pub fn handshakes(harness: &mut Harness) -> Table {
     table
 }
 
-/// What a connection costs in memory because it is encrypted. `child` is the program that counts.
+/// Measures the memory that encryption adds to a connection, by running the program `child`.
 ///
 /// # Panics
 /// The child fails.
@@ -249,14 +249,14 @@ pub fn memory(child: &Path) -> Table {
     table
 }
 
-/// What nodes with a secret make of their streams.
+/// Returns the stream encryption of a node with a secret.
 pub fn encryption() -> Encryption {
     let runtime = Arc::new(chinwag_smol::Smol::new());
     Encryption::new(runtime, secret(), SecurityMode::Required).expect("the algorithms are there")
 }
 
-/// Both ends of an encrypted connection over which a byte has gone each way: both know that the
-/// handshake is done.
+/// Returns both ends of an encrypted connection. They have exchanged one byte in each direction, so
+/// both have completed the handshake.
 ///
 /// # Panics
 /// The handshake fails.
@@ -281,7 +281,7 @@ pub fn connect(encryption: &Encryption) -> [Box<dyn Stream>; 2] {
     ends
 }
 
-/// What each end has written, and the other one has not read.
+/// The unread bytes in each direction.
 type Ways = [VecDeque<u8>; 2];
 
 /// One end of a connection in memory.
@@ -305,7 +305,7 @@ impl Stream for End {
         let len = way.len().min(buf.len());
         buf.iter_mut().zip(way.drain(..len)).for_each(|(place, byte)| *place = byte);
         if way.is_empty() {
-            // A socket's buffers are the system's.
+            // Free the buffer, because a real socket's buffers are not on the heap.
             *way = VecDeque::new();
         }
         Poll::Ready(Ok(len))

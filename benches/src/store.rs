@@ -1,9 +1,9 @@
 //! Writes to a replicated store on three nodes in one process, over loopback, each acknowledged by
 //! all three replicas.
 //!
-//! Documents have 64 bytes. Each contender is written to in three ways: in batches, by many writers
-//! at once, and by one that waits for each. What was acknowledged is counted on every replica
-//! afterwards, so a contender that acknowledges what it has not got fails instead of winning.
+//! Documents have 64 bytes. There are three workloads: batches, many concurrent writers, and one
+//! sequential writer. Each replica's documents are counted afterwards, so a contender fails if it
+//! acknowledges writes that it has not stored.
 
 pub mod bootstrap;
 mod contenders;
@@ -23,13 +23,13 @@ use contenders::{Durable, Memory};
 
 use crate::table::{Better, Role, Table};
 
-/// Bytes of a document.
+/// The value of every document.
 const VALUE: [u8; 64] = *b"a small document of sixty-four bytes, as a counter or a session ";
-/// Documents of a batch.
+/// The number of documents per batch.
 const BATCH: u64 = 1_000;
-/// Writers of the second way.
+/// The number of concurrent writers in [`Way::Writers`].
 const WRITERS: u64 = 64;
-/// Replicas are looked at again so soon, until they have everything or [`PATIENCE`] is over.
+/// The interval for polling replicas until they have all documents or [`PATIENCE`] has passed.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -37,16 +37,16 @@ type Fault = Box<dyn Error + Send + Sync>;
 
 /// The extent of the measurements.
 pub struct Plan {
-    /// Rounds of every cell; the median counts.
+    /// The number of rounds per cell. The median is reported.
     pub rounds: usize,
-    /// A tenth of the documents.
+    /// Whether to write only a tenth of the documents.
     pub is_quick: bool,
 }
 
 /// Three replicas, written to through the first.
 trait Replicas: Send + Sync + Sized + 'static {
     const NAME: &'static str;
-    /// Whether a write waits for a disk: then fewer of them are made one by one.
+    /// Whether writes wait for a disk. If so, the sequential workload makes fewer of them.
     const IS_DURABLE: bool;
 
     fn start() -> impl Future<Output = Result<Self, Fault>> + Send;
@@ -57,12 +57,12 @@ trait Replicas: Send + Sync + Sized + 'static {
     ) -> impl Future<Output = Result<(), Fault>> + Send;
     /// Puts one key, at `All`.
     fn put(&self, key: u64) -> impl Future<Output = Result<(), Fault>> + Send;
-    /// How many of the keys below `keys` the replica with the fewest holds by itself.
+    /// Counts the keys below `keys` that each replica holds locally, and returns the minimum.
     fn held(&self, keys: u64) -> impl Future<Output = Result<u64, Fault>> + Send;
     fn stop(self) -> impl Future<Output = ()> + Send;
 }
 
-/// One way to write so many documents.
+/// A write workload.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Way {
     Batches,
@@ -82,7 +82,7 @@ impl Way {
         if is_quick { documents / 10 } else { documents }
     }
 
-    /// What its column is called.
+    /// Returns the column heading.
     fn name(self) -> String {
         match self {
             Self::Batches => format!("in batches of {BATCH}"),
@@ -92,7 +92,7 @@ impl Way {
     }
 }
 
-/// What one contender did, by way: the rate of each round, in documents a second.
+/// One contender's rates by workload and round, in documents per second.
 struct Cells {
     role: Role,
     name: &'static str,
@@ -128,7 +128,7 @@ async fn measure(plan: &Plan) -> Result<Vec<Cells>, Fault> {
     let mut cells = vec![Cells::of::<Memory>(Role::Main), Cells::of::<Durable>(Role::Chinwag)];
     #[cfg(feature = "peers")]
     cells.push(Cells::of::<datacake::Datacake>(Role::Peer));
-    // In turns, so that a host that slows down slows all of them down.
+    // The contenders alternate, so that a slowdown of the host affects all of them.
     for _ in 0..plan.rounds {
         cells[0].round::<Memory>(plan).await?;
         cells[1].round::<Durable>(plan).await?;
@@ -145,7 +145,7 @@ impl Cells {
 
     async fn round<R: Replicas>(&mut self, plan: &Plan) -> Result<(), Fault> {
         let replicas = Arc::new(R::start().await?);
-        // Connections are made and code is warm.
+        // Open the connections and warm up.
         replicas.put_many(0..BATCH).await?;
         let mut next = BATCH;
         for (way, rates) in Way::EVERY.into_iter().zip(&mut self.rates) {

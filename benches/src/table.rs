@@ -1,12 +1,11 @@
-//! [`Table`]: what a bench has found, as it is written to `--json FILE` and read by the page of
-//! benchmarks.
+//! [`Table`]: a bench's results, as written by `--json FILE` and read to build the results page.
 
 use std::path::Path;
 use std::{fmt, fs, io};
 
 use serde::{Deserialize, Serialize};
 
-/// A number for each contender in each group: a size, say.
+/// Results with a row for each contender and a column for each group, such as a payload size.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Table {
     /// Its name in files and links: lower case, digits and dashes.
@@ -19,20 +18,20 @@ pub struct Table {
     pub unit: String,
     /// Which of two numbers is the better one.
     pub better: Better,
-    /// The contender to whose numbers ratios are given; none, where they would say nothing.
+    /// The contender that ratios are relative to, or `None` if ratios are not meaningful.
     pub base: Option<String>,
-    /// What the groups are, in the order of their columns.
+    /// The names of the groups, in column order.
     pub groups: Vec<String>,
-    /// In the order of their rows.
+    /// The contenders, in row order.
     pub contenders: Vec<Contender>,
 }
 
 /// Which of two numbers is the better one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Better {
-    /// The lower one: a time, a size.
+    /// Lower is better, as for a time or a size.
     Lower,
-    /// The higher one: a rate.
+    /// Higher is better, as for a rate.
     Higher,
 }
 
@@ -43,11 +42,11 @@ pub struct Contender {
     pub name: String,
     /// The contender's role in the comparison.
     pub role: Role,
-    /// For each group its numbers, one a round; none where it was not measured.
+    /// The values by group and round. A group that was not measured is empty.
     pub rounds: Vec<Vec<f64>>,
 }
 
-/// Which side a contender is on.
+/// A contender's role in a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     /// Chinwag's main figure: the one that peers are compared with.
@@ -56,19 +55,19 @@ pub enum Role {
     Chinwag,
     /// Another project.
     Peer,
-    /// What nothing can be better than, or not by much.
+    /// A baseline that is close to the best possible result.
     Floor,
 }
 
 /// The tables that one bench writes.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Tables {
-    /// In the order in which they are shown.
+    /// The tables, in display order.
     pub tables: Vec<Table>,
 }
 
 impl Table {
-    /// An empty one.
+    /// Creates an empty table.
     pub fn new(id: &str, title: &str, unit: &str, better: Better) -> Self {
         Self {
             id: id.into(),
@@ -82,22 +81,21 @@ impl Table {
         }
     }
 
-    /// Says how it was measured.
+    /// Sets the description of the measurement method.
     #[must_use]
     pub fn about(mut self, about: &str) -> Self {
         self.about = about.into();
         self
     }
 
-    /// Gives ratios to this contender.
+    /// Sets the contender that ratios are relative to.
     #[must_use]
     pub fn base(mut self, name: &str) -> Self {
         self.base = Some(name.into());
         self
     }
 
-    /// The numbers of a contender in a group; rows and columns come in the order in which they are
-    /// first named.
+    /// Sets a contender's values in a group. Rows and columns appear in the order of first use.
     pub fn add(&mut self, role: Role, name: &str, group: &str, rounds: Vec<f64>) {
         *self.cell(role, name, group) = rounds;
     }
@@ -124,9 +122,9 @@ impl Table {
         median(self.rounds(contender, group)?.to_vec())
     }
 
-    /// A contender's number to the base's: the median of the rounds' ratios, so that what disturbs
-    /// a whole round does not show; where they have not run in the same rounds, the ratio of
-    /// the medians.
+    /// Returns a contender's ratio to the base. This is the median of the per-round ratios, which
+    /// cancels noise that affects a whole round. If their numbers of rounds differ, it is the ratio
+    /// of the medians.
     pub fn ratio(&self, contender: usize, group: usize) -> Option<f64> {
         let base =
             self.contenders.iter().position(|known| Some(&known.name) == self.base.as_ref())?;
@@ -138,7 +136,7 @@ impl Table {
         }
     }
 
-    /// Chinwag's main figure, if this table has one.
+    /// Returns the index of the row with [`Role::Main`], if there is one.
     pub fn main(&self) -> Option<usize> {
         self.contenders.iter().position(|contender| contender.role == Role::Main)
     }
@@ -174,7 +172,7 @@ impl fmt::Display for Table {
 }
 
 impl Tables {
-    /// Writes them as JSON.
+    /// Writes the tables as JSON.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -182,15 +180,15 @@ impl Tables {
         fs::write(path, format!("{}\n", serde_json::to_string_pretty(self)?))
     }
 
-    /// Reads what [`Tables::write`] has written; other fields are let be.
+    /// Reads a file written by [`Tables::write`], ignoring unknown fields.
     ///
     /// # Errors
-    /// The file cannot be read, or is something else.
+    /// The file cannot be read or parsed.
     pub fn read(path: &Path) -> io::Result<Self> {
         Ok(serde_json::from_slice(&fs::read(path)?)?)
     }
 
-    /// Prints them, with aligned columns.
+    /// Prints the tables with aligned columns.
     #[expect(clippy::print_stdout, reason = "a bench prints what it found")]
     pub fn print(&self) {
         for table in &self.tables {
@@ -205,7 +203,7 @@ impl Tables {
     }
 }
 
-/// The middle one, or what is between the middle two; none of none.
+/// Returns the median, or `None` without values. An even count gives the mean of the middle two.
 pub fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     let (low, high) =
@@ -213,7 +211,7 @@ pub fn median(mut values: Vec<f64>) -> Option<f64> {
     Some(f64::midpoint(*low, *high))
 }
 
-/// Three digits that count, or the whole number with a mark for thousands.
+/// Formats about three significant digits, or a whole number with thousands separators.
 pub fn figure(value: f64) -> String {
     let digits = match value.abs() {
         0.0 => 0,

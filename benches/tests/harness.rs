@@ -1,4 +1,4 @@
-//! The harness of the benches measures what it says.
+//! Tests that the benchmark harness measures correctly.
 
 use chinwag_benches::cluster::*;
 use chinwag_benches::detection::*;
@@ -17,7 +17,7 @@ fn all_see_all_and_nobody_is_lost() {
     cluster.run_for(30 * SECOND);
     assert!(cluster.is_converged());
     let sent = cluster.sent().since(before);
-    // Everybody probes once a second and is answered.
+    // Each node sends one probe per second and gets a reply.
     assert!(sent.datagrams >= 20 * 30, "{sent:?}");
 }
 

@@ -13,7 +13,7 @@ use uhlc::{HLC, ID, NTP64, Timestamp};
 
 use crate::{contended, names};
 
-/// How far ahead of the time a new stamp is: less than anybody refuses.
+/// How far a new timestamp is ahead of the wall clock. It is below every clock's drift limit.
 const AHEAD: Duration = Duration::from_millis(200);
 
 pub(crate) fn uhlc_tick<'a>() -> Entrant<'a> {
@@ -55,7 +55,7 @@ pub(crate) fn datacake_tick<'a>() -> Entrant<'a> {
     })
 }
 
-/// The next stamp, asked for again while its numbers for this time are used up.
+/// Returns the next timestamp, retrying while the counter for the current time is exhausted.
 fn stamp(clock: &mut HLCTimestamp) -> HLCTimestamp {
     loop {
         if let Ok(stamp) = clock.send() {
@@ -75,7 +75,7 @@ pub(crate) fn datacake_observe<'a>(is_new: bool) -> Entrant<'a> {
     let mut clock = HLCTimestamp::now(0, 1);
     Entrant::timed(Role::Peer, names::DATACAKE, move |count| {
         let now = HLCTimestamp::now(0, 2).datacake_timestamp();
-        // Its numbers are above the node's eight bits, and carry into the time.
+        // The counter lies above the eight bits of the node id, and overflows into the time.
         let (time, step) = if is_new { (now + AHEAD, 1 << 8) } else { (now - AHEAD, 0) };
         let mut raw =
             HLCTimestamp::new(time, 0, 2).as_u64().max(if is_new { clock.as_u64() } else { 0 });

@@ -12,7 +12,7 @@ use crate::{Failure, Figures, IDLE_TIME};
 
 pub(crate) const VOTERS: [u64; 3] = [1, 2, 3];
 
-/// When each change since the last reading has reached a node's watch.
+/// The times at which changes reached the nodes' watches since the last reading.
 type Arrivals = Arc<Mutex<Vec<Duration>>>;
 
 pub(crate) fn run(nodes: u32, rounds: u32) -> Figures {
@@ -51,7 +51,7 @@ async fn measure(world: World, count: u32, rounds: u32) -> Figures {
     let until_all_know = async |all: u32| {
         let began = world.now();
         arrivals.lock().expect("nobody has panicked").clear();
-        // More than a node's limit on deaths by refusal needs.
+        // The wait is long enough to stay within a node's limit on deaths by refusal.
         world.run_for(secs(11) + millis(world.choose(1_000).into())).await;
         let arrivals = arrivals.lock().expect("nobody has panicked");
         assert_eq!(arrivals.len(), all as usize, "every node has seen it once");

@@ -1,5 +1,5 @@
-//! What `cargo bench --bench membership` measures in a process of its own, where a counting
-//! allocator does not slow what is timed.
+//! The child process of `cargo bench --bench membership`. It is separate so that its counting
+//! allocator does not slow the timed measurements.
 //!
 //! `membership-child MAKE MEMBERS` prints the heap bytes that a machine holds for each member it
 //! knows.
@@ -23,17 +23,17 @@ struct Args {
 fn main() {
     let args = Args::parse();
     let make = Make::of_name(&args.make).expect("a make");
-    // One that knows next to nobody, so that what a machine has of its own does not count.
+    // Subtract a machine with few members, to exclude the fixed cost.
     let few = held(make, 20);
     println!("{}", (held(make, args.members) - few) / (args.members - 20) as f64);
 }
 
-/// Heap bytes of a machine that knows so many members.
+/// Returns the heap bytes of a machine that knows `members` members.
 fn held(make: Make, members: u64) -> f64 {
     let region = Region::new(&ALLOCATOR);
     let machine = make.know(members);
     let change = region.change();
     drop(machine);
-    // Both count what a reallocation has changed, too.
+    // Both counters include reallocations.
     change.bytes_allocated as f64 - change.bytes_deallocated as f64
 }

@@ -1,9 +1,10 @@
-//! What `cargo bench --bench rpc` measures of one contender in a process of its own: its
-//! allocations, its peak memory.
+//! The child process of `cargo bench --bench rpc`. It measures the allocations and peak memory of
+//! one contender.
 //!
-//! `rpc-child allocations KIND SIZE CALLS` prints allocations and bytes a call; `rpc-child memory
-//! KIND MILLIS` and `rpc-child mesh NAME MILLIS` print bytes; `rpc-child encryption COUNT` those of
-//! one end of a connection, and `rpc-child lone-node` those of a node.
+//! `rpc-child allocations KIND SIZE CALLS` prints allocations and bytes per call;
+//! `rpc-child memory KIND MILLIS` and `rpc-child mesh NAME MILLIS` print bytes;
+//! `rpc-child encryption COUNT` those of one end of a connection, and `rpc-child lone-node` those
+//! of a node.
 
 use std::alloc::System;
 use std::time::Duration;
@@ -63,7 +64,7 @@ fn main() {
         Args::LoneNode => println!("{}", lone_node()),
         Args::Encryption { count } => {
             let encryption = secure::encryption();
-            // So that what all share does not count.
+            // The first connection allocates shared state, and is not counted.
             let first = secure::connect(&encryption);
             let region = Region::new(&ALLOCATOR);
             let mut connections = Vec::with_capacity(count);
@@ -76,11 +77,11 @@ fn main() {
     }
 }
 
-/// Returns the heap bytes of the second node on a runtime, so that what all share does not count.
+/// Returns the heap bytes of the second node on a runtime, so that shared state does not count.
 fn lone_node() -> f64 {
     let start = async |id| {
         let node = chinwag_tokio::Node::builder(id, ([127, 0, 0, 1], 0).into()).start().await;
-        // Its task has its first turn.
+        // Let the node's task run once.
         tokio::task::yield_now().await;
         node.expect("free ports")
     };

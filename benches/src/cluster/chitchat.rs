@@ -1,6 +1,6 @@
-//! chitchat, whose machine is its own: it can be had only with its tasks. They run on one thread
-//! whose time is virtual, over its own transport without sockets: every message is encoded,
-//! decoded, and compared with what was encoded; it takes no time.
+//! A cluster of chitchat's nodes. Its state machine cannot be used without its tasks, so they run
+//! on one thread with virtual time. Its in-memory transport has no latency. It encodes and decodes
+//! each message, and compares the result with the original.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,29 +17,28 @@ use tokio::time::{Instant, sleep};
 
 use super::{Death, Ending, START_EVERY, Sent, Virtual, addr, nanos, node_at, seeds};
 
-/// A cluster of chitchat's nodes, which gossip once a second, as the others probe.
+/// A cluster of chitchat's nodes, which gossip once a second, as often as the other projects probe.
 pub struct Chitchat {
     runtime: Runtime,
     network: ChannelTransport,
     started: Arc<Mutex<Vec<ChitchatHandle>>>,
     nodes: u32,
     begun: Instant,
-    /// Datagrams of a hundred that are lost.
+    /// The percentage of datagrams that are lost.
     loss: u32,
     ended: BTreeSet<u32>,
-    /// What all nodes have declared, once somebody has asked.
+    /// The deaths declared by all nodes. Recording starts at the first `take_deaths`.
     deaths: Option<Arc<Mutex<Vec<Death>>>>,
 }
 
 impl Chitchat {
-    /// So many nodes, which start one after the other as time goes on, and compress their digests
-    /// or do not.
+    /// Creates a cluster whose nodes start one after another. `is_compressed` enables compressed
+    /// digests.
     pub fn new(nodes: u32, is_compressed: bool) -> Self {
         Self::with_loss(nodes, is_compressed, 0)
     }
 
-    /// The same over a network that loses so many datagrams of a hundred, at random: another run
-    /// loses others.
+    /// Like [`Self::new`], but loses `loss` percent of datagrams. The losses differ between runs.
     pub fn with_loss(nodes: u32, is_compressed: bool, loss: u32) -> Self {
         let version = if is_compressed { ProtocolVersion::V1 } else { ProtocolVersion::V0 };
         let runtime =
@@ -87,7 +86,7 @@ fn config(node: u32, version: ProtocolVersion) -> ChitchatConfig {
 
 impl Virtual for Chitchat {
     fn run_for(&mut self, span: u64) {
-        // Made inside, where the time is known.
+        // The sleep must be created inside the runtime, which owns the virtual clock.
         self.runtime.block_on(async { sleep(Duration::from_nanos(span)).await });
     }
 
@@ -111,7 +110,7 @@ impl Virtual for Chitchat {
 
     fn sent(&self) -> Sent {
         let sent = self.network.statistics();
-        // What is lost is lost before it is counted.
+        // The transport counts only delivered datagrams, so scale up by the loss.
         let all = |arrived: u64| arrived * 100 / u64::from(100 - self.loss);
         Sent {
             datagrams: all(sent.num_messages_total),
@@ -120,7 +119,7 @@ impl Virtual for Chitchat {
         }
     }
 
-    /// It has nothing but datagrams, so both endings are the same to the others.
+    /// chitchat uses only datagrams, so both endings look the same to the other nodes.
     fn end(&mut self, node: u32, _: Ending) -> usize {
         locked(&self.started)[node as usize].abort();
         self.ended.insert(node);
@@ -141,7 +140,7 @@ impl Virtual for Chitchat {
     }
 }
 
-/// Writes down who disappears from the live nodes of `observer`.
+/// Records a death for each node that disappears from the live nodes of `observer`.
 async fn record(
     observer: u32,
     mut live: watch::Receiver<BTreeMap<ChitchatId, NodeState>>,

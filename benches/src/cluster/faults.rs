@@ -1,5 +1,5 @@
-//! What goes wrong in a [`Cluster`](super::Cluster), when that is asked for: nodes that end, with
-//! what their hosts say of it, and a network that loses what is sent.
+//! Faults for a [`Cluster`](super::Cluster): stopped nodes, the resulting connection errors, and
+//! packet loss.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,14 +13,14 @@ use super::{ClusterEvent, Machine, Net, SECOND, nanos, node_at};
 /// A stream to a host that is gone fails after this long.
 const GIVES_UP_AFTER: Duration = Duration::from_millis(1_500);
 
-/// Nanoseconds from the start of a cluster until its network begins to lose what is sent, so that
-/// all can join: foca's nodes ask their seeds once, and whoever runs them has to ask again.
+/// The nanoseconds from a cluster's start until packet loss begins. All nodes must join first,
+/// because foca contacts its seeds once and leaves retries to its user.
 pub const LOSES_FROM: u64 = 30 * SECOND;
 
 /// The way in which a node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// Its host is gone as well: nothing answers there any more.
+    /// The host is gone too, so packets get no response.
     Vanished,
     /// Its process is killed: the kernel closes its connections, and refuses new ones.
     Killed,
@@ -29,7 +29,7 @@ pub enum Ending {
 /// One node has declared another one dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Death {
-    /// When, in nanoseconds since the cluster began.
+    /// The time, in nanoseconds since the cluster began.
     pub at: u64,
     /// The node that has declared it.
     pub observer: u32,
@@ -37,11 +37,11 @@ pub struct Death {
     pub subject: u32,
 }
 
-/// What a node learns of the host of another one.
+/// A transport failure that is reported to a node.
 pub enum Notice<P> {
-    /// A connection with the node there has ended, because its process has.
+    /// A connection closed because the peer's process ended.
     Disconnected,
-    /// This was sent on a stream and has reached nobody.
+    /// This parcel was sent on a stream and could not be delivered.
     Undelivered(P),
 }
 
@@ -61,7 +61,7 @@ impl Hosts {
         self.endings.insert(node, ending);
     }
 
-    /// How many of so many nodes have not ended.
+    /// Returns how many of the cluster's `nodes` have not ended.
     pub(super) fn living(&self, nodes: u32) -> usize {
         nodes as usize - self.endings.len()
     }
@@ -72,13 +72,13 @@ impl Hosts {
 }
 
 impl<M: Machine> Net<M> {
-    /// The node whose turn it is has declared dead the one at this address.
+    /// Records that the current node has declared the node at `addr` dead.
     pub fn declare_dead(&mut self, addr: SocketAddr) {
         let death = Death { at: self.now, observer: self.node, subject: node_at(addr) };
         self.hosts.deaths.push(death);
     }
 
-    /// What was sent on a stream has come to a host on which nobody takes it.
+    /// Notifies the sender of a stream parcel whose destination has ended.
     pub(super) fn give_up(&mut self, from: u32, to: u32, parcel: M::Parcel) {
         let is_refused = self.hosts.endings.get(&to) == Some(&Ending::Killed);
         let after = if is_refused { nanos(LATENCY_MIN) } else { nanos(GIVES_UP_AFTER) };
@@ -90,7 +90,7 @@ impl<M: Machine> Net<M> {
     }
 }
 
-/// Returns the fault that loses `percent` of all packets, unless that is none.
+/// Returns the fault that loses `percent` of all packets, or `None` for 0.
 pub(super) fn loss(percent: u32) -> Option<Fault> {
     let quality = Quality { loss: percent * 10_000, ..Quality::default() };
     (percent > 0).then_some(Fault::Link { from: Vec::new(), to: Vec::new(), quality })

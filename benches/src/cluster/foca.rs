@@ -18,8 +18,8 @@ pub struct Foca {
     machine: foca::Foca<Name, PostcardCodec, SmallRng, NoCustomBroadcast>,
 }
 
-/// An address, and how often the node there has come back after it was declared dead: without that
-/// it could not, so foca's examples have such a number, too.
+/// A node's identity: its address and how often it has rejoined. foca needs a new identity to
+/// rejoin after a death, and its examples use such a counter too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Name {
     addr: SocketAddr,
@@ -83,7 +83,7 @@ impl Machine for Foca {
 
     fn receive(&mut self, _: u32, bytes: Vec<u8>, net: &mut Net<Self>) {
         match self.machine.handle_data(&bytes, &mut *net) {
-            // What was meant for a former name of this node, or relayed by one that knows it.
+            // These errors come from messages to, or relayed for, a former identity of this node.
             Ok(()) | Err(Error::DataFromOurselves | Error::IndirectForOurselves) => {}
             Err(error) => panic!("its own kind says nothing else that is wrong: {error}"),
         }

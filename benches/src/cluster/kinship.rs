@@ -9,14 +9,14 @@ use kinship_core::{
 
 use super::{Machine, Net, Notice, addr, node_at, seeds};
 
-/// The length before every frame.
+/// The size of a frame's length prefix, in bytes.
 const PREFIX_LEN: usize = 4;
 
 /// A node that runs kinship.
 pub struct Kinship {
     machine: Node,
     node: u32,
-    /// Connections: who is at the other end, and what it calls them.
+    /// The peer of each connection, and the peer's id for that connection.
     connections: BTreeMap<StreamId, (u32, StreamId)>,
     opened: u64,
 }
@@ -25,8 +25,7 @@ pub struct Kinship {
 pub enum Parcel {
     /// A datagram.
     Datagram(Vec<u8>),
-    /// Frames, each behind its length, on the receiver's connection `to`, which the sender calls
-    /// `from`.
+    /// Length-prefixed frames on the receiver's connection `to`, which the sender calls `from`.
     Frames { to: StreamId, from: StreamId, bytes: Vec<u8> },
     /// The end of the receiver's connection.
     Close(StreamId),
@@ -40,8 +39,7 @@ impl Kinship {
                     net.send(to, payload.len(), Parcel::Datagram(payload))
                 }
                 Transmit::Connect { conn, to } => {
-                    // A name that no other connection into that node has: whose it is, and which of
-                    // its.
+                    // The dialler's number and its own counter make the id unique at the receiver.
                     let index = u64::from(self.node) << 32 | self.opened;
                     self.opened += 1;
                     self.connections.insert(conn, (node_at(to), StreamId::inbound(index)));
@@ -102,8 +100,7 @@ impl Machine for Kinship {
         match parcel {
             Parcel::Datagram(bytes) => self.machine.handle_datagram(now, addr(from), &bytes),
             Parcel::Frames { to, from: back, bytes } => {
-                // One that this side has opened and closed is gone; one that the other has opened
-                // may be new.
+                // An unknown inbound connection is new. An unknown outbound one has been closed.
                 if to.is_inbound() {
                     self.connections.entry(to).or_insert((from, back));
                 }

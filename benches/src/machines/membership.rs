@@ -48,7 +48,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// One that knows nobody.
+    /// Creates a node that knows no other members.
     pub fn alone(preset: &Config) -> Self {
         let config = Config { cluster: CLUSTER.into(), ..preset.clone() };
         let local = Local {
@@ -95,13 +95,13 @@ impl Node {
         self
     }
 
-    /// A datagram comes, and the driver takes the events.
+    /// Handles a datagram and drains the events.
     pub fn hear(&mut self, bytes: &[u8]) {
         self.machine.handle_datagram(self.now(), addr(SEED), black_box(bytes));
         while self.machine.poll_event().is_some() {}
     }
 
-    /// The seed's datagram comes, and what it is answered with goes out; gives the bytes of that.
+    /// Handles a datagram from the seed, and returns the number of bytes sent in reply.
     pub fn answer(&mut self, bytes: &[u8]) -> usize {
         self.machine.handle_datagram(self.now(), addr(SEED), black_box(bytes));
         let mut sent = 0;
@@ -131,7 +131,7 @@ impl Node {
     }
 }
 
-/// News of every member in turn, for ever.
+/// An endless source of new updates about each member in turn.
 struct Fresh {
     size: u64,
     next: u64,
@@ -162,10 +162,10 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// One that knows so many.
+    /// Creates a node that knows `size` members.
     pub fn new(size: u64) -> Self {
         let hour = Duration::from_secs(3_600);
-        // Hardly anything but gossip is due.
+        // With these intervals, gossip is almost the only timer that fires.
         let quiet = Config {
             probe_interval: hour,
             sync_interval: hour,
@@ -181,7 +181,7 @@ impl Builder {
         builder
     }
 
-    /// Goes on to where one poll gives one full datagram.
+    /// Advances the node until its next poll returns one full datagram.
     pub fn prepare(&mut self) -> Now {
         if self.queued == 0 {
             for _ in 0..5 {
@@ -226,7 +226,7 @@ fn header(sender: u64) -> Vec<u8> {
     out
 }
 
-/// §2.3: who speaks.
+/// Clears `out` and writes the header for `sender` (§2.3).
 fn restart(out: &mut Vec<u8>, sender: u64) {
     out.clear();
     out.push(1);
@@ -244,7 +244,7 @@ pub fn ping(from: u64) -> Vec<u8> {
     out
 }
 
-/// A ping of the node.
+/// Appends a ping to the local node.
 fn put_ping(out: &mut Vec<u8>) {
     out.extend([wire::PING, 10]);
     put::u32(out, 9);
@@ -252,7 +252,7 @@ fn put_ping(out: &mut Vec<u8>) {
     out.extend_from_slice(&EPOCH.to_le_bytes()[..2]);
 }
 
-/// The ack to the ping with this number.
+/// Appends the ack for the ping `seq`.
 fn put_ack(out: &mut Vec<u8>, seq: u32) {
     out.extend([wire::ACK, 5]);
     put::u32(out, seq);
@@ -266,7 +266,7 @@ fn put_chunk(out: &mut Vec<u8>, exchange: u32, flags: u8, mask: u64) {
     put::u64(out, mask);
 }
 
-/// §2.5: `id` is alive at its address.
+/// Appends an update that says `id` is alive at its address (§2.5).
 fn put_update(out: &mut Vec<u8>, id: u64, incarnation: u32) {
     out.extend([wire::UPDATE, 0]);
     let begin = out.len();
@@ -284,8 +284,8 @@ fn put_update(out: &mut Vec<u8>, id: u64, incarnation: u32) {
     out[begin - 1] = len;
 }
 
-/// A datagram from the seed that says that [`UPDATES`] members, from `first` on, of `size` in all,
-/// are alive.
+/// Returns a datagram from the seed that reports [`UPDATES`] members as alive. They start at
+/// `first`, and wrap around in a cluster of `size` members.
 pub fn updates(first: u64, size: u64, incarnation: u32) -> Vec<u8> {
     let mut out = header(SEED);
     for id in first..first + UPDATES {

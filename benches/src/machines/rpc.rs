@@ -1,4 +1,4 @@
-//! Two connections, and no stream between them but a copy.
+//! Both ends of an RPC connection, which exchange bytes by copying in memory.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub fn body(size: u64) -> Bytes {
     Bytes::from(vec![1; usize::try_from(size).expect("small")])
 }
 
-/// A call with these.
+/// Returns a unary request with `body`.
 pub fn request(body: &Bytes) -> Request<'_> {
     Request {
         service: "kv",
@@ -37,7 +37,7 @@ pub fn request(body: &Bytes) -> Request<'_> {
     }
 }
 
-/// Two connections that have greeted each other.
+/// Both ends of a connection, after the handshake.
 pub struct Pair {
     /// The side that calls.
     pub dialer: Connection,
@@ -46,7 +46,7 @@ pub struct Pair {
     pub acceptor: Connection,
     /// The receive buffer of the accepting side.
     pub acceptor_reads: Receiver,
-    /// What goes from one to the other.
+    /// The buffer for bytes in transit between the two sides.
     pub out: Transmit,
 }
 
@@ -79,7 +79,7 @@ impl Pair {
         pair
     }
 
-    /// The bytes of a one-way message, which the acceptor has read.
+    /// Delivers a one-way message to the acceptor, and returns its encoded bytes.
     pub fn one_way(&mut self, body: &Bytes) -> Vec<u8> {
         self.dialer.one_way(NOW, request(body)).expect("there is room");
         self.dialer.poll_transmit(NOW, &mut self.out);
@@ -125,7 +125,7 @@ fn carry(from: &mut Connection, to: &mut Connection, reads: &mut Receiver, out: 
     }
 }
 
-/// The bytes come.
+/// Feeds `bytes` to `connection`, as if read from a socket.
 pub fn receive(connection: &mut Connection, receiver: &mut Receiver, mut bytes: &[u8]) {
     while !bytes.is_empty() {
         let room = receiver.buffer();

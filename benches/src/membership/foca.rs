@@ -15,9 +15,9 @@ use rand::rngs::SmallRng;
 use super::{Machine, UPDATES};
 use crate::machines::membership::addr;
 
-/// The one that everybody is played to.
+/// The id of the measured node.
 const LOCAL: u64 = 1;
-/// Who plays, and the first of those that it knows.
+/// The id of the scripted sender, which is the first known member.
 const SEED: u64 = 2;
 
 pub(super) struct Foca {
@@ -26,7 +26,7 @@ pub(super) struct Foca {
     sink: Sink,
 }
 
-/// Takes what the machine wants, as a driver would, and counts the bytes.
+/// A runtime that discards the machine's output and counts the bytes sent.
 #[derive(Default)]
 struct Sink {
     sent: usize,
@@ -56,7 +56,7 @@ impl Foca {
     }
 }
 
-/// A message from the seed, which has nothing new to say of itself.
+/// Encodes a message from the seed, with an unchanged incarnation.
 fn message(message: Message<SocketAddr>) -> Vec<u8> {
     let header = Header { src: addr(SEED), src_incarnation: 0, dst: addr(LOCAL), message };
     let mut out = Vec::new();

@@ -8,9 +8,9 @@ use kinship_proto::{Alive, Codec, Limits, Message, NONCE_LEN, NodeId, PacketKind
 use super::{Machine, UPDATES};
 use crate::machines::membership::addr;
 
-/// The one that everybody is played to.
+/// The id of the measured node.
 const LOCAL: u64 = 1;
-/// Who plays, and the first of those that it knows.
+/// The id of the scripted sender, which is the first known member.
 const SEED: u64 = 2;
 const NOW: Instant = Instant::from_nanos(1_000_000_000);
 
@@ -31,7 +31,7 @@ impl Kinship {
             kinship_core::Node::new(config, local, NOW, 7, &[7; 32]).expect("a preset is valid");
         for id in SEED..SEED + members {
             machine.add_member(NOW, &name(id), addr(id)).expect("there is room");
-            // The driver takes them.
+            // Drain the events, as a driver would.
             while machine.poll_event().is_some() {}
         }
         assert_eq!(machine.members().count() as u64, members + 1, "all are known, and itself");
@@ -46,7 +46,7 @@ impl Kinship {
         out
     }
 
-    /// Takes out what it wants to send and to emit; gives the bytes.
+    /// Drains transmits and events, and returns the number of datagram bytes.
     fn drain(&mut self) -> usize {
         let mut sent = 0;
         while let Some(transmit) = self.machine.poll_transmit() {

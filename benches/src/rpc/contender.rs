@@ -1,4 +1,4 @@
-//! [`Contender`]: anything whose calls can be measured; and the list of them.
+//! [`Contender`], the interface for measuring calls, and the list of its implementations.
 
 use std::any::Any;
 use std::future::Future;
@@ -23,7 +23,7 @@ use crate::table::Role;
 pub(crate) trait Setup: Send + Sync + Sized + 'static {
     type Caller: Caller;
 
-    /// Starts servers on `runtime`, and opens so many connections to them.
+    /// Starts servers on `runtime`, and opens `connections` connections to them.
     fn start(runtime: Arc<dyn Runtime>, connections: usize) -> impl Future<Output = Self> + Send;
 
     /// A caller on one of the connections, whose payload has `size` bytes.
@@ -32,19 +32,18 @@ pub(crate) trait Setup: Send + Sync + Sized + 'static {
 
 /// One of the callers on a connection. Its clones share the connection.
 pub(crate) trait Caller: Clone + Send + 'static {
-    /// One call: done once the whole answer is there and has been looked at.
+    /// Makes one call, and returns once the whole reply has arrived and been checked.
     fn call(&mut self) -> impl Future<Output = ()> + Send;
 }
 
 /// A kind of contender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// One connection, one call at a time, no ids and no tasks: what loopback costs.
+    /// One call at a time on one connection, without ids or tasks. It shows the cost of loopback.
     PingPong,
-    /// The same with smol's own sockets, on its global executor with its one thread: what async-io
-    /// costs.
+    /// [`Kind::PingPong`] on smol's single-threaded global executor. It shows the cost of async-io.
     PingPongSmol,
-    /// The same on an executor with two threads.
+    /// [`Kind::PingPongSmol`] on an executor with two threads.
     PingPongSmol2,
     /// The baseline of the tables, with the messages of [`Kind::Typed`]: see `floor.rs`.
     Floor,
@@ -58,8 +57,8 @@ pub enum Kind {
     Raw,
     /// Typed messages on tokio, with a `Bytes` field.
     Typed,
-    /// Typed messages on tokio, with a `Vec<u8>` field: owned by the handler, so copied out of the
-    /// view and in again.
+    /// Typed messages on tokio, with a `Vec<u8>` field that the handler copies from the request
+    /// into the reply.
     TypedVec,
     /// [`Kind::Typed`] with a handler that waits once, and so runs in a task of its own.
     Waiting,
@@ -69,7 +68,7 @@ pub enum Kind {
     OneWay,
     /// [`Kind::Typed`] in a cluster with a secret: every byte over TLS 1.3.
     Encrypted,
-    /// [`Kind::Typed`] on smol as it comes: its global executor with one thread.
+    /// [`Kind::Typed`] on smol's default global executor, which has one thread.
     Smol,
     /// [`Kind::Typed`] on an executor of smol's with two threads.
     Smol2,
@@ -84,16 +83,16 @@ pub enum Kind {
     /// tonic: protobuf over HTTP/2, that is, gRPC.
     #[cfg(feature = "peers")]
     Tonic,
-    /// The same over TLS 1.3.
+    /// tonic over TLS 1.3.
     #[cfg(feature = "peers")]
     TonicEncrypted,
-    /// tarpc: bincode over frames with lengths.
+    /// tarpc: bincode over length-prefixed frames.
     #[cfg(feature = "peers")]
     Tarpc,
 }
 
 impl Kind {
-    /// All that this build has, in the order of the tables.
+    /// All contenders enabled in this build, in the order of the tables.
     pub const EVERY: &[Self] = &[
         Self::PingPong,
         Self::PingPongSmol,
@@ -171,7 +170,7 @@ impl Kind {
         }
     }
 
-    /// The one of that name.
+    /// Returns the contender with this command-line name.
     pub fn of_name(name: &str) -> Option<Self> {
         Self::EVERY.iter().copied().find(|kind| kind.name() == name)
     }
@@ -181,12 +180,12 @@ impl Kind {
         !matches!(self, Self::PingPong | Self::PingPongSmol | Self::PingPongSmol2)
     }
 
-    /// Whether its calls are answered. If not, only its throughput says anything.
+    /// Returns whether its calls have replies. If not, only its throughput is meaningful.
     pub fn has_answers(self) -> bool {
         self != Self::OneWay
     }
 
-    /// Starts it, on two threads of its own if it does not say otherwise.
+    /// Starts the contender, on two threads of its own unless its variant says otherwise.
     pub fn start(self) -> Box<dyn Contender> {
         match self {
             Self::PingPong => on_tokio::<PingPong>(),
@@ -222,29 +221,29 @@ impl Kind {
     }
 }
 
-/// A setup that runs.
+/// A running set of servers and connections.
 pub trait Contender {
-    /// Nanoseconds of each call, one after the other on one connection.
+    /// Makes sequential calls on one connection, and returns their latencies in nanoseconds.
     fn sequential(&self, size: usize, time: Duration) -> Vec<u64>;
 
-    /// Calls of [`in_flight`] callers on each of the first `connections`.
+    /// Measures the throughput of [`in_flight`] callers on each of the first `connections`.
     fn throughput(&self, size: usize, connections: usize, time: Duration) -> Throughput;
 
-    /// Nanoseconds of each small call while four callers send large ones on the same connection;
-    /// and how many large ones went a second meanwhile.
+    /// Makes small calls while four callers send large ones on the same connection. Returns the
+    /// small calls' latencies in nanoseconds, and the large calls per second.
     fn behind(&self, small: usize, large: usize, time: Duration) -> (Vec<u64>, f64);
 
-    /// So many calls, one after the other on one connection.
+    /// Makes `count` sequential calls on one connection.
     fn calls(&self, size: usize, count: usize);
 
-    /// The load of a [`Mesh`](mesh::Mesh): its throughput, and the nanoseconds of some of its calls.
+    /// Runs a [`Mesh`](mesh::Mesh). Returns its throughput, and sampled latencies in nanoseconds.
     fn mixed(&self, time: Duration) -> (Throughput, Vec<u64>);
 }
 
 struct Running<S> {
     setup: S,
     runtime: Arc<dyn Runtime>,
-    /// Dropped last: what runs the runtime.
+    /// The owner of the runtime's threads. It must be dropped last.
     _host: Box<dyn Any>,
 }
 

@@ -17,10 +17,10 @@ use super::contender::{Caller, Kind, Setup};
 use super::floor::Floor;
 use super::node::{NewClient, OneWay, RawBytes, Typed, Waiting};
 
-/// Calls of each caller before those that count, after which short handlers run in place.
+/// The warm-up calls per caller. After them, short handlers run in the connection's task.
 const WARM_UP: u64 = 100;
 
-/// Has so many callers on one connection make `count` calls of `size` bytes each.
+/// Runs `callers` callers on one connection. Each makes `count` calls of `size` bytes.
 ///
 /// # Panics
 /// The kind is not one of those that are counted, or its nodes do not start.
@@ -62,7 +62,7 @@ fn calls<S: Setup>(callers: usize, size: usize, count: u64) {
     });
 }
 
-/// tokio, whose clock from some moment on advances by a microsecond for each reading.
+/// A tokio runtime whose clock advances by one microsecond per reading once `since` is set.
 struct Stepped {
     tokio: Tokio,
     since: Arc<OnceLock<Now>>,

@@ -1,5 +1,5 @@
-//! [`Floor`]: the least that multiplexed calls on tokio can cost. chinwag's figures are ratios to
-//! it.
+//! [`Floor`]: a minimal implementation of multiplexed calls on tokio. It is the baseline for
+//! chinwag's figures.
 //!
 //! ```text
 //!   caller --locks--> [queue] --> client task --> [u32 length][u32 id][body].. --> server task

@@ -1,4 +1,4 @@
-//! One contender, measured for a while.
+//! Measures the latency, throughput and CPU time of one contender.
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -17,15 +17,15 @@ use tokio::sync::oneshot;
 
 use super::contender::Caller;
 
-/// Of the time of a cell, what goes by before it is measured: a fourth.
+/// The warm-up lasts the measurement time divided by this number.
 const WARM_UP: u32 = 4;
 
-/// What a number of callers got done.
+/// The result of a throughput measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Throughput {
     /// The throughput in calls per second.
     pub calls: f64,
-    /// Microseconds of CPU a call, of both sides, user and system.
+    /// The user and system CPU time per call for both sides, in microseconds.
     pub cpu: f64,
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn calls(runtime: &dyn Runtime, mut caller: impl Caller, count: usize
     }));
 }
 
-/// Nanoseconds of each call; at least one.
+/// Calls repeatedly for `time`, at least once. Returns the latencies in nanoseconds.
 async fn timed(caller: &mut impl Caller, time: Duration) -> Vec<u64> {
     let mut nanos = Vec::with_capacity(1 << 12);
     let begun = Instant::now();
@@ -75,16 +75,16 @@ async fn timed(caller: &mut impl Caller, time: Duration) -> Vec<u64> {
     nanos
 }
 
-/// Where a measurement stands, as its callers see it.
+/// The phases of a measurement, which its callers poll.
 const WARMING: u8 = 0;
 const COUNTING: u8 = 1;
 const OVER: u8 = 2;
 
-/// Of so many calls one is timed. It is a prime, so that every kind of call in a cycle has its turn.
+/// One call in this many is timed. It is a prime, so that every size in a cycle gets sampled.
 const TIMED_EVERY: u64 = 7;
 
-/// Calls until asked to stop. Returns how many ended while that counted, and the nanoseconds of
-/// some of them if it `IS_TIMED`.
+/// Calls until the phase is `OVER`. Returns the number of calls completed while `COUNTING`, and
+/// sampled latencies in nanoseconds if `IS_TIMED`.
 async fn repeat<const IS_TIMED: bool>(
     mut caller: impl Caller,
     phase: Arc<AtomicU8>,
@@ -134,7 +134,7 @@ fn load<const IS_TIMED: bool>(
     phase.store(OVER, Relaxed);
     let (elapsed, cpu) = (begun.elapsed(), cpu_time() - cpu);
     let (counts, nanos): (Vec<u64>, Vec<Vec<u64>>) = tasks.into_iter().map(block_on).unzip();
-    // A contender so slow that nothing ended gets the best it could have done.
+    // If no call completed, count one, which is an upper bound.
     let count = counts.iter().sum::<u64>().max(1) as f64;
     let (calls, cpu) = (count / elapsed.as_secs_f64(), cpu.as_secs_f64() * 1e6 / count);
     (Throughput { calls, cpu }, nanos.concat())
@@ -164,8 +164,7 @@ fn cpu_time() -> Duration {
     Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or_default())
 }
 
-/// Bytes that this process has had in memory at most; `None` where the system does not say (it is
-/// Linux that does).
+/// Returns the peak resident memory of this process in bytes, or `None` outside Linux.
 pub fn peak_memory() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;

@@ -27,7 +27,7 @@ pub enum Mesh {
 }
 
 impl Mesh {
-    /// All that this build has.
+    /// All frameworks enabled in this build.
     pub const EVERY: &[Self] = &[
         Self::Chinwag,
         #[cfg(feature = "peers")]

@@ -20,8 +20,8 @@ use super::mesh;
 /// The node that calls; servers have the next ids.
 const CLIENT: u64 = 1;
 
-/// Every call has a deadline, as a program's would, whose cost is part of what is measured; none is
-/// to reach it, however busy the host is.
+/// Every call has a deadline, as in a real program, so that its cost is measured. It is long enough
+/// never to expire on a busy host.
 const CALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -74,7 +74,7 @@ async fn start(
     seeds: &[String],
     secret: Option<&Secret>,
 ) -> Node {
-    // On a host that measures, nobody is to be found dead for being late.
+    // The benchmark's load must not get a slow node declared dead.
     let config = Config { pause_forgiven: Duration::from_secs(3_600), ..Config::lan() };
     let builder =
         Node::builder(id, (Ipv4Addr::LOCALHOST, 0).into()).cluster("bench").config(config);
@@ -108,7 +108,7 @@ pub fn local_calls(count: u64) {
     });
 }
 
-/// Answers with what it is sent.
+/// A service that returns each request as its reply.
 struct Echo;
 
 impl Service for Echo {
@@ -120,7 +120,7 @@ impl Service for Echo {
 
 const NAME: &str = "a-short-name";
 
-/// What peers with a `Bytes` field send.
+/// A message with a `Bytes` body, like the one that the other frameworks send.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub(super) struct Msg {
     id: u64,
@@ -154,7 +154,7 @@ impl Handler<Msg> for Echo {
     }
 }
 
-/// The same, owned.
+/// Like [`Msg`], with a `Vec<u8>` body.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub(super) struct MsgVec {
     id: u64,
@@ -221,7 +221,7 @@ impl Handler<Note> for Echo {
     }
 }
 
-/// Bytes as they are.
+/// The method that echoes raw bytes.
 struct EchoRaw;
 
 impl Method for EchoRaw {
@@ -267,7 +267,7 @@ impl Setup for RawBytes {
     }
 }
 
-/// Calls by reference: a caller keeps its message.
+/// A caller that reuses one message, passing it by reference.
 pub(super) struct TypedCaller<M: Message<Reply = M>> {
     client: Client<Echo>,
     message: Arc<M>,

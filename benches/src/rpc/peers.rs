@@ -1,8 +1,8 @@
-//! Other frameworks at the same echo: `{u64, String, bytes}`, which the handler takes as a typed
-//! message and gives back.
+//! The same echo in other frameworks. The handler takes and returns a typed message
+//! `{u64, String, bytes}`.
 //!
-//! Each in its best case: `TCP_NODELAY` where it lets one set it, `Bytes` where it knows them, one
-//! connection a client.
+//! Each has its best settings: `TCP_NODELAY` and `Bytes` where supported, and one connection per
+//! client.
 
 mod datacake;
 mod tarpc;
@@ -12,6 +12,6 @@ pub(super) use datacake::Datacake;
 pub(super) use tarpc::Tarpc;
 pub(super) use tonic::{Tonic, TonicAllToAll};
 
-/// What is in the messages beside their bytes.
+/// The values of a message's fields other than its body.
 const ID: u64 = 7;
 const NAME: &str = "a-short-name";

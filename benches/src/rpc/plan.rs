@@ -8,7 +8,7 @@ use super::tables::{Metric, Report};
 use super::{Contender, Kind, Mesh, SIZES};
 use crate::table::Table;
 
-/// The small call and the large ones of [`Contender::behind`].
+/// The sizes of the small and the large calls in [`Contender::behind`].
 const BEHIND: (usize, usize) = (SIZES[0], SIZES[3]);
 
 /// A part of the measurements.
@@ -40,7 +40,7 @@ impl Part {
     }
 }
 
-/// A choice among contenders, sizes and parts: of each sort all, unless it names some.
+/// A selection of contenders, sizes and parts. An empty list selects all of its kind.
 #[derive(Clone, Debug, Default)]
 pub struct Only {
     kinds: Vec<Kind>,
@@ -52,7 +52,7 @@ impl Only {
     /// Reads words such as `32,1k,typed,one`.
     ///
     /// # Errors
-    /// The words there are, when one is none of them.
+    /// A word is unknown. The message lists the valid words.
     pub fn parse(words: &str) -> Result<Self, String> {
         let mut only = Self::default();
         for word in words.split(',').filter(|word| !word.is_empty()) {
@@ -87,7 +87,7 @@ impl Only {
     }
 }
 
-/// A size as the command line has it.
+/// Formats a size as on the command line.
 fn short(size: usize) -> String {
     match size {
         0..1_024 => size.to_string(),
@@ -99,17 +99,17 @@ fn short(size: usize) -> String {
 /// What to measure, how often and for how long.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Rounds; in each of them every contender has its turn in every cell.
+    /// The number of rounds. Each round measures every contender in every cell.
     pub rounds: usize,
     /// How long a cell is measured; three times as long with the largest payload.
     pub time: Duration,
     /// The selection of what is measured.
     pub only: Only,
-    /// Without the floor, where there is something else: to look at one contender with a profiler.
+    /// Whether to omit the baseline when other contenders are selected, for profiling.
     pub is_alone: bool,
     /// The program that measures one contender in a process of its own.
     pub child: PathBuf,
-    /// Whether it says what it does.
+    /// Whether to print progress.
     pub is_verbose: bool,
 }
 
@@ -169,7 +169,7 @@ impl Plan {
         Kind::EVERY.iter().copied().filter(is_wanted).collect()
     }
 
-    /// Every cell once; who begins changes from round to round.
+    /// Measures every cell once. The first contender rotates between rounds.
     fn round(&self, round: usize, contenders: &[(Kind, Box<dyn Contender>)], report: &mut Report) {
         self.say(&format!("round {} of {}", round + 1, self.rounds));
         let begin = round % contenders.len();
@@ -210,8 +210,8 @@ impl Plan {
         if self.only.has(Part::Allocations) {
             self.say(&format!("allocations of {}", kind.name()));
             for size in self.only.sizes() {
-                // As many calls as take about as long at every size, and enough that what a warm
-                // pool still needs does not show.
+                // The count gives a similar duration at every size, and is high enough to hide a
+                // warm pool's remaining allocations.
                 let count =
                     (self.time.as_millis() as usize * 20 * SIZES[1] / size.max(SIZES[1])).max(20);
                 let numbers = self.child(&[
@@ -234,7 +234,7 @@ impl Plan {
         }
     }
 
-    /// What the child prints: numbers.
+    /// Runs the child process, and returns the numbers that it prints.
     fn child(&self, args: &[&str]) -> Vec<f64> {
         run(&self.child, args)
             .unwrap_or_else(|error| panic!("{} {args:?}: {error}", self.child.display()))
@@ -281,7 +281,7 @@ fn measure(
     add(cpu, throughput.cpu);
 }
 
-/// Microseconds: the 50th and the 99th of a hundred. Not empty.
+/// Returns the 50th and 99th percentiles in microseconds. `nanos` must not be empty.
 fn percentiles(mut nanos: Vec<u64>) -> (f64, f64) {
     nanos.sort_unstable();
     let at = |hundredths: usize| nanos[(nanos.len() - 1) * hundredths / 100] as f64 / 1e3;

@@ -1,4 +1,4 @@
-//! kinship's datagrams: a message of as many bytes, encrypted and decrypted by its codec.
+//! kinship's datagrams: a message of the same size, encrypted and decrypted by its codec.
 
 use std::cell::RefCell;
 use std::hint::black_box;
@@ -22,7 +22,7 @@ fn seal(codec: &Codec, count: u64, out: &mut Vec<u8>) {
         to_epoch: 0,
         from: name("2"),
         from_epoch: 0,
-        // The rest of the datagram is what stands before it.
+        // The fields above take up the rest of the datagram.
         data: &[0; DATAGRAM - 9],
     };
     let mut nonce = [0; NONCE_LEN];

@@ -21,7 +21,7 @@ struct Nodes {
 impl Nodes {
     /// A node for each storage.
     async fn start<S: Storage>(storages: [S; 3]) -> Result<Self, Fault> {
-        // On a host that measures, nobody is to be found dead for being late.
+        // The benchmark's load must not get a slow node declared dead.
         let patience = std::time::Duration::from_secs(3_600);
         let config = || Config { pause_forgiven: patience, ..Config::local() };
         let mut nodes: Vec<(Node, Store)> = Vec::new();
@@ -98,7 +98,7 @@ impl Replicas for Memory {
 /// Each replica's documents in a file of its own, all on one disk.
 pub(super) struct Durable {
     nodes: Nodes,
-    // Last: the files are closed before their directory goes.
+    // This field is last, so that the files are closed before their directory is deleted.
     _directory: TempDir,
 }
 

@@ -1,5 +1,4 @@
-//! datacake's store, with the storage in memory that it is tested with. It has no durable one of
-//! its own crate.
+//! datacake's store with its in-memory test storage. Its crate has no durable storage.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
@@ -27,7 +26,7 @@ impl Replicas for Datacake {
     const IS_DURABLE: bool = false;
 
     async fn start() -> Result<Self, Fault> {
-        // It cannot be asked for the ports that it got: find some that were free a moment ago.
+        // datacake does not report its bound ports, so pick free ones first.
         let free = [(); 3].map(|()| std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
         let mut addrs: Vec<SocketAddr> = Vec::new();
         for listener in &free {
@@ -42,7 +41,7 @@ impl Replicas for Datacake {
                 .with_cluster_id("bench")
                 .connect()
                 .await?;
-            // Its feature for tests repairs every second; as it ships, every hour.
+            // datacake's test feature repairs every second. Use its production default of an hour.
             let extension = EventuallyConsistentStoreExtension::new(MemStore::default())
                 .with_repair_interval(Duration::from_secs(3_600));
             let store = node.add_extension(extension).await.map_err(|error| error.to_string())?;
@@ -90,7 +89,8 @@ impl Replicas for Datacake {
 }
 
 impl Datacake {
-    /// Its selector hears of members a moment after its watchers do: until then `All` is fewer.
+    /// Waits until `All` selects both other nodes. datacake's selector learns of members slightly
+    /// later than its watchers.
     async fn settle(&self) -> Result<(), Fault> {
         let begun = tokio::time::Instant::now();
         while self.nodes[0]

@@ -92,7 +92,8 @@ impl Client {
     }
 
     /// Moves the queue to `out` if it is time to write, and returns whether it did. While other
-    /// calls are open, the run queue turns once first: their callers may be about to call again.
+    /// calls are open, the task yields once first, because their callers may be about to call
+    /// again.
     fn take_queue(&self, cx: &Context<'_>, out: &mut Out, has_yielded: &mut bool) -> bool {
         let mut state = self.lock();
         let others = state.slots.len() - state.free.len() - state.queued;

@@ -14,15 +14,15 @@ use super::wire::Wire;
 const HEADER_LEN: usize = 8;
 /// Bytes of a new receive buffer, unless one message is longer.
 const READ_LEN: usize = 64 * 1_024;
-/// Room in it below which there is a new one.
+/// The buffer gets more capacity when fewer than this many bytes are free.
 const READ_LEN_MIN: usize = 4 * 1_024;
-/// Room behind a long message: a read that does not fill what it is given tells tokio that there is
-/// no more.
+/// Extra bytes reserved after a long message. A read that leaves space in the buffer tells tokio
+/// that the socket is drained.
 const READ_LEN_OVER: usize = 64;
-/// Slices that one write takes.
+/// The maximum number of slices per write.
 const SLICES_MAX: usize = 64;
 
-/// Bytes of a body up to which it is copied behind its header.
+/// Bodies up to this many bytes are copied into the same buffer as their header.
 pub(super) const COPY_LEN_MAX: usize = 4 * 1_024;
 
 /// A body that is to be sent.
@@ -70,7 +70,7 @@ impl Reader {
     }
 }
 
-/// Messages on their way into one write, or a few.
+/// Messages queued for a vectored write.
 #[derive(Default)]
 pub(super) struct Out {
     segments: VecDeque<Segment>,

@@ -1,4 +1,4 @@
-//! [`Wire`]: what a floor's bytes travel over.
+//! [`Wire`]: the baseline's transport, which is plain TCP or TLS.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -29,7 +29,7 @@ pub(in crate::rpc) trait Wire: Send + Sync + 'static {
     fn poll_readable(stream: &Self::Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 }
 
-/// TCP as it is.
+/// Unencrypted TCP.
 pub(in crate::rpc) struct Plain;
 
 impl Wire for Plain {

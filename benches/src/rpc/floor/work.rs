@@ -1,4 +1,4 @@
-//! [`Work`]: what a floor does with the bodies that it carries.
+//! [`Work`]: how the baseline encodes, handles and checks message bodies.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use rkyv::util::AlignedVec;
 use super::frames::{Body, COPY_LEN_MAX};
 use crate::rpc::node::{Msg, MsgVec};
 
-/// The buffer in which a caller or a server encodes, again and again.
+/// A reusable buffer for encoding.
 pub(in crate::rpc) type Scratch = AlignedVec<16>;
 
-/// A caller's message, and what both ends do with it.
+/// A message, with the caller's and the server's processing of it.
 pub(in crate::rpc) trait Work: Clone + Send + Sync + 'static {
     /// A message whose payload has `size` bytes.
     fn new(runtime: &Arc<dyn Runtime>, size: usize) -> Self;
@@ -25,11 +25,11 @@ pub(in crate::rpc) trait Work: Clone + Send + Sync + 'static {
     /// Returns the answer to a request.
     fn handle(request: Bytes, scratch: &mut Scratch) -> Body<'_>;
 
-    /// Panics unless this is the answer.
+    /// Panics unless `answer` is the expected reply.
     fn check(&self, answer: &Bytes);
 }
 
-/// Bytes as they are.
+/// Raw bytes, without encoding.
 impl Work for Bytes {
     fn new(_: &Arc<dyn Runtime>, size: usize) -> Self {
         vec![7; size].into()
@@ -48,7 +48,7 @@ impl Work for Bytes {
     }
 }
 
-/// A message of chinwag's rows, and what its handler does.
+/// A typed message that chinwag's contenders also use, with its echo handler.
 pub(in crate::rpc) trait Echoed: Payload + Sized {
     /// A message whose payload has `size` bytes.
     fn new(size: usize) -> Self;
@@ -60,7 +60,7 @@ pub(in crate::rpc) trait Echoed: Payload + Sized {
     fn size(archived: &Self::Archived) -> usize;
 }
 
-/// The least that a typed call with a deadline costs: each message is encoded once and validated
+/// The minimum work for a typed call with a deadline: each message is encoded once and validated
 /// once, and the caller reads the clock.
 pub(in crate::rpc) struct Rkyv<M> {
     runtime: Arc<dyn Runtime>,

@@ -1,5 +1,5 @@
 //! [`Datacake`]: datacake-rpc 0.5. Its server leaves `TCP_NODELAY` off on accepted connections, and
-//! offers no way to it.
+//! offers no way to set it.
 
 #![allow(
     unsafe_op_in_unsafe_fn,
@@ -53,7 +53,7 @@ impl Setup for Datacake {
     type Caller = DatacakeCaller;
 
     async fn start(_: Arc<dyn Runtime>, connections: usize) -> Self {
-        // It cannot be asked for the port that it got: find one that was free a moment ago.
+        // datacake does not report its bound port, so pick a free one first.
         let free = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let addr = free.local_addr().expect("bound");
         drop(free);
