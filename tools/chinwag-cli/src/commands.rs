@@ -49,8 +49,8 @@ pub(crate) async fn why(session: &Session, who: &Who) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What members have seen of `id`, each event with the one that saw it, in the order of time. If
-/// none says anything, it is the member's end as the guest's own view has it.
+/// Returns the events about `id` in time order, each with its observer. If no member reports any,
+/// returns the death or leave in the guest's own view.
 pub(crate) fn history(
     session: &Session,
     id: NodeId,
@@ -88,7 +88,7 @@ pub(crate) async fn ping(session: &Session, who: &Who, count: u32) -> Result<(),
         let begun = session.guest.now().mono;
         let answer = session.ask(id, &Describe).await;
         let round_trip = session.guest.now().mono.since(begun);
-        // A node without the extension answers as fast, that it has none.
+        // A node without the extension replies with an error, which measures a round trip too.
         if let Err(status) = answer
             && status.code != Code::UnknownService
         {
@@ -168,7 +168,7 @@ pub(crate) async fn leave(session: &Session, who: &Who) -> Result<(), Failure> {
     is_gone(session, &member, LEAVE_TIMEOUT, ["has", "left"]).await
 }
 
-/// Waits until the member is no longer live, and says so.
+/// Waits until the member is no longer live, and prints the result.
 async fn is_gone(
     session: &Session,
     member: &Found,
@@ -197,7 +197,7 @@ pub(crate) async fn call(
         body.clear();
         io::stdin().lock().read_to_end(&mut body).map_err(Failure::System)?;
     }
-    // Clients count calls by names that live for ever. This process calls once.
+    // Call statistics need `'static` names. The leak is harmless, as this process calls once.
     let names: (&'static str, &'static str) = (service.leak(), method.leak());
     let reply = session.guest.call_raw(id, names, body, session.timeout).await;
     let reply = reply.map_err(|status| match status.code {

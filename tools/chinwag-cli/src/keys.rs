@@ -1,4 +1,4 @@
-//! `keys`: one secret after another, on every member while the cluster runs.
+//! `keys`: rotates the secret on all members of a running cluster.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -20,16 +20,16 @@ use crate::session::{Answered, Failure, Session, any_answered, read_secret, reas
 /// How often a member that did not remove a key is asked again.
 const REMOVE_EVERY: Duration = Duration::from_millis(200);
 
-/// Guests are in nobody's view, so no command reaches them.
+/// A reminder for the operator. Guests are not in any view, so no command reaches them.
 const GUESTS: &str = "running guests need the new secret from their operator";
 
-/// What the members do with one key.
+/// The members that use, accept and lack one key.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Standing {
     used_by: Vec<NodeId>,
-    /// Those that use it included.
+    /// This includes the members that use the key.
     accepted_by: Vec<NodeId>,
-    /// Of the members that have answered.
+    /// This includes only members that answered.
     lacked_by: Vec<NodeId>,
 }
 
@@ -101,7 +101,7 @@ pub(crate) async fn install(session: &Session, file: &Path) -> Result<(), Failur
         let why = "a secret is only sent encrypted: give the present one with `--secret`";
         return Err(Failure::Refused(why.into()));
     };
-    // What is wrong with the file is found before anything changes.
+    // Install the key locally first, so that a bad file fails before any member changes.
     let key = security.install(&read_secret(file)?);
     let key = key.map_err(|error| Failure::Refused(error.to_string()))?;
     let secret = text::read(file, 64 << 10).map_err(Failure::System)?;
@@ -206,12 +206,12 @@ pub(crate) async fn remove(
     }
 }
 
-/// Asks these members to remove `key`, until all have or the time is over.
+/// Asks these members to remove `key`, until all have or the timeout passes.
 async fn remove_from(session: &Session, key: KeyId, mut asked: Vec<NodeId>) -> Vec<Answered<()>> {
     let until = session.guest.now().mono + session.timeout;
     let (command, mut answers) = (RemoveKey { key: key.get() }, BTreeMap::new());
     while !asked.is_empty() {
-        // One that has gone meanwhile is not asked, and its last refusal stays.
+        // A member that has gone meanwhile is skipped, and its last error is kept.
         let round = session.visit(|id| asked.contains(&id), |id| session.ask(id, &command)).await;
         asked = failed(&round);
         answers.extend(round.into_iter().map(|answer| (answer.member.id, answer)));
@@ -241,7 +241,7 @@ async fn maybe_running(
     Ok((!dead.is_empty()).then(|| session.names().with_gone(&gone).list(&dead)))
 }
 
-/// Says which members did what they were asked, and why others did not.
+/// Prints the members that succeeded, and the errors of the others.
 fn report(
     session: &Session,
     answers: Vec<Answered<()>>,
@@ -276,12 +276,12 @@ fn report(
     }
 }
 
-/// The members that have not done or answered what they were asked.
+/// Returns the members whose request failed.
 fn failed<R>(answers: &[Answered<R>]) -> Vec<NodeId> {
     answers.iter().filter(|answer| answer.result.is_err()).map(|answer| answer.member.id).collect()
 }
 
-/// Says why some members have not done or answered what they were asked.
+/// Prints the error of each member whose request failed.
 fn failures<R>(session: &Session, answers: &[Answered<R>]) -> Result<(), Failure> {
     let names = session.names();
     if !session.json {

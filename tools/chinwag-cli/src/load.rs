@@ -1,5 +1,4 @@
-//! [`Load`] and [`Flow`]: what a member does now, as the difference of what it had counted at two
-//! moments.
+//! [`Load`] and [`Flow`]: a member's current call rates, computed from two samples of its counters.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,21 +10,21 @@ use serde::Serialize;
 
 use crate::scene::as_text;
 
-/// Services of which members tell guests who the members are, and what operators ask: no load.
+/// The services for administration and for guests' membership updates. They do not count as load.
 const QUIET: [&str; 2] = [Administration::NAME, "chinwag.guests"];
 
-/// Looks between the two that are compared: rates are averages over so many seconds, because a
-/// second with few calls says little.
+/// The number of one-second samples that rates are averaged over. A single second with few calls is
+/// too noisy.
 const LOOKS: usize = 5;
 
-/// What a member has done in a second.
+/// A member's call rates and latency.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct Load {
-    /// Calls that others have made to it.
+    /// Inbound calls per second.
     pub(crate) inbound: f64,
-    /// Calls that it has made.
+    /// Outbound calls per second.
     pub(crate) outbound: f64,
-    /// Of both, those that failed.
+    /// Failed calls per second, inbound and outbound.
     pub(crate) failed: f64,
     /// Inbound calls that have not ended.
     pub(crate) open: u64,
@@ -42,20 +41,19 @@ pub(crate) struct Flow {
     pub(crate) to: u64,
     /// Whether `from` is a guest.
     pub(crate) is_guest: bool,
-    /// Calls in a second.
+    /// Calls per second.
     pub(crate) calls: f64,
 }
 
 /// A run of a member: its id and its epoch.
 pub(crate) type Run = (u64, u64);
 
-/// What each run of a member had counted at the last looks.
+/// The latest samples of the counters of each run of a member.
 #[derive(Debug, Default)]
 pub(crate) struct Looks(BTreeMap<Run, VecDeque<(Instant, Counts)>>);
 
 impl Looks {
-    /// Adds what a run had counted at a moment, and returns what it does now: `None` at the first
-    /// look.
+    /// Adds a sample and returns the current rates, or `None` for a run's first sample.
     pub(crate) fn add(&mut self, run: Run, at: Instant, now: Counts) -> Option<(Load, Vec<Flow>)> {
         let looks = self.0.entry(run).or_default();
         let compared = looks.front().map(|(then, before)| {
@@ -125,7 +123,7 @@ fn flows(id: u64, before: &Counts, now: &Counts, time: Duration) -> Vec<Flow> {
     };
     let before = sums(before);
     let flows = sums(now).into_iter().filter_map(|((peer, is_guest), calls)| {
-        // Connections end, and then the sum is that of the others.
+        // The sum can fall when a connection closes. The old sum is then ignored.
         let before = before.get(&(peer, is_guest)).copied().filter(|before| *before <= calls);
         let calls = calls - before.unwrap_or_default();
         let (from, to) = if is_guest { (peer, id) } else { (id, peer) };
@@ -134,8 +132,8 @@ fn flows(id: u64, before: &Counts, now: &Counts, time: Duration) -> Vec<Flow> {
     flows.collect()
 }
 
-/// The duration that a share `q` of the calls did not pass; `None` without calls. Buckets are upper
-/// bounds in nanoseconds, rising, each with its number of calls.
+/// Returns the `q` quantile of the latency, or `None` without calls. Each bucket is an upper bound
+/// in nanoseconds and a number of calls, in ascending order.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "within the count")]
 pub(crate) fn quantile(buckets: &[(u64, u64)], q: f64) -> Option<Duration> {
     let count: u64 = buckets.iter().map(|(_, count)| count).sum();
@@ -154,7 +152,8 @@ mod tests {
 
     use super::*;
 
-    /// Of a member that has handled `calls`, of which `slow` took 9 ms, and made `to_two`.
+    /// Returns the counters of a member that handled `calls` calls, of which `slow` took 9 ms, and
+    /// made `to_two` calls to node 2.
     fn counts(calls: u64, failed: u64, slow: u64, to_two: u64) -> Counts {
         let method = |is_inbound, service: &str, calls| MethodCounts {
             is_inbound,
@@ -190,7 +189,7 @@ mod tests {
         let (load, flows) =
             looks.add((1, 7), at(3), counts(300, 9, 52, 30)).expect("the second look");
         assert_eq!((load.inbound, load.outbound, load.failed, load.open), (100.0, 0.0, 2.0, 1));
-        // 2 of 200 calls were slow: one in a hundred, and no more.
+        // Exactly 1 % of the calls were slow (2 of 200), so the 99th percentile is still fast.
         assert_eq!(load.p99_us, Some(1));
         assert_eq!(
             flows,

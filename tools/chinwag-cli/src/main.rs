@@ -1,4 +1,4 @@
-//! The command-line tool `chinwag`. It is a guest of the cluster that it looks into.
+//! The command-line tool `chinwag`. It connects to a cluster as a guest.
 #![forbid(unsafe_code)]
 
 mod args;
@@ -31,19 +31,19 @@ fn main() -> ExitCode {
     let args = Args::parse();
     let ended = Runtime::new().map_err(Failure::System).and_then(|runtime| {
         let ended = runtime.block_on(run(args));
-        // A resolver that does not answer keeps a thread, and must not keep the process.
+        // A hung DNS look-up blocks a thread, and must not delay the exit.
         runtime.shutdown_background();
         ended
     });
     match ended {
         Ok(()) => ExitCode::SUCCESS,
-        // Whoever reads the output has read enough, as `head` does.
+        // The reader closed the pipe early, as `head` does.
         Err(Failure::System(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
             ExitCode::SUCCESS
         }
         Err(failure) => {
-            // One line, whatever a member has written into it. Without a stderr the exit code has
-            // to do.
+            // Print one line, even if a member's message has several. If stderr is closed, the exit
+            // code still reports the failure.
             let line = output::printable(&failure.to_string().replace('\n', " "));
             let _ = writeln!(io::stderr(), "error: {line}");
             failure.exit_code()
@@ -52,7 +52,7 @@ fn main() -> ExitCode {
 }
 
 async fn run(args: Args) -> Result<(), Failure> {
-    // These need no cluster.
+    // Handle everything that needs no connection first.
     match &args.command {
         Command::Completions { shell } => {
             let mut script = Vec::new();

@@ -1,4 +1,4 @@
-//! `members`: who is in the cluster, and who was.
+//! `members`: lists current and former members.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl State {
     }
 }
 
-/// What a live member says about itself.
+/// The details that a live member reports about itself.
 struct Details {
     version: String,
     /// How far its clock is ahead of this host's, in microseconds.
@@ -90,7 +90,7 @@ async fn details(session: &Session, gone: &Gone<'_>, id: NodeId) -> Result<Detai
     gone.ask(id).await?;
     let asked = session.guest.now();
     let description = session.ask(id, &Describe).await?;
-    // Half of the round trip is taken for the way there.
+    // Assume that the request took half of the round trip.
     let here = asked.wall + session.guest.now().mono.since(asked.mono) / 2;
     let ahead_nanos = i128::from(description.clock_nanos) - i128::from(here.as_nanos());
     Ok(Details {
@@ -136,7 +136,7 @@ fn member_row(answered: &Answered<Details>, now_nanos: u64) -> [String; 10] {
         details.map_or_else(String::new, |details| details.version.clone()),
         member.metadata.get(KEY_ID_KEY).unwrap_or("none").into(),
         details.and_then(|details| details.ahead_micros).map_or_else(String::new, |ahead| {
-            // Plus zero, because there is a negative one.
+            // Adding zero turns -0.0 into 0.0.
             format!("{:+.1}ms", (ahead as f64 / 100.0).round() / 10.0 + 0.0)
         }),
         others.join(" "),

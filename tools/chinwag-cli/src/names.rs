@@ -1,4 +1,4 @@
-//! [`Names`]: what people call the members, in the output and on the command line.
+//! [`Names`]: the members' names, for the output and the command line.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Tables for people, lines of JSON for programs, and times in words.
+//! Output formatting: tables, JSON lines and times.
 
 use std::io::{self, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
@@ -30,7 +30,7 @@ impl Table {
             }
             let widest = self.rows.iter().map(|row| width(&row[column])).max().unwrap_or_default();
             for (line, row) in lines.iter_mut().zip(&self.rows) {
-                // So that every line has as many words for programs like awk.
+                // A dash keeps the number of fields constant, for programs like awk.
                 let cell = if row[column].is_empty() { "-" } else { &row[column] };
                 line.push_str(cell);
                 line.push_str(&" ".repeat(widest + 2 - width(cell)));
@@ -39,7 +39,7 @@ impl Table {
         lines.iter().map(|line| format!("{}\n", line.trim_end())).collect()
     }
 
-    /// Prints it, unless it has no rows.
+    /// Prints the table, unless it has no rows.
     pub(crate) fn print(&self) -> Result<(), Failure> {
         if self.rows.len() == 1 { Ok(()) } else { bytes(self.text().as_bytes()) }
     }
@@ -73,7 +73,7 @@ pub(crate) fn width(text: &str) -> usize {
     Span::raw(text).width()
 }
 
-/// How long something has been so, in at most two units: `12m 5s`, `3days 4h`.
+/// Formats a duration in at most two units: `12m 5s`, `3days 4h`.
 pub(crate) fn age(time: Duration) -> String {
     let seconds = time.as_secs();
     let unit = match seconds {
@@ -84,7 +84,7 @@ pub(crate) fn age(time: Duration) -> String {
     humantime::format_duration(Duration::from_secs(seconds - seconds % unit)).to_string()
 }
 
-/// A moment in nanoseconds since 1970, as `2026-12-18T21:14:05.123Z`.
+/// Formats nanoseconds since 1970 as `2026-12-18T21:14:05.123Z`.
 pub(crate) fn moment(nanos: u64) -> String {
     humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_nanos(nanos)).to_string()
 }

@@ -18,35 +18,34 @@ use crate::load::{Flow, Load, Looks};
 use crate::names::{Names, order};
 use crate::session::{Answered, Session, is_answer, reason};
 
-/// How often members are asked what they have counted.
+/// The interval between polls of the members' counters.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long a member may take to answer that: a member that hangs delays the figures of all.
+/// The timeout of a poll. It is short because one hung member delays the figures of all.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Events that are kept.
+/// The maximum number of events kept.
 const EVENTS_MAX: usize = 100;
-/// Members that are gone and still shown: the latest ones.
+/// The maximum number of former members shown. The most recent are kept.
 const GONE_MAX: usize = 32;
-/// Members that are asked who is gone: the oldest ones, which have seen the most.
+/// The number of members asked for former members. The oldest are asked, as they have seen most.
 const WITNESSES: usize = 3;
 
 /// The cluster as it is now.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Scene {
-    /// A number that differs from that of the scene before.
+    /// A number that increases with each scene.
     pub(crate) version: u64,
-    /// Whether any member has answered the last time. If none has, the members are those that were
-    /// known before.
+    /// Whether any member answered the last poll. If none did, `members` is the last known list.
     pub(crate) is_reached: bool,
     pub(crate) cluster: String,
     /// The time of this host, in milliseconds since 1970.
     pub(crate) now_ms: u64,
     /// The live members, in the order of [`order`].
     pub(crate) members: Vec<SceneMember>,
-    /// Those that died or left, the latest first.
+    /// The members that died or left, the latest first.
     pub(crate) gone: Vec<SceneMember>,
-    /// Who calls whom.
+    /// The call rates between nodes.
     pub(crate) calls: Vec<Flow>,
-    /// What has happened since the view was opened, the latest first.
+    /// The events since the view was opened, the latest first.
     pub(crate) events: VecDeque<Change>,
 }
 
@@ -61,11 +60,11 @@ pub(crate) struct SceneMember {
     pub(crate) data_center: String,
     /// The start of its run, or its end if it is gone, in milliseconds since 1970.
     pub(crate) since_ms: u64,
-    /// What it does; `None` before it has answered twice.
+    /// The member's load, or `None` until it has answered two polls.
     pub(crate) load: Option<Load>,
-    /// Why it has not answered the last time.
+    /// The error of the last poll, if it failed.
     pub(crate) error: Option<String>,
-    /// Why it is dead, and who saw it; empty if it lives or has left.
+    /// The cause and observers of the member's death. Empty if it is live or has left.
     pub(crate) death: String,
 }
 
@@ -81,15 +80,15 @@ pub(crate) struct Change {
     pub(crate) death: String,
 }
 
-/// What all members have answered at one time.
+/// The results of one poll of all members.
 struct Look {
     begun: Now,
     answers: Vec<Answered<Counts>>,
-    /// `None` if no member reports.
+    /// The former members, or `None` if no member reported them.
     gone: Option<Vec<GoneMember>>,
 }
 
-/// Publishes the scene whenever it has changed, as long as somebody looks.
+/// Publishes each change of the scene, until all receivers are dropped.
 pub(crate) fn observe(session: &Session) -> watch::Receiver<Arc<Scene>> {
     let (publisher, scenes) = watch::channel(Arc::default());
     let (sender, looks) = mpsc::channel(1);
@@ -128,7 +127,7 @@ async fn look(session: Session, looks: mpsc::Sender<Look>) {
         oldest.sort_unstable();
         oldest.truncate(WITNESSES);
         let (gone, asked) = gone::ask(&session, |id| oldest.iter().any(|it| it.1 == id)).await;
-        // A member of an earlier release sends a guest none.
+        // An empty list may mean unknown: older releases send guests no former members.
         let is_known = !gone.is_empty() || asked.iter().any(|answered| answered.result.is_ok());
         let gone = is_known.then_some(gone);
         if looks.send(Look { begun, answers, gone }).await.is_err() {
@@ -161,13 +160,13 @@ async fn publish(
     }
 }
 
-/// What is known beside the guest's own view of the members.
+/// The state that is combined with the guest's view to build a [`Scene`].
 struct Observer {
-    /// The id of this guest, whose questions are not shown.
+    /// The id of this guest, whose calls are not shown.
     guest: u64,
     scene: Scene,
     looks: Looks,
-    /// What each member does, or why that is not known.
+    /// Each member's load, or the error of its last poll.
     loads: BTreeMap<u64, Result<Option<Load>, String>>,
 }
 
@@ -189,7 +188,7 @@ impl Observer {
             death: death_of(member),
         };
         if !member.state.is_live() {
-            // The members name it at the next look; until then it is known from here.
+            // Show the member as gone now, without waiting for the next poll.
             self.scene.gone.retain(|gone| gone.id != change.id);
             self.scene.gone.insert(0, SceneMember::new(member, change.at_ms));
         }
@@ -239,7 +238,7 @@ impl Observer {
         }
     }
 
-    /// What is known at `now`, when the guest has this view.
+    /// Builds the scene at `now` from the guest's `view`.
     fn scene(&mut self, now: Now, view: &Snapshot) -> Scene {
         self.scene.gone.retain(|gone| view.get(gone.id.into()).is_none());
         self.scene.gone.sort_by_key(|gone| (u64::MAX - gone.since_ms, gone.id));
@@ -286,7 +285,7 @@ fn death_of(member: &Member) -> String {
     member.death.as_deref().map_or_else(String::new, ToString::to_string)
 }
 
-/// Ids are text in JSON, because numbers of JavaScript are exact up to 2^53 only.
+/// Serializes an id as a string, because JavaScript numbers are exact only up to 2^53.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde's signature")]
 pub(crate) fn as_text<S: Serializer>(id: &u64, to: S) -> Result<S::Ok, S::Error> {
     to.collect_str(id)

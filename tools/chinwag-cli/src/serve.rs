@@ -25,8 +25,8 @@ use crate::session::{Failure, Session};
 
 const PAGE: &str = include_str!("serve/page.html");
 
-/// The page may run and load what is in it, and ask this program. What members say about themselves
-/// is text on it, never HTML.
+/// The content security policy. It allows only inline content and requests to this server. The page
+/// inserts data from members as text, never as HTML.
 const POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
                       connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
@@ -36,7 +36,7 @@ type Answer = Response<Full<Bytes>>;
 struct Server {
     session: Session,
     scenes: watch::Receiver<Arc<Scene>>,
-    /// Whether other hosts may ask.
+    /// Whether the server accepts requests from other hosts.
     is_open: bool,
 }
 
@@ -64,7 +64,7 @@ pub(crate) async fn run(session: Session, listen: SocketAddr) -> Result<(), Fail
 async fn accept(listener: TcpListener, server: Arc<Server>) {
     loop {
         let Ok((stream, _)) = listener.accept().await else {
-            // Perhaps there is no descriptor left: others may close theirs meanwhile.
+            // The process may be out of descriptors, so wait for some to be closed.
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
@@ -74,7 +74,7 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
             async move { Ok::<_, Infallible>(server.answer(&request).await) }
         });
         let mut builder = http1::Builder::new();
-        // With a timer, whoever does not send a request is cut off.
+        // The timer lets hyper disconnect clients that send no request.
         let connection =
             builder.timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service);
         tokio::spawn(async move { _ = connection.await });
@@ -101,11 +101,11 @@ impl Server {
         }
     }
 
-    /// The next scene: another one than that whose version is asked for by `after=`.
+    /// Waits for a scene whose version differs from the query's `after=`, and returns it.
     async fn scene(&self, query: &str) -> Answer {
         let after = query.strip_prefix("after=").and_then(|version| version.parse().ok());
         let mut scenes = self.scenes.clone();
-        // Version 0 is from before the first look.
+        // Version 0 is the empty initial scene.
         let next = scenes.wait_for(|scene| scene.version > 0 && Some(scene.version) != after);
         let Ok(scene) = next.await.map(|scene| scene.clone()) else {
             return text(StatusCode::SERVICE_UNAVAILABLE, "the cluster is not followed any more\n");
@@ -116,7 +116,7 @@ impl Server {
         }
     }
 
-    /// What the members have seen of one of them, the latest event first.
+    /// Returns the events that members have recorded about `id`, the latest first.
     async fn why(&self, id: u64) -> Answer {
         let answers = self.session.ask_all(&ListEvents { about: Some(id) }).await;
         let (seen, names) = (history(&self.session, id.into(), &answers), self.session.names());
@@ -149,9 +149,9 @@ fn text(status: StatusCode, body: impl Into<Bytes>) -> Answer {
     answer(status, "text/plain; charset=utf-8", body)
 }
 
-/// Whether a `Host` header names this host as its user does. A page from elsewhere could otherwise
-/// read this one: its name only has to point here (DNS rebinding). It cannot choose an address for
-/// a name, so if other hosts may ask, they do so by an address.
+/// Returns whether a `Host` header is `localhost`, a loopback address or, with `is_open`, any IP
+/// address. Other names are refused, because a foreign site could point its own name here and read
+/// this page (DNS rebinding).
 fn is_local(host: &str, is_open: bool) -> bool {
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.parse::<u16>().is_ok() => name,

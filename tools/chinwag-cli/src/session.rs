@@ -1,4 +1,4 @@
-//! [`Session`]: the guest that asks, and whom it asks.
+//! [`Session`]: the tool's connection to the cluster, and its requests to members.
 
 use std::fmt;
 use std::io;
@@ -35,7 +35,7 @@ pub(crate) struct Session {
     visits_max: usize,
 }
 
-/// What a node answers, which is taken out of its archive.
+/// A reply that can be deserialized from its archived form.
 pub(crate) trait Answer:
     Payload + Archive<Archived: Deserialize<Self, HighDeserializer<Error>>> + Sized
 {
@@ -43,7 +43,7 @@ pub(crate) trait Answer:
 
 impl<T: Payload> Answer for T where T: Archive<Archived: Deserialize<T, HighDeserializer<Error>>> {}
 
-/// How one of several members has answered.
+/// One member's result in a request to several members.
 pub(crate) struct Answered<R> {
     pub(crate) member: Member,
     /// The time from the first question to any member until this answer.
@@ -60,7 +60,8 @@ impl Session {
         if let Some(first) = secrets.next() {
             builder = builder.secret(first?);
         } else if certificates.is_some() {
-            // The cluster's secret is for datagrams then, and a guest sends none.
+            // With certificates any secret works: it only protects datagrams, and a guest sends
+            // none.
             let any = Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?;
             builder = builder.secret(any);
         }
@@ -186,7 +187,7 @@ pub(crate) fn taken_out<R: Answer>(answer: &View<R>) -> Result<R, Status> {
         .map_err(|error: Error| Status::new(Code::Internal, error.to_string()))
 }
 
-/// The answers, if there is any; otherwise the failure of the first member.
+/// Returns the answers, or the first member's error if all of them failed.
 pub(crate) fn any_answered<R>(answers: Vec<Answered<R>>) -> Result<Vec<Answered<R>>, Failure> {
     match answers.first() {
         Some(Answered { member, result: Err(status), .. })
@@ -198,13 +199,13 @@ pub(crate) fn any_answered<R>(answers: Vec<Answered<R>>) -> Result<Vec<Answered<
     }
 }
 
-/// Whether a failure is what a member has answered: it is there, and does not do what it was asked.
+/// Returns whether the error came from the member itself, which shows that it is reachable.
 pub(crate) fn is_answer(status: &Status) -> bool {
     use Code::{AppError, SchemaMismatch, UnknownMethod, UnknownService};
     matches!(status.code, AppError | SchemaMismatch | UnknownMethod | UnknownService)
 }
 
-/// Why a member did not answer, for people.
+/// Returns a readable reason for a failed request.
 pub(crate) fn reason(status: &Status) -> String {
     match status.code {
         Code::UnknownService => {
@@ -221,25 +222,25 @@ pub(crate) fn reason(status: &Status) -> String {
 /// Why a command failed: one line, and an exit code.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// No member was reached, or none can be with these options.
+    /// No member was reached, or the connection options are invalid.
     Connect(ConnectError),
     /// The cluster or a member refused, or an argument does not fit the cluster.
     Refused(String),
-    /// Options do not fit each other.
+    /// The combination of options is invalid.
     Usage(&'static str),
-    /// The output could not be written, or another thing of this host failed.
+    /// Writing the output or another local operation failed.
     System(io::Error),
 }
 
 impl Failure {
-    /// The member with this [title](crate::names::title) did not do what it was asked for.
+    /// Creates the error for a failed request to the member with this [title](crate::names::title).
     pub(crate) fn of(title: &str, status: &Status) -> Self {
         Self::Refused(format!("node {title}: {}", reason(status)))
     }
 
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
-            // Such as a seed that is not `host:port`.
+            // A start error is a usage error, such as a seed that is not `host:port`.
             Self::Connect(ConnectError::Start(_)) | Self::Usage(_) => ExitCode::from(2),
             Self::Connect(_) => ExitCode::from(3),
             Self::Refused(_) | Self::System(_) => ExitCode::FAILURE,

@@ -19,12 +19,12 @@ use crate::output::{moment, printable};
 use crate::scene::{Scene, interrupted, observe};
 use crate::session::{Failure, Session};
 
-/// How long the screen stays as it is while no key is pressed.
+/// The interval between redraws while no key is pressed.
 const DRAW_EVERY: Duration = Duration::from_millis(250);
-/// Lines that events have at least.
+/// The minimum height of the event list, in lines.
 const EVENTS_MIN: u16 = 5;
 
-/// A view in a terminal needs one.
+/// Fails unless stdout is a terminal.
 pub(crate) fn check_terminal() -> Result<(), Failure> {
     if io::stdout().is_terminal() {
         return Ok(());
@@ -35,7 +35,7 @@ pub(crate) fn check_terminal() -> Result<(), Failure> {
 
 pub(crate) async fn run(session: &Session) -> Result<(), Failure> {
     let scenes = observe(session);
-    // A panic restores the terminal too: this sets a hook.
+    // This also installs a panic hook that restores the terminal.
     let mut terminal = ratatui::try_init().map_err(Failure::System)?;
     let ended = tokio::select! {
         ended = show(&mut terminal, scenes) => ended,
@@ -63,7 +63,7 @@ async fn show(
     }
 }
 
-/// The next key that is pressed soon.
+/// Waits up to [`DRAW_EVERY`] for a key press.
 fn next_key() -> io::Result<Option<KeyEvent>> {
     if !event::poll(DRAW_EVERY)? {
         return Ok(None);
@@ -77,14 +77,14 @@ fn next_key() -> io::Result<Option<KeyEvent>> {
 #[derive(Default)]
 struct Screen {
     scene: Arc<Scene>,
-    /// Members above the first one that is shown.
+    /// The index of the first visible member.
     offset: usize,
-    /// Members that have had room.
+    /// The number of member rows that fitted in the last draw.
     rows: usize,
 }
 
 impl Screen {
-    /// Does what a key asks for, and returns whether that is to end.
+    /// Handles a key press, and returns whether to quit.
     fn press(&mut self, key: KeyEvent) -> bool {
         let page = self.rows.max(1);
         self.offset = match key.code {
@@ -105,7 +105,7 @@ impl Screen {
         let members = self.scene.members.len() + self.scene.gone.len();
         let [head, table, _, events] = Layout::vertical([
             Constraint::Length(1),
-            // With their heading.
+            // The heading takes one more line.
             Constraint::Max(u16::try_from(members + 1).unwrap_or(u16::MAX)),
             Constraint::Length(1),
             Constraint::Min(EVENTS_MIN),
@@ -169,7 +169,7 @@ fn heading() -> Style {
     Style::new().bold().underlined()
 }
 
-/// How a state or an event is shown. The words say the same without colours.
+/// Returns the style of a state or an event. The text is clear without the colour too.
 fn style(word: &str) -> Style {
     match word {
         "alive" | "joined" | "recovered" => Style::new().fg(Color::Green),

@@ -102,8 +102,8 @@ fn fit(mut columns: Vec<Column>, room: usize, has_long_ids: bool) -> Vec<Column>
     columns
 }
 
-/// Cuts the same place out of all long names: one that keeps them different, if there is one. The
-/// first try keeps more of the end, where the names of pods differ.
+/// Shortens all long names at the same position, choosing one that keeps them distinct if possible.
+/// The first attempt keeps more of the end, where the names of pods differ.
 fn shorten_all(names: &[&str], room: usize) -> Vec<String> {
     let cut = |head| names.iter().map(|name| shorten(name, room, head)).collect::<Vec<_>>();
     let distinct = BTreeSet::from_iter(names).len();

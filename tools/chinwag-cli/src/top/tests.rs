@@ -9,7 +9,7 @@ use super::*;
 use crate::load::Load;
 use crate::scene::{Change, SceneMember};
 
-/// What a terminal of 80 columns and 24 rows shows.
+/// Returns the lines drawn on a terminal of 80 columns and 24 rows.
 fn drawn(screen: &mut Screen) -> Vec<String> {
     drawn_within(screen, 80, 24)
 }

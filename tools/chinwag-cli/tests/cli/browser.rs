@@ -39,13 +39,13 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    /// `None` where no Chromium is on PATH.
+    /// Starts the browser. Returns `None` if no Chromium is on PATH.
     pub(crate) fn start() -> Option<Self> {
         let path = env::var_os("PATH")?;
         let places = |name| env::split_paths(&path).map(move |folder| folder.join(name));
         let program = NAMES.into_iter().flat_map(places).find(|place: &PathBuf| place.is_file())?;
         let profile = tempfile::tempdir().expect("a folder");
-        // It reads commands from descriptor 3, and answers to 4: a shell can set them.
+        // Chromium reads commands from descriptor 3 and replies on 4. A shell sets them up.
         let mut command = Command::new("sh");
         command.args(["-c", "exec \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1", "sh"]);
         command.arg(program).args(FLAGS).args(is_root(profile.path()).then_some("--no-sandbox"));
@@ -62,7 +62,7 @@ impl Browser {
         let target = json!({ "targetId": page["targetId"], "flatten": true });
         let attached = self.call("Target.attachToTarget", target).await;
         self.session = attached["sessionId"].as_str().map(ToOwned::to_owned);
-        // From now on an error of the page is one of the test.
+        // From now on, an error on the page fails the test.
         self.call("Runtime.enable", json!({})).await;
     }
 
@@ -88,7 +88,7 @@ impl Browser {
         }
     }
 
-    /// What an expression of JavaScript is on the page.
+    /// Evaluates a JavaScript expression on the page.
     pub(crate) async fn evaluate(&mut self, expression: &str) -> Value {
         let params = json!({ "expression": expression, "returnByValue": true });
         let mut result = self.call("Runtime.evaluate", params).await;
@@ -110,8 +110,8 @@ impl Browser {
     }
 }
 
-/// Chromium has no sandbox for root, and ends unless it is told that this is known. Whoever made
-/// `folder` runs this.
+/// Returns whether this process runs as root, judging by the owner of a `folder` that it created.
+/// As root, Chromium starts only with `--no-sandbox`.
 #[cfg(unix)]
 fn is_root(folder: &Path) -> bool {
     use std::os::unix::fs::MetadataExt as _;

@@ -1,4 +1,4 @@
-//! [`Cluster`]: three nodes in this process, and the tool as a process that looks into them.
+//! [`Cluster`]: three nodes in this process, and the tool as a process that connects to them.
 
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// However busy the host is, this is enough.
+/// A timeout that is long enough for a busy host.
 pub(crate) const GENEROUS: Duration = Duration::from_secs(60);
 
 pub(crate) struct Cluster {
@@ -50,7 +50,7 @@ impl Cluster {
 
     async fn start_node(&self, id: u64) -> Node {
         let node = Node::builder(id, "127.0.0.1:0".parse().expect("an address"));
-        // No test waits for a death by silence.
+        // No test needs a death by timeout, so long pauses are tolerated.
         let config = Config { pause_forgiven: GENEROUS, ..Config::local() };
         let node = node.cluster("shop").config(config).data_center("eu");
         let node = node.name(&format!("db-{id}")).metadata_entry("role", "db");
@@ -73,7 +73,7 @@ impl Cluster {
         command
     }
 
-    /// What the tool prints, which has to end well.
+    /// Runs the tool, asserts that it succeeds, and returns its stdout.
     pub(crate) async fn prints(&self, args: &[&str]) -> String {
         let output = ended(self.command(args)).await;
         let (out, err) = texts(&output);
@@ -81,19 +81,19 @@ impl Cluster {
         out
     }
 
-    /// What the tool prints with `--json`.
+    /// Runs the tool with `--json`, and returns the parsed lines.
     pub(crate) async fn json(&self, args: &[&str]) -> Vec<Value> {
         let text = self.prints(&[args, &["--json"]].concat()).await;
         text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
     }
 
-    /// The one line of an error with which the tool has to end, and its exit code.
+    /// Runs the tool, expects it to fail, and returns its exit code and error line.
     pub(crate) async fn fails(&self, args: &[&str]) -> (i32, String) {
         failure(self.command(args)).await
     }
 }
 
-/// The tool with these arguments alone, whatever this process was started with.
+/// Returns a command for the tool with `args`, without inherited `CHINWAG_*` variables.
 pub(crate) fn tool(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_chinwag"));
     command.args(args).stdin(Stdio::null()).kill_on_drop(true);
@@ -132,7 +132,7 @@ fn texts(output: &Output) -> (String, String) {
     (text(&output.stdout), text(&output.stderr))
 }
 
-/// What is called by its names alone.
+/// A service with raw bodies, which the tool can call by name.
 pub(crate) struct Echo;
 #[service(name = "echo")]
 impl Echo {

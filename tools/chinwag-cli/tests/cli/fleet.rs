@@ -1,4 +1,4 @@
-//! The tool beside a fleet whose ids are made from the names of pods.
+//! Tests of the tool with a fleet whose ids are made from the names of pods.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -143,7 +143,7 @@ async fn a_member_that_hangs_is_asked_once() {
         ended(tool(&["members", "-s", &seed, "--cluster", "shop", "--timeout", "2s"])).await;
     let table = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && table.contains(&format!("node {}: ", pod(2))), "{output:?}");
-    // On a host that stands still, the question may expire on its way.
+    // On a stalled host, the request may expire before it arrives.
     assert!(asked.load(Ordering::SeqCst) <= 1, "{asked:?}");
 }
 

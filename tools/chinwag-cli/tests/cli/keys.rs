@@ -1,4 +1,4 @@
-//! A cluster changes its secret by the tool alone.
+//! Tests of rotating a cluster's secret with the tool.
 
 use std::fs;
 use std::sync::{Arc, mpsc};
@@ -21,7 +21,7 @@ async fn a_cluster_changes_its_secret_and_nobody_prints_it() {
     let (exit, line) = cluster.fails(&["keys", "generate", &path]).await;
     assert_eq!((exit, line.contains("exists")), (1, true), "a secret is not overwritten: {line}");
 
-    // One member has it, and the others lag behind.
+    // Install the new key on one member only.
     let installed = Secret::from_file(&file).expect("it was written");
     let security = cluster.nodes[1].security().expect("it has a secret");
     let new = security.install(&installed).expect("there is room").to_string();
@@ -99,14 +99,14 @@ async fn a_paused_member_is_named_and_the_command_fails() {
         let keys = |at: usize| nodes[at].security().expect("it has a secret").keys();
         let [new, old] = [0, 1].map(|at| keys(0)[at].to_string());
         let seed = nodes[0].local_addr().to_string();
-        // A command shows the first secret. One that shows the old secret loses its connection
-        // when another command removes that key, so only `remove` itself shows it.
+        // A command connects with its first secret. A connection with the old secret closes when
+        // another command removes that key, so only `remove` uses it.
         let command = |args: &[&str], timeout| {
             let shown = usize::from(args[0] != "remove");
             let given = ["-s", &seed, "--secret", &files[shown], "--secret", &files[1 - shown]];
             tool(&[&["keys"], args, &given, &["--timeout", timeout]].concat())
         };
-        // Nobody asks a dead member, so only the wait for a paused one has to end.
+        // A dead member is not asked, so the timeout expires only for a paused one.
         let timeout = if is_declared_dead { "50s" } else { "8s" };
 
         let (resume, paused) = mpsc::channel::<()>();

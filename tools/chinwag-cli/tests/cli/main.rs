@@ -1,4 +1,4 @@
-//! The tool as a user has it: its binary beside a running cluster.
+//! End-to-end tests of the tool's binary against a running cluster.
 
 mod browser;
 mod cluster;
@@ -35,7 +35,7 @@ async fn questions_are_answered() {
     let members = cluster.json(&["members"]).await;
     assert_eq!(members.len(), 3);
     assert_eq!((&members[2]["id"], &members[2]["data_center"]), (&3.into(), &"eu".into()));
-    // One host has one clock. The bound is for a host that stands still meanwhile.
+    // The true offset is zero on one host. The bound allows for a stall during the measurement.
     assert!(members[0]["clock_ahead_us"].as_i64().expect("measured").abs() < 30_000_000);
 
     assert_eq!(
@@ -196,7 +196,7 @@ async fn without_the_extension_the_cause_of_a_death_is_known() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_extension_the_members_are_seen_all_the_same() {
     let cluster = Cluster::start(false, None).await;
-    // A node whose thread has no processor is suspected for a moment.
+    // A node whose thread gets no CPU time is briefly suspected.
     let unsuspected = async {
         loop {
             let members = cluster.prints(&["members"]).await;

@@ -11,7 +11,7 @@ pub(crate) fn pod(number: usize) -> String {
 
 /// Starts the node `name`, with the first node of `cluster` as its seed.
 pub(crate) async fn start(cluster: &Cluster, name: &str) -> Node {
-    // No test waits for a death by silence.
+    // No test needs a death by timeout, so long pauses are tolerated.
     let config = Config { pause_forgiven: GENEROUS * 10, ..Config::lan() };
     let seeds = cluster.nodes.first().map(|first| first.local_addr().to_string());
     let mut node = Node::builder(name, ([127, 0, 0, 1], 0).into()).cluster("shop").config(config);

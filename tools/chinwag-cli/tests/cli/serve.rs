@@ -1,4 +1,4 @@
-//! `serve`: the page in a real browser, and who may ask for it.
+//! Tests of `serve`: the page in a real browser, and its access checks.
 
 use std::io::{self, Write as _};
 use std::process::Stdio;
@@ -15,7 +15,7 @@ use crate::browser::Browser;
 use crate::cluster::{Back, Cluster, Echo, GENEROUS};
 use crate::pods::{fleet, pod};
 
-/// The tool as a server on a free port, and the page's address.
+/// Starts `serve` on a free port, and returns the process and the page's URL.
 async fn serve(cluster: &Cluster) -> (Child, String) {
     let mut command = cluster.command(&["serve", "--listen", "127.0.0.1:0", "--json"]);
     let mut server = command.stdout(Stdio::piped()).spawn().expect("started");
@@ -29,7 +29,7 @@ async fn serve(cluster: &Cluster) -> (Child, String) {
 #[ignore = "slow"]
 async fn the_page_shows_members_their_calls_and_what_happens_to_them() {
     let Some(mut browser) = Browser::start() else {
-        // Past what the test harness captures.
+        // Writing to stderr directly bypasses the test harness's capture.
         let _ = writeln!(io::stderr(), "skipped: the page of `serve`: no Chromium is on PATH");
         return;
     };

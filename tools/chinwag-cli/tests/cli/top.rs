@@ -1,4 +1,4 @@
-//! `top` in a real terminal, which tmux gives it.
+//! Tests of `top` in a real terminal, provided by tmux.
 
 use std::io::{self, Write as _};
 use std::process::Stdio;
@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::cluster::{Cluster, GENEROUS, ended, failure, tool};
 
-/// A terminal of 80 columns and 24 rows. Its server is its own, and ends with it.
+/// A terminal of 80 columns and 24 rows. It has its own tmux server, which stops on drop.
 struct Terminal {
     socket: String,
 }
@@ -50,7 +50,7 @@ impl Drop for Terminal {
 #[ignore = "slow"]
 async fn the_screen_is_live_and_the_terminal_is_as_before_afterwards() {
     if std::process::Command::new("tmux").arg("-V").stdout(Stdio::null()).status().is_err() {
-        // Past what the test harness captures.
+        // Writing to stderr directly bypasses the test harness's capture.
         let _ = writeln!(io::stderr(), "skipped: `top` in a terminal: tmux is not installed");
         return;
     }
