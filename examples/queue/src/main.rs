@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chinwag_openraft::RedbLog;
 use chinwag_store::RedbStorage;
-use chinwag_tokio::{Node, OPENMETRICS_END, OPENMETRICS_TYPE, Secret};
+use chinwag_tokio::{Nearest, Node, OPENMETRICS_END, OPENMETRICS_TYPE, Secret};
 use clap::Parser;
 use queue::{Error, Queue};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -43,7 +43,7 @@ async fn main() -> Result<(), Error> {
     let log = RedbLog::open(data.join("jobs")).await?;
     let disk = RedbStorage::open(data.join("limits")).await?;
     let listener = TcpListener::bind(http).await?;
-    let builder = Node::builder(id, listen).cluster("queue").seeds([seeds]);
+    let builder = Node::builder(id, listen).cluster("queue").seeds([seeds]).selector(Nearest);
     let node = builder.secret(Secret::from_file(secret_file)?).start().await?;
     node.condition("queue"); // it waits until the extensions have added their own conditions
     let serve = async {
