@@ -6,7 +6,6 @@ use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
-use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag_core::id::NodeId;
@@ -62,15 +61,19 @@ impl HandlerLimit {
         })
     }
 
-    /// Queues a call of `peer`. One without a `timeout` is never refused.
+    /// Queues a call of `peer`. One without a `deadline` is never refused.
     pub(super) fn join(
         self: &Arc<Self>,
-        runtime: &Arc<dyn Runtime>,
+        shared: &SharedRef,
         peer: NodeId,
         method: &str,
-        timeout: Option<Duration>,
+        deadline: Option<Instant>,
     ) -> Place {
-        let call = self.change(&**runtime, |queue, now| queue.join(now, peer, method, timeout));
+        let runtime = &shared.node.runtime;
+        let rtt = shared.view.members().get(peer).and_then(|member| member.rtt).unwrap_or_default();
+        let call = self.change(&**runtime, |queue, now| {
+            queue.join(now, peer, method, deadline.map(|at| at.since(now)), rtt)
+        });
         Place { limit: self.clone(), runtime: runtime.clone(), call, is_finished: false }
     }
 
@@ -134,12 +137,7 @@ impl Limited {
                 format!("{service:?} runs as many handlers as it may (`handlers_max`), {why}");
             Status::never_ran(Code::Overloaded, text)
         };
-        // The caller's deadline is a round trip earlier than it seems here. Guests and new members
-        // have no measured round trip, so a part of the timeout is kept in any case.
-        let rtt = shared.view.members().get(peer).and_then(|member| member.rtt).unwrap_or_default();
-        let left = deadline.map(|deadline| deadline.since(node.runtime.now().mono));
-        let timeout = left.map(|left| (left - left / 16).saturating_sub(rtt));
-        let place = self.limit.join(&node.runtime, peer, method, timeout);
+        let place = self.limit.join(shared, peer, method, deadline);
         if place.is(Admission::Waiting) {
             let (total, len) = (&self.limit.waiting_len, len.max(WAITING_LEN_MIN));
             let _waiting = WaitingLen(total, len);

@@ -154,7 +154,11 @@ impl Outliers {
 
     /// Records the start of a call. Returns `None` if all samples of `member` have open calls.
     pub(crate) fn begin(&mut self, now: Instant, member: NodeId) -> Option<Sampled> {
-        let Record { samples, next, called_at, .. } = self.members.entry(member).or_default();
+        let record = self.members.entry(member).or_default();
+        if !record.is_recent(now) {
+            *record = Record::default();
+        }
+        let Record { samples, next, called_at, .. } = record;
         *called_at = Some(now);
         let index =
             (*next..SAMPLES).chain(0..*next).find(|&it| samples[it].open_since.is_none())?;
@@ -184,7 +188,7 @@ impl Outliers {
 
     /// Returns the way in which `member` is worse than at least half of the others, if it is.
     fn symptom(&self, now: Instant, member: NodeId, among: &Topology) -> Option<Symptom> {
-        let record = self.members.get(&member)?;
+        let record = self.members.get(&member).filter(|it| it.is_recent(now))?;
         let best = record.times(now).min().filter(|best| *best > SLOW_MIN)?;
         let others = self.others(now, member, among).filter(|it| !it.has_refused);
         if best == FAILED {
@@ -223,11 +227,15 @@ impl Outliers {
         self.members
             .iter()
             .filter_map(move |(id, record)| is_other(*id).then_some(record))
-            .filter(move |it| it.called_at.is_some_and(|at| now < at + FORGOTTEN_AFTER))
+            .filter(move |it| it.is_recent(now))
     }
 }
 
 impl Record {
+    fn is_recent(&self, now: Instant) -> bool {
+        self.called_at.is_some_and(|at| now < at + FORGOTTEN_AFTER)
+    }
+
     fn times(&self, now: Instant) -> impl Iterator<Item = Duration> {
         self.samples.iter().map(move |sample| sample.time(now))
     }

@@ -61,21 +61,22 @@ impl HandlerQueue {
         }
     }
 
-    /// Adds a call of `peer` to `method`, whose handler must end within `timeout` to be of use.
-    /// Returns its id, which is valid only in this queue.
+    /// Adds a call of `peer` to `method`, which has `timeout` left. `round_trip` is zero if it is
+    /// unknown. Returns its id, which is valid only in this queue.
     pub fn join(
         &mut self,
         now: Instant,
         peer: NodeId,
         method: &str,
         timeout: Option<Duration>,
+        round_trip: Duration,
     ) -> CallId {
         if self.waiting == 0 {
             self.overload.handle_first_waiter(now);
         }
         self.waiting += 1;
         self.serial = self.serial.wrapping_add(1);
-        let (serial, wait) = (self.serial, Wait::new("", method, now, timeout));
+        let (serial, wait) = (self.serial, Wait::at_server(method, now, timeout, round_trip));
         let slot = self.entries.insert(Entry { serial, peer, wait, admission: Admission::Waiting });
         let call = CallId { slot, serial };
         self.enqueue(call);
@@ -90,7 +91,8 @@ impl HandlerQueue {
     /// Removes a call that has ended in any other way. Does nothing if it is removed already.
     pub fn cancel(&mut self, now: Instant, call: CallId) {
         let Some(&Entry { wait, .. }) = find(&self.entries, call) else { return };
-        let is_late = wait.timeout.is_some_and(|timeout| now.since(wait.since) >= timeout);
+        let is_late =
+            wait.timeout.is_some_and(|timeout| now.since(wait.since) >= wait.usable(timeout));
         self.remove(now, call, if is_late { Outcome::DeadlineMissed } else { Outcome::Cancelled });
     }
 
@@ -182,7 +184,10 @@ mod tests {
                 now += Duration::from_millis(1);
                 let (peer, timeout) =
                     (NodeId::new(rng.below_u64(4)), (seed % 2 == 0).then_some(patience));
-                calls.push((queue.join(now, peer, "method", timeout), now + patience));
+                calls.push((
+                    queue.join(now, peer, "method", timeout, Duration::ZERO),
+                    now + patience,
+                ));
                 calls.retain(|&(call, cancel_at)| {
                     let is_running = queue.admission(call) == Some(Admission::Running);
                     if is_running && rng.below_u64(24) < seed {

@@ -57,6 +57,8 @@ pub(crate) struct Wait {
     pub(crate) since: Instant,
     pub(crate) timeout: Option<Duration>,
     is_streaming: bool,
+    /// The round trip to the caller, if the call waits at its server.
+    round_trip: Option<Duration>,
 }
 
 /// The times of one call that had to wait.
@@ -136,12 +138,13 @@ impl Overload {
         let method = self.methods.entry(times.method).or_default();
         self.judged_at = Some(now);
         method.handle_age(waited);
-        if waiting.timeout.is_some_and(|timeout| method.is_too_late(waited, timeout)) {
+        let is_too_late = |timeout| method.is_too_late(waited, waiting.usable(timeout));
+        if waiting.timeout.is_some_and(is_too_late) {
             return Verdict::Refuse;
         }
         // A stream holds its memory by now, which a later one may need.
         let outer_timeout = method.outer_timeout.filter(|_| !waiting.is_streaming);
-        if let Some(timeout) = outer_timeout.filter(|it| method.is_too_late(waited, *it)) {
+        if let Some(timeout) = outer_timeout.filter(|it| is_too_late(*it)) {
             self.passed_over.push(Reverse((waiting.since + clearly_after(timeout), call)));
             return Verdict::PassOver;
         }
@@ -189,19 +192,30 @@ impl Overload {
 }
 
 impl Wait {
-    pub(crate) fn new(
-        service: &str,
+    pub(crate) fn of(call: &WaitingCall) -> Self {
+        Self {
+            method: MethodHash(fnv1a_from(fnv1a(call.service.as_bytes()), call.method.as_bytes())),
+            since: call.since,
+            timeout: call.timeout(),
+            is_streaming: call.shape.is_streaming(),
+            round_trip: None,
+        }
+    }
+
+    pub(crate) fn at_server(
         method: &str,
         since: Instant,
         timeout: Option<Duration>,
+        round_trip: Duration,
     ) -> Self {
-        let method = MethodHash(fnv1a_from(fnv1a(service.as_bytes()), method.as_bytes()));
-        Self { method, since, timeout, is_streaming: false }
+        let method = MethodHash(fnv1a(method.as_bytes()));
+        Self { method, since, timeout, is_streaming: false, round_trip: Some(round_trip) }
     }
 
-    pub(crate) fn of(call: &WaitingCall) -> Self {
-        let wait = Self::new(&call.service, &call.method, call.since, call.timeout());
-        Self { is_streaming: call.shape.is_streaming(), ..wait }
+    /// Returns the part of `timeout` that the call can use. A server does not learn that an answer
+    /// has arrived too late, so it keeps the round trip and a margin.
+    pub(crate) fn usable(self, timeout: Duration) -> Duration {
+        self.round_trip.map_or(timeout, |it| (timeout - timeout / 16).saturating_sub(it))
     }
 }
 

@@ -135,8 +135,8 @@ impl HandlerStarter {
                 }
             } else if let Some(limit) = endpoint.limit().filter(|_| place.is_none()).cloned() {
                 drop(endpoint);
-                let runtime = &self.shared.node.runtime;
-                let place = place.insert(limit.join(runtime, received.caller.id, method, None));
+                let place =
+                    place.insert(limit.join(&self.shared, received.caller.id, method, None));
                 if place.is(Admission::Waiting) {
                     let progress = || Some(limit.decided.load(SeqCst));
                     let holder = || format!("no handler of {service} has ended (`handlers_max`)");
