@@ -35,7 +35,7 @@ pub(crate) async fn chat(
     }
     let mut room = "lobby".to_owned();
     loop {
-        // Subscribe first, to receive the lines of everyone who sees this person in the room.
+        // Subscribe before registering, to hear everyone who sees this person in the room.
         let mut heard = topics.subscribe::<Said>(&room).await?;
         let prefix = format!("{room} ");
         let mut people = registry.watch(&prefix);

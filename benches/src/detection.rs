@@ -9,7 +9,8 @@ use crate::cluster::{Ending, JOINS_FOR_MAX, SECOND, SEEDS, Sent, Virtual};
 
 /// The seconds to wait after the join, for gossip to end and failure detectors to calibrate.
 const SETTLES_FOR: u64 = 30;
-/// The seconds between one failure's detection and the next failure, plus a random second at most.
+/// The seconds from when all nodes have detected a failure until the next failure. A random delay
+/// of up to one second is added.
 const APART: u64 = 3;
 /// The limit on a detection time, in seconds. An undetected failure counts as this long.
 pub const KNOWN_FOR_MAX: u64 = 60;

@@ -20,8 +20,8 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 const STEP_MAX: Duration = Duration::from_secs(30);
-/// After a failed probe, a suspicion with two observers lasts at most 9 s, including the scaling on
-/// a busy host.
+/// The timeout for detecting a death. After a failed probe, a suspicion with two observers lasts at
+/// most 9 s, even when a busy host extends it.
 const DEATH_MAX: Duration = Duration::from_secs(20);
 /// Replicas compare their contents about every 10 s, unless something triggers it sooner.
 const CATCH_UP_MAX: Duration = Duration::from_secs(40);

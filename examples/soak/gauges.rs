@@ -18,7 +18,8 @@ pub(super) struct Sample {
     pub(super) started: u64,
     pub(super) dropped: u64,
     pub(super) left: u64,
-    /// The numbers of calls that succeeded, and that failed because the peer was gone.
+    /// The numbers of calls in the round that succeeded and that failed. Calls to a peer that has
+    /// gone are expected to fail.
     pub(super) calls: u64,
     pub(super) calls_failed: u64,
     pub(super) tasks: u64,

@@ -31,8 +31,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const LIFE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The time that node 1 may take to become idle after the others have left. It probes dropped nodes
-/// one by one, 4.5 s apart at the worst awareness on a busy host. It then suspects the last one for
-/// another 12 s.
+/// one by one, up to 4.5 s apart when a busy host has slowed its probing the most. It then suspects
+/// the last one for another 12 s.
 const REST_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]

@@ -20,7 +20,8 @@ use futures_lite::future::block_on;
 pub const LANES: usize = 6;
 const KEYS_PER_LANE: u64 = 5;
 const KEYSPACE: &str = "crash";
-/// This exceeds the file's page size, so that some values span pages.
+/// The limit on a value's length, in bytes. It exceeds the file's page size, so that some values
+/// span pages.
 const VALUE_LEN_MAX: u32 = 6_000;
 
 /// Writes to the file named by the only argument until the process is killed. Returns only after an

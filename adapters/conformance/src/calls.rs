@@ -30,7 +30,7 @@ pub async fn many_calls_at_once_from_both_sides_all_end_well(host: &dyn Host) {
     assert_eq!(nodes.iter().map(|(node, _)| node.stats().connections).sum::<usize>(), 2);
 }
 
-/// A message over the size limit fails only its own call.
+/// Messages within the size limit arrive whole. A message over the limit fails only its own call.
 pub async fn large_messages_arrive_whole(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let text = "x".repeat(3_000_000);

@@ -160,7 +160,7 @@ impl Corners {
     }
 }
 
-/// Converts an archived [`Nested`] back.
+/// Returns the [`Nested`] that equals the archived value `of`.
 fn nested(of: &ArchivedNested) -> Nested {
     NESTED.into_iter().map(|(nested, _)| nested).find(|nested| of == nested).expect("all are there")
 }

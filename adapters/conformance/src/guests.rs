@@ -128,7 +128,7 @@ pub async fn a_guest_follows_the_members(host: &dyn Host) {
             _ => {}
         }
     }
-    // The guest gets an event twice if the next source learned of the change later.
+    // The guest may get an event twice if the next source learned of the change later.
     gone.sort_unstable();
     gone.dedup();
     assert_eq!(gone, [(1, "died"), (2, "left")]);

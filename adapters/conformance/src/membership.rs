@@ -125,7 +125,8 @@ pub async fn a_leave_is_reported_as_left_and_never_as_died(host: &dyn Host) {
     sees(&nodes[0].0, 1).await;
 }
 
-/// Also checks that `wait_for` returns at its timeout, or when the node ends.
+/// A join appears in the view and then as an event. `wait_for` returns at its timeout, or when the
+/// node ends.
 pub async fn an_event_comes_after_the_view_that_contains_it(host: &dyn Host) {
     let node = start(host, 1, &[]).await;
     let mut watch = node.watch();

@@ -79,7 +79,7 @@ pub async fn streams_wait_for_room_before_there_is_a_connection(host: &dyn Host)
 pub async fn a_request_that_was_released_leaves_its_room_to_others(host: &dyn Host) {
     let tight = rpc::Config {
         message_len_max: 100_000,
-        // Calls from outside a handler get half of this, enough for three of the largest requests.
+        // Calls from outside a handler get half of this, far less than the 20 requests below.
         request_budget: 400_000,
         ..rpc::Config::default()
     };

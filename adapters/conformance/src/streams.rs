@@ -422,7 +422,7 @@ pub async fn both_directions_go_on_in_tasks_of_their_own(host: &dyn Host) {
     }
 }
 
-/// Calls and streams beyond the connection's limit wait for capacity.
+/// Runs 200 streams at once on one connection, with a unary call during each.
 pub async fn streams_and_calls_share_a_connection(host: &dyn Host) {
     let (nodes, _) = pair(host).await;
     let runtime = host.runtime();

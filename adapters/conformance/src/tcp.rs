@@ -18,7 +18,7 @@ use crate::tools::{
 /// More than any system buffers for one stream.
 const BUFFERED_MAX: usize = 256 << 20;
 
-/// Also checks that each end knows the other's address.
+/// Checks that bytes arrive in both directions, and that each end knows the other's address.
 pub async fn bytes_go_both_ways(host: &dyn Host) {
     let (mut listener, addr) = listen(host).await;
     let runtime = host.runtime();

@@ -51,7 +51,8 @@ async fn measure(world: World, count: u32, rounds: u32) -> Figures {
     let until_all_know = async |all: u32| {
         let began = world.now();
         arrivals.lock().expect("nobody has panicked").clear();
-        // The wait is long enough to stay within a node's limit on deaths by refusal.
+        // A node accepts only a few deaths by refused connections in 10 s, so wait longer
+        // (`docs/protocol.md` §4.15.6).
         world.run_for(secs(11) + millis(world.choose(1_000).into())).await;
         let arrivals = arrivals.lock().expect("nobody has panicked");
         assert_eq!(arrivals.len(), all as usize, "every node has seen it once");

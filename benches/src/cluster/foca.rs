@@ -83,7 +83,8 @@ impl Machine for Foca {
 
     fn receive(&mut self, _: u32, bytes: Vec<u8>, net: &mut Net<Self>) {
         match self.machine.handle_data(&bytes, &mut *net) {
-            // These errors come from messages to, or relayed for, a former identity of this node.
+            // After a rejoin, messages that involve this node's former identity can cause these
+            // errors.
             Ok(()) | Err(Error::DataFromOurselves | Error::IndirectForOurselves) => {}
             Err(error) => panic!("its own kind says nothing else that is wrong: {error}"),
         }

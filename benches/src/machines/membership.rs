@@ -244,7 +244,7 @@ pub fn ping(from: u64) -> Vec<u8> {
     out
 }
 
-/// Appends a ping to the local node.
+/// Appends a ping that is addressed to the local node.
 fn put_ping(out: &mut Vec<u8>) {
     out.extend([wire::PING, 10]);
     put::u32(out, 9);

@@ -134,7 +134,7 @@ fn load<const IS_TIMED: bool>(
     phase.store(OVER, Relaxed);
     let (elapsed, cpu) = (begun.elapsed(), cpu_time() - cpu);
     let (counts, nanos): (Vec<u64>, Vec<Vec<u64>>) = tasks.into_iter().map(block_on).unzip();
-    // If no call completed, count one, which is an upper bound.
+    // If no call completed, count one, which gives an upper bound on the throughput.
     let count = counts.iter().sum::<u64>().max(1) as f64;
     let (calls, cpu) = (count / elapsed.as_secs_f64(), cpu.as_secs_f64() * 1e6 / count);
     (Throughput { calls, cpu }, nanos.concat())

@@ -1,5 +1,5 @@
-//! Kills a writing process at random moments, and checks that no acknowledged write is lost or
-//! torn.
+//! Kills a writing process at moments drawn from a seed, and checks that no acknowledged write is
+//! lost and no write is torn.
 //!
 //! `CRASH_KILLS=200 cargo test --release -p chinwag-examples --test processes crash --
 //! --include-ignored --nocapture` kills more often. `CRASH_SEED` selects other moments.

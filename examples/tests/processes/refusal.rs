@@ -17,7 +17,7 @@ async fn deaths(count: u64) -> Vec<Duration> {
     let mut cluster = Cluster::of(count).await;
     let (mut took, mut by_silence) = (Vec::new(), 0);
     for nth in 0..kills {
-        // The agent needs observers, which open their lifelines only once the view is stable.
+        // The agent's observers need time to connect to it (`docs/protocol.md` §4.15.1).
         tokio::time::sleep(Duration::from_secs(2)).await;
         let (id, epoch) = (count + nth, cluster.last().expect("there are some").epoch());
         let killed = Instant::now();

@@ -27,9 +27,9 @@ const GUESTS: &str = "running guests need the new secret from their operator";
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Standing {
     used_by: Vec<NodeId>,
-    /// This includes the members that use the key.
+    /// The members that accept the key, including those that use it.
     accepted_by: Vec<NodeId>,
-    /// This includes only members that answered.
+    /// The members that answered and do not have the key.
     lacked_by: Vec<NodeId>,
 }
 

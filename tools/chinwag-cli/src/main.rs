@@ -52,7 +52,7 @@ fn main() -> ExitCode {
 }
 
 async fn run(args: Args) -> Result<(), Failure> {
-    // Handle everything that needs no connection first.
+    // These commands and checks need no cluster, so they run before connecting.
     match &args.command {
         Command::Completions { shell } => {
             let mut script = Vec::new();

@@ -60,8 +60,8 @@ impl Session {
         if let Some(first) = secrets.next() {
             builder = builder.secret(first?);
         } else if certificates.is_some() {
-            // With certificates any secret works: it only protects datagrams, and a guest sends
-            // none.
+            // With certificates, the secret protects only datagrams. A guest sends none, so any
+            // secret works.
             let any = Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?;
             builder = builder.secret(any);
         }

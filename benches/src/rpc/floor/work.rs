@@ -25,7 +25,7 @@ pub(in crate::rpc) trait Work: Clone + Send + Sync + 'static {
     /// Returns the answer to a request.
     fn handle(request: Bytes, scratch: &mut Scratch) -> Body<'_>;
 
-    /// Panics unless `answer` is the expected reply.
+    /// Panics unless the payload of `answer` has the expected length.
     fn check(&self, answer: &Bytes);
 }
 

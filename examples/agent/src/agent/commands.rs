@@ -24,7 +24,7 @@ const LINE_LEN_MAX: u64 = 1 << 24;
 pub(super) enum Ended {
     /// The node was asked to leave, and may have left already.
     Asked,
-    /// Stdin has closed, which means that the parent process is gone.
+    /// Stdin has closed. With `--tethered`, the agent then assumes that its parent is gone.
     Untethered,
 }
 

@@ -77,7 +77,8 @@ impl Network {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let name = format!("{}{number}", prefix(std::process::id()));
-        // The name has at most 15 bytes, and must be unique until it moves into its namespace.
+        // An interface name may have at most 15 bytes. It must be unique on this system until the
+        // interface moves into its namespace.
         let interface = format!("cw{}.{number}", std::process::id());
         run("nsenter", &["--version"])?;
         ip(&["netns", "add", &name])?;

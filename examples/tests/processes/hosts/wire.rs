@@ -11,7 +11,7 @@ use std::time::Duration;
 use chinwag::protocol::rng::Rng;
 use tun_rs::AsyncDevice;
 
-/// This is longer than any packet read from a device.
+/// The size of the read buffer, in bytes. It exceeds any packet read from a device.
 const PACKET_LEN_MAX: usize = 65_536;
 
 /// The faults applied to packets from one host to another.

@@ -100,7 +100,7 @@ async fn a_paused_member_is_named_and_the_command_fails() {
         let [new, old] = [0, 1].map(|at| keys(0)[at].to_string());
         let seed = nodes[0].local_addr().to_string();
         // A command connects with its first secret. A connection with the old secret closes when
-        // another command removes that key, so only `remove` uses it.
+        // another command removes that key, so only `remove` connects with the old secret.
         let command = |args: &[&str], timeout| {
             let shown = usize::from(args[0] != "remove");
             let given = ["-s", &seed, "--secret", &files[shown], "--secret", &files[1 - shown]];
