@@ -46,6 +46,8 @@ pub(crate) struct Disk {
     pub(crate) under_way: Arc<UnderWay>,
     /// Gets the keys that are merged, in their order.
     pub(crate) merged: Option<Arc<Mutex<Vec<Key>>>>,
+    /// Gets each mark `v1.roster` that is saved.
+    pub(crate) rosters: Option<Arc<Mutex<Vec<Bytes>>>>,
 }
 
 /// Bytes of values that are being merged, and the most there ever were.
@@ -84,6 +86,7 @@ impl Disk {
             stalls: Arc::default(),
             under_way: Arc::default(),
             merged: None,
+rosters: None,
         }
     }
 
@@ -168,6 +171,9 @@ impl Storage for Disk {
     async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
         self.calls_back();
         self.takes(millis(2)).await;
+        if let Some(rosters) = self.rosters.as_ref().filter(|_| name == "v1.roster") {
+            rosters.lock().expect("whole").push(mark.clone());
+        }
         self.below.save_mark(name, mark).await?;
         self.takes(millis(1)).await;
         self.calls_back();

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Builder, Config, Node, NodeId, OnRuntime, Timestamp};
+use chinwag::{Builder, Bytes, Config, Node, NodeId, OnRuntime, Timestamp};
 use chinwag_sim::{World, millis, secs};
 use chinwag_store::{
     Document, Key, Keyspace, ReplicaState, Storage, Store, StoreExtension, Version,
@@ -54,6 +54,7 @@ pub(crate) struct Deployment {
     /// The addresses that the name of the service has.
     service: Arc<Mutex<BTreeMap<u32, SocketAddr>>>,
     may_found: Arc<AtomicBool>,
+    rosters: Arc<Mutex<Vec<Bytes>>>,
 }
 
 impl Deployment {
@@ -99,8 +100,9 @@ impl Deployment {
             idle,
             service,
             may_found,
+            rosters: Arc::default(),
         };
-        let Self { disks, stores, idle, service, may_found, .. } = deployment.clone();
+        let Self { disks, stores, idle, service, may_found, rosters, .. } = deployment.clone();
         let listed = service.clone();
         let configure = move |builder: Builder<OnRuntime>, _| {
             let listed = listed.clone();
@@ -115,7 +117,8 @@ impl Deployment {
             if idle.lock().expect("whole").contains(&host) {
                 return Ok(());
             }
-            let disk = Disk::new(disks.of(node.id()), node);
+            let mut disk = Disk::new(disks.of(node.id()), node);
+disk.rosters = Some(rosters.clone());
             let extension = StoreExtension::new(disk).may_found(may_found.load(Relaxed));
             let (extension, own) = ((shape.configure)(extension), node.clone());
             let stores = stores.clone();
@@ -134,6 +137,11 @@ impl Deployment {
     /// Gives `may_found(false)` to the processes that start from now on.
     pub(crate) fn forbid_founding(&self) {
         self.may_found.store(false, Relaxed);
+    }
+
+    /// Returns the marks `v1.roster` that were saved since the last call, in their order.
+    pub(crate) fn take_saved_rosters(&self) -> Vec<Bytes> {
+        std::mem::take(&mut self.rosters.lock().expect("whole"))
     }
 
     /// Opens the store on an idle host, on a storage without latency.
@@ -226,7 +234,7 @@ impl Deployment {
 
     /// Returns whether the replica on a host has caught up and votes.
     pub(crate) fn is_ready(&self, host: u32) -> bool {
-        self.running(host).is_some_and(|store| store.is_ready() && !store.stats().is_joining)
+        self.running(host).is_some_and(|store| store.is_ready()) && self.state(host, host) == Some(ReplicaState::Ready)
     }
 
     /// Waits until the replicas on these hosts have caught up and vote.

@@ -107,15 +107,13 @@ impl Operator {
     /// Notes each store of which a first replica has taken the roster of another one.
     pub(super) fn watch_merges(&self) {
         let mut excuses = self.excuses.borrow_mut();
-        for host in self.replicas.borrow().iter() {
-            let mark = block_on(self.deployment.disks.of(id_of(*host)).load_mark("v1.roster"));
-            let Some(mark) = mark.expect("infallible") else { continue };
+        for mark in self.deployment.take_saved_rosters() {
             let mark = View::<Agreement>::new(mark).expect("the layout of the releases");
             let origin = mark.roster.origin.to_native();
             let before = excuses.origins.insert(mark.storage.to_native(), origin).unwrap_or(0);
             let has_lost = before != 0 && before != origin && self.may_split.get();
             if has_lost && excuses.merged.insert(before) {
-                self.note(&format!("a merge begins on host {host}"));
+                self.note("a merge has begun");
                 self.users.excuse_deletes();
             }
         }
