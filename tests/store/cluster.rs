@@ -86,7 +86,7 @@ impl Disk {
             stalls: Arc::default(),
             under_way: Arc::default(),
             merged: None,
-rosters: None,
+            rosters: None,
         }
     }
 

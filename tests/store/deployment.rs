@@ -118,7 +118,7 @@ impl Deployment {
                 return Ok(());
             }
             let mut disk = Disk::new(disks.of(node.id()), node);
-disk.rosters = Some(rosters.clone());
+            disk.rosters = Some(rosters.clone());
             let extension = StoreExtension::new(disk).may_found(may_found.load(Relaxed));
             let (extension, own) = ((shape.configure)(extension), node.clone());
             let stores = stores.clone();
@@ -234,7 +234,8 @@ disk.rosters = Some(rosters.clone());
 
     /// Returns whether the replica on a host has caught up and votes.
     pub(crate) fn is_ready(&self, host: u32) -> bool {
-        self.running(host).is_some_and(|store| store.is_ready()) && self.state(host, host) == Some(ReplicaState::Ready)
+        self.running(host).is_some_and(|store| store.is_ready())
+            && self.state(host, host) == Some(ReplicaState::Ready)
     }
 
     /// Waits until the replicas on these hosts have caught up and vote.

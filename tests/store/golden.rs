@@ -1,5 +1,5 @@
-//! The store files of the releases (`tests/golden/README.md`): they open whole, and the last release can
-//! read the roster that this build leaves in them.
+//! The store files of the releases (`tests/golden/README.md`): they open whole, and the last
+//! release can read the roster that this build leaves in them.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,14 @@
 //! Replicas that lose their vote and keep their documents (PROTOCOL.md §6.10).
 
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
 use chinwag::Consistency::{All, EachQuorum, LocalQuorum, None as Local, Quorum};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::ReplicaState::{Left, Removed};
-use chinwag_store::{MemoryStorage, StoreExtension};
+use chinwag_store::{MemoryStorage, Storage, StoreExtension};
 use chinwag_tests::log::Log;
+use futures_lite::future::or;
 
 use crate::cluster::id;
 use crate::departures::{MINUTE, found, leave, narrow, seldom_comparing, two_sites, wait, write};
@@ -47,6 +51,7 @@ fn a_stopped_site_keeps_its_backlog_although_it_loses_its_last_vote() {
         assert!(deployment.keyspace(0).len() < 1_000, "there is no backlog");
         assert_eq!(deployment.state(0, 3), Some(Removed));
         let meanwhile = deployment.keyspace(0).get(999, EachQuorum).await;
+        let written = deployment.keyspace(0).put(0, "x", EachQuorum).await;
         wait(&world, 65).await;
         deployment.up([3, 4]).await;
         deployment.ready([3, 4]).await;
@@ -55,7 +60,7 @@ fn a_stopped_site_keeps_its_backlog_although_it_loses_its_last_vote() {
             let stats = deployment.store(host).stats();
             assert_eq!((stats.documents, stats.tombstones), (1_000, 0), "host {host}");
         }
-        meanwhile.expect_err("a site was stopped");
+        assert!(meanwhile.is_err() && written.is_err(), "a site was stopped");
         assert_eq!(found(&deployment, 0, 1_000, EachQuorum).await, 1_000);
     });
 }
@@ -226,10 +231,15 @@ async fn merged(world: &World) -> (Deployment, usize) {
 #[test]
 #[ignore = "slow"]
 fn a_merge_loses_no_write_and_undoes_no_later_delete() {
+    let met = &Mutex::new(BTreeSet::new());
     check(0..6, |world| async move {
+        let (log, forgets) = (Log::warnings(), world.seed() % 2 == 1);
         let (deployment, missed) = merged(&world).await;
+        if !log.of(1, "without a majority of the last one").is_empty() {
+            met.lock().expect("whole").insert(forgets);
+        }
         let is_purged = purges(&deployment, 0).await;
-        if world.seed() >= 3 {
+        if forgets {
             deployment.store(4).forget(id(2)).await.expect("it is away");
             assert!(purges(&deployment, 0).await);
         }
@@ -243,6 +253,7 @@ fn a_merge_loses_no_write_and_undoes_no_later_delete() {
         }
         assert!(!is_purged && deployment.store(0).stats().tombstones == 0);
     });
+    assert_eq!(met.lock().expect("whole").len(), 2, "the empty store must win in both cases");
 }
 
 #[test]
@@ -263,4 +274,57 @@ fn replicas_that_may_not_found_wait_for_one_that_may() {
         deployment.ready(0..2).await;
         deployment.keyspace(0).put(1, "x", All).await.expect("all are there");
     });
+}
+
+#[test]
+#[ignore = "slow"]
+fn writes_beside_the_last_hand_over_are_not_lost() {
+    check(0..2, |world| async move {
+        let deployment = Deployment::start(&world, Shape::new(4, 4)).await;
+        world.now_goes_wrong().fault(narrow(&[3], &[0, 1, 2], 100_000));
+        let (keyspace, mut count) = (deployment.keyspace(3), 0);
+        let writer = async {
+            while keyspace.put(count, "x", Local).await.is_ok() {
+                count += 1;
+            }
+        };
+        let departure = async {
+            match world.seed() % 2 {
+                0 => deployment.store(3).retire().await.expect("others stay"),
+                _ => deployment.down([3], End::Leave).await,
+            }
+        };
+        or(departure, writer).await;
+        world.run_for(secs(5)).await;
+        assert_eq!(deployment.store(0).pending_hand_overs(), []);
+        assert!(count > 0 && found(&deployment, 0, count, All).await as u64 == count);
+    });
+}
+
+/// The janitor was rolled back. It has raised its floor, and purged unless another voter refused.
+#[test]
+#[ignore = "slow"]
+fn only_a_finished_purge_of_an_earlier_version_gives_a_keeper_up() {
+    for has_purged in [false, true] {
+        check(0..1, |world| async move {
+            let deployment = Deployment::start(&world, Shape::new(3, 4)).await;
+            deployment.down([2], End::Crash).await;
+            deployment.sees(0, 1).await;
+            deployment.up([3]).await;
+            deployment.ready([3]).await;
+            let version = deployment.keyspace(0).delete(1, All).await.expect("all").version;
+            deployment.down([0], End::Crash).await;
+            let disk = deployment.disks.of(id(0));
+            let ledger = disk.load_mark("roster").await.expect("infallible").expect("saved");
+            // The floor is the ledger's last field.
+            let ledger = [&ledger[..ledger.len() - 8], &version.stamp.get().to_le_bytes()].concat();
+            disk.save_mark("roster", ledger.into()).await.expect("infallible");
+            if has_purged {
+                disk.purge("k", &[(1.into(), version)]).await.expect("infallible");
+            }
+            deployment.up([0]).await;
+            deployment.ready([0]).await;
+            assert_eq!(deployment.store(0).pending_hand_overs().is_empty(), has_purged);
+        });
+    }
 }

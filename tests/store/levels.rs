@@ -119,6 +119,14 @@ fn no_write_fails_while_the_level_can_be_met() {
             let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
             let dead = 1 + world.choose(2);
             world.at(world.now() + millis(500)).crash(dead);
+            // The store sometimes yields, and the story goes on only with the world's next event.
+            let node = world.node(0).expect("it runs");
+            let runtime = node.runtime();
+            node.spawn(async move {
+                loop {
+                    runtime.sleep(millis(10)).await;
+                }
+            });
             for (key, level) in (0..60_u64).zip([EachQuorum, Quorum, One].into_iter().cycle()) {
                 let begun = world.now();
                 let written = keyspace.put(key, "x", level).await;

@@ -20,6 +20,7 @@
 //! The operator does every task of the guide, and keeps to its limits:
 //!
 //! - It loses one disk or host at a time, while no voter is stopped for good.
+//! - It writes at `None` only on replicas that are ready and vote.
 //! - It loses a majority only when all replicas have all writes.
 //!
 //! An oracle excuses a failure in these cases, for which the guide promises nothing:
@@ -28,9 +29,9 @@
 //!   voters. It must end when they start again.
 //! - A site's read: a site has changed by several voters at once, or during a partition or power
 //!   cut, and the write has not reached every replica since.
-//! - A lost write below `Quorum`: each holder was destroyed, forgotten or absent for `forget_after`.
+//! - A lost write below `Quorum`: each holder was destroyed, forgotten or away for `forget_after`.
 //! - A second store, where `may_found` allows one: the reads of that episode until all replicas are
-//!   ready, and its deletes from before the merge. No lost write and no later delete is excused.
+//!   ready, and the keys that it deleted before the merge. All other keys are then read again.
 
 mod changes;
 mod excuses;
@@ -91,6 +92,8 @@ struct Operator {
     fewest: usize,
     /// Whether the episode has no fault but delays.
     is_calm: Cell<bool>,
+    /// Whether the episode has neither a partition nor a power cut.
+    is_connected: Cell<bool>,
     /// Whether the users begin no reads and writes for now.
     are_users_paused: Cell<bool>,
     /// The hosts that are meant to run a replica.
@@ -149,7 +152,8 @@ impl Operator {
         let change = self.draw(&self.changes());
         let faults = self.draw_faults(change);
         self.is_calm.set(faults.iter().all(|fault| *fault == Fault::Delay));
-        self.may_split.set(self.may_found && change.has_empty_disks() && !self.is_calm.get());
+        self.is_connected.set(faults.iter().all(|it| matches!(it, Fault::Delay | Fault::Backlog)));
+        self.may_split.set(self.may_found && change.has_empty_disks());
         self.users.note_episode();
         self.note(&format!("{change:?} with {faults:?}, of {:?}", self.replicas.borrow()));
         // The faults are polled first, so that they draw their hosts before the change adds any.
@@ -292,8 +296,7 @@ struct Met {
     merges: u64,
 }
 
-/// Returns whether the replica on `host` votes. Right after `Users::act` this changes no run,
-/// whereas `Store::is_ready` can make a replica ready sooner.
+/// Returns whether the replica on `host` votes.
 fn votes(store: &Store, host: u32) -> bool {
     store.roster().get(&id_of(host)) == Some(&ReplicaState::Ready)
 }
@@ -323,6 +326,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         site: shape.site,
         fewest,
         is_calm: Cell::new(true),
+        is_connected: Cell::new(true),
         are_users_paused: Cell::new(false),
         replicas: RefCell::new((0..first).collect()),
         unused: Cell::new(first),
@@ -343,7 +347,9 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         for round in 0.. {
             if !operator.are_users_paused.get() {
                 operator.users.act(&operator.deployment, round);
-                operator.users.judge_ready(&operator.deployment, votes);
+                operator.users.judge_ready(&operator.deployment, |store, host| {
+                    votes(store, host) && store.is_ready()
+                });
                 operator.site_users.act(&operator.deployment, operator.has_sites());
             }
             operator.watch_absences();

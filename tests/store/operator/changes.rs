@@ -131,7 +131,7 @@ impl Operator {
         }
         for host in hosts {
             self.stop(&[host], end).await;
-            if !self.forget_stopped(self.some(1)[0], self.is_calm.get()).await {
+            if !self.forget_stopped(self.some(1)[0], self.is_connected.get()).await {
                 return;
             }
         }
@@ -168,10 +168,14 @@ impl Operator {
 
     /// Forgets `host` on `store`, and returns whether the call has succeeded.
     async fn forget(&self, store: &Store, host: u32) -> bool {
-        let is_loss = self.give_up(host) > 0;
+        let (is_loss, warnings) = (self.give_up(host) > 0, self.warnings_about(host));
         let has_succeeded = store.forget(id_of(host)).await.is_ok();
-        if is_loss && has_succeeded && self.is_calm.get() {
-            self.judge_warning(host);
+        if is_loss
+            && has_succeeded
+            && self.is_connected.get()
+            && self.warnings_about(host) == warnings
+        {
+            self.fail(&format!("a loss is not named: host {host} had writes of its own"));
         }
         has_succeeded
     }

@@ -45,8 +45,8 @@ struct Roster {
 }
 
 impl Operator {
-    /// Excuses the loss of the writes whose last holder is `host`, and returns their number. Holders
-    /// are the voters that are meant to run, and the replicas whose hand-over is pending.
+    /// Excuses the loss of the writes whose last holder is `host`, and returns their number.
+    /// Holders are the voters that are meant to run, and the replicas whose hand-over is pending.
     pub(super) fn give_up(&self, host: u32) -> usize {
         let (deployment, mut excuses) = (&self.deployment, self.excuses.borrow_mut());
         excuses.given_up.insert(host);
@@ -64,12 +64,10 @@ impl Operator {
         keys.len()
     }
 
-    /// Checks that a replica has warned of forgetting `host`.
-    pub(super) fn judge_warning(&self, host: u32) {
+    /// Returns how often replicas have warned of forgetting `host`.
+    pub(super) fn warnings_about(&self, host: u32) -> usize {
         let text = format!("replica {} {FORGETS}", id_of(host));
-        if (0..HOSTS).all(|at| self.log.of(id_of(at).get(), &text).is_empty()) {
-            self.fail(&format!("a loss is not named: host {host} had writes of its own"));
-        }
+        (0..HOSTS).map(|at| self.log.of(id_of(at).get(), &text).len()).sum()
     }
 
     /// Returns the hosts whose hand-over is pending for any running replica.

@@ -86,11 +86,11 @@ impl SiteUsers {
         self.record.lock().expect("whole")
     }
 
-    /// Begins a read or a write on each replica that is not leaving.
+    /// Begins a read or a write on each replica.
     pub(super) fn act(&self, deployment: &Deployment, has_sites: bool) {
         let world = &deployment.world;
         for host in 0..deployment.hosts {
-            let node = world.node(host).filter(|node| !node.is_leaving());
+            let node = world.node(host);
             let (Some(node), Some(store)) = (node, deployment.running(host)) else { continue };
             if world.choose(8) == 0 && deployment.is_ready(host) {
                 let (users, store) = (self.clone(), store.clone());

@@ -66,6 +66,14 @@ impl Pending {
     fn contains(&self, id: u64) -> Option<bool> {
         self.0.as_ref().map(|ids| ids.contains(&id))
     }
+
+    /// Returns whether the text should say that `id` has not handed over. The state `away` says so
+    /// by itself.
+    fn needs_note(&self, reports: &Reports, id: u64) -> bool {
+        let away = ReplicaState::Away.to_string();
+        let mut seen = reports.values().flatten().flat_map(|report| &report.replicas);
+        self.contains(id) == Some(true) && seen.any(|(known, state)| *known == id && *state != away)
+    }
 }
 
 async fn pending_hand_overs(session: &Session, reports: &Reports) -> Pending {
@@ -118,7 +126,7 @@ fn list(session: &Session, reports: &Reports, pending: &Pending) -> Result<(), F
         }
         let others = seen.iter().filter(|(other, _)| **other != state);
         let others = others.map(|(other, by)| format!("{other} for {}", names.list(by)));
-        let note = (pending.contains(id) == Some(true)).then(|| "hand-over pending".to_owned());
+        let note = pending.needs_note(reports, id).then(|| "hand-over pending".to_owned());
         let detail: Vec<String> = others.chain(note).chain(error.cloned()).collect();
         let number = |count: Option<u64>| count.map(|it| it.to_string()).unwrap_or_default();
         table.row([
@@ -172,7 +180,7 @@ async fn forget(
         output::json(&names.annotate(line, &["id", "forgotten_by"]))?;
     } else if !done.is_empty() {
         output::line(&format!("replica {replica} is forgotten by {}", names.list(&done)))?;
-        if pending.contains(id) == Some(true) {
+        if pending.needs_note(reports, id) {
             output::line("it had not finished its hand-over: writes that only it holds are lost")?;
         }
     }

@@ -67,8 +67,9 @@ impl Store {
         self.shared.replica.census(|census| census.missing()).unwrap_or_default()
     }
 
-    /// Returns the absent replicas that have left or were removed without finishing their
-    /// hand-over, in ascending order. Each may hold writes that no other replica has.
+    /// Returns the replicas that have left or stopped without finishing a hand-over, voters or not,
+    /// in ascending order. Each may hold writes that no other replica has. Ask a replica that
+    /// stays, because a closed store knows none.
     ///
     /// No tombstone is purged meanwhile. Start such a replica again to save its writes, or
     /// [`forget`](Self::forget) it to give them up. A replica that is still leaving is listed until

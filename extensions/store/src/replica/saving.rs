@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use chinwag::{Bytes, MetadataError, Node};
+use chinwag::{Bytes, MetadataError, Node, Timestamp};
 
 use super::{Failure, OpenError, Replica, members};
+use crate::model::limits::BATCH_MAX;
 use crate::model::lock;
 use crate::roster::badge::Badge;
 use crate::roster::join::{self, JoinMark};
@@ -14,7 +15,7 @@ use crate::roster::keeping::{self, Keeping};
 use crate::roster::ledger::{self, Ledger};
 use crate::roster::state::{self, Agreement, State};
 use crate::roster::{Roster, StorageId};
-use crate::storage::any::AnyStorage;
+use crate::storage::any::{AnyStorage, StorageError};
 
 /// Loads the replica's state from the marks (named records) in `storage`, and saves the marks
 /// that are missing or outdated. `is_empty` says that the storage has no keyspaces.
@@ -40,9 +41,23 @@ pub(super) async fn load(
     let join = read(stored.clone(), |mark| JoinMark::from_mark(&mark, has_met_others))?;
     let join = join.unwrap_or(JoinMark { is_joining: is_new, ..JoinMark::default() });
     let (has_agreement, drawn) = (agreement.is_some(), StorageId::drawn(node.runtime().seed()));
-    let kept = read(load(keeping::MARK).await?, |mark| Keeping::from_mark(mark, ledger.floor))?;
-    let state = State::open(node.id(), (ledger, agreement, join), kept.clone(), drawn);
-    if kept.as_ref() != Some(&state.keeping) {
+    let saved = read(load(keeping::MARK).await?, Keeping::from_mark)?;
+    let mut kept = saved.clone();
+    // Only an earlier version raises the floor without this mark (PROTOCOL.md §6.9.6).
+    if let Some((Keeping { keepers, .. }, floor)) = &mut kept
+        && keepers.hold_back_purges()
+        && *floor < ledger.floor
+        && has_purged_up_to(storage, ledger.floor).await.map_err(OpenError::Storage)?
+    {
+        keepers.release(|_, _| true);
+        tracing::warn!(
+            target: "chinwag::store",
+            local = %node.id(),
+            "an earlier version has purged on this storage, so pending hand-overs are given up",
+        );
+    }
+    let state = State::open(node.id(), (ledger, agreement, join), kept.map(|it| it.0), drawn);
+    if saved != Some((state.keeping.clone(), state.ledger.floor)) {
         save(keeping::MARK, state.keeping.to_mark(state.ledger.floor)).await?;
     }
     if stored != Some(state.join.to_mark()) {
@@ -52,6 +67,26 @@ pub(super) async fn load(
         save(state::MARK, state.agreement.to_mark()).await?;
     }
     Ok(state)
+}
+
+/// Returns whether `storage` holds no tombstone up to `floor`. A purge that a voter has refused
+/// raises the floor too, but leaves its tombstones.
+async fn has_purged_up_to(
+    storage: &dyn AnyStorage,
+    floor: Timestamp,
+) -> Result<bool, StorageError> {
+    for keyspace in storage.keyspaces().await? {
+        let mut after = None;
+        loop {
+            let mut entries = storage.scan(keyspace.clone(), after, BATCH_MAX).await?;
+            if entries.iter().any(|entry| entry.is_tombstone && entry.version.stamp <= floor) {
+                return Ok(false);
+            }
+            let Some(last) = entries.pop() else { break };
+            after = Some(last.key);
+        }
+    }
+    Ok(true)
 }
 
 impl Replica {

@@ -122,8 +122,8 @@ impl Keepers {
         self.merge(outdated.collect());
     }
 
-    /// Merges `records` into the list. Beyond `ROSTER_MAX`, drops the oldest records, beginning with
-    /// those of former keepers.
+    /// Merges `records` into the list. Beyond `ROSTER_MAX`, drops the oldest records, beginning
+    /// with those of former keepers.
     pub(crate) fn merge(&mut self, records: Vec<(Seat, Record)>) {
         if records.is_empty() {
             return;

@@ -67,6 +67,7 @@ impl State {
         let stays = |(id, voter): (&NodeId, &Voter)| next.seats(*id, voter.storage);
         let is_seated_next = next.seats(self.me, self.agreement.storage);
         let is_merge = id.origin != next.id().origin;
+        // Whether this replica can vouch that the removed voters have missed no purge.
         let is_witness = match is_merge {
             // Any other replica may have missed purges that passed the removed voters by.
             false => self.is_seated() && is_seated_next,
@@ -107,7 +108,10 @@ impl State {
     /// `now` (PROTOCOL.md §6.10.3).
     pub(crate) fn note_hand_over(&mut self, epoch: u64, now: Timestamp) {
         let (me, storage, roster) = (self.me, self.agreement.storage, self.roster().id());
-        self.keeping.handed_over_at = now;
+        // Any other replica has withheld the documents up to the floor.
+        if self.is_voting() || self.is_intact() {
+            self.keeping.handed_over_at = now;
+        }
         if !self.is_voting() {
             self.keeping.keepers.release(|seat, _| seat.is_held_by(me, storage));
         }
@@ -146,17 +150,15 @@ impl Keeping {
         Bytes::copy_from_slice(&bytes.expect("numbers in memory: nothing can fail"))
     }
 
-    /// Decodes the mark, or returns `None` if the bytes are invalid. If the ledger's `floor` has
-    /// risen since, an earlier release has confirmed a purge without the keepers, which releases
-    /// them (PROTOCOL.md §6.9.6).
-    pub(crate) fn from_mark(mark: Bytes, floor: Timestamp) -> Option<Self> {
+    /// Decodes the mark and the floor in it, or returns `None` if the bytes are invalid.
+    pub(crate) fn from_mark(mark: Bytes) -> Option<(Self, Timestamp)> {
         let written = View::<Written>::new(mark).ok()?;
-        let (mut keepers, last_vote) = (written.keepers.check().ok()?, written.last_vote.as_ref());
-        keepers.release(|_, _| floor.get() > written.floor.to_native());
-        Some(Self {
-            keepers,
+        let last_vote = written.last_vote.as_ref();
+        let keeping = Self {
+            keepers: written.keepers.check().ok()?,
             last_vote: last_vote.map(|it| (Lineage(it.0.to_native()), it.1.to_native())),
             handed_over_at: Timestamp::from_raw(written.handed_over_at.to_native()),
-        })
+        };
+        Some((keeping, Timestamp::from_raw(written.floor.to_native())))
     }
 }

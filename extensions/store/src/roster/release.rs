@@ -80,16 +80,25 @@ impl Census<'_> {
     pub(crate) fn owes_hand_over(&self, id: NodeId) -> bool {
         let (keepers, origin) = (self.state.keepers(), self.roster().id().origin);
         let voter = self.roster().voters().get(&id).filter(|_| !self.is_gone(id));
-        let as_voter = voter.map(|it| keepers.record(Seat { id, storage: it.storage, origin }));
-        let as_keeper = keepers.open().filter(|(seat, _)| seat.id == id).map(|(_, record)| record);
-        as_keeper.chain(as_voter).any(|record| !record.has_handed_over())
+        let as_voter = voter.map(|it| Seat { id, storage: it.storage, origin });
+        let as_keeper = keepers.open().map(|(seat, _)| seat).filter(|seat| seat.id == id);
+        let mut seats = as_keeper.chain(as_voter);
+        seats.any(|seat| !keepers.record(seat).has_handed_over() && !self.is_mounted(seat))
     }
 
-    /// Returns the absent replicas that have left or were removed, and have not handed over.
+    /// Returns whether a live replica runs on the storage of `seat`, under whichever id.
+    fn is_mounted(&self, seat: Seat) -> bool {
+        let peers =
+            self.peers.iter().filter_map(|it| Some((it.id, it.heard?.badge.holder?.storage)));
+        let own = (self.state.me, self.state.agreement.storage);
+        peers.chain([own]).any(|(id, storage)| seat.is_held_by(id, storage))
+    }
+
+    /// Returns the absent voters and keepers that have not handed over. A voter that has left while
+    /// it was cut off looks like one that has crashed.
     pub(crate) fn pending_hand_overs(&self) -> Vec<NodeId> {
-        let leavers = self.missing().into_iter().filter(|id| self.has_left(*id));
         let keepers = self.state.keepers().open().map(|(seat, _)| seat.id);
-        let ids: BTreeSet<NodeId> = leavers.chain(keepers).collect();
+        let ids: BTreeSet<NodeId> = self.missing().into_iter().chain(keepers).collect();
         ids.into_iter().filter(|id| !self.is_live(*id) && self.owes_hand_over(*id)).collect()
     }
 

@@ -20,8 +20,9 @@ pub(crate) const MARK: &str = "v1.roster";
 /// progress.
 ///
 /// The records are saved in that order, and a crash can come between two of them. So a voter is a
-/// keeper before the saved roster lacks it, a new voter's flags are cleared in the ledger before the
-/// roster lists it, and [`State::open`] marks the replica as joining if its roster does not list it.
+/// keeper before the saved roster lacks it, a new voter's flags are cleared in the ledger before
+/// the roster lists it, and [`State::open`] marks the replica as joining if its roster does not
+/// list it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct State {
     pub(crate) me: NodeId,
@@ -108,7 +109,7 @@ impl State {
     }
 
     /// Returns whether the sender of `badge` is a keeper that no purge has passed by. Its own word
-    /// counts only if it knows of every release that the local replica knows of.
+    /// counts only if both hold the same list of keepers.
     pub(crate) fn is_intact_peer(&self, badge: &Badge) -> bool {
         badge.suffix.is_some_and(|it| it.is_intact) && self.shares_keepers(badge)
     }

@@ -11,6 +11,7 @@ use futures_lite::future::{or, zip};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
+use super::evidence::Tick;
 use super::exchange::{Exchange, Purpose};
 use super::peers;
 use super::shared::{Shared, UPKEEP_EVERY};
@@ -38,17 +39,20 @@ pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Fa
     or(guard.leaving(), replica.closed()).await;
     let (begun, mut roots) = (replica.node()?.now().mono, replica.roots());
     shared.set_intent(Intent::HandOver);
-    let first = replica.runtime().timeout(STEP_MAX, hand_over(shared)).await;
+    let asked = shared.readiness.evidence().tick();
+    let first = replica.runtime().timeout(STEP_MAX, hand_over(shared, asked)).await;
     give_up_seat(shared, begun).await?;
     let rest = async {
         matches!(first, Ok(Ok(true))) || {
             roots = replica.roots();
-            with_retries(shared, || hand_over(shared)).await.unwrap_or(false)
+            with_retries(shared, || hand_over(shared, asked)).await.unwrap_or(false)
         }
     };
     let (is_reachable, ()) = zip(rest, or(guard.drained(), replica.closed())).await;
     if is_reachable || replica.roots() != roots {
-        with_retries(shared, || hand_over_finally(shared)).await?;
+        let sealed = seal(shared);
+        let has_handed_over = with_retries(shared, || hand_over_finally(shared, sealed)).await?;
+        shared.set_sealed(has_handed_over);
     }
     Ok(())
 }
@@ -88,12 +92,12 @@ async fn give_up_seat(shared: &Shared, begun: Instant) -> Result<(), Failure> {
 }
 
 /// Sends the local documents to all live voters concurrently. Returns `true` as soon as one voter
-/// has them all, and the local data centre has the copies that [`Census::local_recipients`] names.
-async fn hand_over(shared: &Shared) -> Result<bool, Failure> {
+/// has all from before `asked`, and the local data centre has the copies that
+/// [`Census::local_recipients`] names.
+async fn hand_over(shared: &Shared, asked: Tick) -> Result<bool, Failure> {
     let (voters, (local, mut lacking)) = shared.replica.census(|census| {
         (census.voting_peers().map(|peer| peer.id).collect::<Vec<_>>(), census.local_recipients())
     })?;
-    let asked = shared.readiness.evidence().tick();
     let push = |peer| async move {
         // An exchange that resumes an earlier one can miss the writes since then.
         while Exchange::run(shared, peer, Purpose::HandOver).await? < asked {}
@@ -110,22 +114,29 @@ async fn hand_over(shared: &Shared) -> Result<bool, Failure> {
     Ok(false)
 }
 
+/// Makes each further write wait for another replica, because the last hand-over may miss it.
+/// Returns the tick from which that holds.
+fn seal(shared: &Shared) -> Tick {
+    shared.set_sealed(true);
+    shared.readiness.evidence().tick()
+}
+
 /// Hands over, and on success lets the voters purge without this replica (PROTOCOL.md §6.10.3).
 ///
 /// The replica must no longer take hand-overs itself, because its node refuses calls or it is no
 /// voter. Otherwise two departing replicas could each rely on the other.
-async fn hand_over_finally(shared: &Shared) -> Result<bool, Failure> {
+async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure> {
     let replica = &shared.replica;
     loop {
         let before = replica.state();
-        if !hand_over(shared).await? {
+        if !hand_over(shared, asked).await? {
             return Ok(false);
         }
         let (epoch, now) = replica.node().map(|it| (it.epoch().get(), it.now().wall))?;
         let noted = replica.amend(|state| {
             // A removed replica withholds its old documents until it learns that it is a keeper.
-            let is_whole = before.is_intact() || !state.is_intact();
-            is_whole.then(|| state.note_hand_over(epoch, Timestamp::at(now)))
+            let has_sent_all = before.is_intact() || !state.is_intact();
+            has_sent_all.then(|| state.note_hand_over(epoch, Timestamp::at(now)))
         });
         if noted.await?.is_some() {
             return announce(replica).await.map(|()| true);
@@ -160,6 +171,7 @@ pub(crate) struct Retiring<'a>(&'a Shared);
 impl Drop for Retiring<'_> {
     fn drop(&mut self) {
         if self.0.replica.node().is_ok_and(|node| !node.is_leaving()) {
+            self.0.set_sealed(false);
             self.0.set_intent(Intent::Stay);
         }
     }
@@ -170,7 +182,8 @@ impl Drop for Retiring<'_> {
 pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError> {
     let retiring = Retiring(shared);
     shared.set_intent(Intent::HandOver);
-    until_done(shared, || hand_over(shared)).await?;
+    let asked = shared.readiness.evidence().tick();
+    until_done(shared, || hand_over(shared, asked)).await?;
     shared.set_intent(Intent::Retire);
     let outcome = |census: &Census<'_>| match !census.state.is_seated() && is_roster_known(census) {
         true => Some(Ok(())),
@@ -178,7 +191,8 @@ pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError>
     };
     shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(RetireError::Closed))?;
     // Users may have written meanwhile.
-    until_done(shared, || hand_over_finally(shared)).await?;
+    let sealed = seal(shared);
+    until_done(shared, || hand_over_finally(shared, sealed)).await?;
     Ok(retiring)
 }
 
@@ -208,7 +222,10 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
     let replica = &shared.replica;
     // A replica that has just started may not know yet which voters are live.
     shared.survey.ask().await?;
-    shared.note_command();
+    // A repeated call must not void the comparisons that the first one has begun.
+    if replica.census(|census| !census.is_live(id) && !census.is_gone(id))? {
+        shared.note_command();
+    }
     let own = replica.clone();
     replica.to_the_end(async move { mark_forgotten(&own, id).await }).await??;
     if replica.census(|census| census.may_change_soon())? {

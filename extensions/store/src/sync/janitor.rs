@@ -37,11 +37,30 @@ impl Janitor {
 
     /// Runs a purge round after each `purge_interval`, until the replica is closed.
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        let mut reported = Vec::new();
         loop {
             let sleep = self.replica.node()?.sleep(self.replica.config.purge_interval);
             sleep.await;
             self.round().await?;
+            self.report_keepers(&mut reported);
         }
+    }
+
+    /// Logs the absent keepers, unless they are the ones that were `reported` last.
+    fn report_keepers(&self, reported: &mut Vec<String>) {
+        let (state, live) = (self.replica.state(), self.replica.peers());
+        let absent = state.keepers().open().filter(|(seat, _)| !live.contains(&seat.id));
+        let ids: Vec<String> = absent.map(|(seat, _)| seat.id.to_string()).collect();
+        if ids != *reported && !ids.is_empty() && self.is_first() {
+            tracing::warn!(
+                target: "chinwag::store",
+                local = %self.replica.me,
+                "purges wait for removed replicas: {}. Start them, or forget those that are gone \
+                 for good",
+                ids.join(", "),
+            );
+        }
+        *reported = ids;
     }
 
     /// Purges the tombstones older than `purge_after`, if this replica is the live voter with the

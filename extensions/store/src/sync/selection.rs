@@ -160,8 +160,8 @@ impl Selection {
         Ok(Plan { quota: Quota { needs, order }, counted, state, merging })
     }
 
-    /// Returns the replicas of `groups` in the order in which they are asked, each with the index of
-    /// its group.
+    /// Returns the replicas of `groups` in the order in which they are asked, each with the index
+    /// of its group.
     fn order(
         &self,
         node: &Node,

@@ -45,6 +45,8 @@ pub(crate) struct Shared {
     intent: Mutex<Intent>,
     /// The number of the user's commands that can change the roster.
     commands: AtomicU64,
+    /// Whether the replica's last hand-over has begun.
+    is_sealed: AtomicBool,
     /// Whether a write has needed a roster. Until then, a new, empty replica that is alone creates
     /// none.
     is_roster_wanted: AtomicBool,
@@ -67,6 +69,7 @@ impl Shared {
             survey,
             intent: Mutex::default(),
             commands: AtomicU64::new(0),
+            is_sealed: AtomicBool::new(false),
             is_roster_wanted: AtomicBool::new(false),
         }
     }
@@ -88,6 +91,14 @@ impl Shared {
 
     pub(crate) fn commands(&self) -> u64 {
         self.commands.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_sealed(&self, is_sealed: bool) {
+        self.is_sealed.store(is_sealed, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.is_sealed.load(Ordering::SeqCst)
     }
 
     pub(crate) fn is_roster_wanted(&self) -> bool {

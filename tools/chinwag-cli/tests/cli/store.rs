@@ -62,7 +62,7 @@ async fn a_replica_that_has_left_without_a_hand_over_is_named() {
     let stores = two_of_three(&cluster).await;
     cluster.nodes[2].leave().await.expect("it leaves");
     let is_seen = async {
-        while stores.iter().any(|store| store.pending_hand_overs() != [3.into()]) {
+        while stores.iter().any(|store| store.roster()[&3.into()] != ReplicaState::Left) {
             sleep(Duration::from_millis(10)).await;
         }
     };

@@ -89,6 +89,15 @@ impl Keyspace {
         let sending = Sending { keyspace: self, node: &node, until, origin, documents: &documents };
         loop {
             let few = match sending.replicate(&plan, &mut rest, version).await {
+                // The last hand-over may have missed this write (PROTOCOL.md §6.10.3).
+                Ok(written) if written.replicas.len() == 1 && shared.is_sealed() => {
+                    let one =
+                        shared.selection.plan(replica, &node, Consistency::One, Access::Write);
+                    let one = one.ok().filter(|plan| plan.quota.needed() > 0);
+                    let few = TooFew { answered: 1, needed: 2, failures: Vec::new() };
+                    plan = one.ok_or(WriteError::Replicas { version, few })?;
+                    continue;
+                }
                 Ok(written) => return Ok(written),
                 Err(few) => few,
             };

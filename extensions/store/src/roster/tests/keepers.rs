@@ -69,15 +69,13 @@ fn the_floor_refuses_no_document_of_an_intact_keeper() {
 }
 
 #[test]
-fn a_purge_under_an_earlier_release_ends_the_saved_keepers() {
+fn the_mark_is_read_as_it_was_written() {
     let floor = Timestamp::from_raw(9);
     let (keepers, last_vote) = (list([(2, 8, 8), (3, 9, 0)]), Some((ORIGIN, 7)));
     let keeping = Keeping { keepers, last_vote, handed_over_at: floor };
     let mark = keeping.to_mark(floor);
-    assert_eq!(Keeping::from_mark(mark.clone(), floor), Some(keeping));
-    assert_eq!(Keeping::from_mark(mark.slice(..7), floor), None);
-    let later = Keeping::from_mark(mark, Timestamp::from_raw(10)).expect("whole");
-    assert_eq!(later.keepers, list([(2, 8, 8), (3, 9, 9)]));
+    assert_eq!(Keeping::from_mark(mark.slice(..7)), None);
+    assert_eq!(Keeping::from_mark(mark), Some((keeping, floor)));
 }
 
 #[test]
