@@ -80,7 +80,8 @@ impl Store {
 
     /// Removes a replica that is gone for good, so that it no longer counts for consistency levels
     /// or blocks purges. If that replica returns after all, it joins again. Unless it has handed
-    /// over its documents, the writes that only it holds are lost, and a warning is logged.
+    /// over its documents, a warning is logged: the writes that no remaining voter has are lost,
+    /// including those that earlier leavers have handed over to it.
     ///
     /// If a majority of the voters (the replicas that count for quorums) is live, it waits for the
     /// removal. That has no deadline, because the remaining voters first copy the writes that they
