@@ -315,7 +315,7 @@ fn poisoned() -> Vec<(&'static str, LedgerClaim)> {
     ]
 }
 
-/// One message of one member, replica or not, keeps nobody from writing; PROTOCOL.md §6.9.5.
+/// One message of one member, replica or not, keeps nobody from writing; PROTOCOL.md §6.6.1.
 #[test]
 #[ignore = "slow"]
 fn a_poisoned_roster_changes_nothing() {
