@@ -16,6 +16,8 @@ use chinwag_tokio::{Config, Guest, Node};
 use clap::Parser;
 use raft_kv::{Command, Kv};
 use tokio::time::Instant;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
 
 use crate::backups::{Backups, BackupsClient};
 
@@ -28,7 +30,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 /// A linearizable key/value service with three replicas.
 #[derive(Parser)]
 enum Action {
-    /// Runs a replica, and prints its address.
+    /// Runs a replica, and prints its address. Warnings go to stderr.
     Serve {
         /// 1, 2 or 3.
         #[arg(value_parser = clap::value_parser!(u64).range(1..=3))]
@@ -89,6 +91,9 @@ enum Action {
 async fn main() -> Result<()> {
     match Action::parse() {
         Action::Serve { id, listen, seed, data, no_refusals, join } => {
+            let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+            let filter: Targets = "error,chinwag::raft=warn".parse()?;
+            tracing_subscriber::registry().with(lines).with(filter).init();
             let log = open(data.clone()).await?;
             let config = Config { refusals: !no_refusals, ..Config::lan() };
             let builder = Node::builder(id, listen).cluster(CLUSTER).config(config);

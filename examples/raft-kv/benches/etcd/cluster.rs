@@ -24,7 +24,7 @@ pub(crate) enum Side {
 impl Side {
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::CheapCopy => "chinwag",
+            Self::CheapCopy => "chinwag, cheap copy",
             Self::FullCopy => "chinwag, one map",
             Self::Etcd => "etcd",
         }
