@@ -7,7 +7,7 @@ use chinwag::Node;
 use chinwag_openraft::{BackupError, RedbLog, Replicated};
 use chinwag_sim::{check, millis, secs};
 
-use crate::group::{Group, id, limit_batches, restart_empty, throttle};
+use crate::group::{FILE, Group, id, limit_batches, restart_empty, throttle};
 use crate::machine::{Map, put};
 
 async fn refusal(group: &Group, host: u32) -> String {
@@ -69,6 +69,30 @@ fn a_removed_voter_gives_no_backup() {
         world.run_for(secs(1)).await;
         let why = refusal(&group, removed).await;
         assert!(why.contains("was removed"), "{why}");
+
+        (0..3).filter(|&it| it != removed).for_each(|it| world.now_goes_wrong().kill(it));
+        world.run_for(millis(10)).await;
+        assert_eq!(refusal(&group, removed).await, why);
+    });
+}
+
+#[test]
+fn a_backup_during_a_change_of_the_leader_has_the_latest_write() {
+    check(0..2, |world| async move {
+        let (group, [old, one, _]) = Group::formed(&world).await;
+        let (source, began) = (if world.seed() % 2 == 0 { old } else { one }, world.now());
+        if source == old {
+            world.now_goes_wrong().lasting(secs(3)).pause(old);
+            world.run_for(millis(2_500)).await;
+        }
+        group.on(one).write(put("a", "1")).await.expect("written");
+        if source == old {
+            world.run_for(secs(3) - (world.now() - began)).await;
+        } else {
+            world.now_goes_wrong().kill(old);
+            world.run_for(millis(1)).await;
+        }
+        assert_eq!(group.on(source).backup("data/backup").await.expect("taken"), 3);
     });
 }
 
@@ -132,4 +156,25 @@ async fn a_flipped_bit_makes_a_bad_source_or_changes_nothing() {
     assert!(errors.len() > 100, "{}", errors.len());
     errors.retain(|(_, error)| !matches!(error, BackupError::BadSource { .. }));
     assert!(errors.is_empty(), "{errors:?}");
+}
+
+/// Byte 9 has redb's flags. One of them names the current transaction.
+#[test]
+fn a_flipped_flag_in_the_log_of_a_killed_replica_loses_no_write() {
+    check(0..1, |world| async move {
+        let (group, [leader, ..]) = Group::formed(&world).await;
+        group.on(leader).write(put("a", "1")).await.expect("written");
+        world.now_goes_wrong().kill(leader);
+        world.run_for(millis(1)).await;
+        for bit in 0..3 {
+            let (disk, to) = (world.disk(leader), format!("new.{bit}"));
+            let mut bytes = disk.read(FILE).expect("read");
+            bytes[9] ^= 1 << bit;
+            disk.write("flipped", bytes).expect("written");
+            match Replicated::recover_simulated(&disk, "flipped", to, 1, Map::default(), 7).await {
+                Ok(end) => assert_eq!(end.index, 2, "bit {bit}"),
+                Err(error) => assert!(matches!(error, BackupError::BadSource { .. }), "{error}"),
+            }
+        }
+    });
 }

@@ -4,7 +4,7 @@ use chinwag_openraft::Settings;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
 
-use crate::group::{Group, drop_entries};
+use crate::group::{Group, drop_entries, is_ready};
 use crate::machine::put;
 
 #[test]
@@ -171,7 +171,13 @@ fn pauses_of_a_second_cost_no_election() {
         for hosts in [&[leader][..], &[one], &[one, other], &[leader, one, other]] {
             world.run_for(millis(world.choose(400).into())).await;
             hosts.iter().for_each(|&host| world.now_goes_wrong().lasting(secs(1)).pause(host));
-            world.run_for(millis(1_100)).await;
+            for _ in 0..11 {
+                world.run_for(millis(100)).await;
+                assert!(
+                    (0..3).all(|host| hosts.contains(&host) || is_ready(&world, host)),
+                    "{hosts:?}"
+                );
+            }
             group.on(one).timeout(secs(1)).write(put("a", "1")).await.expect("written");
         }
         assert_eq!(group.on(one).report().await.expect("a leader").term, term);

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use chinwag_openraft::{BackupError, Replicated, Settings};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::log::Log;
 use raft_kv::once::Once;
 
 use self::fleet::{Fleet, HOSTS, Handle, either};
@@ -192,9 +193,17 @@ impl Story {
     async fn take_backup(&mut self, host: u32, number: u32) {
         let Some(handle) = self.fleet.on(host) else { return };
         let applied = self.fleet.oracle.facts().applied.get(&host).cloned().unwrap_or_default();
-        let path = format!("data/backup.{number}");
+        let (path, log) = (format!("data/backup.{number}"), Log::warnings());
+        let acknowledged = self.fleet.oracle.facts().acknowledged.clone();
         match either!(handle, group => group.backup(&path).await) {
-            Ok(_) => self.backup = Some(Source { host, path, applied }),
+            Ok(_) => {
+                let history = self.recover_file(host, &path).await.expect("it is recovered");
+                self.world.disk(host).remove_file(RECOVERED).expect("removed");
+                let is_whole = acknowledged.keys().all(|id| history.contains(id));
+                let has_warned = !log.take("the backup may lack").is_empty();
+                assert!(is_whole || has_warned, "the backup of host {host} has only {history:?}");
+                self.backup = Some(Source { host, path, applied });
+            }
             Err(BackupError::Empty | BackupError::NoReplica) if applied.is_empty() => {}
             // Faults are under way here. `mistakes` checks these refusals in a calm group.
             Err(BackupError::Behind { .. } | BackupError::NotAVoter { .. }) => {}

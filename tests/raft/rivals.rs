@@ -39,7 +39,7 @@ fn groups_from_one_backup_fail_their_readiness_until_one_is_left() {
         let (backup, log) = (backup(&world, &group, leader).await, Log::infos());
         destroy(&world, [0, 1, 2]).await;
         for host in 0..3 {
-            world.run_for(secs(3 * world.seed())).await;
+            world.run_for(secs(3 * (world.seed() % 2))).await;
             recover(&world, host, &backup).await;
         }
         world.run_for(secs(2)).await;
@@ -85,6 +85,8 @@ fn an_old_leader_without_a_majority_is_refused_after_a_recovery() {
             assert_eq!(new.map(|host| is_ready(&world, host)), [true; 3]);
         }
         assert_eq!(log.take("is refused; it has no majority").len(), 2);
+        let frozen = group.on(old).backup("data/late").await.expect_err("its group is replaced");
+        assert!(frozen.to_string().contains("leads another group"), "{frozen}");
         assert_eq!(group.on(3).write(put("a", "2")).await.expect("written").as_deref(), Some("1"));
     });
 }

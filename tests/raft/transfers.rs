@@ -4,6 +4,7 @@ use chinwag::{Node, Role};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::fault::{DiskFault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::log::Log;
 
 use crate::group::{FILE, Group, throttle};
 use crate::machine::{Command, Map, put};
@@ -130,5 +131,30 @@ fn a_write_waits_for_at_most_one_chunk_of_a_snapshot() {
         let map = Map::default();
         start(map.clone()).await;
         assert_eq!(map.get("filled").map(|it| it.len()), Some(1));
+    });
+}
+
+/// Small batches follow large ones on a slow link, so they wait long or arrive first.
+#[test]
+#[ignore = "slow"]
+fn batches_in_flight_together_are_all_committed_on_a_slow_link() {
+    check(0..1, |world| async move {
+        let (group, [leader, follower, other]) = Group::formed(&world).await;
+        world.now_goes_wrong().kill(other);
+        throttle(&world, leader, follower, 50_000);
+        let (runtime, log) = (world.node(leader).expect("it runs").runtime(), Log::warnings());
+        let mut writes = Vec::new();
+        for len in [200_000, 10, 2_000, 40_000, 10, 2_000] {
+            world.run_for(millis(15)).await;
+            let (handle, command) = (
+                group.on(leader).timeout(secs(30)),
+                put(&writes.len().to_string(), &"x".repeat(len)),
+            );
+            writes.push(runtime.spawn(async move { handle.write(command).await }));
+        }
+        for write in writes {
+            write.await.expect("it ends").expect("committed");
+        }
+        assert_eq!(log.take("log is reverted"), [""; 0]);
     });
 }

@@ -6,7 +6,9 @@ use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::log::Log;
 
-use crate::group::{Group, Refuse, VOTERS, drop_entries, id, is_ready, limit_batches, throttle};
+use crate::group::{
+    Group, Refuse, VOTERS, drop_entries, id, is_ready, limit_batches, restart_empty, throttle,
+};
 use crate::machine::{Command, put};
 
 pub(crate) fn metric(world: &World, host: u32, name: &str) -> u64 {
@@ -188,5 +190,33 @@ fn a_replica_that_falls_behind_is_ready_no_more() {
         group.on(leader).write(put("a", "1")).await.expect("two of three");
         world.run_for(millis(4_500)).await;
         assert_eq!([leader, late, other].map(|host| is_ready(&world, host)), [true, false, true]);
+    });
+}
+
+#[test]
+fn no_replica_is_ready_while_the_disks_of_both_followers_hang() {
+    check(0..1, |world| async move {
+        let (group, hosts @ [leader, ..]) = Group::formed(&world).await;
+        hosts[1..]
+            .iter()
+            .for_each(|&it| world.now_goes_wrong().disk(it, DiskFault::Slow(secs(60))));
+        world.run_for(millis(1)).await;
+        group.on(leader).timeout(secs(5)).write(put("a", "1")).await.expect_err("one of three");
+        assert_eq!(hosts.map(|host| is_ready(&world, host)), [false; 3]);
+        assert_eq!(group.on(leader).report().await.expect("a leader").ready, [id(leader)].into());
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_added_voter_that_has_lost_its_file_is_not_ready_while_empty() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world, 4, Settings::default()).await;
+        let [leader, ..] = group.hosts().await;
+        group.on(leader).set_voters(1..=4_u64).await.expect("changed");
+        restart_empty(&world, 3).await;
+        drop_entries(&world, leader, 3);
+        world.run_for(secs(1)).await;
+        assert!(!is_ready(&world, 3));
     });
 }

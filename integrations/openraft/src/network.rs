@@ -118,7 +118,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
         let encoded = self.encoded(&request.entries).await.map_err(unreachable)?;
-        self.append_all(request, encoded).await
+        self.append_all(request, encoded, 0).await
     }
 
     fn stream_append<'s, S>(
@@ -187,7 +187,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         let checked = move |answer: Answer<C>| {
             match &answer {
                 Ok(Ok(last)) => session.confirm(last.index()).map_err(unreachable)?,
-                Ok(Err(StreamAppendError::Conflict(id))) => session.lacks(id.index),
+                Ok(Err(StreamAppendError::Conflict(id))) => session.record_conflict(id.index),
                 _ => {}
             }
             answer
@@ -200,11 +200,13 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     }
 
     /// Sends `request`, whose entries have the bytes `encoded`. It can take several calls, because
-    /// openraft limits a request by its number of entries and chinwag by its bytes.
+    /// openraft limits a request by its number of entries and chinwag by its bytes. Its timeout
+    /// also covers the `len_ahead` bytes of earlier requests that are in flight.
     async fn append_all(
         &self,
         request: AppendEntriesRequest<C>,
         encoded: Vec<Bytes>,
+        len_ahead: usize,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
         check_commit(&request).map_err(unreachable)?;
         let AppendEntriesRequest { vote, mut prev_log_id, mut entries, leader_commit } = request;
@@ -219,7 +221,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
                 entries,
                 leader_commit: leader_commit.clone(),
             };
-            match self.append(batch, &encoded[..count]).await {
+            match self.append(batch, &encoded[..count], len_ahead).await {
                 Ok(AppendEntriesResponse::Success) if !rest.is_empty() => {}
                 // Earlier batches have succeeded, and openraft would take this answer for that of
                 // the whole request.
@@ -271,12 +273,15 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         &self,
         batch: AppendEntriesRequest<C>,
         encoded: &[Bytes],
+        len_ahead: usize,
     ) -> Result<AppendEntriesResponse<C>, Status> {
         let len = encoded.iter().map(Bytes::len).sum();
         if self.sender.is_some() && !encoded.is_empty() {
             let body = Raw(verbatim::pack(&batch, encoded).map_err(unsent)?);
             let bytes = || Ok(body.0.clone());
-            match self.send::<AppendVerbatim<C>, AppendVerbatimLarge<C>>(&body, len, bytes).await {
+            let sent = self
+                .send::<AppendVerbatim<C>, AppendVerbatimLarge<C>>(&body, len, len_ahead, bytes);
+            match sent.await {
                 // An old peer gets each batch twice. The answer is not remembered, because the
                 // peer may be upgraded at any time.
                 Err(status) if status.code == Code::UnknownMethod => {}
@@ -285,7 +290,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         }
         let batch = Cbor::new(batch);
         let bytes = || CborCodec::encode(&*batch).map(Bytes::from);
-        self.send::<Append<C>, AppendLarge<C>>(&batch, len, bytes).await
+        self.send::<Append<C>, AppendLarge<C>>(&batch, len, len_ahead, bytes).await
     }
 
     /// Sends a batch whose entries have `len` bytes: as the message `body` of the method `K` if it
@@ -294,6 +299,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         &self,
         body: &K::Request,
         len: usize,
+        len_ahead: usize,
         bytes: impl FnOnce() -> Result<Bytes, CodecError>,
     ) -> Result<AppendEntriesResponse<C>, Status>
     where
@@ -302,9 +308,9 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         Member<C, M>: Handler<K> + StreamHandler<L>,
     {
         if len <= C::BATCH_LEN_MAX {
-            let client = self.client().await?;
-            let timeout = TIME_PER_BYTE * u32::try_from(len).unwrap_or(u32::MAX);
-            let client = if len > SHORT_LEN_MAX { client.timeout(timeout) } else { client };
+            let (client, total) = (self.client().await?, len_ahead + len);
+            let timeout = TIME_PER_BYTE * u32::try_from(total).unwrap_or(u32::MAX);
+            let client = if total > SHORT_LEN_MAX { client.timeout(timeout) } else { client };
             match client.call_method::<K>(body).await {
                 // The node's message limit is below the size of this batch, so stream it.
                 Err(status) if status.code == Code::TooLarge => {}

@@ -1,7 +1,7 @@
 //! Opens or creates the file of a log on a real disk.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::ops::Bound::Unbounded;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -62,7 +62,11 @@ pub(super) fn create(
     new.push(format!(".new.{}.{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed)));
     // An earlier process with the same process id may have left this file behind.
     let _usually_missing = fs::remove_file(&new);
-    let file = create_as_private_as(new.as_ref(), source)?;
+    let file = match source {
+        #[cfg(unix)]
+        Some(source) => create_as_private_as(new.as_ref(), source)?,
+        _ => File::create_new(&new)?,
+    };
     let created = FileBackend::new(file).map_err(LogFault::from);
     let created = created.and_then(|backend| tables::create(backend, changes)).map(drop);
     let named = created.and_then(|()| match fs::hard_link(&new, path) {
@@ -76,17 +80,18 @@ pub(super) fn create(
     named.and_then(|()| Ok(sync_folder_of(path)?))
 }
 
-/// Creates a file with the mode of `source`, less the umask. The owner may always read and write
-/// it, and is the only one who may if `source` is gone.
-#[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has modes"))]
-fn create_as_private_as(path: &Path, source: Option<&Path>) -> io::Result<File> {
-    let mut options = File::options();
-    #[cfg(unix)]
-    if let Some(source) = source {
-        use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
-        options.mode(0o600 | fs::metadata(source).map_or(0, |it| it.mode() & 0o066));
+/// Creates a file with the group and the mode of `source`, less the umask. The owner may always
+/// read and write it, and is the only one who may if `source` is gone or its group cannot be set.
+#[cfg(unix)]
+fn create_as_private_as(path: &Path, source: &Path) -> std::io::Result<File> {
+    use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+    let source = fs::metadata(source).ok();
+    let mode = 0o600 | source.as_ref().map_or(0, |it| it.mode() & 0o066);
+    let file = File::options().read(true).write(true).create_new(true).mode(mode).open(path)?;
+    if fchown(&file, None, source.map(|it| it.gid())).is_err() {
+        let _fails_only_without_modes = file.set_permissions(fs::Permissions::from_mode(0o600));
     }
-    options.read(true).write(true).create_new(true).open(path)
+    Ok(file)
 }
 
 /// Returns the bytes of the log at `path`, unless a replica has it open. Blocks the calling thread.

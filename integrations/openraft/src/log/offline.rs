@@ -58,15 +58,29 @@ impl Files {
         let database = match self {
             Self::Real { .. } => {
                 let path = path.clone();
-                blocking::unblock(move || open_copy(&file::read(&path)?)).await
+                blocking::unblock(move || open_newest(file::read(&path)?)).await
             }
             #[cfg(feature = "sim")]
             Self::Simulated(disk) => {
-                disk.unblock(|| open_copy(&super::simulated::read(disk, &path)?)).await
+                disk.unblock(|| open_newest(super::simulated::read(disk, &path)?)).await
             }
         };
         RedbLog::new(database, path, Executor::InPlace)
     }
+}
+
+/// Opens the newest complete transaction in `bytes`.
+///
+/// redb keeps two transactions, and no checksum covers the flag that names the current one. So a
+/// flipped bit could drop the last entries unnoticed. Without its two-phase flag, redb takes the
+/// newer one, but would silently skip a damaged one. So the unchanged bytes must open first.
+fn open_newest(mut bytes: Vec<u8>) -> Result<redb::Database, LogFault> {
+    /// The offset of the flags in redb's header, and the flag of a two-phase commit.
+    const FLAGS: usize = 9;
+    const TWO_PHASE: u8 = 4;
+    drop(open_copy(&bytes)?);
+    bytes[FLAGS] &= !TWO_PHASE;
+    open_copy(&bytes)
 }
 
 fn open_copy(bytes: &[u8]) -> Result<redb::Database, LogFault> {

@@ -48,7 +48,7 @@ impl Session {
     }
 
     /// Records an answer that the follower lacks the entry at `index`.
-    pub(super) fn lacks(&self, index: u64) {
+    pub(super) fn record_conflict(&self, index: u64) {
         let mut state = self.confirmed.state();
         if state.last.take_if(|last| index <= *last).is_some() {
             state.losses += 1;
@@ -65,13 +65,13 @@ mod tests {
         let follower = Arc::<Confirmed>::default();
         let early = follower.begin();
         early.confirm(Some(5)).expect("nothing is lost");
-        follower.begin().lacks(6);
+        follower.begin().record_conflict(6);
         early.confirm(Some(7)).expect("it had never confirmed entry 6");
-        follower.begin().lacks(7);
+        follower.begin().record_conflict(7);
         early.confirm(Some(9)).expect_err("the former run may have said this");
 
         let refill = follower.begin();
-        follower.begin().lacks(7);
+        follower.begin().record_conflict(7);
         refill.confirm(Some(9)).expect("that loss was known");
     }
 }

@@ -101,8 +101,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     /// Waits for the reply to the oldest request, or for a request that may be sent now.
     async fn next_event(&mut self) -> Event<C> {
         let (runtime, count) = (&self.peer.runtime, self.in_flight.len());
-        let len: usize = self.in_flight.iter().map(|sent| sent.len).sum();
-        let has_room = count < IN_FLIGHT_MAX && len < IN_FLIGHT_LEN_MAX;
+        let has_room = count < IN_FLIGHT_MAX && self.in_flight_len() < IN_FLIGHT_LEN_MAX;
         let reply = async {
             let Some(reply) = self.calls.next().await else { return pending().await };
             Event::Reply(reply)
@@ -131,10 +130,15 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         let len = encoded.iter().flatten().map(Bytes::len).sum();
         self.next_index = last.next_index();
         self.batch_sent_at = (last != prev).then(|| peer.runtime.now().mono);
-        let may_overtake = !self.in_flight.is_empty();
+        let (may_overtake, ahead) = (!self.in_flight.is_empty(), self.in_flight_len());
         self.in_flight.push_back(Sent { prev, last, len, may_overtake });
-        let call = async move { peer.append_all(request, encoded.map_err(unreachable)?).await };
+        let call =
+            async move { peer.append_all(request, encoded.map_err(unreachable)?, ahead).await };
         self.calls.push_back(Box::pin(call));
+    }
+
+    fn in_flight_len(&self) -> usize {
+        self.in_flight.iter().map(|sent| sent.len).sum()
     }
 
     /// Takes the reply to the oldest request, and returns the answer for openraft, if it gets one.

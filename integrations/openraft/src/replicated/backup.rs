@@ -1,6 +1,8 @@
 //! [`Replicated::backup`], and the checks that its state is worth saving.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::PoisonError;
 
 use futures_lite::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -21,18 +23,22 @@ impl<S: StateMachine> Replicated<S> {
     /// last entry in it. Only [`recover`](Self::recover) accepts the file. On Unix it has the mode
     /// of the log, less the umask.
     ///
-    /// If the leader answers, the backup has every write that ended before this call. Otherwise it
-    /// has all that the answering replicas know as committed, which may be less, and a warning is
-    /// logged. So it needs no majority.
+    /// If the replica reaches a leader and its majority, the backup has every write that ended
+    /// before this call. Otherwise it has all that the answering replicas know as committed, which
+    /// may be less, and a warning is logged. So it needs no majority.
     ///
     /// # Errors
-    /// See [`BackupError`]. A replica that is behind gets two election timeouts to catch up.
+    /// See [`BackupError`]. It waits about two election timeouts for an election, and as long for a
+    /// replica that is behind.
     pub async fn backup(&self, path: impl Into<PathBuf>) -> Result<u64, BackupError> {
         let replica = self.router.local().ok_or(BackupError::NoReplica)?;
         let member = replica.member.get().ok_or(BackupError::NoReplica)?;
         let (log, runtime) = (&replica.shared.log, member.node.runtime());
-        let answers = survey(&replica, member).await;
-        check(&replica, member, &answers).await?;
+        let survey = Survey::after_election(&replica, member).await;
+        if let Some(leader) = survey.foreign_leader.filter(|_| !survey.has_leader()) {
+            return Err(BackupError::OtherGroup { leader });
+        }
+        check(&replica, member, &survey.answers).await?;
 
         let copy = member.raft.with_state_machine(|it| Box::pin(std::future::ready(it.copy())));
         let mut copy = runtime.scope(copy).await.map_err(|_| BackupError::NoReplica)?;
@@ -43,47 +49,97 @@ impl<S: StateMachine> Replicated<S> {
             (Mark::Purged, encode(&last)?),
         ];
         Files::of(log).create(path.into(), marks, stored::<S>(&copy.meta, data)?).await?;
-        if !answers.iter().any(|it| it.leads) {
+        if !survey.has_leader() {
             tracing::warn!(
                 target: TARGET, group = S::NAME, index = last.index,
-                "no leader has answered, so the backup may lack the latest writes"
+                "no leader with a majority has answered, so the backup may lack the latest writes"
             );
         }
         Ok(last.index)
     }
 }
 
-/// Returns the standings of this replica and of others of its group, up to that of a leader. If no
-/// known voter leads, it asks all members, because the voters may have been replaced.
-async fn survey<S: StateMachine>(replica: &Replica<S>, member: &MemberOf<S>) -> Vec<Standing> {
-    let (peers, shared) = (Peers::of(member), &replica.shared);
-    let (voters, mut answers) = (replica.voters(), vec![replica.answer()]);
-    let others = &Ids::from_iter(peers.live()) - &voters;
-    for ids in [voters, others] {
-        let mut probes: FuturesUnordered<_> =
-            ids.iter().map(|&id| peers.probe(id, shared.silence_max)).collect();
-        while !answers.iter().any(|it| it.leads)
-            && let Some(answer) = probes.next().await
-        {
-            answers.extend(answer.ok().filter(|it| it.is_in(shared.identity.saved())));
+/// The answers to one round of probes.
+struct Survey {
+    /// The standings of this replica and of others of its group, by their ids.
+    answers: BTreeMap<u64, Standing>,
+    /// A node that leads another group of the same name.
+    foreign_leader: Option<u64>,
+}
+
+impl Survey {
+    /// Repeats the survey for a while if enough voters answer to elect a leader, and none leads.
+    async fn after_election<S: StateMachine>(replica: &Replica<S>, member: &MemberOf<S>) -> Self {
+        let runtime = member.node.runtime();
+        let deadline = runtime.now().mono + replica.shared.silence_max;
+        loop {
+            let is_last = runtime.now().mono >= deadline;
+            let survey = Self::take(replica, member).await;
+            let may_elect = |it: &Standing| it.is_majority(|id| survey.answers.contains_key(id));
+            if is_last || survey.has_leader() || !survey.answers.values().any(may_elect) {
+                return survey;
+            }
+            runtime.sleep(replica.shared.silence_max / 20).await;
         }
     }
-    answers
+
+    /// Asks until a leader is certain: first the known voters, and then all members, because the
+    /// voters may have been replaced.
+    async fn take<S: StateMachine>(replica: &Replica<S>, member: &MemberOf<S>) -> Self {
+        let (peers, shared, voters) = (&Peers::of(member), &replica.shared, replica.voters());
+        let answers = BTreeMap::from([(peers.runtime.id().get(), replica.answer())]);
+        let mut survey = Self { answers, foreign_leader: None };
+        let others = &Ids::from_iter(peers.live()) - &voters;
+        for ids in [voters, others] {
+            let probe = |id| async move { (id, peers.probe(id, shared.silence_max).await) };
+            let mut probes: FuturesUnordered<_> = ids.into_iter().map(probe).collect();
+            while !survey.has_leader()
+                && let Some((id, answer)) = probes.next().await
+            {
+                match answer {
+                    Ok(it) if it.is_in(shared.identity.saved()) => {
+                        _ = survey.answers.insert(id, it)
+                    }
+                    Ok(it) if it.leads => survey.foreign_leader = Some(id),
+                    _ => {}
+                }
+            }
+        }
+        survey
+    }
+
+    /// Returns whether a leader has answered, and a majority with its vote. Its own word is not
+    /// enough, because it may have been replaced while it was paused or cut off.
+    fn has_leader(&self) -> bool {
+        let vote = |id: &u64| Some(self.answers.get(id)?.progress?.vote);
+        self.answers
+            .iter()
+            .any(|(leader, it)| it.leads && it.is_majority(|id| vote(id) == vote(leader)))
+    }
 }
 
 /// Fails unless, by these `answers`, the replica is a voter and has applied all committed entries.
 async fn check<S: StateMachine>(
     replica: &Replica<S>,
     member: &MemberOf<S>,
-    answers: &[Standing],
+    answers: &BTreeMap<u64, Standing>,
 ) -> Result<(), BackupError> {
     let (runtime, progress) = (member.node.runtime(), member.raft.watch_apply_progress());
     let behind = |needed: Position| match progress.get().index() {
         None | Some(0) => BackupError::Empty,
         Some(applied) => BackupError::Behind { applied, needed: needed.index },
     };
-    let newest = answers.iter().max_by_key(|it| it.progress.map(|it| it.last));
-    let voters: Ids = newest.iter().flat_map(|it| &it.voters).flatten().copied().collect();
+    let longest = {
+        let mut seen = replica.longest_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let longest = [&*seen]
+            .into_iter()
+            .chain(answers.values())
+            .max_by_key(|it| it.progress.map(|it| it.last));
+        *seen = longest.cloned().unwrap_or_default();
+        seen.clone()
+    };
+    // The log of a removed voter can end in the middle of the change, so only the new set counts.
+    let voters = longest.voters.last().cloned().unwrap_or_default();
     let is_voter = voters.contains(&runtime.id().get());
     if !is_voter && progress.get().index() <= Some(0) {
         return Err(BackupError::Empty);
@@ -92,7 +148,8 @@ async fn check<S: StateMachine>(
     }
     // A replica that has lost its file knows by its floor how long the log was, also when alone.
     let floor = member.floor.map(Position::from);
-    let Some(needed) = answers.iter().filter_map(Standing::committed).chain(floor).max() else {
+    let committed = answers.values().chain([&longest]).filter_map(Standing::committed);
+    let Some(needed) = committed.chain(floor).max() else {
         return Ok(());
     };
     let caught_up = runtime.timeout(replica.shared.silence_max, applied(member, needed));

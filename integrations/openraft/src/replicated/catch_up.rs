@@ -1,11 +1,12 @@
 //! [`CatchUp`]: whether the state of a replica is close to its leader's.
 //!
 //! The commit index in the leader's calls cannot tell, because a call can wait long before it is
-//! sent. So a follower asks the leader for its commit index. When it has applied that entry, it has
-//! all that was committed when it asked.
+//! sent. So a replica asks the leader, which may be itself, for its last entry. When it has synced
+//! and applied that entry, it has all that was written when it asked. That also shows a disk that
+//! hangs.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
@@ -13,14 +14,13 @@ use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Notify;
 
-use super::leader::Leader;
 use super::machine::StateMachine;
 use super::peers::Peers;
 use super::service::MemberOf;
 use super::shared::Shared;
 use super::wire::Position;
 
-/// The interval at which a follower asks.
+/// The interval at which a replica asks.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// The interval after a question that no leader has answered.
 const RETRY_EVERY: Duration = Duration::from_millis(50);
@@ -51,34 +51,30 @@ impl CatchUp {
         self.has_advanced.notified().await;
     }
 
-    /// Records that the replica is the leader, and so has all committed entries.
-    pub(super) fn leads(&self, now: Instant) {
-        *self.complete_at() = Some(now);
-    }
-
-    /// Records the first call of a leader after a silence, in which the replica may have missed any
-    /// number of entries. A replica that has just handed the leadership over has missed none.
-    pub(super) fn leader_returned(&self, now: Instant) {
-        self.complete_at().take_if(|at| now.since(*at) > ASK_EVERY);
+    /// Records the first sign of a leader after a silence, in which the replica may have missed any
+    /// number of entries.
+    pub(super) fn leader_returned(&self) {
+        *self.complete_at() = None;
         self.has_leader.notify_one();
     }
 
-    /// Asks the leader for its commit index and waits for that entry, again and again.
+    /// Asks the leader for its last entry and waits for that entry, again and again.
     pub(super) async fn track<S: StateMachine>(
         &self,
-        member: &Arc<MemberOf<S>>,
+        member: &MemberOf<S>,
         shared: &Shared<S>,
     ) -> Infallible {
         let runtime = member.node.runtime();
         loop {
             let round = async {
                 let asked = runtime.now().mono;
-                if !shared.hears_leader(asked) || Leader::of(member).is_some() {
+                if !shared.hears_leader(asked) {
                     return runtime.sleep(ASK_EVERY).await;
                 }
                 let mut pause = RETRY_EVERY;
-                if let Some(committed) = committed_by_leader(member, shared).await {
-                    applied(member, committed).await;
+                if let Some(last) = last_of_leader(member, shared).await {
+                    synced(member, last).await;
+                    applied(member, last).await;
                     *self.complete_at() = Some(asked);
                     self.has_advanced.notify_one();
                     pause = ASK_EVERY;
@@ -94,14 +90,21 @@ impl CatchUp {
     }
 }
 
-/// Returns the last committed entry, if the leader that this replica knows answers as the leader.
-async fn committed_by_leader<S: StateMachine>(
+/// Returns the last entry of the leader that this replica knows, if it answers as the leader.
+async fn last_of_leader<S: StateMachine>(
     member: &MemberOf<S>,
     shared: &Shared<S>,
 ) -> Option<Position> {
     let leader = member.raft.server_metrics().borrow_watched().vote.leader_id.node_id;
     let answer = Peers::of(member).probe(leader, shared.silence_max).await.ok()?;
-    answer.committed().filter(|_| answer.leads && answer.is_in(shared.identity.saved()))
+    answer.progress?.last.filter(|_| answer.leads && answer.is_in(shared.identity.saved()))
+}
+
+/// Waits until `member` has `entry` or a later one on its disk, or openraft has ended.
+async fn synced<S: StateMachine>(member: &MemberOf<S>, entry: Position) {
+    let (mut progress, entry) = (member.raft.watch_log_progress(), Some(entry.into()));
+    let _may_have_ended =
+        progress.wait_until(|it| it.as_ref().is_some_and(|it| it.last_log_id >= entry)).await;
 }
 
 /// Waits until `member` has applied `entry` or a later one. Never returns if openraft ends first.

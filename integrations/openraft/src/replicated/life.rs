@@ -147,7 +147,7 @@ impl<S: StateMachine> Life<S> {
             None => {
                 self.replica.standing(|it| it.waits_for = "the other replicas to answer".into());
                 let _is_the_first = self.signals.started.set(());
-                self.enter(self.apply_for_admission().await).await?
+                self.enter(self.apply_for_admission(&mut monitor).await).await?
             }
         };
         let member = self.start_member(state, config, floor).await?;
@@ -223,7 +223,7 @@ impl<S: StateMachine> Life<S> {
     }
 
     /// Probes the other replicas until their answers admit this one.
-    async fn apply_for_admission(&self) -> Admission {
+    async fn apply_for_admission(&self, monitor: &mut Monitor<S>) -> Admission {
         let peers = Peers::<S>::new(Origin::Node(self.node.clone()));
         let (runtime, run) = (&peers.runtime, self.replica.standing(|it| it.run));
         let (id, began) = (runtime.id().get(), runtime.now().mono);
@@ -237,6 +237,9 @@ impl<S: StateMachine> Life<S> {
             asked.extend(&known);
             asked.remove(&id);
             let (answers, silent) = probe_all(&peers, &asked).await;
+            let mut leaders = answers.values().filter(|it| it.leads);
+            monitor.is_named_voter |=
+                leaders.any(|it| it.voters.iter().any(|set| set.contains(&id)));
             let applicant = Applicant {
                 id,
                 run,

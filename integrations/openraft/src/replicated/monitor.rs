@@ -12,7 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
 
 use super::bridge::Types;
-use super::leader::{Leader, behind};
+use super::leader::{Leader, behind, unheard_for};
 use super::machine::StateMachine;
 use super::metrics::Sample;
 use super::service::MemberOf;
@@ -27,8 +27,9 @@ const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The observer of one replica. Dropping it removes the replica from the gauges.
 pub(super) struct Monitor<S> {
     shared: Arc<Shared<S>>,
-    /// Whether the program has named this node as a voter. It counts until the log is complete.
-    is_named_voter: bool,
+    /// Whether the program or the group has named this node as a voter. It counts until the log is
+    /// complete.
+    pub(super) is_named_voter: bool,
     published: Sample,
     condition: Condition,
     /// The latest known leader, and the time at which this replica learned of it.
@@ -77,25 +78,28 @@ impl<S: StateMachine> Monitor<S> {
         let is_log_partial = voters.is_empty() || metrics.last_applied < member.floor;
         let is_voter = voters.contains(&metrics.id) || (is_log_partial && self.is_named_voter);
         let leads = Leader::of(member).is_some();
-        let follows = self.shared.hears_leader(now);
+        if leads {
+            self.shared.set_leader_heard(now - unheard_for(&metrics));
+        }
+        let has_leader = self.shared.hears_leader(now);
         let sample = Sample {
             runs: true,
             leads,
-            lacks_leader: is_voter && !leads && !follows,
+            lacks_leader: is_voter && !leads && !has_leader,
             differs: self.shared.snapshots.differs() && !leads,
             entries_behind: behind(&metrics).into_values().max().unwrap_or(0),
         };
         self.shared.metrics.replace(std::mem::replace(&mut self.published, sample), sample);
 
-        if leads {
-            self.shared.catch_up.leads(now);
-        }
-        if let Some(rival) = self.shared.rivals.leader().filter(|_| leads) {
+        if let Some(rival) = self.shared.rivals.leader().filter(|_| has_leader) {
             self.condition.set_failed(rivals::complaint(rival));
         } else if sample.lacks_leader {
             self.condition.set_waiting("the replica hears no leader");
-        } else if follows && !self.shared.catch_up.is_done(now) {
-            self.condition.set_waiting("the replica is copying the leader's log");
+        } else if has_leader && !self.shared.catch_up.is_done(now) {
+            self.condition.set_waiting(match metrics.state.is_leader() {
+                true => "the replica leads, and waits for its entries to be synced and applied",
+                false => "the replica is copying the leader's log",
+            });
         } else {
             self.condition.set_ready();
         }

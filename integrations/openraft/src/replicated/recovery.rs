@@ -42,7 +42,8 @@ pub struct Recovered {
 pub enum BackupError {
     /// The handle has no running replica: it is a client's, or its replica waits or has ended.
     #[error(
-        "this node has no replica that takes part in the group; take the backup on a ready voter"
+        "this node has no replica that takes part in the group: it has none, or it has ended, or \
+         its log is empty and it waits to be admitted; take the backup on a ready voter"
     )]
     NoReplica,
     /// The replica or the file holds no history.
@@ -68,7 +69,8 @@ pub enum BackupError {
     /// The replica lacks entries of its group: it has lost its file, or was down or cut off.
     #[error(
         "this replica is still catching up: it has applied entry {applied} of at least {needed}; \
-         try again later, or take the backup on a ready voter"
+         try again later, or take the backup on a ready voter; if none is left, stop this \
+         replica and recover from its log"
     )]
     #[non_exhaustive]
     Behind {
@@ -81,12 +83,24 @@ pub enum BackupError {
     /// current.
     #[error(
         "this replica was removed or is no voter yet, so its state is not kept current; take the \
-         backup on one of the voters {voters:?}"
+         backup on one of the voters {voters:?}; if none is left, stop this replica and recover \
+         from its log"
     )]
     #[non_exhaustive]
     NotAVoter {
         /// The ids of the voters, as far as this replica could learn them.
         voters: BTreeSet<u64>,
+    },
+    /// The replica's group has no leader, and another group of its name has one, as after a
+    /// recovery.
+    #[error(
+        "node {leader} leads another group of the same name, and this replica's group has no \
+         leader; take the backup there, or stop this replica and keep its log"
+    )]
+    #[non_exhaustive]
+    OtherGroup {
+        /// The id of the other group's leader.
+        leader: u64,
     },
 }
 

@@ -55,8 +55,10 @@ enum Finding {
     NoRival,
     /// The node leads another group with a majority.
     Rival,
-    /// The node has not answered, or may become a rival.
+    /// The node may become a rival.
     Open,
+    /// The node has not answered, so an earlier finding stands.
+    Silent,
 }
 
 impl Rivals {
@@ -122,7 +124,10 @@ impl Rivals {
             due.truncate(ROUND_LEN_MAX);
             let findings = join_all(due.iter().map(|(id, _)| examine(member, shared, *id))).await;
             let now = peers.runtime.now().mono;
-            found.extend(due.into_iter().zip(findings.into_iter().map(|it| (it, now))));
+            for (run, finding) in due.into_iter().zip(findings) {
+                let earlier = found.get(&run).filter(|_| finding == Finding::Silent);
+                found.insert(run, (earlier.map_or(finding, |it| it.0), now));
+            }
 
             let rival = found.iter().find(|(_, it)| it.0 == Finding::Rival).map(|(run, _)| run.0);
             let before = std::mem::replace(&mut self.state().leader, rival);
@@ -156,7 +161,8 @@ async fn examine<S: StateMachine>(member: &MemberOf<S>, shared: &Shared<S>, id: 
         Err(status) if matches!(status.code, Code::UnknownService | Code::UnknownMethod) => {
             return Finding::NoRival;
         }
-        _ => return Finding::Open,
+        Ok(_) => return Finding::Open,
+        Err(_) => return Finding::Silent,
     };
     // A leader believes in its majority for a while after it has lost it, so ask its voters too.
     for voters in &leader.voters {

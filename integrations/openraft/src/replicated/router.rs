@@ -131,7 +131,7 @@ impl<S: StateMachine> Router<S> {
     async fn replaced<T>(&self, leader: u64) -> Result<T, Status> {
         loop {
             self.peers.runtime.sleep(GRACE_TIME).await;
-            // The grace of a leader that answers no probe runs during the search.
+            // If the old leader answers no probe, the search counts towards its `GRACE_TIME`.
             let mut silent_since = Some(self.now());
             let probe = async {
                 let _any_answer = self.peers.probe(leader, ROUND_TIME).await;

@@ -23,7 +23,8 @@ pub(super) enum Schedule {
     /// At the multiples of this index.
     Every(u64),
     /// By bytes. For each block size, this holds the bytes of the finished smaller blocks within
-    /// the current block, since the last snapshot.
+    /// the current block, since the last snapshot. After entry 32, the first three numbers are the
+    /// bytes of the entries 31 to 32, 26 to 30, and 1 to 25.
     ByBytes(Box<[u64; LEVELS]>),
 }
 
@@ -47,17 +48,17 @@ impl Schedule {
             Self::ByBytes(lens) => lens,
         };
         // Find the largest block that ends here, and add its bytes to the block around it.
-        let (mut entries, mut len) = (1, len as u64);
+        let (mut entries, mut block_len) = (1, len as u64);
         for outer_len in lens.iter_mut() {
             let outer = entries * if entries < 625 { 5 } else { 2 };
-            *outer_len += len;
+            *outer_len += block_len;
             if !index.is_multiple_of(outer) {
                 break;
             }
-            (entries, len) = (outer, std::mem::take(outer_len));
+            (entries, block_len) = (outer, std::mem::take(outer_len));
         }
-        let is_due = len >= snapshot_len as u64 / 2
-            && (entries >= USUAL_INTERVAL || len >= SHORT_BLOCK_LEN_MIN);
+        let is_due = block_len >= snapshot_len as u64 / 2
+            && (entries >= USUAL_INTERVAL || block_len >= SHORT_BLOCK_LEN_MIN);
         if is_due {
             self.restart();
         }

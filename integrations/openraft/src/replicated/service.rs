@@ -29,6 +29,9 @@ pub(super) struct Replica<S: StateMachine> {
     pub(super) shared: Arc<Shared<S>>,
     /// The id of a leader whose log contradicts a committed entry. Setting it ends the replica.
     pub(super) foreign_leader: SetOnce<u64>,
+    /// The answer with the longest log that a backup has seen. It still counts when its replica is
+    /// down.
+    pub(super) longest_seen: Mutex<Standing>,
     /// This replica's answer to a probe, without the fields that come from openraft.
     standing: Mutex<Standing>,
     /// The lock that the leader holds during a change of the voters.
@@ -44,6 +47,7 @@ impl<S: StateMachine> Replica<S> {
             shared: Arc::new(shared),
             foreign_leader: SetOnce::new(),
             standing: Mutex::new(standing),
+            longest_seen: Mutex::default(),
             change: Arc::default(),
         }
     }

@@ -11,7 +11,7 @@ use crate::member;
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 /// openraft's default range of election timeouts here, in milliseconds. A follower stands after a
 /// silence of the upper bound plus a random time of the range. The lower bound also limits the time
-/// for a vote, so the range is narrow. A tie costs no round, because the higher id wins it.
+/// for a vote, so the range is narrow.
 const RANGE_DEFAULT: (u64, u64) = (650, 850);
 
 /// The settings of a replica, for [`Replicated::start_with`](crate::Replicated::start_with).
@@ -32,10 +32,11 @@ impl Settings {
     /// Sets the election timeout, from 10 ms to an hour. Use the same on all replicas.
     ///
     /// A leader that falls silent is replaced after three to four times this. A round trip and a
-    /// sync of the disk should together take under 30 % of it.
+    /// sync of the disk must together take under 30 % of it.
     ///
-    /// The default is like 1 s, except that a silent leader is replaced after 1.5 to 1.8 s. Set 1 s
-    /// or more if a process can pause for over a second.
+    /// Without this setting, they must take under 300 ms, and a silent leader is replaced after 1.5
+    /// to 1.8 s. An explicit 1 s makes that 3 to 4 s, for processes that can pause for over a
+    /// second.
     #[must_use]
     pub fn election_timeout(self, election_timeout: Duration) -> Self {
         Self { election_timeout: Some(election_timeout), ..self }
@@ -45,9 +46,10 @@ impl Settings {
     /// replicas, because only snapshots at the same index are [compared](crate::Report::differing).
     ///
     /// Each snapshot copies and writes the whole state, so by default the interval follows the
-    /// bytes. It is 5,000 entries, longer until its entries have half of the last snapshot's bytes,
-    /// and shorter if fewer entries have that much and 4 MiB. Set it if commands are small but slow
-    /// to apply, because a start applies all commands since the last snapshot.
+    /// bytes. A small state is saved every 5,000 entries, or sooner if they have over 4 MiB. A
+    /// large one waits until the entries have half its size: 80,000 entries of 200 bytes for a
+    /// state of 30 MB. Set the interval if commands are small but slow to apply, because a start
+    /// applies all commands since the last snapshot.
     ///
     /// A snapshot should be saved well within this interval. Otherwise a replica holds two copies
     /// of the state at once and skips snapshots, so that replicas may have none to compare.

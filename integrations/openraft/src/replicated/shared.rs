@@ -56,8 +56,8 @@ impl<S> Shared<S> {
         self.log.mark::<Option<LogId>>(Mark::Committed).ok()??.map(Into::into)
     }
 
-    /// Returns whether this replica has recently accepted a call of a leader. openraft keeps naming
-    /// a dead leader until another one is elected.
+    /// Returns whether this replica has recently accepted a call of a leader, or has led with a
+    /// majority. openraft keeps naming a dead leader until another one is elected.
     pub(super) fn hears_leader(&self, now: Instant) -> bool {
         let heard = *self.leader_heard.lock().unwrap_or_else(PoisonError::into_inner);
         heard.is_some_and(|at| now.since(at) < self.silence_max)
@@ -65,7 +65,7 @@ impl<S> Shared<S> {
 
     pub(super) fn set_leader_heard(&self, now: Instant) {
         if !self.hears_leader(now) {
-            self.catch_up.leader_returned(now);
+            self.catch_up.leader_returned();
         }
         *self.leader_heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
     }

@@ -110,6 +110,12 @@ impl Standing {
         self.progress.is_some() && self.group().zip(group).is_none_or(|(own, id)| own == id)
     }
 
+    /// Returns whether the ids for which `counts` is true are a majority of this replica's voters.
+    pub(super) fn is_majority(&self, counts: impl Fn(&u64) -> bool) -> bool {
+        let suffices = |set: &Ids| set.iter().filter(|id| counts(id)).count() > set.len() / 2;
+        !self.voters.is_empty() && self.voters.iter().all(suffices)
+    }
+
     /// Returns an entry up to which a state must reach to hold all that the replica has applied. A
     /// leader of release 0.1.4 tells only its last entry.
     pub(super) fn committed(&self) -> Option<Position> {
