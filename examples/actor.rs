@@ -1,11 +1,14 @@
-//! A box office, written as an ordinary tokio actor behind a chinwag service. Customers hold a seat,
-//! pay, and buy it. A hold that is not bought expires, and that is a race.
+//! A box office, written as an ordinary tokio actor behind a chinwag service. Customers hold a
+//! seat, pay, and buy it. A hold that is not bought expires, and that is a race.
 //!
 //! ```sh
 //! cargo run --example actor                    # on real sockets, where the race is rare
 //! cargo run --example actor -- simulate        # the simulator finds the race, and shrinks it
 //! cargo run --example actor -- simulate fixed  # with the missing check, all seeds pass
 //! ```
+//!
+//! In your own project, call `check` from a `#[test]`. `chinwag-sim` with its feature `tokio` is
+//! then a dev-dependency, and only tests need `--cfg tokio_unstable`: see `docs/simulation.md`.
 
 use std::collections::BTreeMap;
 use std::error::Error;

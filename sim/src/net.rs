@@ -28,12 +28,28 @@
 //! });
 //! ```
 //!
-//! `tests/ecosystem` in the repository serves tonic and axum on these sockets.
+//! A stream has no timeout of its own. If it is half-open, or its peer has no power, it stays
+//! silent. So give long-lived clients a keep-alive, such as tonic's `http2_keep_alive_interval`.
+//!
+//! # hyper, axum and tonic
+//!
+//! `tests/ecosystem` in the repository serves tonic and axum on these sockets. Their servers put
+//! the real time into the header `date`, so that runs do not repeat. Give them this layer:
+//!
+//! ```text
+//! MapResponseLayer::new(|mut response: Response<Body>| {
+//!     let date = HeaderValue::from_static("Tue, 14 Nov 2023 22:13:20 GMT");
+//!     response.headers_mut().insert("date", date);
+//!     response
+//! })
+//! ```
+
+mod addr;
 
 use std::fmt;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
@@ -44,6 +60,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::base::pool::lock;
 use crate::node::Virtual;
 use crate::node::bridge::Owner;
+
+pub use addr::ToSocketAddrs;
 
 /// A simulated TCP socket that accepts connections. It fails once its process has ended.
 pub struct TcpListener {
@@ -113,6 +131,14 @@ impl TcpStream {
     /// Outside of a simulated process that has tokio.
     pub async fn connect(addr: impl ToSocketAddrs) -> io::Result<Self> {
         Ok(Self { socket: Socket::open(addr.to_host_and_port(), Virtual::connect).await? })
+    }
+
+    /// Does nothing, because a simulated stream sends each write at once.
+    ///
+    /// # Errors
+    /// If the process has ended.
+    pub fn set_nodelay(&self, _nodelay: bool) -> io::Result<()> {
+        self.socket.get().map(drop)
     }
 
     /// Returns the address of the other end.
@@ -233,32 +259,3 @@ impl<S: ?Sized> Socket<S> {
         Poll::Ready(result)
     }
 }
-
-/// An address or a name with a port, in the forms that `tokio::net` accepts.
-pub trait ToSocketAddrs {
-    /// Returns the text `host:port`.
-    fn to_host_and_port(&self) -> String;
-}
-
-impl<T: ToSocketAddrs + ?Sized> ToSocketAddrs for &T {
-    fn to_host_and_port(&self) -> String {
-        (**self).to_host_and_port()
-    }
-}
-
-macro_rules! to_socket_addrs {
-    ($($form:ty),+ => |$addr:ident| $text:expr) => {$(
-        impl ToSocketAddrs for $form {
-            fn to_host_and_port(&self) -> String {
-                let $addr = self;
-                $text
-            }
-        }
-    )+};
-}
-
-to_socket_addrs!(str, String, SocketAddr => |addr| addr.to_string());
-to_socket_addrs!((&str, u16), (String, u16) => |addr| format!("{}:{}", addr.0, addr.1));
-to_socket_addrs!(
-    (IpAddr, u16), (Ipv4Addr, u16), (Ipv6Addr, u16) => |addr| SocketAddr::from(*addr).to_string()
-);

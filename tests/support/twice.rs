@@ -7,8 +7,8 @@ use std::sync::Mutex;
 
 use chinwag_sim::{World, check};
 
-/// Runs `story` with tokio, twice for each seed, and returns each seed's result. Both runs must have
-/// the same trace and the same result, which can hold an order that no trace shows.
+/// Runs `story` with tokio, twice for each seed, and returns each seed's result. Both runs must
+/// have the same trace and the same result, which can hold an order that no trace shows.
 pub fn twice_with_tokio<T, S>(seeds: Range<u64>, story: impl Fn(World) -> S + Sync) -> Vec<T>
 where
     T: Clone + Debug + PartialEq + Send,
@@ -25,6 +25,8 @@ where
     }
     let results = results.into_inner().expect("no panic");
     for (seed, runs) in &results {
+        let is_chosen = ["SIM_SEEDS", "SIM_REPLAY"].iter().any(|it| std::env::var_os(it).is_some());
+        assert!(runs.len() == 2 || is_chosen, "seed {seed} has run {} times", runs.len());
         assert!(runs.iter().all(|run| *run == runs[0]), "the runs of seed {seed} differ: {runs:?}");
     }
     results.into_values().map(|runs| runs[0].clone()).collect()

@@ -11,10 +11,10 @@ use chinwag_sim::{World, check, secs};
 
 const HOSTS: u32 = 5;
 
-const ABOUT: &str = "The CPU time of a story with five hosts and one virtual minute. Each host sleeps, \
-    calls the next one with eight bytes, and repeats that. With tokio, the callers are tokio tasks \
-    on tokio's timers. chinwag also runs its membership, RPC and oracles. turmoil echoes the bytes \
-    on bare TCP streams, with the same latency and its default tick of 1 ms.";
+const ABOUT: &str = "The CPU time of a story with five hosts and one virtual minute. Each host \
+    sleeps, calls the next one with eight bytes, and repeats that. With tokio, the callers are \
+    tokio tasks on tokio's timers. chinwag also runs its membership, RPC and oracles. turmoil \
+    echoes the bytes on bare TCP streams, with the same latency and its default tick of 1 ms.";
 
 /// The work of each host.
 #[derive(Clone, Copy)]

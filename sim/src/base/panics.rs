@@ -19,7 +19,7 @@ const TOKIO_REMEDIES: [(&str, &str); 3] = [
     ),
     (
         "context was found, but it is being shutdown",
-        "This timer belongs to a process that has ended. Wait for it only in tasks of that process.",
+        "This timer belongs to a process that has ended. Wait for it only in that process.",
     ),
 ];
 

@@ -14,8 +14,9 @@ pub(crate) const CAUSES: &str = "Something outside of the seed changes the run. 
     `tokio::select!` without `biased;`, and `tokio::sync::watch` (both repeat after \
     `world.use_tokio()`); \
     the real clock (take `node.now()` and `node.clock()`), also inside of a library, \
-    as in the locks of async-lock and the `date` header of hyper, axum and tonic (set a fixed one); \
-    tokio's `Instant`s of two processes; \
+    as in the locks of async-lock; \
+    the `date` header of hyper, axum and tonic (set a fixed one); \
+    tokio's `Instant`s of two processes; channels from a killed process to several tokio tasks; \
     threads; timers and sockets of another runtime; addresses in memory; \
     a static or an Arc that keeps state from one run to the next.";
 

@@ -28,7 +28,9 @@ impl World {
     /// names that region twice.
     ///
     /// Distance is no fault. It holds while the cluster forms and after [`World::calm`], shrinking
-    /// keeps it, and it excuses no member's death. The delay of a fault is added to it.
+    /// keeps it, and it excuses no member's death. The delay of a fault is added to it. The oracle
+    /// `accuracy` fails if the round trips are too long for the nodes' `Config`, as from about a
+    /// second with `Config::lan`.
     ///
     /// ```
     /// use chinwag::{AddServiceError, Node};

@@ -23,7 +23,8 @@
 //! A token is `SEED[.FAULTS[.calm-KINDS]]`. `FAULTS` is `none`, `all`, or the numbers of the faults
 //! that shrinking has kept. A story's faults are numbered in order, and a swarm's from 1000. In
 //! `0-3h2w1`, fault 3 is halved twice and has its weaker form 1. `KINDS` are the sources of
-//! randomness that are off: `network`, `tasks`, `splits`, `nodes` and `story`.
+//! randomness that are off: `network`, `tasks`, `splits`, `nodes` and `story`. If the story's own
+//! faults lose packets, the token ends in `.v2`. Without that, it gives the losses of 0.1.4.
 
 mod attacker;
 mod handles;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::seeds::variable;
 use super::story::{Failed, RunInput, StoryOutcome};
-use super::token::Chance;
+use super::token::{Chance, Token};
 use crate::base::repeat::{CAUSES, difference};
 use crate::base::trace::timeline::Heading;
 use crate::base::trace::{TraceHash, short_digest, write_timeline, write_trace};
@@ -111,8 +111,11 @@ impl Test {
         if !chance.is_empty() {
             writeln!(text, "  by chance it needs: {}", chance.join(", ")).expect(TAKES_ALL);
         }
+        // Leave out the version where it changes nothing.
+        let is_v2 = input.token.is_v2 && outcome.has_own_loss();
+        let token = Token { is_v2, ..input.token.clone() };
         // `--nocapture` shows the message of a replay that passes, which the harness would hide.
-        let replay = self.command(&format!("SIM_REPLAY={}", input.token.text()), "--nocapture");
+        let replay = self.command(&format!("SIM_REPLAY={}", token.text()), "--nocapture");
         writeln!(text, "  repeat it with: {replay}").expect(TAKES_ALL);
         let seed = input.token.seed;
         let note = if may_prove_nothing {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
+use std::io::Write;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -31,11 +32,10 @@ const WAIT_MAX: u64 = 3_600_000_000_000;
 pub(super) const SWARM_FIRST: usize = 1_000;
 /// The interval between the starts of two nodes, in nanoseconds.
 const START_EVERY: u64 = 10_000_000;
+/// The number of polls at one instant at which a test with tokio is warned of a busy loop.
+const POLLS_TO_WARN: u32 = 20_000;
 /// The number of last log lines that the report of a failing seed shows.
 const LINES: usize = 30;
-
-/// The beginning of the failure for a blocking job that does not end.
-const BLOCKING_JOB: &str = "a job of `spawn_blocking`";
 
 /// A type-erased story (test function), so that the harness is compiled once and not for every
 /// test.
@@ -86,7 +86,7 @@ impl Failed {
 
     /// Returns whether the failure is that a blocking job did not end.
     pub(super) fn is_of_blocking_job(&self) -> bool {
-        self.violation.detail.starts_with(BLOCKING_JOB)
+        self.violation.oracle == "blocking"
     }
 
     /// Returns the key that is equal for two runs with the same failure: the oracle, and either the
@@ -125,6 +125,16 @@ pub(super) struct StoryOutcome {
     pub(super) ended_at: u64,
 }
 
+impl StoryOutcome {
+    /// Returns whether a fault that the test has scheduled itself loses packets.
+    pub(super) fn has_own_loss(&self) -> bool {
+        self.faults.range(..SWARM_FIRST).any(|(_, own)| match own.timed.fault {
+            Fault::Link { quality, .. } => quality.loss > 0 || quality.burst.is_some(),
+            _ => false,
+        })
+    }
+}
+
 /// Runs the test function `story` once, with the random choices of the seed in `input`.
 pub(super) fn run_story<F: Future<Output = ()>>(
     input: &RunInput,
@@ -148,7 +158,7 @@ pub(super) fn run_story_with<F: Future<Output = ()>>(
         let mut polled = poll();
         if polled.is_pending() && world.orders(|orders| orders.wants_tokio) {
             _ended_runtime = Some(enter_ended_runtime());
-            polled = tokio.insert(EventLoop::new(input.token.seed)).enter(Instant::ZERO, 0, poll);
+            polled = tokio.insert(EventLoop::new(input.token.seed)).tick(Instant::ZERO, 0, poll);
         }
         (story, polled)
     });
@@ -158,8 +168,8 @@ pub(super) fn run_story_with<F: Future<Output = ()>>(
         Ok((story, Poll::Pending)) => (story, world.orders(|orders| orders.cluster.take())),
     };
     let Some(order) = order else {
-        let detail =
-            "the test waits for something outside of the world; `World::cluster` comes first";
+        let detail = "the test waits for something outside of the world; `World::cluster` comes \
+                      first, and no timer or task runs before it";
         return failed_before(Violation { oracle: "test", detail: detail.into() }, None);
     };
     let mut story_run = StoryRun::new(input, &world, order, choices);
@@ -260,7 +270,12 @@ impl<'a> StoryRun<'a> {
     ) -> Result<(), Violation> {
         self.cluster.engine.begin_story();
         let mut until = WAIT_MAX;
+        let mut may_warn = self.cluster.engine.uses_tokio();
         loop {
+            if may_warn && self.cluster.engine.inner().state().polls_at_once > POLLS_TO_WARN {
+                may_warn = false;
+                self.warn_of_busy_loop();
+            }
             if self.cluster.engine.is_story_woken() {
                 until = self.cluster.engine.now() + WAIT_MAX;
             }
@@ -285,8 +300,20 @@ impl<'a> StoryRun<'a> {
         }
     }
 
-    /// Fails if a tokio task has panicked or blocked the world. After a turn that `has_passed`, also
-    /// fails if tokio was misused: a handler's panic is caught, and would look like a failed call.
+    /// Says why the test seems to hang. It bypasses the harness's capture of output.
+    fn warn_of_busy_loop(&self) {
+        _ = writeln!(
+            std::io::stderr(),
+            "chinwag-sim: seed {} at {:?}: tasks have run {POLLS_TO_WARN} times without a pause. \
+             If one spins, as in a `select!` on a closed channel, this run will be very slow.",
+            self.world.seed(),
+            self.world.now()
+        );
+    }
+
+    /// Fails if a tokio task has panicked or blocked the world. After a turn that `has_passed`,
+    /// also fails if tokio was misused: a handler's panic is caught, and would look like a failed
+    /// call.
     fn check_tokio(&mut self, has_passed: bool) -> Check {
         let owner =
             |host: Option<u32>| host.map_or("the test".into(), |host| format!("node {host}"));
@@ -298,11 +325,12 @@ impl<'a> StoryRun<'a> {
             ),
             Some(TokioFailure::Blocked { host }) => {
                 let detail = format!(
-                    "{BLOCKING_JOB} of {} has not ended after {BLOCKS_MAX:?} of real time. The world \
-                     stands still while a job runs, so it must not wait for a task or a later job",
+                    "a job of `spawn_blocking` of {} has not ended after {BLOCKS_MAX:?} of real \
+                     time. The world stands still while a job runs, so it must not wait for a task \
+                     or a later job",
                     owner(host)
                 );
-                ("outside", detail, None)
+                ("blocking", detail, None)
             }
             None => match take_tokio_misuse().filter(|_| has_passed) {
                 Some(panic) => ("panic", panic.message, panic.place),
@@ -326,7 +354,9 @@ impl<'a> StoryRun<'a> {
         self.cluster.take_steps();
         self.obey()?;
         if !self.cluster.step(until)? && !self.cluster.engine.is_anybody_woken() {
-            let detail = "the test waits for something that does not happen".into();
+            let detail = "the test waits for something that does not happen within a virtual \
+                          hour; split a longer sleep into steps"
+                .into();
             return Err(Violation { oracle: "test", detail });
         }
         self.show_nodes();
@@ -404,7 +434,8 @@ impl<'a> StoryRun<'a> {
             self.faults.insert(number, timed.clone());
             match is_of_swarm {
                 true => self.cluster.schedule_drawn(timed),
-                false => self.cluster.schedule_named(timed),
+                false if self.input.token.is_v2 => self.cluster.schedule_with_exact_loss(timed),
+                false => self.cluster.schedule(timed),
             }
         }
     }
@@ -469,7 +500,7 @@ mod tests {
             });
         });
         let text = failed.expect_err("the check fails").message;
-        assert!(text.contains("outside: a job of `spawn_blocking` of the test"), "{text}");
+        assert!(text.contains("blocking: a job of `spawn_blocking` of the test"), "{text}");
         assert_eq!(*runs.lock().unwrap(), 1);
     }
 

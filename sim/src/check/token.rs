@@ -143,14 +143,18 @@ pub(super) struct Token {
     pub(super) kept: Option<Vec<KeptFault>>,
     /// The sources of randomness that are switched off.
     pub(super) calm: Vec<Chance>,
+    /// Whether the test's own losses have their exact odds. In the shrunk tokens of releases up to
+    /// 0.1.4, they delay streams as those of a swarm do.
+    pub(super) is_v2: bool,
 }
 
 impl Token {
     pub(super) const fn of(seed: u64) -> Self {
-        Self { seed, kept: None, calm: Vec::new() }
+        Self { seed, kept: None, calm: Vec::new(), is_v2: true }
     }
 
-    /// Formats the token as `SEED`, `SEED.FAULTS` or `SEED.FAULTS.calm-KINDS`.
+    /// Formats the token as `SEED`, `SEED.FAULTS` or `SEED.FAULTS.calm-KINDS`. The last two may
+    /// end in `.v2`.
     pub(super) fn text(&self) -> String {
         let mut text = self.seed.to_string();
         let kept =
@@ -165,11 +169,15 @@ impl Token {
             text += ".calm";
             self.calm.iter().for_each(|kind| text += &format!("-{}", kind.name()));
         }
+        if self.is_v2 {
+            text += ".v2";
+        }
         text
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let mut parts = text.split('.');
+        let is_v2 = text.ends_with(".v2") || !text.contains('.');
+        let mut parts = text.strip_suffix(".v2").unwrap_or(text).split('.');
         let seed = parts.next()?.parse().ok()?;
         let kept = match parts.next() {
             None | Some("all") => None,
@@ -183,7 +191,7 @@ impl Token {
                 list.strip_prefix("calm-")?.split('-').map(named).collect::<Option<_>>()?
             }
         };
-        parts.next().is_none().then_some(Self { seed, kept, calm })
+        parts.next().is_none().then_some(Self { seed, kept, calm, is_v2 })
     }
 }
 
@@ -199,13 +207,14 @@ mod tests {
         let texts = [
             ("42", None, vec![]),
             ("42.none", Some(vec![]), vec![]),
+            ("42.4.v2", Some(vec![KeptFault::all_of(4)]), vec![]),
             ("42.4", Some(vec![KeptFault::all_of(4)]), vec![]),
             ("42.0-3h2w0w12", Some(vec![KeptFault::all_of(0), half]), vec![]),
             ("42.all.calm-tasks", None, vec![Chance::Tasks]),
             ("42.none.calm-network-story", Some(vec![]), vec![Chance::Network, Chance::Story]),
         ];
         for (text, kept, calm) in texts {
-            let token = Token { seed: 42, kept, calm };
+            let token = Token { seed: 42, kept, calm, is_v2: ["42", "42.4.v2"].contains(&text) };
             assert_eq!(token.text(), text);
             assert_eq!(Token::parse(text), Some(token));
         }

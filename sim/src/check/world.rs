@@ -114,7 +114,8 @@ impl World {
     /// Gives the story and each process a tokio runtime on the clock of its host. Await it at the
     /// start of the story. `tokio::spawn`, `tokio::time`, `tokio::sync` and the libraries built on
     /// them then work and repeat, and [`net`](crate::net) has the sockets. The
-    /// [guide](crate::guide) has an example, and lists the limits.
+    /// [guide](crate::guide) has an example, and lists the limits. No timer or task runs before
+    /// [`World::cluster`].
     ///
     /// It needs the feature `tokio`, and these lines in `.cargo/config.toml`:
     ///
@@ -339,7 +340,8 @@ impl World {
         At { world: self.clone(), at: nanos(time), lasts: None }
     }
 
-    /// Returns [`World::at`] for the current time.
+    /// Returns [`World::at`] for the current time. Tasks that are ready at this instant still run
+    /// before the fault begins.
     pub fn now_goes_wrong(&self) -> At {
         self.at(self.now())
     }
@@ -379,7 +381,8 @@ impl World {
         }
     }
 
-    /// Writes a line into the trace and the timeline of a failing run.
+    /// Writes a line into the trace and the timeline of a failing run. The check of determinism
+    /// does not compare these lines.
     pub fn note(&self, text: &str) {
         let mut state = self.engine().state();
         let at = state.now;

@@ -47,10 +47,9 @@ impl Bottleneck {
         self.streams_carried_at = 0;
     }
 
-    /// Transmits the queued data at the bandwidth `new` from `now` on. `None` means no limit.
+    /// Reschedules the queued data for the bandwidth `new` from `now` on. `None` means no limit.
     pub(super) fn change(&mut self, now: u64, new: Option<u32>) -> BandwidthChange {
         let change = BandwidthChange { now, old: self.bandwidth, new };
-        self.bandwidth = new.unwrap_or(self.bandwidth);
         // A queue does not grow when its link slows down. The excess waits at the sender.
         self.busy_until = change.reschedule(self.busy_until).min(self.busy_until);
         self.streams_carried_at = change.reschedule(self.streams_carried_at);

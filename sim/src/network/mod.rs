@@ -136,9 +136,9 @@ pub struct Network {
     pub(crate) regions: Regions,
     ills: Vec<Ill>,
     /// The numbers of the faults under which each transmission of a TCP segment is lost with the
-    /// odds of a datagram. Under the others, a loss stalls the segment for 1 to 4 retransmissions
+    /// odds of a datagram. Under the others, a loss delays the segment for 1 to 4 retransmissions
     /// with equal odds. That is harsher than a real link, and saved plans and tapes rely on it.
-    pub(crate) without_stalls: BTreeSet<usize>,
+    pub(crate) exact_losses: BTreeSet<usize>,
     cuts: Vec<Cut>,
     /// The nodes that have no file descriptors left, keyed by the number of the fault.
     exhausted: BTreeMap<usize, u32>,
@@ -166,7 +166,7 @@ impl Network {
             },
             regions: Regions::default(),
             ills: Vec::new(),
-            without_stalls: BTreeSet::new(),
+            exact_losses: BTreeSet::new(),
             cuts: Vec::new(),
             exhausted: BTreeMap::new(),
             troubles: BTreeMap::new(),
@@ -438,9 +438,9 @@ impl Network {
         (self.stream_waits(now, (from, to), len, quality.bandwidth), fate)
     }
 
-    /// Draws whether one transmission of a TCP segment is lost to a fault in `without_stalls`.
+    /// Draws whether one transmission of a TCP segment is lost to a fault in `exact_losses`.
     pub(crate) fn loses_segment(&mut self, choices: &mut dyn Choices, from: u32, to: u32) -> bool {
-        let quality = self.quality_under(from, to, |fault| self.without_stalls.contains(&fault));
+        let quality = self.quality_under(from, to, |fault| self.exact_losses.contains(&fault));
         if from == to || (quality.loss == 0 && quality.burst.is_none()) {
             return false;
         }
@@ -454,6 +454,7 @@ impl Network {
     /// Returns the bytes that the link from `from` to `to` carries in one round trip.
     pub(crate) fn bandwidth_delay_product(&self, from: u32, to: u32) -> usize {
         let (there, back) = (self.quality(from, to), self.quality(to, from));
+        // Without the usual jitter, the product of a local link fits into the initial window.
         let latency = |way: Quality| (way.delay + way.jitter - LATENCY_JITTER).as_nanos();
         let bandwidth = u128::from(there.bandwidth.unwrap_or(BANDWIDTH_USUAL));
         let len = bandwidth * (latency(there) + latency(back)) / 1_000_000_000;
@@ -469,7 +470,8 @@ impl Network {
             if bandwidth != Some(bottleneck.bandwidth) {
                 changes.insert((from, to), bottleneck.change(now, bandwidth));
             }
-            if bandwidth.is_some() {
+            if let Some(bandwidth) = bandwidth {
+                bottleneck.bandwidth = bandwidth;
                 self.bottlenecks.insert((from, to), bottleneck);
             }
         }
@@ -487,9 +489,9 @@ impl Network {
     ) -> (SegmentFate, Quality) {
         let (nth, quality) = (self.count(from, to), self.quality(from, to));
         let mut ask = |site, odds| choose(Key { site, who: from, whom: to, nth }, odds);
-        let stalling = self.quality_under(from, to, |fault| !self.without_stalls.contains(&fault));
+        let harsh = self.quality_under(from, to, |fault| !self.exact_losses.contains(&fault));
         // The probability that a segment needs retransmissions, of which there are at most four.
-        let worst = stalling.burst.map_or(0, |[.., loss]| loss / 2).max(stalling.loss);
+        let worst = harsh.burst.map_or(0, |[.., loss]| loss / 2).max(harsh.loss);
         let times = ask(Site::Retransmit, Odds { per_million: worst, most: 4 });
         self.applied.retransmitted += u64::from(times > 0);
         let falls_silent = ask(Site::HalfOpen, Odds::chance(quality.half_open)) > 0;
@@ -523,8 +525,8 @@ impl Network {
         self.bottleneck(now, way, bandwidth).map_or(0, |it| it.queue_stream(now, len))
     }
 
-    /// Returns the queue for a payload on a link of limited `bandwidth`, and counts the fault if the
-    /// payload has to wait.
+    /// Returns the queue for a payload on a link of limited `bandwidth`, and counts the fault if
+    /// the payload has to wait.
     fn bottleneck(
         &mut self,
         now: u64,

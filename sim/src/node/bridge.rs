@@ -22,7 +22,7 @@ use super::runtime::{Virtual, VirtualTimer};
 use super::tasks::{Origin, TaskId};
 use crate::base::panics::Panic;
 
-pub(crate) use event_loop::{EventLoop, enter_ended_runtime};
+pub(crate) use event_loop::{EventLoop, enter_ended_runtime, is_in_tokio_task};
 
 /// The real time that the engine waits for the jobs of `spawn_blocking` that one poll has queued.
 pub(crate) const BLOCKS_MAX: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 60 });
@@ -109,10 +109,13 @@ impl Bridge {
         let runtime = self.runtimes.entry(host).or_insert_with(|| {
             Attached::of_process(world, host.expect("the story's runtime comes with the bridge"))
         });
-        let (now, tasks) =
-            (world.state().now_of(host).mono, usize::from(entry == runtime.pumped_by));
+        let now = world.state().now_of(host).mono;
         let event_loop = &mut runtime.event_loop;
-        let done = runtime.owner.enter(|| event_loop.enter(now, tasks, work));
+        // Only a poll of the pump runs a task of tokio.
+        let is_pump = entry == runtime.pumped_by;
+        let done = runtime.owner.enter(|| {
+            if is_pump { event_loop.tick(now, 1, work) } else { event_loop.call(now, work) }
+        });
         while event_loop.has_blocking_jobs() && self.failure.is_none() {
             if !world.wakeups.allow_other_threads(|| event_loop.run_blocking_jobs(BLOCKS_MAX)) {
                 self.failure = Some(TokioFailure::Blocked { host });
@@ -128,7 +131,8 @@ impl Bridge {
         done
     }
 
-    /// Removes the runtime of `host`. Dropping it drops its tasks, in an order that does not repeat.
+    /// Removes the runtime of `host`. Dropping it drops its tasks, in an order that does not
+    /// repeat.
     pub(super) fn remove(&mut self, host: Option<u32>) -> Option<EventLoop> {
         self.runtimes.remove(&host).map(|runtime| runtime.event_loop)
     }

@@ -88,6 +88,8 @@ struct Operated {
     port_offset: u16,
     /// The number of the fault that ended the process. The process restarts when that fault ends.
     crashed_by: Option<usize>,
+    /// The same for a process without a node. The host then comes back without one.
+    crashed_without_node_by: Option<usize>,
     persisted: Timestamp,
     keeps_clock: bool,
     /// A node that runs here in place of the host's own: a duplicate id, or from another cluster.
@@ -289,7 +291,7 @@ impl Cluster {
         self.exit(host);
         let process = self.process_number(host);
         let site = &mut self.sites[host as usize];
-        (site.started_in, site.exits) = (Some(process), false);
+        (site.started_in, site.exits, site.crashed_without_node_by) = (Some(process), false, None);
         self.engine.start(host);
         #[cfg(feature = "lab")]
         self.ledger.leaves(host, None);
@@ -337,6 +339,7 @@ impl Cluster {
     fn exit(&mut self, host: u32) {
         let is_running = self.sites[host as usize].started_in == Some(self.process_number(host));
         if is_running && self.engine.uses_tokio() {
+            self.engine.with(|state| state.drop_streams_of(host));
             self.kill(host, true);
         }
     }
@@ -346,12 +349,8 @@ impl Cluster {
         let chosen = self.host_faults.get(&number).map(|fault| *fault == HostFault::Kill);
         let site = &self.sites[host as usize];
         if site.process.is_none() {
-            // A host without a node can still lose its power, or its tokio tasks.
-            let cuts_power = chosen == Some(false);
-            let has_tasks =
-                self.engine.with(|state| state.uses_tokio && state.host_state(host).is_up);
-            if (cuts_power || has_tasks) && !site.is_starting && site.impostor.is_none() {
-                self.kill(host, !cuts_power);
+            if !site.is_starting && site.impostor.is_none() {
+                self.crash_without_node(host, number, chosen == Some(false));
             }
             return;
         }
@@ -365,6 +364,18 @@ impl Cluster {
         site.commands.clear();
         site.floor = site.process.take().map(|process| process.last_stamp).unwrap_or_default();
         self.stopped(host, Truth::Down(self.engine.now()), "crash");
+    }
+
+    /// Crashes a host on which no node runs. It can still lose its tokio tasks, or its power.
+    fn crash_without_node(&mut self, host: u32, number: usize, cuts_power: bool) {
+        let has_tasks = self.engine.with(|state| state.uses_tokio && state.host_state(host).is_up);
+        if has_tasks {
+            self.on_crash.iter().for_each(|hook| self.engine.enter(Some(host), || hook(host)));
+            self.sites[host as usize].crashed_without_node_by = Some(number);
+        }
+        if has_tasks || cuts_power {
+            self.kill(host, !cuts_power);
+        }
     }
 
     /// Ends all tasks and sockets of `host`, and logs the data that its disk has lost.
@@ -434,6 +445,9 @@ impl Cluster {
     /// Restarts the process on `host`, if fault `number` is the one that ended it.
     fn come_back(&mut self, host: u32, number: usize, how: Return) {
         let site = &mut self.sites[host as usize];
+        if site.crashed_without_node_by == Some(number) {
+            self.engine.start(host);
+        }
         if site.crashed_by != Some(number) {
             return;
         }

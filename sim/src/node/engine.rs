@@ -226,8 +226,8 @@ impl Engine {
         turn
     }
 
-    /// Runs one tokio task of the story, if one is ready. Returns whether the story has work at this
-    /// instant, so that time must not jump to the next event.
+    /// Runs one tokio task of the story, if one is ready. Returns whether the story has work at
+    /// this instant, so that time must not jump to the next event.
     fn pump_story(&self) -> bool {
         let is_due = self.inner.wakeups.take_story_pump();
         if is_due {

@@ -15,7 +15,7 @@ use chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
 use chinwag_core::rng::Rng;
 use rustls::crypto::CryptoProvider;
 
-use super::bridge::Owner;
+use super::bridge::{Owner, is_in_tokio_task};
 use super::engine::Inner;
 use super::state::State;
 use super::tasks::Origin;
@@ -119,8 +119,11 @@ impl Runtime for Virtual {
         let state = self.world.state();
         let is_alive = is_there(&state, self.host, self.process);
         if state.uses_tokio {
-            // A `tokio::spawn` in a handler or a `Drop` must not reach the runtime of another owner.
+            // A `tokio::spawn` in a handler or a `Drop` must not reach the runtime of another
+            // owner.
             return match Owner::current() {
+                // The panic of an inline handler would count as a panic of the calling task.
+                Some(_) if is_in_tokio_task() => false,
                 Some(Owner::Process(current)) => is_alive && current.host == self.host,
                 Some(Owner::Story) => false,
                 None => !is_alive,

@@ -159,7 +159,7 @@ pub(crate) struct State {
     pub(crate) tally: Tally,
     /// Copies of the sent datagrams, while a test captures them.
     pub(crate) wiretap: Option<Vec<super::Captured>>,
-    pub(super) polls_at_once: u32,
+    pub(crate) polls_at_once: u32,
     pub(super) uses_tokio: bool,
 }
 

@@ -21,6 +21,20 @@ pub(crate) fn report<S: Future<Output = ()>>(
     failed.expect_err("the check fails").downcast_ref::<String>().expect("a text").clone()
 }
 
+pub(crate) fn token_of(report: &str) -> &str {
+    report.split("SIM_REPLAY=").nth(1).and_then(|rest| rest.split(' ').next()).expect("a token")
+}
+
+/// Runs the calling test in a child process with `SIM_REPLAY`, and returns what `check` prints.
+pub(crate) fn replay(token: &str) -> String {
+    let output = std::process::Command::new(std::env::current_exe().expect("it runs"))
+        .args(["--include-ignored", "--nocapture", "--exact"])
+        .arg(std::thread::current().name().expect("the name of the test"))
+        .env("SIM_REPLAY", token)
+        .output();
+    String::from_utf8_lossy(&output.expect("it starts").stderr).into_owned()
+}
+
 pub(crate) fn nothing(_: &Node) -> Result<(), AddServiceError> {
     Ok(())
 }

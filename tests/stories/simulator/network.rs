@@ -13,7 +13,7 @@ use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
 use futures_lite::future::zip;
 
-use super::mistakes::{assert_says, nothing, report};
+use super::mistakes::{assert_says, nothing, replay, report, token_of};
 use crate::echo::{Echo, Who};
 
 #[message(name = "download", reply = Raw)]
@@ -102,7 +102,6 @@ fn ten_megabytes_take_under_two_seconds_at_a_round_trip_of_80_ms() {
         let began = world.now();
         let file = nodes[0].client::<Files>(2).call(&Download).await.expect("in time");
         let took = world.now() - began;
-        println!("{took:?}");
         assert!(file.len() == 10_000_000 && (millis(400)..secs(2)).contains(&took), "{took:?}");
     });
 }
@@ -153,6 +152,20 @@ fn a_link_that_loses_everything_stops_a_stream_until_it_recovers() {
 }
 
 #[test]
+fn a_token_without_a_version_keeps_at_most_four_retransmissions() {
+    let text = report(0..1, |world| async move {
+        let mut connection = Connection::open(&world).await;
+        world.now_goes_wrong().lasting(secs(5)).loss(1.0);
+        assert!(connection.transfer(1).await < secs(4), "over four retransmissions");
+    });
+    if std::env::var_os("SIM_REPLAY").is_none() {
+        let token = token_of(&text);
+        assert_says(&replay(token), &["over four retransmissions"]);
+        assert_says(&replay(token.strip_suffix(".v2").expect("a version")), &["did not fail"]);
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_lease_lasts_ten_minutes_at_two_percent_loss() {
     check(0..4, |world| async move {
@@ -181,6 +194,7 @@ fn regions_are_apart_from_the_start_and_after_the_calm() {
             &[("eu", "us", millis(80)), ("us", "ap", millis(120)), ("ap", "eu", millis(200))],
         );
         let mut nodes = world.cluster(3, |node: &Node| node.add_service(Echo)).await;
+        assert!(world.now() > millis(160), "a join takes two round trips");
         nodes.push(world.start(3).await);
         for (node, region) in nodes.iter().zip(["eu", "eu", "us", "ap"]) {
             assert_eq!(node.members().local().data_center(), region);

@@ -55,9 +55,18 @@ impl EventLoop {
         *lock(&self.waker) = Some(waker);
     }
 
+    /// Moves the clock to `now`, and runs `work` in the runtime's context. `work` has the budget of
+    /// a tokio task, so that a loop over a channel that is always ready yields.
+    pub(super) fn call<T>(&mut self, now: Instant, work: impl FnOnce() -> T) -> T {
+        if now != self.now {
+            self.tick(now, 0, || ());
+        }
+        self.runtime().handle().block_on(async { work() })
+    }
+
     /// Moves the clock to `now`, runs `work` in the runtime's context, fires the due timers, and
     /// polls at most `tasks` ready tasks.
-    pub(crate) fn enter<T>(&mut self, now: Instant, tasks: usize, work: impl FnOnce() -> T) -> T {
+    pub(crate) fn tick<T>(&mut self, now: Instant, tasks: usize, work: impl FnOnce() -> T) -> T {
         let passed = now.since(std::mem::replace(&mut self.now, now));
         if tasks > 0 {
             // An earlier panic that was caught is not that of the task.
@@ -126,6 +135,11 @@ pub(crate) fn enter_ended_runtime() -> impl Sized {
         handle
     });
     ENDED.enter()
+}
+
+/// Returns whether the calling code runs in a task of tokio.
+pub(crate) fn is_in_tokio_task() -> bool {
+    tokio::task::try_id().is_some()
 }
 
 fn paused() -> Builder {

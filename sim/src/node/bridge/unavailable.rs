@@ -27,7 +27,11 @@ impl EventLoop {
         match self.0 {}
     }
 
-    pub(crate) fn enter<T>(&mut self, _: Instant, _: usize, _: impl FnOnce() -> T) -> T {
+    pub(super) fn call<T>(&mut self, _: Instant, _: impl FnOnce() -> T) -> T {
+        match self.0 {}
+    }
+
+    pub(crate) fn tick<T>(&mut self, _: Instant, _: usize, _: impl FnOnce() -> T) -> T {
         match self.0 {}
     }
 
@@ -49,3 +53,7 @@ impl EventLoop {
 }
 
 pub(crate) fn enter_ended_runtime() -> impl Sized {}
+
+pub(crate) fn is_in_tokio_task() -> bool {
+    false
+}

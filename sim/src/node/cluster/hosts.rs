@@ -10,15 +10,15 @@ const WAITS_FOR_WRITE: u64 = 1_000_000_000;
 
 impl Cluster {
     /// Calls [`Cluster::add_fault`], and also records the host fault if `Scheduled` has one.
-    fn schedule(&mut self, Scheduled { timed, of_host }: Scheduled) {
+    pub(crate) fn schedule(&mut self, Scheduled { timed, of_host }: Scheduled) {
         self.host_faults.extend(of_host.map(|fault| (self.plan.faults.len(), fault)));
         self.add_fault(timed);
     }
 
-    /// Calls [`Cluster::schedule`] for a fault that a test names itself. Its losses are as likely as
-    /// it says, without the long stalls of a swarm.
-    pub(crate) fn schedule_named(&mut self, scheduled: Scheduled) {
-        self.engine.with(|state| state.network.without_stalls.insert(self.plan.faults.len()));
+    /// Calls [`Cluster::schedule`] for a fault that a test names itself. Its losses are as likely
+    /// as it says, without the long delays of a swarm.
+    pub(crate) fn schedule_with_exact_loss(&mut self, scheduled: Scheduled) {
+        self.engine.with(|state| state.network.exact_losses.insert(self.plan.faults.len()));
         self.schedule(scheduled);
     }
 
@@ -32,7 +32,7 @@ impl Cluster {
     /// Starts a process on `host` unless one runs there, and ends the fault that kept it down. If
     /// `restarts` is set, a running process is killed first.
     pub(crate) fn start_now(&mut self, host: u32, restarts: bool) {
-        if restarts && self.node(host).is_some() {
+        if restarts && (self.node(host).is_some() || self.engine.uses_tokio()) {
             let (now, number) = (self.engine.now(), self.plan.faults.len());
             self.schedule(Scheduled::of_host(now, now, host, HostFault::Kill));
             self.begin(number);

@@ -39,6 +39,17 @@ impl State {
         }
     }
 
+    /// Closes the open connection ends of `host` as a process does that exits in order.
+    pub(in crate::node) fn drop_streams_of(&mut self, host: u32) {
+        self.unblock_streams(host);
+        let ends =
+            self.conns.iter().flat_map(|(&id, conn)| [0, 1].map(|end| (id, end, &conn.ends[end])));
+        let held = ends.filter(|(.., state)| state.host == host && state.phase == Phase::Held);
+        for (id, end) in held.map(|(id, end, _)| (id, end)).collect::<Vec<_>>() {
+            self.drop_end(id, end);
+        }
+    }
+
     /// Breaks all connections between hosts `a` and `b`, and returns their number. With
     /// `sends_reset`, both ends get a reset at once. Otherwise the connections silently stop
     /// delivering.

@@ -106,31 +106,33 @@ impl State {
             && first.due_at() <= self.now
         {
             let is_open = matches!(first.packet, Packet::Open);
-            let gives_up = is_open && self.now - conn.opened_at > OPEN_FAILS;
+            let is_of_dial = is_open || matches!(first.packet, Packet::Opened);
+            let gives_up = is_of_dial && self.now - conn.opened_at > OPEN_FAILS;
             let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
             let is_stuck = self.is_stuck(conn, pipe, is_open);
+            if gives_up {
+                self.fail_end(id, 0, ErrorKind::TimedOut);
+                // A late `Opened` still travels, so that the listener's end gets a reset.
+                if is_open || !self.conns.contains_key(&id) {
+                    return;
+                }
+            }
             if is_open && self.proxy_accepts(id) {
                 continue;
             }
             if is_stuck {
                 self.network.stops_stream(from, to, is_open);
-            } else if self.transmit(id, pipe) {
-                continue;
-            }
-            if gives_up {
-                return self.fail_end(id, 0, ErrorKind::TimedOut);
-            }
-            if is_stuck {
                 let again = self.now + if is_open { OPEN_AGAIN } else { SEND_AGAIN };
                 return self.schedule_pipe(id, pipe, again);
             }
+            self.transmit(id, pipe);
         }
         self.schedule_pipe(id, pipe, self.now);
     }
 
-    /// Delivers the first packet in direction `pipe`, and returns `true`. If the link loses the
-    /// packet, makes it due at its retransmission instead.
-    fn transmit(&mut self, id: u64, pipe: usize) -> bool {
+    /// Delivers the first packet in direction `pipe`. If the link loses the packet, makes it due at
+    /// its retransmission instead.
+    fn transmit(&mut self, id: u64, pipe: usize) {
         let conn = self.conns.get_mut(&id).expect("the caller has found it");
         let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
         let under_way = &mut conn.pipes[pipe].under_way;
@@ -139,10 +141,9 @@ impl State {
             first.takes += nanos(RETRANSMIT_AFTER) << first.losses.min(DOUBLINGS_MAX);
             first.losses += 1;
             under_way.push_front(first);
-            return false;
+        } else {
+            self.packet_arrives(id, 1 - pipe, first.packet);
         }
-        self.packet_arrives(id, 1 - pipe, first.packet);
-        true
     }
 
     /// Returns whether direction `pipe` cannot deliver now. `is_open` says that the packet is

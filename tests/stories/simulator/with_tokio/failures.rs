@@ -2,7 +2,6 @@
 //! times, and prints a token only if the runs are equal.
 
 use std::future::pending;
-use std::process::Command;
 
 use chinwag::{Node, View, message, service};
 use chinwag_sim::net::TcpStream;
@@ -13,7 +12,7 @@ use tokio::time::sleep;
 
 use super::actor::{Version, in_the_simulator, on_real_sockets};
 use super::on;
-use crate::simulator::mistakes::{assert_says, nothing, report};
+use crate::simulator::mistakes::{assert_says, nothing, replay, report, token_of};
 
 #[message(name = "nap")]
 struct Nap;
@@ -67,11 +66,7 @@ fn a_panic_of_a_handler_or_an_abort_fails_no_seed() {
         let nodes = world.cluster(2, |node: &Node| node.add_service(Sleeper)).await;
         for id in [1, 2] {
             let client = nodes[0].client::<Sleeper>(id);
-            let call = async move {
-                assert!(client.call(&Fail).await.is_err());
-                sleep(millis(1)).await;
-            };
-            on(&nodes[0], call).await;
+            assert!(on(&nodes[0], async move { client.call(&Fail).await.is_err() }).await);
         }
         let task = tokio::spawn(pending::<()>());
         task.abort();
@@ -142,13 +137,8 @@ fn the_race_of_the_example_is_found_shrunk_and_replayed() {
     }
     assert_says(&text, &["was sold twice"]);
     assert_eq!(text.matches("\n  it needs: ").count(), 1, "one fault of four is left: {text}");
-    let token = text.split("SIM_REPLAY=").nth(1).and_then(|rest| rest.split(' ').next());
-    let replay = Command::new(std::env::current_exe().expect("it runs"))
-        .args(["--include-ignored", "--nocapture", "the_race_of_the_example"])
-        .env("SIM_REPLAY", token.expect("a token"))
-        .output();
     let (failure, _) = text.split_once("repeat it with").expect("a command");
-    assert_says(&String::from_utf8_lossy(&replay.expect("it starts").stderr), &[failure]);
+    assert_says(&replay(token_of(&text)), &[failure]);
 }
 
 #[test]

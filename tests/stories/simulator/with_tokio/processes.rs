@@ -102,6 +102,31 @@ fn tasks_end_with_their_process_however_it_ends() {
 }
 
 #[test]
+fn a_host_without_a_node_crashes_and_comes_back() {
+    twice_with_tokio(0..1, |world| async move {
+        world.spare_hosts(1);
+        world.cluster(1, nothing).await;
+        let crashes = Arc::new(AtomicU32::new(0));
+        let counted = crashes.clone();
+        world.on_crash(move |_| _ = counted.fetch_add(1, SeqCst));
+        for restarts in [false, true] {
+            let (sender, receiver) = oneshot::channel::<()>();
+            world.runtime(1).spawn(Box::pin(async { drop(tokio::spawn(receiver)) }));
+            sleep(secs(1)).await;
+            assert!(!sender.is_closed(), "the task runs");
+            if restarts {
+                world.restart(1).await;
+            } else {
+                world.now_goes_wrong().lasting(secs(1)).kill(1);
+            }
+            sleep(secs(2)).await;
+            assert!(sender.is_closed() && world.node(1).is_some() == restarts);
+        }
+        assert_eq!(crashes.load(SeqCst), 2);
+    });
+}
+
+#[test]
 fn a_local_handler_and_the_builder_spawn_in_their_own_process() {
     twice_with_tokio(0..1, |world| async move {
         let hosts = Arc::new(Mutex::new(Vec::new()));
@@ -140,7 +165,7 @@ fn a_task_that_a_dead_process_spawns_neither_panics_nor_runs() {
 }
 
 #[test]
-fn a_kill_wakes_the_tasks_of_other_nodes_in_an_order_that_repeats() {
+fn a_kill_wakes_the_tasks_of_node_spawn_in_an_order_that_repeats() {
     twice_with_tokio(0..3, |world| async move {
         let nodes = world.cluster(2, nothing).await;
         let order = Arc::new(Mutex::new(Vec::new()));

@@ -75,11 +75,37 @@ fn sockets_that_outlive_their_process_fail_and_leave_the_next_one_alone() {
 }
 
 #[test]
+fn a_process_that_exits_closes_its_streams_in_order() {
+    twice_with_tokio(0..1, |world| async move {
+        let (nodes, _) = world.cluster_of(2, serve).await;
+        let mut stream = connect(&nodes[0], "node1:80").await.expect("it listens");
+        world.now_goes_wrong().leave(1);
+        assert_eq!(stream.read(&mut [0]).await.expect("it is not reset"), 0);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_dial_without_an_answer_ends_after_two_minutes() {
+    twice_with_tokio(0..3, |world| async move {
+        let (nodes, _) = world.cluster_of(2, serve).await;
+        match world.seed() % 3 {
+            0 => world.now_goes_wrong().one_way([0], [1]),
+            1 => world.now_goes_wrong().one_way([1], [0]),
+            _ => world.now_goes_wrong().loss(1.0),
+        }
+        let dialled = timeout(secs(122), connect(&nodes[0], "node1:80")).await;
+        assert_eq!(dialled.expect("it ends").err(), Some(ErrorKind::TimedOut));
+    });
+}
+
+#[test]
 fn bad_addresses_are_errors() {
     twice_with_tokio(0..1, |world| async move {
         let (nodes, _) = world.cluster_of(2, serve).await;
         for (addr, kind) in [
             (("0.0.0.0", 80), ErrorKind::AddrInUse),
+            (("::", 80), ErrorKind::AddrInUse),
             (("node1", 81), ErrorKind::AddrNotAvailable),
             (("node2", 81), ErrorKind::NotFound),
         ] {

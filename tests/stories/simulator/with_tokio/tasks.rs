@@ -121,6 +121,22 @@ fn tasks_of_the_story_can_control_the_world() {
 }
 
 #[test]
+fn a_loop_over_a_closed_channel_yields_wherever_it_runs() {
+    twice_with_tokio(0..1, |world| async move {
+        let nodes = world.cluster(1, nothing).await;
+        let spin = || async {
+            let ((_, mut closed), other) = (mpsc::channel::<()>(1), tokio::spawn(async {}));
+            for _ in 0..10_000 {
+                closed.recv().await;
+            }
+            other.is_finished()
+        };
+        assert!(spin().await);
+        assert!(nodes[0].runtime().spawn(spin()).await.expect("the node runs"));
+    });
+}
+
+#[test]
 #[ignore = "slow"]
 fn time_passes_while_a_task_spins() {
     twice_with_tokio(0..1, |world| async move {
