@@ -138,6 +138,10 @@ jobs:
         run: .ci/versions oldest
       - name: The newest versions
         run: .ci/versions newest
+      - name: The simulator on the newest tokio, whose event loop is unstable
+        run: |
+          cargo update -p tokio
+          cargo test -p chinwag-tests --test stories -- --include-ignored with_tokio
 
   fuzzing:
     runs-on: ubuntu-24.04

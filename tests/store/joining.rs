@@ -256,7 +256,7 @@ fn two_of_three_start_a_store() {
 #[ignore = "slow"]
 fn a_new_replica_catches_up_at_the_speed_of_its_link() {
     const LEN: u64 = 5_000_000;
-    // The simulator's streams carry 128 KiB in each round trip.
+    // On a far link, the copy must carry at least about 128 KiB in each round trip.
     let far = Quality { delay: millis(200), ..Quality::default() };
     for (quality, link_takes) in [(narrow(), secs(8)), (far, millis(400 * LEN / (128 << 10)))] {
         check(0..1, |world| async move {
