@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use chinwag::{Node, View, message, service};
-use chinwag_benches::harness::cpu_time;
+use chinwag_benches::harness::process_cpu_time;
 use chinwag_benches::table::{Better, Role, Table};
 use chinwag_sim::{World, check, secs};
 
@@ -34,9 +34,11 @@ pub(super) fn measure(rounds: usize, seconds: u32) -> Table {
         let pause = secs(1) / rate.max(1) - Duration::from_millis(3);
         let work = Work { calls: rate * seconds, pause, lasts: secs(seconds.into()) };
         let mut time = |role, name, run: fn(Work) -> u32| {
-            let began = cpu_time();
+            let began = process_cpu_time();
             let runs = run(work);
-            table.cell(role, name, group).push(((cpu_time() - began) / runs).as_secs_f64() * 1e3);
+            table
+                .cell(role, name, group)
+                .push(((process_cpu_time() - began) / runs).as_secs_f64() * 1e3);
         };
         for _ in 0..rounds {
             time(Role::Chinwag, "chinwag", |work| in_chinwag(work, Tasks::Node));

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use chinwag::Runtime;
 use futures_lite::future::block_on;
-use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::oneshot;
 
 use super::contender::Caller;
+use crate::harness::process_cpu_time;
 
 /// The warm-up lasts the measurement time divided by this number.
 const WARM_UP: u32 = 4;
@@ -128,11 +128,11 @@ fn load<const IS_TIMED: bool>(
     let tasks: Vec<_> =
         callers.map(|caller| spawn(runtime, repeat::<IS_TIMED>(caller, phase.clone()))).collect();
     std::thread::sleep(time / WARM_UP);
-    let (begun, cpu) = (Instant::now(), cpu_time());
+    let (begun, cpu) = (Instant::now(), process_cpu_time());
     phase.store(COUNTING, Relaxed);
     std::thread::sleep(time);
     phase.store(OVER, Relaxed);
-    let (elapsed, cpu) = (begun.elapsed(), cpu_time() - cpu);
+    let (elapsed, cpu) = (begun.elapsed(), process_cpu_time() - cpu);
     let (counts, nanos): (Vec<u64>, Vec<Vec<u64>>) = tasks.into_iter().map(block_on).unzip();
     // If no call completed, count one, which gives an upper bound on the throughput.
     let count = counts.iter().sum::<u64>().max(1) as f64;
@@ -155,13 +155,6 @@ pub(crate) fn behind(
     let elapsed = begun.elapsed();
     let count: u64 = tasks.into_iter().map(|task| block_on(task).0).sum();
     (nanos, count as f64 / elapsed.as_secs_f64())
-}
-
-/// CPU time of this process, user and system.
-fn cpu_time() -> Duration {
-    let time = clock_gettime(ClockId::ProcessCPUTime);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
-    Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or_default())
 }
 
 /// Returns the peak resident memory of this process in bytes, or `None` outside Linux.

@@ -9,6 +9,8 @@
 #![forbid(unsafe_code)]
 
 /// The guide to the store and its guarantees.
+///
+/// [data-centres.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/data-centres.md
 #[doc = include_str!("../docs/store.md")]
 pub mod rules {}
 
