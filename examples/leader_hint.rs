@@ -107,7 +107,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     all_follow(&mut nodes, 1).await?;
     let (node, mut leader) = nodes.remove(0);
     node.leave().await?;
-    if timeout(PATIENCE, leader.changed()).await?.is_some() {
+    if timeout(PATIENCE, leader.changed()).await?.or(leader.current()).is_some() {
         return Err("the node that left still has a leader".into());
     }
     say(format_args!("node 1 has left and has no leader"));

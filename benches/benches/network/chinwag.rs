@@ -83,7 +83,7 @@ pub(crate) async fn far(traffic: Traffic, len: usize, time: Duration) -> f64 {
             });
         }
         Traffic::OneWay => {
-            _ = tokio::spawn(async move { while client.note(&body).await.is_ok() {} })
+            tokio::spawn(async move { while client.note(&body).await.is_ok() {} });
         }
     }
     arrivals.per_round_trip(time).await

@@ -140,13 +140,6 @@ fn a_stream_that_is_dropped_is_counted_as_cancelled_at_both_ends() {
     }
 }
 
-#[test]
-fn a_balanced_call_does_not_pause_beyond_its_deadline() {
-    let runtime = Arc::<FakeRuntime>::default();
-    let balanced = node(&runtime).balanced::<Water>();
-    assert!(!runtime.block_on(balanced.pause(3, Some(runtime.now().mono))));
-}
-
 /// Answers are counted at the end of their batch, by what the cache holds then.
 #[test]
 fn a_look_up_keeps_the_methods_with_higher_numbers() {

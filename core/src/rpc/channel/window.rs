@@ -75,7 +75,7 @@ mod tests {
         for (number, (took, settled, expected)) in (0..).zip(rows) {
             window.handle_sent(now, number);
             window.handle_receipt(now, number, settled << 19);
-            now += Duration::from_millis(took);
+            now = now + Duration::from_millis(took);
             window.handle_receipt(now, number + 1, settled << 19);
             assert_eq!(window.len(), expected << 20, "row {number}");
         }

@@ -181,7 +181,7 @@ mod tests {
                 (HandlerQueue::new(limit), Instant::ZERO, Vec::new());
             let patience = Duration::from_millis(40);
             for _ in 0..1_000 {
-                now += Duration::from_millis(1);
+                now = now + Duration::from_millis(1);
                 let (peer, timeout) =
                     (NodeId::new(rng.below_u64(4)), (seed % 2 == 0).then_some(patience));
                 calls.push((

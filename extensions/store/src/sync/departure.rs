@@ -52,6 +52,7 @@ pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Fa
     if is_reachable || replica.roots() != roots {
         let sealed = seal(shared);
         let has_handed_over = with_retries(shared, || hand_over_finally(shared, sealed)).await?;
+        // After a failure this replica stays a keeper, so a write needs no second replica.
         shared.set_sealed(has_handed_over);
     }
     Ok(())

@@ -98,7 +98,7 @@ impl Survey {
             {
                 match answer {
                     Ok(it) if it.is_in(shared.identity.saved()) => {
-                        _ = survey.answers.insert(id, it)
+                        survey.answers.insert(id, it);
                     }
                     Ok(it) if it.leads => survey.foreign_leader = Some(id),
                     _ => {}

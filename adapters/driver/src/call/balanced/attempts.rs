@@ -70,7 +70,8 @@ impl Attempts {
             }
             if self.last.code == Code::Overloaded {
                 self.overloaded += 1;
-                if !self.pause(&*client.target.shared.node.runtime).await {
+                if !pause(&*client.target.shared.node.runtime, self.overloaded, self.deadline).await
+                {
                     return None;
                 }
             }
@@ -82,16 +83,6 @@ impl Attempts {
         }
         self.count += 1;
         Some(member)
-    }
-
-    /// Sleeps for a random backoff. Returns `false` at once if that would reach the deadline.
-    async fn pause(&self, runtime: &dyn Runtime) -> bool {
-        let until = runtime.now().mono + backoff(self.overloaded, runtime.seed());
-        let has_time = self.deadline.is_none_or(|deadline| until < deadline);
-        if has_time {
-            Alarm::new(runtime).sleep(until).await;
-        }
-        has_time
     }
 
     pub(super) fn fail(&mut self, status: Status, is_idempotent: bool) {
@@ -131,6 +122,16 @@ fn is_charged(status: &Status) -> bool {
         || !matches!(status.code, Unavailable | PeerGone | UnknownService | UnknownMethod)
 }
 
+/// Sleeps for a random backoff. Returns `false` at once if that would reach the deadline.
+async fn pause(runtime: &dyn Runtime, overloaded: u32, deadline: Option<Instant>) -> bool {
+    let until = runtime.now().mono + backoff(overloaded, runtime.seed());
+    let has_time = deadline.is_none_or(|deadline| until < deadline);
+    if has_time {
+        Alarm::new(runtime).sleep(until).await;
+    }
+    has_time
+}
+
 /// Returns a random wait before a retry. Its upper bound doubles, up to a limit, with `overloaded`,
 /// the number of attempts that ended with `Overloaded`. It is random so that callers that were
 /// refused together do not retry together.
@@ -142,6 +143,13 @@ fn backoff(overloaded: u32, seed: u64) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::runtime::fake::FakeRuntime;
+
+    #[test]
+    fn a_balanced_call_does_not_pause_beyond_its_deadline() {
+        let runtime = std::sync::Arc::<FakeRuntime>::default();
+        assert!(!runtime.block_on(pause(&*runtime, 3, Some(runtime.now().mono))));
+    }
 
     #[test]
     fn waits_spread_over_a_time_that_doubles_up_to_a_limit() {
