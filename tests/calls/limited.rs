@@ -114,6 +114,18 @@ fn s5_12_13_a_pool_at_130_percent_load_collapses_without_a_limit_and_not_with_on
 
 #[test]
 #[ignore = "slow"]
+fn s5_12_13_a_pool_with_quick_and_slow_calls_keeps_its_rate_under_a_short_timeout() {
+    check(0..1, |world| async move {
+        let (nodes, _) = cluster(&world, 6).await;
+        nodes[0].add_service(pool(10)).expect("added");
+        let time_ms = || [20, 180][world.choose(2) as usize];
+        let rate = goodput(&world, &nodes[1..], 130, Timeout::OfCall(secs(1)), time_ms).await;
+        assert!(rate >= 90, "{rate} calls a second");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn s5_12_13_any_overload_leaves_nine_tenths_of_the_rate_of_any_pool() {
     check(seeds!(quick: 1, whole: 8), |world| async move {
         let mut rng = Rng::new(world.seed());

@@ -16,6 +16,7 @@ const LOG_LINE: &str = "balanced calls pass over a member";
 enum Sickness {
     /// Each call takes 50 times as long.
     Slow,
+    Takes(Duration),
     Hangs,
     Fails(Code),
 }
@@ -37,6 +38,7 @@ impl Server {
         match sickness {
             None => cx.runtime().sleep(time).await,
             Some(Sickness::Slow) => cx.runtime().sleep(50 * time).await,
+            Some(Sickness::Takes(time)) => cx.runtime().sleep(time).await,
             Some(Sickness::Hangs) => std::future::pending().await,
             Some(Sickness::Fails(code)) => return Err(Status::new(code, "it is sick")),
         }
@@ -151,6 +153,18 @@ fn calls_go_around_a_member_that_fails_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn slow_requests_on_the_others_do_not_hide_a_slow_member() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::in_one_data_center(&world, 5).await;
+        cluster.set_sick([(3, Sickness::Takes(secs(1)))]);
+        let time_ms = || if world.choose(10) == 0 { 300 } else { 20 };
+        let outcome = cluster.load_with(10, |client| client, time_ms).await;
+        assert!(outcome.bad < 60, "{outcome:?}");
+    });
+}
+
+#[test]
 fn an_ejection_is_logged_and_counted_once() {
     check(0..1, |world| async move {
         let log = Log::warnings();
@@ -190,14 +204,15 @@ fn rendezvous_and_a_users_selector_keep_their_member() {
 #[test]
 #[ignore = "slow"]
 fn a_far_member_is_not_sick_and_stands_in_for_near_ones_that_are() {
-    check(0..2, |world| async move {
+    check(0..3, |world| async move {
         world.regions(&[("eu", &[0, 1, 2]), ("ap", &[3, 4, 5])], &[("eu", "ap", millis(300))]);
         let log = Log::warnings();
         let cluster = Cluster::start(&world, 5).await;
         cluster.caller.set_selector(Nearest);
         cluster.load(1).await;
-        let sickness = [Sickness::Hangs, Sickness::Fails(Code::Internal)];
-        cluster.set_sick([2, 3].map(|id| (id, sickness[usize::from(world.seed() % 2 == 1)])));
+        let kinds = [Sickness::Hangs, Sickness::Fails(Code::Internal), Sickness::Takes(secs(3))];
+        cluster.set_sick([2, 3].map(|id| (id, kinds[(world.seed() % 3) as usize])));
+        // The first calls to the far members also wait for their connections.
         cluster.load(1).await;
         let outcome = cluster.load(3).await;
         assert!(outcome.bad < 18, "{outcome:?}");

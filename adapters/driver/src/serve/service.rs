@@ -69,8 +69,9 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// Returns how many handlers of this service may run at once, for all methods and callers
     /// together. It is asked once, when the service is added. Default `None`: no limit.
     ///
-    /// Further calls and messages wait, and calling nodes take turns. A call that can no longer
-    /// finish in time fails as `Overloaded`, and has not run. A stream counts until its handler
+    /// Further calls and messages wait, and calling nodes take turns. A call whose turn comes too
+    /// late fails as `Overloaded`, and has not run. One whose turn never comes ends by its
+    /// deadline, so its caller cannot know whether it ran. A stream counts until its handler
     /// returns. A service that replaces a removed one has a limit of its own.
     ///
     /// A handler keeps its place while it makes a call. So handlers that call the same service,

@@ -2,7 +2,7 @@
 //!
 //! Each member has [`SAMPLES`] samples of the time that its calls take. An open call counts with its
 //! age, so a silent member shows long before any call times out. A member is an *outlier* if even
-//! its best sample is far worse than the worst sample of a typical other member. A method that is
+//! its best sample is clearly worse than the worst one of a typical other member. A method that is
 //! slow everywhere, or only for some requests, therefore makes no outlier.
 //!
 //! An outlier is *ejected*: calls pass over it, except for a trial now and then.
@@ -21,7 +21,7 @@ const SAMPLES: usize = 5;
 /// The time with which a failed call counts.
 const FAILED: Duration = Duration::MAX;
 
-/// The factor by which a slow member exceeds the time of the others plus its own round trip.
+/// The factor by which a slow member exceeds the usual time of the others plus its round trip.
 const SLOW_FACTOR: u32 = 4;
 
 /// The time up to which no call is slow. A busy scheduler can cause such delays anywhere.
@@ -31,7 +31,7 @@ const SLOW_MIN: Duration = Duration::from_millis(100);
 const RTT_ASSUMED: Duration = Duration::from_millis(100);
 
 /// Each successful sample lowers a member's longest time by one part in this number.
-const PEAK_DECAY: u32 = 32;
+const PEAK_DECAY: u32 = 128;
 
 /// The most members with which one is compared, so that the cost does not grow with the cluster.
 const COMPARED_MAX: usize = 16;
@@ -195,13 +195,17 @@ impl Outliers {
             let failing = others.filter(|it| it.often_fails()).count();
             return (2 * failing < self.serving(now, member, among)).then_some(Symptom::Failing);
         }
-        let mut worst = Vec::from_iter(others.filter_map(|it| it.worst(now)).take(COMPARED_MAX));
-        worst.sort_unstable();
-        // A member that has had all calls so far is compared with its own past.
-        let typical = worst.get(worst.len().saturating_sub(1) / 2).copied().or(record.peak)?;
+        let mut limits = Vec::from_iter(others.filter_map(|it| it.limit(now)).take(COMPARED_MAX));
+        limits.sort_unstable();
+        let typical = limits.get(limits.len().saturating_sub(1) / 2).copied();
+        // A selector may never call some members, such as far ones. They are taken to be as quick
+        // as this member has been.
+        let has_untried = self.others(now, member, among).count() + 1 < among.len();
+        let own = record.peak.filter(|_| has_untried).map(|peak| SLOW_FACTOR * peak);
+        let limit = typical.into_iter().chain(own).min()?;
         let rtt = among.rtt(member).or_else(|| among.data_center_rtt(among.data_center(member)?));
-        let expected = typical.saturating_add(rtt.unwrap_or(RTT_ASSUMED));
-        (best / SLOW_FACTOR > expected).then_some(Symptom::Slow)
+        let distance = SLOW_FACTOR * rtt.unwrap_or(RTT_ASSUMED);
+        (best > limit.saturating_add(distance)).then_some(Symptom::Slow)
     }
 
     /// Returns whether half of the members would remain if `member` were passed over too.
@@ -240,10 +244,12 @@ impl Record {
         self.samples.iter().map(move |sample| sample.time(now))
     }
 
-    /// Returns the longest recent time, or `None` before the first success.
-    fn worst(&self, now: Instant) -> Option<Duration> {
+    /// Returns the time beyond which another member is slow beside this one, or `None` before the
+    /// first success.
+    fn limit(&self, now: Instant) -> Option<Duration> {
         let times = self.times(now).filter(|time| *time != FAILED || self.often_fails());
-        Some(times.fold(self.peak?, Duration::max))
+        let (best, worst) = (self.times(now).min()?, times.fold(self.peak?, Duration::max));
+        Some(best.saturating_mul(SLOW_FACTOR).max(worst.saturating_add(worst / 2)))
     }
 
     /// Returns whether more than one sample has failed. A single failure can happen anywhere.

@@ -91,8 +91,9 @@ impl HandlerQueue {
     /// Removes a call that has ended in any other way. Does nothing if it is removed already.
     pub fn cancel(&mut self, now: Instant, call: CallId) {
         let Some(&Entry { wait, .. }) = find(&self.entries, call) else { return };
-        let is_late =
-            wait.timeout.is_some_and(|timeout| now.since(wait.since) >= wait.usable(timeout));
+        let is_late = wait
+            .timeout
+            .is_some_and(|timeout| now.since(wait.since) >= wait.usable(timeout, Duration::ZERO));
         self.remove(now, call, if is_late { Outcome::DeadlineMissed } else { Outcome::Cancelled });
     }
 

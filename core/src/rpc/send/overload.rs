@@ -21,6 +21,9 @@ const WAIT_DIVISOR: u32 = 10;
 /// The number of answers over which their duration is averaged.
 const AVERAGED_ANSWERS: u32 = 16;
 
+/// Each answer lowers the spread of a method's durations by one part in this number.
+const SPREAD_DECAY: u32 = 64;
+
 /// The number of answers that outweigh one miss of a call that had little time. So a method loses
 /// at most about a ninth of its calls that way.
 const TIGHT_MISS_WEIGHT: u32 = 8;
@@ -77,6 +80,8 @@ struct Method {
     needs: Option<Duration>,
     /// The shortest time that an answer has taken after its call's wait.
     quickest: Option<Duration>,
+    /// The most by which a recent answer has taken longer than `quickest`.
+    spread: Duration,
     /// Whether calls have run out of time because of their wait. Until then, a call is left out
     /// only if it has less time than `quickest`.
     has_missed: bool,
@@ -138,7 +143,8 @@ impl Overload {
         let method = self.methods.entry(times.method).or_default();
         self.judged_at = Some(now);
         method.handle_age(waited);
-        let is_too_late = |timeout| method.is_too_late(waited, waiting.usable(timeout));
+        let is_too_late =
+            |timeout| method.is_too_late(waited, waiting.usable(timeout, method.spread));
         if waiting.timeout.is_some_and(is_too_late) {
             return Verdict::Refuse;
         }
@@ -213,9 +219,11 @@ impl Wait {
     }
 
     /// Returns the part of `timeout` that the call can use. A server does not learn that an answer
-    /// has arrived too late, so it keeps the round trip and a margin.
-    pub(crate) fn usable(self, timeout: Duration) -> Duration {
-        self.round_trip.map_or(timeout, |it| (timeout - timeout / 16).saturating_sub(it))
+    /// has arrived too late, so it keeps the round trip and a margin. The margin covers the `spread`
+    /// of the method's durations, because a handler that is cut off has wasted its place.
+    pub(crate) fn usable(self, timeout: Duration, spread: Duration) -> Duration {
+        let margin = timeout / 16 + spread.min(timeout / 4);
+        self.round_trip.map_or(timeout, |it| (timeout - margin).saturating_sub(it))
     }
 }
 
@@ -235,6 +243,8 @@ impl Method {
     /// Records an answer to a call that is `age` old, and that `took` this long after its wait.
     fn handle_answer(&mut self, age: Duration, took: Duration) {
         self.quickest = Some(self.quickest.map_or(took, |quickest| quickest.min(took)));
+        let excess = took - self.quickest.unwrap_or(took);
+        self.spread = excess.max(self.spread - self.spread / SPREAD_DECAY);
         let sample = with_margin(took);
         let needs = self.needs.unwrap_or(sample);
         self.needs = Some(needs - needs / AVERAGED_ANSWERS + sample / AVERAGED_ANSWERS);

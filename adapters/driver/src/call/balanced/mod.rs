@@ -44,10 +44,10 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// A sick member is passed over too, if the selector [allows it](NodeSelector::allows_ejection). A
 /// member is sick for one unary method if five of its recent calls have all failed or are all slow,
 /// and at least half of the other members do better. An `AppError` is no failure. A call is slow
-/// once it has taken over 100 ms, and over four times the sum of the member's round trip and the
-/// others' longest recent time. A sick member gets a trial call after 1 s, and then after twice as
-/// long each time, up to 16 s. One good call ends its ejection. At most half of the members are
-/// passed over. All clients of a node share these observations.
+/// once it has taken over 100 ms, four times the others' shortest recent time, and 1.5 times their
+/// longest, with four round trips allowed for distance. A sick member gets a trial call after 1 s,
+/// and then after twice as long each time, up to 16 s. One good call ends its ejection. At most
+/// half of the members are passed over. All clients of a node share these observations.
 ///
 /// If the chosen member has no capacity, the call waits until its deadline. Each time it has waited
 /// for `room_wait_max` or half of its remaining time, it moves to a member for which no call is
