@@ -1,4 +1,4 @@
-//! [`Desk`]: the service whose handlers use everything that a node has.
+//! `Desk`: the service whose handlers use everything that a node has.
 
 use std::sync::Arc;
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use chinwag_core::rpc::{Code, MethodName, Status};
 
-use crate::base::runtime::Runtime;
 use crate::base::runtime::fake::FakeRuntime;
 use crate::call::client::Client;
 use crate::link::stream_halves::{Incoming, Outgoing};
