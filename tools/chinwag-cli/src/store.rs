@@ -180,7 +180,7 @@ async fn forget(
         output::json(&names.annotate(line, &["id", "forgotten_by"]))?;
     } else if !done.is_empty() {
         output::line(&format!("replica {replica} is forgotten by {}", names.list(&done)))?;
-        if pending.contains(id) == Some(true) {
+        if pending.needs_note(reports, id) {
             output::line("it had not finished its hand-over: writes that only it holds are lost")?;
         }
     }
