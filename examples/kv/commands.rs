@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError};
 
 use chinwag::Consistency;
 use chinwag_agent::agent::commands::{failure, level};
-use chinwag_store::{IsKept, Keyspace, Store, WriteError, Written, limits};
+use chinwag_store::{IsKept, Keyspace, ReplicaState, Store, WriteError, Written, limits};
 use serde_json::{Value, json};
 
 /// All of this program's documents are in one keyspace.
@@ -80,6 +80,7 @@ impl Commands {
     fn contents(&self) -> Value {
         let stats = self.store.stats();
         let replicas: Vec<u64> = self.store.replicas().iter().map(|id| id.get()).collect();
+        let ready = self.store.roster().values().filter(|it| **it == ReplicaState::Ready).count();
         let digest = self.store.digests().into_iter().find(|(name, _)| name == KEYSPACE);
         json!({
             "reply": "contents",
@@ -87,6 +88,7 @@ impl Commands {
             "tombstones": stats.tombstones,
             "digest": format!("{:016x}", digest.map_or(0, |(_, digest)| digest)),
             "replicas": replicas,
+            "ready": ready,
         })
     }
 }

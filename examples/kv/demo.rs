@@ -226,13 +226,10 @@ impl Story<'_> {
         Ok(Agent::start(self.program, id, "127.0.0.1:0", &seeds, &more).await?)
     }
 
-    /// Waits until each node knows the other two as replicas.
+    /// Waits until each node counts all three for quorums. Only then can one be spared.
     async fn all_are_replicas(&mut self) -> Result<(), Shortfall> {
         for id in 1..=3 {
-            while self.ask(id, "contents").await?["replicas"]
-                .as_array()
-                .is_none_or(|others| others.len() < 2)
-            {
+            while self.ask(id, "contents").await?["ready"] != 3 {
                 sleep(ASK_EVERY).await;
             }
         }

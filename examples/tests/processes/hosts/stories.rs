@@ -73,7 +73,7 @@ async fn what_this_host_allows() {
 #[ignore = "slow"]
 fn where_a_host_does_not_allow_them_a_line_says_so() {
     let this = std::env::current_exe().expect("a test is a program");
-    let args = ["--exact", "hosts::stories::what_this_host_allows"];
+    let args = ["--include-ignored", "--exact", "hosts::stories::what_this_host_allows"];
     let output = Command::new(this).args(args).env("PATH", "/nowhere").output().expect("it runs");
     let said = String::from_utf8_lossy(&output.stderr);
     let is_said =
