@@ -11,6 +11,7 @@ use chinwag::{
 };
 use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest};
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::vote::{RaftLeaderId, RaftVote};
@@ -75,12 +76,23 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         let early = async {
             // openraft runs this after the heartbeat, which has then renewed the leader's lease.
             let follows = move |state: &RaftState<C>| *state.vote_ref().leader_id() == leader;
-            if is_synced && self.raft.with_raft_state(follows).await? {
+            if is_synced && self.with_state(follows).await? == Some(true) {
                 return Ok(AppendEntriesResponse::Success);
             }
             pending().await
         };
         or(self.raft.append_entries(request), early).await.map_err(failed)
+    }
+
+    /// Runs `read` on openraft's state, after all earlier requests. Returns `None` if openraft ends
+    /// first. Unlike `Raft::with_raft_state`, it logs no error when its future is dropped.
+    pub(crate) async fn with_state<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&RaftState<C>) -> T + Send + 'static,
+    ) -> Result<Option<T>, Fatal<C>> {
+        let (sender, answer) = tokio::sync::oneshot::channel();
+        self.raft.external_request(move |state| _ = sender.send(read(state))).await?;
+        Ok(answer.await.ok())
     }
 
     /// Installs `snapshot`, and returns when all entries that it covers are on the disk.

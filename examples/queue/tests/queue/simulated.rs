@@ -92,7 +92,7 @@ async fn roll_out(world: World) {
         is_over.set(true);
     };
     let load = async {
-        let queue = QueueClient(nodes[3].balanced());
+        let queue = QueueClient(nodes[3].balanced().selector(chinwag::Spread));
         for id in (0..).take_while(|_| !is_over.get()) {
             queue.submit(id, "acme".into()).await.expect("no call fails");
             world.run_for(millis(300)).await;

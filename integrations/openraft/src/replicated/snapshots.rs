@@ -161,7 +161,7 @@ impl Snapshots {
                 next = (next + PURGE_STEP).min(last + 1);
                 raft.trigger().purge_log(next - 1).await.map_err(io::Error::other)?;
                 // openraft has queued the purge when it answers this.
-                raft.with_raft_state(|_| ()).await.map_err(io::Error::other)?;
+                member.with_state(|_| ()).await.map_err(io::Error::other)?;
                 log.flush().await?;
             }
         }
