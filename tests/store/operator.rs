@@ -394,7 +394,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
 #[ignore = "slow"]
 fn quorum_holds_whatever_an_operator_does() {
     let met = Mutex::default();
-    check(seeds!(quick: 2, whole: 25), |world| {
+    check(seeds!(quick: 2, whole: 45), |world| {
         let met = &met;
         async move { run(&world, Size::Usual, met).await }
     });
