@@ -8,8 +8,8 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 
 use chinwag_tokio::codec::{CborCodec, JsonCodec, ProtoCodec};
+use chinwag_tokio::protocol::rng::Rng;
 use chinwag_tokio::{Bytes, Cbor, Code, Codec, Json, Status, service};
-use hidden_core::rng::Rng;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

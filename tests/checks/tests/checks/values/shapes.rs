@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use chinwag_tokio::Bytes;
-use hidden_core::rng::Rng;
+use chinwag_tokio::protocol::rng::Rng;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
