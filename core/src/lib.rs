@@ -51,6 +51,7 @@
 //!   membership::Membership   who is in the cluster, and alive        one a node
 //!   rpc::Connection          calls and gossip over one byte stream   one a stream
 //!   clock::SharedHlc         one causal clock for all of them        one a node
+//!   drain::Drain             the phases of a graceful leave          one a node
 //!   guest::View              who the members are, sent by one        one a guest
 //!   seal::Seal               encrypts datagrams, refuses replays     one a node with a secret
 //!   select                   which members to talk to                over an immutable Topology
@@ -83,6 +84,7 @@ extern crate alloc;
 
 pub mod address;
 pub mod clock;
+pub mod drain;
 pub mod endpoint;
 mod failure;
 #[cfg(test)]

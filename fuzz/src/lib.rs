@@ -7,6 +7,7 @@
 //!   connection_bytes    any bytes from a hostile peer, to one connection
 //!   connection_ops      two connections, with the stream split anywhere and not split
 //!   channel             one-way messages over connections that stall, overlap and break
+//!   drain               a leave whose work, guards and peers come and go at any time
 //!   endpoint            a connection table under any inputs; three endpoints on a bad network
 //!   schedule            the input as every random choice of the simulator
 //!   seal                two nodes that seal datagrams, and a network that repeats and changes them
@@ -32,6 +33,7 @@ pub mod connection_bytes;
 pub mod connection_ops;
 pub mod coverage;
 pub mod datagram;
+pub mod drain;
 pub mod endpoint;
 pub mod forge;
 pub mod hlc;
@@ -63,11 +65,12 @@ static ALLOCATED: PeakAlloc = PeakAlloc;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// The list of all fuzz targets.
-pub const TARGETS: [Target; 15] = [
+pub const TARGETS: [Target; 16] = [
     ("channel", |data| _ = channel::run(data)),
     ("connection_bytes", |data| connection_bytes::run(data, allocated)),
     ("connection_ops", connection_ops::run),
     ("datagram", datagram::run),
+    ("drain", drain::run),
     ("endpoint", |data| _ = endpoint::run(data)),
     ("hlc", hlc::run),
     ("leases", |data| _ = leases::run(data)),

@@ -37,6 +37,7 @@ tests! {
     connection_bytes: 1_000,
     connection_ops: 1_000,
     datagram: 1_000,
+    drain: 10_000,
     endpoint: 100,
     hlc: 10_000,
     leases: 1_000,

@@ -6,6 +6,7 @@ mod golden;
 mod guards;
 mod guests;
 mod hand_overs;
+mod late_guards;
 mod leave;
 mod own_work;
 mod readiness;

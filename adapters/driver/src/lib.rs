@@ -204,8 +204,8 @@ pub mod cluster {
         Cause, Death, GoneMember, Metadata, Planes, Snapshot, State,
     };
 
-    pub use crate::base::leave_hook::{LeaveGuard, Leaving, WorkGuard};
-    pub use crate::base::life::LeaveReport;
+    pub use crate::base::guards::{LeaveGuard, Leaving, WorkGuard};
+    pub use crate::base::leave::LeaveReport;
     pub use crate::base::node_runtime::NodeRuntime;
     pub use crate::base::runtime::Ambient;
     pub use crate::base::seeds::SeedProvider;
@@ -304,7 +304,7 @@ pub mod error {
     pub use chinwag_core::seal::KeyError;
     pub use chinwag_core::select::SelectError;
 
-    pub use crate::base::leave_hook::LeaveGuardError;
+    pub use crate::base::guards::LeaveGuardError;
     #[cfg(feature = "secure")]
     pub use crate::base::secure::SecretError;
     pub use crate::base::seeds::{AddSeedError, SeedError};

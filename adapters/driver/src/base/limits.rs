@@ -4,7 +4,7 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use chinwag_core::endpoint;
+use chinwag_core::{drain, endpoint};
 
 /// The maximum nesting depth of pointers in an archived message. Validation recurses once per
 /// level, and a peer chooses the depth. Without a limit, 1.6 MB of nested boxes overflow a 2 MiB
@@ -64,7 +64,7 @@ pub(crate) const RECEIPT_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The longest time for which [guards](crate::Node::leave_guard) delay the announcement of a leave.
 /// It is one call's default timeout, and counts towards `drain_timeout`.
-pub const LEAVE_GUARD_WAIT_MAX: Duration = Duration::from_secs(5);
+pub const LEAVE_GUARD_WAIT_MAX: Duration = drain::GUARD_WAIT_MAX;
 
 /// The maximum number of mailboxes for which a node remembers that it lost one-way messages.
 pub const LOSSES_MAX: usize = 8_192;

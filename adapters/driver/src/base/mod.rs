@@ -1,8 +1,9 @@
 //! The driver's lowest layer: the runtime interface, limits, locks, wakers, membership watches, and
 //! a node's shared state.
 
+pub(crate) mod guards;
 pub(crate) mod inbox;
-pub(crate) mod leave_hook;
+pub(crate) mod leave;
 pub(crate) mod life;
 pub mod limits;
 #[cfg(test)]

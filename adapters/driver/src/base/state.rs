@@ -115,7 +115,7 @@ impl NodeState {
             false => rpc,
         };
         let coarse_wall = AtomicU64::new(runtime.now().wall.as_nanos());
-        let life = Arc::<Life>::default();
+        let life = Life::new(&rpc);
         Self {
             tasks: Scope::new(runtime.clone(), life.clone(), id),
             runtime,
@@ -175,7 +175,7 @@ impl NodeState {
             self.background_handlers.fetch_sub(1, Ordering::SeqCst);
         }
         self.handlers.fetch_sub(1, Ordering::SeqCst);
-        self.life.notice_drain();
+        self.life.leave.notice_work();
     }
 
     /// Returns whether a peer's call is being handled, other than a background stream.

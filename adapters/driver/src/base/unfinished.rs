@@ -36,7 +36,7 @@ impl Unfinished {
 impl Drop for Work {
     fn drop(&mut self) {
         if self.0.count.fetch_sub(1, SeqCst) == 1 {
-            self.0.life.notice_drain();
+            self.0.life.leave.notice_work();
         }
     }
 }

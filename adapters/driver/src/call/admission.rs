@@ -4,16 +4,17 @@
 //! They wait for the end of the leave, and fail then. If they failed at once, a task that retries
 //! them would keep a core busy.
 
+use chinwag_core::drain::Phase;
 use chinwag_core::rpc::{Code, Status};
 
 use super::target::Target;
-use crate::base::leave_hook::{GuardKind, Stage};
+use crate::base::runtime::Alarm;
 
 impl Target {
     /// Returns whether a new call must wait: the node is drained, and no handler makes the call.
     #[inline(always)]
     pub(super) fn holds_back_calls(&self) -> bool {
-        self.shared.node.life.is_drained() && self.may_be_held_back()
+        self.shared.node.life.leave.has_reached(Phase::Drained) && self.may_be_held_back()
     }
 
     /// Returns whether a new one-way message must wait. A message to this node is work, so it is
@@ -23,19 +24,19 @@ impl Target {
         let node = &self.shared.node;
         let prolongs_the_drain = || {
             node.is_at(self.peer)
-                && !node.life.hook.has_reached(Stage::HandlersEnded)
+                && !node.life.leave.has_reached(Phase::HandlersEnded)
                 && !node.is_handling_calls()
-                && !node.life.hook.has_any(&[GuardKind::Work])
+                && !node.life.leave.guards().with_handlers
         };
-        node.life.is_announced()
-            && (node.life.is_drained() || prolongs_the_drain())
+        node.life.leave.has_reached(Phase::Announced)
+            && (node.life.leave.has_reached(Phase::Drained) || prolongs_the_drain())
             && self.may_be_held_back()
     }
 
     #[cold]
     fn may_be_held_back(&self) -> bool {
         let life = &self.shared.node.life;
-        self.depth_now() == 0 && !life.is_closed() && !life.has_left()
+        self.depth_now() == 0 && !life.has_reached_or_ended(Phase::Left)
     }
 
     /// Waits while `is_held_back`. Fails if the leave, the node or the call's time ends first.
@@ -46,10 +47,15 @@ impl Target {
     ) -> Result<(), Status> {
         let (life, runtime) = (&self.shared.node.life, &*self.shared.node.runtime);
         let now = runtime.now().mono;
-        let until = self.deadline(now).into_iter().chain(life.drain_until()).min().unwrap_or(now);
+        let until =
+            self.deadline(now).into_iter().chain(life.leave.deadline()).min().unwrap_or(now);
         life.quick_results.extend().await;
-        life.wait(runtime, until, |_| !is_held_back(self)).await;
-        if is_held_back(self) || life.has_left() { Err(not_admitted()) } else { Ok(()) }
+        Alarm::new(runtime).race(until, life.leave.wait_until(|| !is_held_back(self))).await;
+        if is_held_back(self) || life.leave.has_reached(Phase::Left) {
+            Err(not_admitted())
+        } else {
+            Ok(())
+        }
     }
 
     /// Waits until a streaming call may be opened.

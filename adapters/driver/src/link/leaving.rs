@@ -7,6 +7,7 @@
 use std::task::Waker;
 use std::time::Duration;
 
+use chinwag_core::drain::Connections;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{Code, Status};
@@ -28,10 +29,9 @@ impl Links {
         self.all().iter().for_each(|link| link.drain(now));
     }
 
-    /// Returns whether a received request has no handler yet. With `awaits_peers`, a peer whose
-    /// `GoAway` has not arrived counts too.
-    pub(crate) fn may_bring_requests(&self, awaits_peers: bool) -> bool {
-        self.all().iter().any(|link| link.may_bring_requests(awaits_peers))
+    /// Returns whether a received request has no handler yet.
+    pub(crate) fn is_dispatching(&self) -> bool {
+        self.all().iter().any(|link| link.state.lock().is_dispatching)
     }
 
     /// Returns when bytes last came from any peer whose `GoAway` is awaited.
@@ -68,10 +68,17 @@ impl Links {
         self.all().iter().filter_map(|link| link.cancel_idle_subscriptions(now)).min()
     }
 
-    /// Returns whether a connection has yet to drain and close. An accepted connection without a
-    /// hello does not count.
-    pub(crate) fn holds_leave(&self, awaits_peers: bool) -> bool {
-        self.all().iter().any(|link| link.stranger_since().is_none() && link.is_busy(awaits_peers))
+    /// Returns how far the connections have closed.
+    pub(crate) fn progress_of_close(&self) -> Connections {
+        let mut links = self.all();
+        links.retain(|link| link.stranger_since().is_none() && link.is_busy(true));
+        if links.is_empty() {
+            Connections::Finished
+        } else if links.iter().any(|link| link.is_busy(false)) {
+            Connections::Busy
+        } else {
+            Connections::AwaitingPeers
+        }
     }
 
     /// Returns when the latest connection was accepted whose peer has sent no hello.
@@ -81,11 +88,6 @@ impl Links {
 }
 
 impl Link {
-    pub(super) fn may_bring_requests(&self, awaits_peer: bool) -> bool {
-        let state = self.state.lock();
-        state.is_dispatching || awaits_peer && awaits_go_away(&state)
-    }
-
     fn cancel_idle_subscriptions(&self, now: Now) -> Option<Instant> {
         let (mut state, mut wakers) = (self.state.lock(), Vec::new());
         // A chunk may be on its way over a slow or stalled connection.

@@ -91,7 +91,7 @@ impl Inbound for Answers {
                 Event::OneWay { body, .. } => {
                     let text = String::from_utf8_lossy(body);
                     lock(&self.answerer.seen).push(format!("one-way message {text}"));
-                    lock(&self.answerer.were_awaited).push(self.link.may_bring_requests(false));
+                    lock(&self.answerer.were_awaited).push(self.link.state.lock().is_dispatching);
                 }
                 Event::Cancelled(_) => lock(&self.answerer.seen).push("cancelled".into()),
                 _ => {}
@@ -404,13 +404,13 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
 fn a_leave_waits_for_a_message_that_arrives_together_with_the_go_away() {
     let pair = Pair::default();
     let (link, leaver, now) = (pair.connect(), &pair.sides[1], pair.runtime.now());
-    assert!(leaver.links.node.life.set_announced());
+    leaver.links.node.life.leave.skip_to_announcement();
     leaver.links.drain(now);
     one_way(&link, now);
     link.drain(now);
     pair.runtime.run();
     assert_eq!(*lock(&leaver.answerer.were_awaited), [true]);
-    assert!(!leaver.links.may_bring_requests(true));
+    assert!(!leaver.links.is_dispatching() && leaver.links.awaited_peers_heard_at().is_none());
 }
 
 /// A node that leaves waits for whoever has its hello, also if it dialled: what that peer sends

@@ -1,20 +1,14 @@
-//! The steps of a leave (`docs/protocol.md` §4.11.5, §5.9.5).
-//!
-//! ```text
-//!   begun --guards--> announced --handlers, work guards--> drained --own calls--> closing --> left
-//!   \______________________ a task of the node ______________/ \______ `Node::leave` ______/
-//! ```
+//! Drives a node's [`Drain`]: reports the open work to it, and acts on its phases
+//! (`docs/protocol.md` §4.11.5, §5.9.5).
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Context;
-use std::time::Duration;
+use std::task::Poll;
 
-use chinwag_core::time::Instant;
+use chinwag_core::drain::{Drain, OpenWork, Phase};
+use chinwag_core::time::{Instant, Now};
 
-use crate::base::leave_hook::{GuardKind, Stage};
-use crate::base::life::LeaveReport;
-use crate::base::limits::LEAVE_GUARD_WAIT_MAX;
+use crate::base::leave::GuardKind;
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
 use crate::base::sync::first_of;
@@ -24,171 +18,140 @@ use crate::serve::shared::Shared;
 /// The maximum number of guard names in one warning.
 const LOGGED_NAMES_MAX: usize = 16;
 
-/// The least time for which a leave waits for the hello of an accepted connection. A peer sends
-/// its hello at once and may have sent calls after it, while a port scanner sends none.
-const HELLO_WAIT_MIN: Duration = Duration::from_millis(500);
-/// The round trips that are added to [`HELLO_WAIT_MIN`]. They cover a TLS handshake.
-const HELLO_ROUND_TRIPS: u32 = 4;
-
-/// The end of `drain_timeout` that is reserved for the guards that act after the handlers. Without
-/// it, one stuck handler would lose the last writes and publications of all the others.
-const AFTER_HANDLERS_TIME: Duration = Duration::from_secs(2);
-
-/// The guards that delay the announcement.
-const DELAYING: &[GuardKind] = &[GuardKind::Leave, GuardKind::Work];
-/// The guards that delay the drain.
-const WORKING: &[GuardKind] = &[GuardKind::Work, GuardKind::AfterHandlers];
-
-/// Begins a leave, unless one has begun. Returns when its `drain_timeout` ends.
-pub(super) fn begin(shared: &Arc<Shared>) -> Instant {
+/// Gives the drain a `cause` to leave. The first cause starts the task that drives it.
+pub(super) fn begin(shared: &Arc<Shared>, cause: fn(&mut Drain, Instant)) {
     let (life, now) = (&shared.node.life, shared.node.runtime.now().mono);
-    let (until, has_begun) = life.begin_leave(now + shared.node.rpc.drain_timeout);
-    if !life.hook.has_any(DELAYING) {
-        shared.announce_leave();
+    if life.is_closed() {
+        return;
     }
-    if has_begun {
-        // Spawned as a task, so that the leave continues if the caller drops its future.
-        let guards_until = until.min(now + LEAVE_GUARD_WAIT_MAX);
-        OwnedTask::spawn(&shared.node, Box::pin(run(shared.clone(), guards_until, until)));
+    let is_first = life.leave.with(|state| {
+        let was_serving = state.drain.phase() == Phase::Serving;
+        cause(&mut state.drain, now);
+        was_serving
+    });
+    life.leave.wake_all();
+    if is_first {
+        // Without guards, the leave is announced before the caller goes on.
+        advance(shared, Phase::Announced);
+        OwnedTask::spawn(&shared.node, Box::pin(run(shared.clone())));
     }
-    until
 }
 
-/// Begins the leave of an evicted node, which waits for no guard and follows no member.
-pub(super) fn begin_evicted(shared: &Shared) {
+/// Completes the leave, and keeps the view current until the node closes its connections.
+async fn run(shared: Arc<Shared>) {
     let life = &shared.node.life;
-    _ = life.begin_leave(shared.node.runtime.now().mono + shared.node.rpc.drain_timeout);
-    life.set_view_stale(true);
-    shared.announce_leave();
-    life.hook.signal(Stage::Over);
-}
-
-/// Waits for the guards, announces the leave, and keeps the view current until the node is closing.
-async fn run(shared: Arc<Shared>, guards_until: Instant, until: Instant) {
-    let (shared, life, runtime) = (&shared, &shared.node.life, &*shared.node.runtime);
-    life.wait(runtime, guards_until, |_| life.is_announced() || !life.hook.has_any(DELAYING)).await;
-    let is_overdue = !life.is_announced();
-    shared.announce_leave();
-    if is_overdue {
-        let warning = "the leave goes on although guards are still held";
-        warn_of_guards(shared, &[GuardKind::Leave], warning);
-    }
     let follow = async {
-        life.wait(runtime, until, |_| life.is_acknowledged()).await;
-        leaver_view::keep_current(shared).await;
+        life.leave.wait_until(|| life.leave.report().is_some()).await;
+        leaver_view::keep_current(&shared).await;
     };
-    let drain = async {
-        await_work(shared, until).await;
-        life.wait(runtime, until, |_| life.is_closing()).await;
-    };
-    first_of(drain, follow).await;
+    first_of(reach(&shared, Phase::Closing), follow).await;
     life.set_view_stale(true);
+    reach(&shared, Phase::Left).await;
 }
 
-/// Waits for the handlers, and then for the work guards that act after them.
-async fn await_work(shared: &Shared, until: Instant) {
-    let Shared { node, links, .. } = shared;
-    let (life, runtime, mut peers) = (&node.life, &*node.runtime, Peers::new(shared, until));
-    let is_idle = || {
-        let is_handling = node.is_handling_calls() || node.one_ways_in.is_busy();
-        !is_handling && !life.hook.has_any(&[GuardKind::Work]) && life.is_acknowledged()
-    };
-    // The first test avoids a scan of all connections. The second sees the requests that have
-    // become handlers during the scan.
-    let mut has_ended = |cx: &mut Context<'_>| {
-        is_idle() && !links.may_bring_requests(peers.are_awaited(cx)) && is_idle()
-    };
-    let reserved = AFTER_HANDLERS_TIME.min(node.rpc.drain_timeout / 4);
-    life.wait(runtime, until - reserved, &mut has_ended).await;
-    let needs_reserve = || life.hook.has_any(&[GuardKind::AfterHandlers]);
-    life.wait(runtime, until, |cx| needs_reserve() || has_ended(cx)).await;
-    life.hook.signal(Stage::HandlersEnded);
-    life.wait(runtime, until, |_| !life.hook.has_any(WORKING)).await;
-    warn_of_guards(shared, WORKING, "`drain_timeout` has passed, and work guards are still held");
-    life.hook.signal(Stage::Over);
-}
-
-/// Waits for the work, finishes the node's own calls, and closes its connections. Returns `None` if
-/// the node ends first.
-pub(super) async fn finish(shared: &Shared, until: Instant) -> Option<LeaveReport> {
-    let (life, runtime) = (&shared.node.life, &*shared.node.runtime);
-    life.hook.wait_for(Stage::Announced).await;
-    let mut peers = Peers::new(shared, until);
-    life.hook.wait_for(Stage::Over).await;
-    life.set_drained();
-    let mut registration = life.leavers.registration();
-    let [mut alarm, mut hello_alarm, mut idle_alarm] = [(); 3].map(|()| Alarm::new(runtime));
-    let round_trips = shared.view.members().members().iter().filter_map(|it| it.rtt).max();
-    let hello_wait = HELLO_WAIT_MIN + round_trips.unwrap_or_default() * HELLO_ROUND_TRIPS;
+async fn reach(shared: &Shared, goal: Phase) {
+    let leave = &shared.node.life.leave;
+    let mut alarm = Alarm::new(&*shared.node.runtime);
+    let mut registration = leave.waiters.registration();
     poll_fn(|cx| {
         registration.register(cx.waker());
-        // A closed node polls no timer: its runtime may have ended.
-        let is_over = life.is_closed() || alarm.poll(cx, Some(until)).is_ready();
-        let is_quiet = is_over || {
-            let awaits_peers = peers.are_awaited(cx);
-            let stranger_at = shared.links.last_stranger_at().filter(|_| !shared.is_cut_off());
-            close_connections(shared, cx, &mut idle_alarm, awaits_peers)
-                && stranger_at
-                    .is_none_or(|at| hello_alarm.poll(cx, Some(at + hello_wait)).is_ready())
-        };
-        life.complete_if(is_quiet)
+        let timeout = shared.close_on_panic(|| advance(shared, goal));
+        if leave.has_reached(goal) {
+            return Poll::Ready(());
+        }
+        if alarm.poll(cx, timeout).is_ready() {
+            cx.waker().wake_by_ref();
+        }
+        Poll::Pending
     })
-    .await
+    .await;
 }
 
-/// Starts a graceful close of every connection once only subscriptions are open, and cancels those
-/// when they are idle. Returns whether all connections have ended.
-fn close_connections(
-    shared: &Shared,
-    cx: &mut Context<'_>,
-    idle_alarm: &mut Alarm,
-    awaits_peers: bool,
-) -> bool {
+/// Enters every phase up to `goal` that is due. Returns when to try again if nothing changes.
+fn advance(shared: &Shared, goal: Phase) -> Option<Instant> {
     let Shared { node, links, .. } = shared;
-    let has_messages = || node.one_ways_in.is_busy() || node.one_ways_out.is_busy();
-    if links.has_calls() || has_messages() {
-        return false;
+    while !node.life.has_reached_or_ended(goal) {
+        let (now, mut work, mut idle_at) = (node.runtime.now(), open_work(shared), None);
+        if node.life.leave.has_reached(Phase::Closing) && !work.has_calls {
+            links.drain(now);
+            idle_at = links.cancel_idle_subscriptions(now);
+            work = open_work(shared);
+        }
+        let (phase, timeout) = node.life.leave.with(|state| {
+            // Since the report, a handler on another thread may have taken a guard and ended.
+            let guards = state.guards.summary();
+            work.guards.with_handlers |= guards.with_handlers;
+            work.guards.after_handlers |= guards.after_handlers;
+            (state.drain.poll_phase(now.mono, &work), state.drain.poll_timeout())
+        });
+        let Some(phase) = phase else { return timeout.into_iter().chain(idle_at).min() };
+        enter(shared, now, phase);
     }
-    node.life.set_closing();
-    let now = node.runtime.now();
-    links.drain(now);
-    if idle_alarm.poll(cx, links.cancel_idle_subscriptions(now)).is_ready() {
-        cx.waker().wake_by_ref();
-    }
-    !links.holds_leave(awaits_peers) && !has_messages()
+    None
 }
 
-/// The wait for the go-aways of peers, which ends when they have been silent for too long.
-struct Peers<'a> {
-    shared: &'a Shared,
-    /// The time at which the leave was announced.
-    since: Instant,
-    /// The latest end of the wait.
-    until: Instant,
-    alarm: Alarm,
+fn enter(shared: &Shared, now: Now, phase: Phase) {
+    match phase {
+        Phase::Announced => {
+            shared.membership(|membership| membership.leave(now));
+            shared.node.inbox.task_waker.wake();
+            shared.links.drain(now);
+            let warning = "the leave goes on although guards are still held";
+            warn_of_guards(shared, &[GuardKind::Leave], warning);
+        }
+        Phase::WorkEnded => {
+            let kinds = [GuardKind::Work, GuardKind::OfHandler, GuardKind::AfterHandlers];
+            let warning = "`drain_timeout` has passed, and work guards are still held";
+            warn_of_guards(shared, &kinds, warning);
+        }
+        // Calls, guards and the listener act on the other phases when they read them.
+        _ => {}
+    }
+    shared.node.life.leave.wake_all();
 }
 
-impl<'a> Peers<'a> {
-    fn new(shared: &'a Shared, until: Instant) -> Self {
-        let since = shared.node.runtime.now().mono;
-        // No peer's go-away reaches a node that is cut off (docs/protocol.md §4.11.7).
-        let until = if shared.is_cut_off() { since } else { until };
-        Self { shared, since, until, alarm: Alarm::new(&*shared.node.runtime) }
+fn open_work(shared: &Shared) -> OpenWork {
+    let Shared { node, links, view, .. } = shared;
+    let note_calls = |work: &mut OpenWork| {
+        if node.life.leave.has_reached(Phase::Drained) {
+            work.has_calls = has_calls(shared);
+        } else {
+            work.has_handlers = has_handlers(shared);
+        }
+    };
+    let mut work = OpenWork::default();
+    work.guards = node.life.leave.guards();
+    note_calls(&mut work);
+    // The end of every call leads here, so the connections are scanned only after the last one.
+    if !work.has_handlers && !work.has_calls {
+        work.connections = links.progress_of_close();
+        work.awaited_peers_heard_at = links.awaited_peers_heard_at();
+        work.stranger_accepted_at = links.last_stranger_at();
+        let round_trip_max = view.members().members().iter().filter_map(|it| it.rtt).max();
+        work.round_trip_max = round_trip_max.unwrap_or_default();
+        work.is_cut_off = shared.is_cut_off();
+        // A request may have arrived during the scan, just before its sender's `GoAway`.
+        note_calls(&mut work);
     }
+    work
+}
 
-    /// Returns whether the wait goes on. If so, the task is woken at its end.
-    fn are_awaited(&mut self, cx: &mut Context<'_>) -> bool {
-        let Shared { node, links, .. } = self.shared;
-        let heard_at = links.awaited_peers_heard_at().map_or(self.since, |at| at.max(self.since));
-        let until = (heard_at + node.rpc.keepalive_calls).min(self.until);
-        until > node.runtime.now().mono && self.alarm.poll(cx, Some(until)).is_pending()
-    }
+/// Returns whether a peer's call or any one-way message is accepted and not yet handled.
+pub(super) fn has_handlers(Shared { node, links, .. }: &Shared) -> bool {
+    let is_handling = || node.is_handling_calls() || node.one_ways_in.is_busy();
+    // The last test sees the requests that have become handlers during the scan.
+    is_handling() || links.is_dispatching() || is_handling()
+}
+
+fn has_calls(Shared { node, links, .. }: &Shared) -> bool {
+    links.has_calls() || node.one_ways_in.is_busy() || node.one_ways_out.is_busy()
 }
 
 /// Logs `warning` with the names of the guards of these kinds, if any is held.
 fn warn_of_guards(shared: &Shared, kinds: &[GuardKind], warning: &str) {
-    let held = shared.node.life.hook.held(kinds);
-    if held.is_empty() {
+    let held = shared.node.life.leave.with(|state| state.guards.count_by_name(kinds));
+    // After an eviction, the holders have had no time to act.
+    if held.is_empty() || shared.membership(|it| it.is_evicted()) == Some(true) {
         return;
     }
     let named = |(name, &count): (&String, &usize)| match count {

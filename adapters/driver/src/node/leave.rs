@@ -1,8 +1,11 @@
 //! The methods with which a [`Node`] leaves, and with which its tasks take part in that.
 
+use chinwag_core::drain::{Drain, Phase};
+
 use crate::base::debug_as_display;
-use crate::base::leave_hook::{LeaveGuard, LeaveGuardError, Leaving, Stage, WorkGuard};
-use crate::base::life::LeaveReport;
+use crate::base::guards::{LeaveGuard, LeaveGuardError, Leaving, WorkGuard};
+use crate::base::leave::{GuardKind, LeaveReport};
+use crate::message::answer::depth_here;
 use crate::node::drain;
 use crate::node::handle::Node;
 use crate::serve::context::Context;
@@ -11,13 +14,13 @@ impl Node {
     /// Returns whether a leave has begun, by [`Node::leave`] or by an eviction. While
     /// [guards](Node::leave_guard) delay its announcement, the node still takes calls.
     pub fn is_leaving(&self) -> bool {
-        self.shared().node.life.is_leaving()
+        self.shared().node.life.leave.has_reached(Phase::Begun)
     }
 
     /// Waits until a leave has begun or the node has ended. The future does not keep the node
     /// alive, and does not delay the leave.
     pub fn leaving(&self) -> Leaving {
-        self.shared().node.life.hook.wait_for(Stage::Begun)
+        Leaving::new(&self.shared().node.life, Phase::Begun)
     }
 
     /// Returns a guard that gives its holder time to act before the node leaves, for example to
@@ -45,7 +48,7 @@ impl Node {
     /// # Errors
     /// [`LeaveGuardError`] once a leave has begun, or the node has ended.
     pub fn leave_guard(&self, name: impl Into<String>) -> Result<LeaveGuard, LeaveGuardError> {
-        self.shared().node.life.hook.guard(name.into())
+        LeaveGuard::new(&self.shared().node.life, name.into(), GuardKind::Leave)
     }
 
     /// Returns a guard for work that a leave has to wait for, however long it takes within
@@ -68,9 +71,24 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// [`LeaveGuardError`] once a leave has begun, or the node has ended.
+    /// [`LeaveGuardError`] once a leave has begun, or the node has ended. But a handler that the
+    /// leave waits for still gets a guard, which it can pass to a task that outlives it.
     pub fn work_guard(&self, name: impl Into<String>) -> Result<WorkGuard, LeaveGuardError> {
-        self.shared().node.life.hook.work_guard(name.into())
+        let (shared, name) = (self.shared(), name.into());
+        let life = &shared.node.life;
+        // The leave does not wait for the node's calls to itself, which may never stop.
+        let is_awaited = || {
+            !life.leave.has_reached(Phase::Announced)
+                || drain::has_handlers(shared)
+                || shared.links.awaited_peers_heard_at().is_some()
+        };
+        let guard = match LeaveGuard::new(life, name.clone(), GuardKind::Work) {
+            Err(_) if depth_here() > 0 && is_awaited() => {
+                LeaveGuard::new(life, name, GuardKind::OfHandler)
+            }
+            guard => guard,
+        };
+        guard.map(WorkGuard)
     }
 
     /// Leaves the cluster gracefully, in three steps:
@@ -96,9 +114,10 @@ impl Node {
     /// # Errors
     /// [`LeaveError`] when the node ends first.
     pub async fn leave(&self) -> Result<LeaveReport, LeaveError> {
-        let until = drain::begin(self.shared());
-        self.shared().node.life.quick_results.extend().await;
-        drain::finish(self.shared(), until).await.ok_or(LeaveError)
+        let life = &self.shared().node.life;
+        drain::begin(self.shared(), Drain::leave);
+        Leaving::new(life, Phase::Left).await;
+        life.leave.report().filter(|_| life.leave.has_reached(Phase::Left)).ok_or(LeaveError)
     }
 }
 
@@ -107,7 +126,7 @@ impl Context {
     /// long poll should end then: its client's next call goes to another node, and the leave would
     /// wait for it until `drain_timeout`.
     pub fn leaving(&self) -> Leaving {
-        self.shared().node.life.hook.wait_for(Stage::Announced)
+        Leaving::new(&self.shared().node.life, Phase::Announced)
     }
 }
 

@@ -8,6 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_core::drain::Phase;
 use chinwag_core::endpoint::Table;
 use chinwag_core::guest::is_isolated;
 use chinwag_core::id::NodeId;
@@ -34,7 +35,7 @@ pub(super) async fn open(
 ) -> Result<StreamCall<Follow>, String> {
     let mut target = Target::new(shared.clone(), member, shared.next_caller());
     // A drained node still needs its view, and holds back all calls that are not nested.
-    target.depth = shared.node.life.is_drained().into();
+    target.depth = shared.node.life.leave.has_reached(Phase::Drained).into();
     let client = Client::<Guests>::new(target).without_timeout();
     client.open_with::<Follow>(&Vec::new().into(), &[]).await.map_err(|status| status.to_string())
 }

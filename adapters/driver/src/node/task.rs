@@ -13,13 +13,15 @@ use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll};
 
 use chinwag_core::address::Address;
+use chinwag_core::drain::{Drain, Phase};
 use chinwag_core::endpoint::{ConnectionId, Output, Report};
 use chinwag_core::membership::{Destination, Event};
 use chinwag_core::seal::OVERHEAD;
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::inbox::DialFailure;
-use crate::base::life::{Alive, LeaveReport};
+use crate::base::leave::LeaveReport;
+use crate::base::life::Alive;
 use crate::base::limits::{
     ACCEPT_PAUSE, ACCEPTS_PER_TURN_MAX, DATAGRAM_LEN_MAX, DATAGRAMS_PER_TURN_MAX, TURNS_MAX,
 };
@@ -100,7 +102,7 @@ impl NodeTask {
             match self.sockets.listener.poll_accept(cx) {
                 Poll::Pending => return false,
                 // Dropping the stream closes it, before this node's hello invites any call.
-                Poll::Ready(Ok(_)) if self.shared.node.life.is_closing() => {}
+                Poll::Ready(Ok(_)) if self.shared.node.life.leave.has_reached(Phase::Closing) => {}
                 Poll::Ready(Ok(stream)) => self.shared.links.accept(now, stream),
                 Poll::Ready(Err(error)) => {
                     if let Some(repeats) = self.warned.admit(now.mono, &error.to_string()) {
@@ -127,7 +129,7 @@ impl NodeTask {
             return false;
         }
         let is_alone = self.shared.view.members().members().is_empty();
-        let warns = is_alone && !self.shared.node.life.is_leaving();
+        let warns = is_alone && !self.shared.node.life.leave.has_reached(Phase::Begun);
         self.seeds.begin_round(now.mono, warns, self.shared.node.id);
         self.use_seeds(now);
         true
@@ -304,8 +306,8 @@ impl NodeTask {
             self.events.extend(std::iter::from_fn(|| endpoint.poll_event()));
             let membership = endpoint.membership();
             // Once the leave is acknowledged, the view comes from another member.
-            let is_new =
-                membership.version() != self.published && !self.shared.node.life.is_acknowledged();
+            let is_new = membership.version() != self.published
+                && self.shared.node.life.leave.report().is_none();
             is_new.then(|| membership.snapshot())
         };
         if self.events.is_empty() && snapshot.is_none() {
@@ -331,14 +333,15 @@ impl NodeTask {
         self.was_joined |= matches!(event, Event::Joined(_));
         // A node that has never joined does not log `Isolated`: it logs why each seed failed. Nor
         // does a leaver, which is often the last node of a cluster that is being stopped.
-        let is_alone_expected = !self.was_joined || self.shared.node.life.is_leaving();
+        let is_alone_expected =
+            !self.was_joined || self.shared.node.life.leave.has_reached(Phase::Begun);
         if !(is_alone_expected && matches!(event, Event::Isolated)) {
             report(self.shared.node.id, &self.shared.node.cluster, event);
         }
         match event {
-            Event::Evicted => drain::begin_evicted(&self.shared),
+            Event::Evicted => drain::begin(&self.shared, Drain::handle_evicted),
             Event::LeaveCompleted { acked, needed } => {
-                self.shared.node.life.complete_leave(LeaveReport::new(*acked, *needed));
+                self.shared.node.life.leave.handle_acknowledged(LeaveReport::new(*acked, *needed));
             }
             _ => {}
         }

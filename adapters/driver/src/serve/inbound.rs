@@ -14,6 +14,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_core::drain::Phase;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Shape, Status};
 use chinwag_core::time::Now;
@@ -185,7 +186,7 @@ impl InboundCalls {
     /// node is leaving, or runs too many handlers for the nesting `depth`. `None` admits the call.
     #[inline]
     fn refusal(&self, depth: u8) -> Option<(Code, &'static str)> {
-        if self.shared.node.life.is_announced() && !self.is_call_back(depth) {
+        if self.shared.node.life.leave.has_reached(Phase::Announced) && !self.is_call_back(depth) {
             Some((Code::Unavailable, LEAVING))
         } else if self.shared.node.are_handlers_full(depth) {
             let why = "the called node handles as many calls at once as it may (`held_max`)";

@@ -12,7 +12,6 @@ use chinwag_core::membership::{Certified, Event, Membership, Snapshot};
 use chinwag_core::seal::Seal;
 use chinwag_core::select::{NodeSelector, Spread};
 
-use crate::base::leave_hook::Stage;
 use crate::base::life::Ending;
 use crate::base::retries::RetryBudget;
 use crate::base::secure::{Cipher, Security};
@@ -256,9 +255,8 @@ impl Shared {
         self.node.inbox.task_waker.wake();
         self.links.close();
         self.view.close();
-        self.node.life.leavers.wake_all();
         self.node.life.owned.wake_all();
-        self.node.life.hook.signal(Stage::Over);
+        self.node.life.leave.wake_all();
         // The next two steps run user code, which may panic, so they come after all wake-ups.
         self.registry.close();
         if !std::thread::panicking() {
@@ -280,19 +278,6 @@ impl Shared {
     /// (docs/protocol.md §5.13.6).
     pub(crate) fn check_connections(&self) {
         self.links.all().iter().for_each(|link| link.task_waker.wake());
-    }
-
-    /// Starts leaving the cluster: announces the leave to the members, and starts a graceful close
-    /// of every connection. Later calls do nothing.
-    pub(crate) fn announce_leave(&self) {
-        if self.node.life.set_announced() {
-            let now = self.node.runtime.now();
-            self.membership(|membership| membership.leave(now));
-            self.node.inbox.task_waker.wake();
-            self.links.drain(now);
-            self.node.life.hook.signal(Stage::Announced);
-            self.node.life.leavers.wake_all();
-        }
     }
 
     /// Publishes a view that comes from another member, with the events that led to it.

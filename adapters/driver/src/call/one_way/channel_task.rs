@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use chinwag_core::drain::Phase;
 use chinwag_core::id::Epoch;
 use chinwag_core::rpc::channel::{Carrier, Channel, Intake, Message, Receipt};
 use chinwag_core::rpc::{Code, Loss, Status};
@@ -165,7 +166,9 @@ impl ChannelTask {
     fn may_redial(&self, now: Instant) -> bool {
         let node = &self.target.shared.node;
         let until = self.shared_channel.read(Channel::moved_at) + node.rpc.drain_timeout;
-        now < until && !node.life.has_left() && !self.next.as_ref().is_some_and(Watch::was_refused)
+        now < until
+            && !node.life.leave.has_reached(Phase::Left)
+            && !self.next.as_ref().is_some_and(Watch::was_refused)
     }
 
     /// Closes the shared channel if it has been idle for `LINGER`. Returns the time at which that

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use chinwag_core::address::Address;
+use chinwag_core::drain::Phase;
 use chinwag_core::endpoint::Report;
 use chinwag_core::rpc::{CloseReason, Event, PeerHello, Receiver, Transmit};
 use chinwag_core::time::{Instant, Now};
@@ -162,7 +163,7 @@ impl LinkTask {
             Io::Dialing(connecting) => match connecting.as_mut().poll(cx) {
                 Poll::Pending => false,
                 // A peer that gets our hello may send calls, which this node can no longer answer.
-                Poll::Ready(Ok(_)) if self.node.life.has_left() => {
+                Poll::Ready(Ok(_)) if self.node.life.leave.has_reached(Phase::Left) => {
                     self.fail(now, &"this node has left");
                     true
                 }
@@ -246,7 +247,7 @@ impl LinkTask {
                 state.has_partial_message = self.receiver.has_partial_message();
             }
             let has_events = state.take_events(now, &mut self.events, &mut self.wakers);
-            is_dispatching = has_events && self.node.life.is_announced();
+            is_dispatching = has_events && self.node.life.leave.has_reached(Phase::Announced);
             state.is_dispatching = is_dispatching;
             let is_used = has_events || !self.wakers.is_empty();
             if is_used {
@@ -277,7 +278,7 @@ impl LinkTask {
         self.inbound.handle(now, &mut events);
         if is_dispatching {
             self.link.state.lock().is_dispatching = false;
-            self.node.life.notice_drain();
+            self.node.life.leave.notice_work();
         }
         events.clear();
         events.shrink_to(BATCH_KEPT_MAX);
@@ -396,7 +397,7 @@ impl LinkTask {
     fn notify_leave(&mut self, has_changed: bool) {
         let is_busy = self.link.is_busy(false);
         if std::mem::replace(&mut self.was_busy, is_busy) != is_busy || has_changed {
-            self.node.life.notice_drain();
+            self.node.life.leave.notice_work();
         }
     }
 
@@ -498,7 +499,7 @@ impl LinkTask {
         {
             self.node.inbox.report(Report::Foreign(from, theirs.to_string()));
         }
-        self.node.life.notice_drain();
+        self.node.life.leave.notice_work();
         log_end(&self.link, self.remote, self.ended.as_ref(), &self.links.warned);
     }
 }
@@ -537,7 +538,7 @@ impl Future for LinkTask {
             let is_over = !has_progressed || !this.wakers.is_empty();
             if is_over && !this.tick(cx, now) {
                 this.come_round(cx);
-                if this.node.life.is_announced() {
+                if this.node.life.leave.has_reached(Phase::Announced) {
                     this.notify_leave(has_changed || has_progressed);
                 }
                 return Poll::Pending;

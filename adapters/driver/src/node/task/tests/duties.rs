@@ -54,7 +54,7 @@ fn s4_11_a_leave_does_not_wait_for_a_member_whose_host_refuses() {
     for is_refused in [true, false] {
         let pair = Pair::new();
         let shared = pair.node.shared();
-        shared.announce_leave();
+        drain::begin(shared, Drain::leave);
         // The member does not answer datagrams, so it is dialled.
         for _ in 0..2 {
             pair.runtime.advance(Config::lan().gossip_interval);

@@ -1,0 +1,169 @@
+//! The guards with which users delay a leave, and the future with which they wait for it
+//! (`docs/protocol.md` §4.11.5, §5.9.5).
+
+use std::fmt;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use chinwag_core::drain::Phase;
+
+use crate::base::debug_as_display;
+use crate::base::leave::GuardKind;
+use crate::base::life::Life;
+
+/// Delays the announcement of a leave until it is dropped, for at most
+/// [`LEAVE_GUARD_WAIT_MAX`](crate::limits::LEAVE_GUARD_WAIT_MAX). It does not keep the node alive.
+/// See [`Node::leave_guard`](crate::Node::leave_guard).
+#[must_use = "a guard delays a leave only while it is held"]
+pub struct LeaveGuard {
+    life: Arc<Life>,
+    key: u64,
+}
+
+impl LeaveGuard {
+    pub(crate) fn new(
+        life: &Arc<Life>,
+        name: String,
+        kind: GuardKind,
+    ) -> Result<Self, LeaveGuardError> {
+        let too_late = if kind == GuardKind::OfHandler { Phase::WorkEnded } else { Phase::Begun };
+        let key = life.leave.with(|state| {
+            (!life.has_reached_or_ended(too_late)).then(|| state.guards.add(name, kind))
+        });
+        Ok(Self { life: life.clone(), key: key.ok_or(LeaveGuardError)? })
+    }
+
+    /// Waits until a leave has begun or the node has ended, as
+    /// [`Node::leaving`](crate::Node::leaving).
+    pub fn leaving(&self) -> Leaving {
+        Leaving::new(&self.life, Phase::Begun)
+    }
+
+    fn name(&self) -> String {
+        self.life.leave.with(|state| state.guards.name(self.key).cloned()).unwrap_or_default()
+    }
+}
+
+impl Drop for LeaveGuard {
+    fn drop(&mut self) {
+        self.life.leave.with(|state| state.guards.remove(self.key));
+        self.life.leave.waiters.wake_all();
+    }
+}
+
+impl fmt::Debug for LeaveGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("LeaveGuard").field(&self.name()).finish()
+    }
+}
+
+/// Delays a leave until it is dropped, for at most `drain_timeout`. It does not keep the node
+/// alive. See [`Node::work_guard`](crate::Node::work_guard).
+#[must_use = "a guard delays a leave only while it is held"]
+pub struct WorkGuard(pub(crate) LeaveGuard);
+
+impl WorkGuard {
+    /// Waits until a leave has begun or the node has ended, as
+    /// [`Node::leaving`](crate::Node::leaving).
+    pub fn leaving(&self) -> Leaving {
+        self.0.leaving()
+    }
+
+    /// Waits until the node's handlers have ended, so that the holder can act after them, for
+    /// example to flush what they have written. It can still use the cluster.
+    ///
+    /// It also waits for the work guards that do not wait here. The guards that do wait here act in
+    /// reverse order of their creation, each after the later ones are dropped. So take the guard
+    /// after adding the extensions that its holder uses, and do not await two guards in one task.
+    ///
+    /// From the first poll on, this guard no longer delays the announcement of the leave. Work that
+    /// is stuck is not waited for in the last 2 s of `drain_timeout`, or in its last quarter if
+    /// that is shorter. The wait also ends with an eviction, and with the node.
+    pub async fn drained(&self) {
+        let (LeaveGuard { life, key }, kind) = (&self.0, GuardKind::AfterHandlers);
+        life.leave.with(|state| state.guards.set_kind(*key, kind));
+        life.leave.waiters.wake_all();
+        Leaving::new(life, Phase::HandlersEnded).await;
+        let is_latest = || life.leave.with(|state| state.guards.latest(kind)) == Some(*key);
+        life.leave.wait_until(|| is_latest() || life.has_reached_or_ended(Phase::WorkEnded)).await;
+    }
+}
+
+impl fmt::Debug for WorkGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("WorkGuard").field(&self.0.name()).finish()
+    }
+}
+
+/// The future of [`Node::leaving`](crate::Node::leaving). Once it is ready, it stays ready, but
+/// [yields](crate::NodeRuntime::cooperate) now and then.
+#[must_use = "a future does nothing unless it is awaited"]
+pub struct Leaving {
+    life: Arc<Life>,
+    phase: Phase,
+    /// The key of this future's waker in the leave's `listeners`, from the first poll on.
+    key: Option<u64>,
+}
+
+impl Leaving {
+    /// Returns a future that is ready from `phase` on, or once the node has ended.
+    pub(crate) fn new(life: &Arc<Life>, phase: Phase) -> Self {
+        Self { life: life.clone(), phase, key: None }
+    }
+}
+
+impl Future for Leaving {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        // Registered before the phase is read, so that the signal is not missed.
+        self.key = Some(self.life.leave.listeners.insert(self.key, cx.waker()));
+        let is_ready = self.life.has_reached_or_ended(self.phase);
+        if is_ready { self.life.leave.ready_polls.poll_extend(cx) } else { Poll::Pending }
+    }
+}
+
+impl Drop for Leaving {
+    fn drop(&mut self) {
+        if let Some(key) = self.key {
+            self.life.leave.listeners.remove(key);
+        }
+    }
+}
+
+impl fmt::Debug for Leaving {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Leaving").finish_non_exhaustive()
+    }
+}
+
+/// The node gives out no guard, because its leave has begun or it has ended.
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[error("it is too late for a leave guard: the node is leaving, or has ended")]
+pub struct LeaveGuardError;
+
+debug_as_display!(LeaveGuardError);
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+
+    #[test]
+    fn dropped_guards_and_futures_leave_nothing_behind() {
+        let life = Life::new(&chinwag_core::rpc::Config::default());
+        let cx = &mut Context::from_waker(Waker::noop());
+        for _ in 0..100 {
+            let guard = LeaveGuard::new(&life, "lease".into(), GuardKind::Leave).expect("in time");
+            assert!(Pin::new(&mut guard.leaving()).poll(cx).is_pending());
+        }
+        assert_eq!(
+            (life.leave.listeners.len(), life.leave.guards().before_announcement),
+            (0, false)
+        );
+    }
+}

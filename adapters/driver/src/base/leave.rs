@@ -1,0 +1,213 @@
+//! [`Leave`]: a node's [`Drain`] and its guards, shared between threads.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::task::Poll;
+
+use chinwag_core::drain::{Drain, Guards, Phase};
+use chinwag_core::rpc;
+use chinwag_core::time::Instant;
+
+use crate::base::streak::Streak;
+use crate::base::sync::{WaitList, lock};
+
+pub(crate) struct Leave {
+    /// A copy of the drain's phase, which calls read without a lock.
+    phase: AtomicU8,
+    state: Mutex<LeaveState>,
+    /// The wakers of the futures that wait for a phase.
+    pub(super) listeners: WaitList,
+    /// The polls of those futures that were ready.
+    pub(super) ready_polls: Streak,
+    /// The wakers of the futures that also wait for guards, handlers, calls or connections.
+    pub(crate) waiters: WaitList,
+}
+
+pub(crate) struct LeaveState {
+    pub(crate) drain: Drain,
+    pub(crate) guards: GuardTable,
+    /// The result of the announcement, once the members have acknowledged it or it has timed out.
+    pub(crate) report: Option<LeaveReport>,
+}
+
+impl Leave {
+    pub(crate) fn new(config: &rpc::Config) -> Self {
+        let (drain, guards) = (Drain::new(config), GuardTable::default());
+        Self {
+            phase: AtomicU8::new(drain.phase() as u8),
+            state: Mutex::new(LeaveState { drain, guards, report: None }),
+            listeners: WaitList::default(),
+            ready_polls: Streak::default(),
+            waiters: WaitList::default(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn has_reached(&self, phase: Phase) -> bool {
+        self.phase.load(Ordering::SeqCst) >= phase as u8
+    }
+
+    /// Runs `work` under the lock, and publishes the phase. It wakes no future.
+    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut LeaveState) -> T) -> T {
+        let mut state = lock(&self.state);
+        let result = work(&mut state);
+        self.phase.store(state.drain.phase() as u8, Ordering::SeqCst);
+        result
+    }
+
+    pub(crate) fn guards(&self) -> Guards {
+        lock(&self.state).guards.summary()
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        lock(&self.state).drain.deadline()
+    }
+
+    pub(crate) fn report(&self) -> Option<LeaveReport> {
+        lock(&self.state).report
+    }
+
+    pub(crate) fn handle_acknowledged(&self, report: LeaveReport) {
+        self.with(|state| {
+            state.drain.handle_acknowledged();
+            state.report = Some(report);
+        });
+        self.waiters.wake_all();
+    }
+
+    /// Tells an announced leave that a handler, a call or a connection may have ended.
+    #[inline]
+    pub(crate) fn notice_work(&self) {
+        if self.has_reached(Phase::Announced) {
+            self.waiters.wake_all();
+        }
+    }
+
+    /// Wakes every future, because the phase has changed or the node has ended.
+    pub(crate) fn wake_all(&self) {
+        self.listeners.wake_all();
+        self.waiters.wake_all();
+    }
+
+    /// Waits until `is_done` returns `true`. It is asked whenever the leave or its work changes.
+    pub(crate) async fn wait_until(&self, is_done: impl Fn() -> bool) {
+        let mut registration = self.waiters.registration();
+        poll_fn(|cx| {
+            registration.register(cx.waker());
+            if is_done() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+}
+
+/// The result of a leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeaveReport {
+    /// The number of members that acknowledged the leave.
+    pub acked: u32,
+    /// The number of acknowledgements wanted. `acked` is lower if the leave timed out.
+    pub needed: u32,
+}
+
+impl LeaveReport {
+    pub(crate) fn new(acked: u32, needed: u32) -> Self {
+        Self { acked, needed }
+    }
+}
+
+/// The part of a leave that a guard delays.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum GuardKind {
+    /// A leave guard delays the announcement.
+    Leave,
+    /// A work guard delays the announcement, and then counts like a handler.
+    Work,
+    /// A work guard that a handler has taken during the leave only counts like a handler. Steady
+    /// calls would otherwise delay the announcement that stops them.
+    OfHandler,
+    /// A work guard that waits for the handlers delays only the end of the leave.
+    AfterHandlers,
+}
+
+/// The names of the guards that are held, by kind and by key. Later guards have greater keys.
+#[derive(Default)]
+pub(crate) struct GuardTable {
+    by_kind: BTreeMap<GuardKind, BTreeMap<u64, String>>,
+    last_key: u64,
+}
+
+impl GuardTable {
+    pub(super) fn add(&mut self, name: String, kind: GuardKind) -> u64 {
+        self.last_key += 1;
+        self.by_kind.entry(kind).or_default().insert(self.last_key, name);
+        self.last_key
+    }
+
+    pub(super) fn remove(&mut self, key: u64) -> Option<String> {
+        self.by_kind.values_mut().find_map(|names| names.remove(&key))
+    }
+
+    pub(super) fn set_kind(&mut self, key: u64, kind: GuardKind) {
+        if let Some(name) = self.remove(key) {
+            self.by_kind.entry(kind).or_default().insert(key, name);
+        }
+    }
+
+    pub(super) fn name(&self, key: u64) -> Option<&String> {
+        self.by_kind.values().find_map(|names| names.get(&key))
+    }
+
+    pub(super) fn latest(&self, kind: GuardKind) -> Option<u64> {
+        self.by_kind.get(&kind)?.keys().next_back().copied()
+    }
+
+    pub(crate) fn summary(&self) -> Guards {
+        let (has, mut guards) = (|kind| self.latest(kind).is_some(), Guards::default());
+        guards.before_announcement = has(GuardKind::Leave) || has(GuardKind::Work);
+        guards.with_handlers = has(GuardKind::Work) || has(GuardKind::OfHandler);
+        guards.after_handlers = has(GuardKind::AfterHandlers);
+        guards
+    }
+
+    /// Returns the names of the guards of these kinds, each with the number of its guards.
+    pub(crate) fn count_by_name(&self, kinds: &[GuardKind]) -> BTreeMap<String, usize> {
+        let mut counts = BTreeMap::new();
+        for (_, name) in kinds.iter().filter_map(|kind| self.by_kind.get(kind)).flatten() {
+            *counts.entry(name.clone()).or_default() += 1;
+        }
+        counts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use chinwag_core::drain::OpenWork;
+
+    use super::*;
+
+    impl Leave {
+        /// Enters [`Phase::Announced`] without acting on it.
+        pub(crate) fn skip_to_announcement(&self) {
+            self.with(|state| state.drain.leave(Instant::ZERO));
+            let phase = self.with(|it| it.drain.poll_phase(Instant::ZERO, &OpenWork::default()));
+            assert_eq!(phase, Some(Phase::Announced));
+        }
+    }
+
+    #[test]
+    fn the_end_of_work_wakes_only_an_announced_leave() {
+        let leave = Leave::new(&rpc::Config::default());
+        let mut registration = leave.waiters.registration();
+        registration.register(Waker::noop());
+        leave.notice_work();
+        assert_eq!(leave.waiters.len(), 1, "the node does not leave");
+        leave.skip_to_announcement();
+        leave.notice_work();
+        assert_eq!(leave.waiters.len(), 0);
+    }
+}

@@ -1,0 +1,258 @@
+//! [`Drain`]: the phases of a graceful leave (`docs/protocol.md` §4.11.5, §5.9.5).
+//!
+//! A leaving node finishes the work that it has accepted, and then closes its connections. This
+//! machine decides when each wait is over. Telling the members is the job of
+//! [`Membership::leave`](crate::membership::Membership::leave).
+
+use core::time::Duration;
+
+use crate::rpc::Config;
+use crate::time::Instant;
+
+/// The longest time for which guards delay the announcement. It is one call's default timeout.
+pub const GUARD_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The end of `drain_timeout` that is reserved for the guards that act after the handlers. Without
+/// it, one stuck handler would lose the last writes and publications of all the others.
+const AFTER_HANDLERS_TIME: Duration = Duration::from_secs(2);
+
+/// The least time for which a leave waits for the hello of an accepted connection. A peer sends
+/// its hello at once and may have sent calls after it, while a port scanner sends none.
+const HELLO_WAIT_MIN: Duration = Duration::from_millis(500);
+/// The round trips that are added to [`HELLO_WAIT_MIN`]. They cover a TLS handshake.
+const HELLO_ROUND_TRIPS: u32 = 4;
+
+/// A phase of a leave, with the driver's action in it. A leave goes through all of them, in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Phase {
+    /// No leave has begun.
+    Serving,
+    /// Tell the node's tasks of the leave. Peers see no change yet.
+    Begun,
+    /// Announce the leave, go away on every connection, and refuse new calls.
+    Announced,
+    /// Let the guards act that have waited for the handlers.
+    HandlersEnded,
+    /// Stop waiting for guards. An evicted node stays here until its user asks it to leave.
+    WorkEnded,
+    /// Hold back the node's own new calls and messages.
+    Drained,
+    /// Accept no connection. Whenever no call is open, go away on every connection and cancel the
+    /// idle subscriptions.
+    Closing,
+    /// Report that the leave is complete.
+    Left,
+}
+
+/// The waits of a leave that the user's guards prolong at present.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Guards {
+    /// Whether a guard delays the announcement.
+    pub before_announcement: bool,
+    /// Whether a guard counts like an open handler.
+    pub with_handlers: bool,
+    /// Whether a guard acts after the handlers.
+    pub after_handlers: bool,
+}
+
+/// How far a node's connections have closed. Accepted ones without a hello do not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Connections {
+    /// No connection has anything left to do.
+    #[default]
+    Finished,
+    /// Some connection waits for its peer's hello or `GoAway`, and none is busy.
+    AwaitingPeers,
+    /// Some connection has an open stream, unwritten bytes, or a close in progress.
+    Busy,
+}
+
+/// A driver's report of everything that a leave can wait for. The default is an idle node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OpenWork {
+    /// The guards that are held.
+    pub guards: Guards,
+    /// Whether an accepted call or one-way message has not been handled to its end. Only
+    /// [`Phase::Announced`] reads it, and ignores the fields below while it is set.
+    pub has_handlers: bool,
+    /// Whether a call or message is open in either direction, other than the node's subscriptions.
+    /// It is read from [`Phase::Drained`] on, where the fields below are ignored while it is set.
+    pub has_calls: bool,
+    /// The state of the connections.
+    pub connections: Connections,
+    /// When bytes last came from any peer whose `GoAway` is awaited, if there is such a peer.
+    pub awaited_peers_heard_at: Option<Instant>,
+    /// When the latest connection was accepted whose peer has sent no hello.
+    pub stranger_accepted_at: Option<Instant>,
+    /// The longest round trip to a member.
+    pub round_trip_max: Duration,
+    /// Whether no member answers the node, so that it need not wait for any (§4.11.7).
+    pub is_cut_off: bool,
+}
+
+/// The state machine of a node's leave.
+///
+/// The driver calls [`poll_phase`](Self::poll_phase) until that returns `None`, and acts on each
+/// phase. It does so again after any other input, whenever the open work changes, and at
+/// [`poll_timeout`](Self::poll_timeout).
+///
+/// ```
+/// use chinwag_core::drain::{Drain, OpenWork, Phase};
+/// use chinwag_core::{rpc::Config, time::Instant};
+///
+/// let (mut drain, now) = (Drain::new(&Config::default()), Instant::ZERO);
+/// let mut work = OpenWork::default();
+/// work.has_handlers = true;
+/// drain.leave(now);
+/// assert_eq!(drain.poll_phase(now, &work), Some(Phase::Announced));
+/// drain.handle_acknowledged();
+/// assert_eq!(drain.poll_phase(now, &work), None);
+/// assert_eq!(drain.poll_timeout(), drain.deadline());
+///
+/// work.has_handlers = false;
+/// while drain.poll_phase(now, &work).is_some() {}
+/// assert_eq!(drain.phase(), Phase::Left);
+/// ```
+#[derive(Clone, Debug)]
+pub struct Drain {
+    timeout: Duration,
+    /// The silence after which the leave gives up on the `GoAway`s of its peers.
+    silence_max: Duration,
+    phase: Phase,
+    begun_at: Instant,
+    announced_at: Instant,
+    /// The end of the present phase, if the open work stays as it was last reported.
+    phase_ends_at: Option<Instant>,
+    is_requested: bool,
+    is_evicted: bool,
+    is_acknowledged: bool,
+}
+
+impl Drain {
+    /// Returns the machine of a node that serves.
+    pub fn new(config: &Config) -> Self {
+        Self {
+            timeout: config.drain_timeout,
+            silence_max: config.keepalive_calls,
+            phase: Phase::Serving,
+            begun_at: Instant::ZERO,
+            announced_at: Instant::ZERO,
+            phase_ends_at: None,
+            is_requested: false,
+            is_evicted: false,
+            is_acknowledged: false,
+        }
+    }
+
+    /// Enters [`Phase::Begun`], unless a leave has begun.
+    pub fn leave(&mut self, now: Instant) {
+        self.is_requested = true;
+        self.begin(now);
+    }
+
+    /// Handles [`Event::Evicted`](crate::membership::Event::Evicted). It begins a leave too, which
+    /// waits for no guard.
+    pub fn handle_evicted(&mut self, now: Instant) {
+        self.is_evicted = true;
+        self.begin(now);
+    }
+
+    fn begin(&mut self, now: Instant) {
+        if self.phase == Phase::Serving {
+            (self.phase, self.begun_at) = (Phase::Begun, now);
+        }
+    }
+
+    /// Handles [`Event::LeaveCompleted`](crate::membership::Event::LeaveCompleted). No leave is
+    /// complete without it, even after the deadline.
+    pub fn handle_acknowledged(&mut self) {
+        self.is_acknowledged = true;
+    }
+
+    /// Enters the next phase and returns it, if the present one is over. Acting on a phase changes
+    /// the open work, so report that anew for each call.
+    pub fn poll_phase(&mut self, now: Instant, work: &OpenWork) -> Option<Phase> {
+        self.phase_ends_at = None;
+        let deadline = self.deadline()?;
+        let (next, wait) = self.next_phase(work, deadline)?;
+        let wait = wait.filter(|_| !self.is_evicted || next > Phase::WorkEnded);
+        self.phase_ends_at = wait.map(|until| until.min(deadline)).filter(|until| now < *until);
+        if self.phase_ends_at.is_some() {
+            return None;
+        }
+        if next == Phase::Announced {
+            self.announced_at = now;
+        }
+        self.phase = next;
+        Some(next)
+    }
+
+    /// Returns the next phase, and the time until which `work` delays it. Returns `None` if time
+    /// alone cannot end the present phase.
+    fn next_phase(&self, work: &OpenWork, deadline: Instant) -> Option<(Phase, Option<Instant>)> {
+        let Guards { before_announcement, with_handlers, after_handlers } = work.guards;
+        Some(match self.phase {
+            Phase::Begun => {
+                (Phase::Announced, before_announcement.then(|| self.begun_at + GUARD_WAIT_MAX))
+            }
+            Phase::Announced => (Phase::HandlersEnded, self.awaits_handlers_until(work, deadline)),
+            Phase::HandlersEnded => {
+                (Phase::WorkEnded, (with_handlers || after_handlers).then_some(deadline))
+            }
+            Phase::WorkEnded if self.is_requested => (Phase::Drained, None),
+            Phase::Drained => (Phase::Closing, work.has_calls.then_some(deadline)),
+            Phase::Closing if self.is_acknowledged => {
+                (Phase::Left, self.awaits_connections_until(work, deadline))
+            }
+            Phase::Serving | Phase::WorkEnded | Phase::Closing | Phase::Left => return None,
+        })
+    }
+
+    fn awaits_handlers_until(&self, work: &OpenWork, deadline: Instant) -> Option<Instant> {
+        let reserved = AFTER_HANDLERS_TIME.min(self.timeout / 4);
+        let latest = if work.guards.after_handlers { deadline - reserved } else { deadline };
+        if work.has_handlers || work.guards.with_handlers || !self.is_acknowledged {
+            return Some(latest);
+        }
+        // A peer can send requests until its `GoAway`.
+        let peers = work.awaited_peers_heard_at.and(self.awaits_peers_until(work));
+        peers.map(|until| until.min(latest))
+    }
+
+    fn awaits_connections_until(&self, work: &OpenWork, deadline: Instant) -> Option<Instant> {
+        let connections = match work.connections {
+            _ if work.has_calls => Some(deadline),
+            Connections::Busy => Some(deadline),
+            Connections::AwaitingPeers => self.awaits_peers_until(work),
+            Connections::Finished => None,
+        };
+        let round_trips = work.round_trip_max.saturating_mul(HELLO_ROUND_TRIPS);
+        let stranger_at = work.stranger_accepted_at.filter(|_| !work.is_cut_off);
+        connections.max(stranger_at.map(|at| at + HELLO_WAIT_MIN + round_trips))
+    }
+
+    fn awaits_peers_until(&self, work: &OpenWork) -> Option<Instant> {
+        let heard_at = work.awaited_peers_heard_at.unwrap_or(self.announced_at);
+        (!work.is_cut_off).then(|| heard_at.max(self.announced_at) + self.silence_max)
+    }
+
+    /// Returns when the present phase ends, if nothing has changed since the last
+    /// [`poll_phase`](Self::poll_phase).
+    pub const fn poll_timeout(&self) -> Option<Instant> {
+        self.phase_ends_at
+    }
+
+    /// Returns the present phase.
+    pub const fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// Returns the end of [`Config::drain_timeout`], or `None` if no leave has begun.
+    pub fn deadline(&self) -> Option<Instant> {
+        (self.phase >= Phase::Begun).then(|| self.begun_at + self.timeout)
+    }
+}
