@@ -4,6 +4,7 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use chinwag_core::rpc::Connection;
 use chinwag_core::{drain, endpoint};
 
 /// The maximum nesting depth of pointers in an archived message. Validation recurses once per
@@ -159,13 +160,11 @@ pub const LIFELINE_AGAIN: Duration = endpoint::LIFELINE_AGAIN;
 /// [`endpoint::LIFELINE_INTERVAL`].
 pub const LIFELINE_INTERVAL: Duration = endpoint::LIFELINE_INTERVAL;
 
-/// The time without calls or gossip after which the dialler closes a connection. Anti-entropy
-/// contacts random members, so without this limit a node would end up connected to all of them.
-pub const IDLE_MAX: Duration = Duration::from_secs(60);
+/// The time without calls or gossip after which the dialler closes a connection: 60 s.
+pub const IDLE_MAX: Duration = Connection::IDLE_MAX;
 
-/// The idle time after which the dialler closes a connection that takes no new calls, such as one
-/// that another has replaced. It gives the peer time to notice.
-pub const IDLE_RETIRED_MAX: Duration = Duration::from_secs(1);
+/// The same for a connection that takes no new calls, such as one that another has replaced: 1 s.
+pub const IDLE_RETIRED_MAX: Duration = Connection::IDLE_RETIRED_MAX;
 
 /// The maximum number of times that a call looks for another connection, or is resent, because its
 /// connection is closing. Resending is safe, because no handler has seen the call.

@@ -21,7 +21,6 @@ use super::state::State;
 use super::state::forward::Forward;
 use super::state::guarded::Guarded;
 use super::state::ports::Port;
-use crate::base::limits::{IDLE_MAX, IDLE_RETIRED_MAX};
 use crate::base::runtime::Runtime;
 use crate::base::state::NodeState;
 use crate::base::streak::Streak;
@@ -313,15 +312,8 @@ impl Link {
         self.target.or_else(|| self.peer().map(of_peer))
     }
 
-    /// Returns the time at which the link is to be closed as idle. Returns `None` if it is in use,
-    /// going away, not yet established, or was accepted: only the side that dialled decides.
     pub(super) fn idle_at(&self, state: &State) -> Option<Instant> {
-        let is_quiet = state.machine.calls_open() + state.machine.inbound_open() == 0
-            && !state.machine.has_one_ways()
-            && !state.machine.is_going_away();
-        let is_ours = self.target.is_some() && self.peer().is_some();
-        let limit = if self.is_usable() { IDLE_MAX } else { IDLE_RETIRED_MAX };
-        (is_quiet && is_ours).then(|| state.used_at + limit)
+        state.machine.idle_at(state.used_at, !self.is_usable())
     }
 
     /// Refuses calls and one-way messages from now on. Returns whether a call is already open, or a

@@ -93,6 +93,7 @@ pub struct Channel {
     stalled_until: Instant,
     stall_len: Duration,
     moved_at: Instant,
+    drain_timeout: Duration,
     /// Whether, at the last `pump`, the connection was [finishing](Carrier::Finishing): closing,
     /// and sending only the messages already accepted.
     is_finishing: bool,
@@ -119,6 +120,7 @@ impl Channel {
             stalled_until: Instant::ZERO,
             stall_len: config.room_wait_max,
             moved_at: Instant::ZERO,
+            drain_timeout: config.drain_timeout,
             is_finishing: false,
             losses: VecDeque::new(),
         }
@@ -459,6 +461,20 @@ impl Channel {
         !self.kept.is_in_flight()
             || !self.senders.is_empty()
             || self.has_sent() && self.resend_at.is_some()
+    }
+
+    /// Returns whether the driver must find or dial another connection. `is_open` says whether the
+    /// attached one is still open, although it may accept no messages.
+    pub fn needs_connection(&self, carrier: &Carrier<'_>, is_open: bool) -> bool {
+        let is_carried = matches!(carrier, Carrier::Connection(_) | Carrier::Local);
+        !is_carried && !self.is_idle() && (!is_open || self.wants_carrier())
+    }
+
+    /// Returns whether a leaving node whose view is stale dials again after a failed dial. It does
+    /// not learn which members are gone, so it stops only when the peer's host has refused the
+    /// dial, or after `drain_timeout` without progress (§5.9.5).
+    pub fn redials_in_leave(&self, now: Instant, was_refused: bool) -> bool {
+        !was_refused && now < self.moved_at + self.drain_timeout
     }
 
     /// Returns whether the channel has no stored message and no waiting sender.

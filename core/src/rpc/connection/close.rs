@@ -2,10 +2,11 @@
 //! §5.9).
 
 use alloc::format;
+use core::time::Duration;
 
 use super::go_away::Closing;
 use super::pending_calls::PendingCalls;
-use super::{Connection, Phase};
+use super::{Connection, Phase, Side};
 use crate::rpc::recv::inbound::Inbound;
 use crate::rpc::send::calls::{Calls, Open, Progress};
 use crate::rpc::send::overload::Outcome;
@@ -19,6 +20,25 @@ use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::time::{Instant, Now};
 
 impl Connection {
+    /// The time without calls or gossip after which the dialler closes a connection. Anti-entropy
+    /// contacts random members, so a node would otherwise end up connected to all of them.
+    pub const IDLE_MAX: Duration = Duration::from_secs(60);
+
+    /// The same for a *retired* connection, to which the driver gives no new calls. It gives the
+    /// peer time to notice.
+    pub const IDLE_RETIRED_MAX: Duration = Duration::from_secs(1);
+
+    /// Returns when to [give way](Self::give_way) because the connection has been idle since
+    /// `used_at` (§5.9.3). Returns `None` if it is in use, going away or not established, and on
+    /// the side that accepted it.
+    #[inline]
+    pub fn idle_at(&self, used_at: Instant, is_retired: bool) -> Option<Instant> {
+        let is_in_use = self.calls_open() + self.inbound_open() > 0 || self.has_one_ways();
+        let may_close = self.side == Side::Dialer && self.peer().is_some() && !self.is_going_away();
+        let limit = if is_retired { Self::IDLE_RETIRED_MAX } else { Self::IDLE_MAX };
+        (may_close && !is_in_use).then(|| used_at + limit)
+    }
+
     /// Starts a graceful close (§5.9). This side makes no new calls, and asks the peer to do the
     /// same. Open calls have [`drain_timeout`](crate::rpc::Config::drain_timeout) to finish. Calls
     /// that the peer has sent meanwhile are still handled. Calling it again changes nothing.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use chinwag_core::drain::Phase;
 use chinwag_core::id::Epoch;
-use chinwag_core::rpc::channel::{Carrier, Channel, Intake, Message, Receipt};
+use chinwag_core::rpc::channel::{Carrier, Intake, Message, Receipt};
 use chinwag_core::rpc::{Code, Loss, Status};
 use chinwag_core::time::{Instant, Now};
 
@@ -117,8 +117,8 @@ impl ChannelTask {
             match carrier {
                 Carrier::Connection(_) => Want::News,
                 _ if channel.is_idle() => Want::Nothing,
-                _ if is_link_open && !channel.wants_carrier() => Want::News,
-                _ => Want::Link,
+                _ if channel.needs_connection(carrier, is_link_open) => Want::Link,
+                _ => Want::News,
             }
         })
     }
@@ -159,16 +159,11 @@ impl ChannelTask {
         is_closed.then_some(now.mono).or(redials.then(|| now.mono + DIAL_PAUSE))
     }
 
-    /// Returns whether a leaving node with a stale view should dial the peer again. It does not
-    /// learn which members are gone. So it stops only when a dial is refused, when the shared
-    /// channel has made no progress for `drain_timeout`, or when it has left (`docs/protocol.md`
-    /// §5.9.5).
+    /// Returns whether a leaving node with a stale view should dial the peer again.
     fn may_redial(&self, now: Instant) -> bool {
-        let node = &self.target.shared.node;
-        let until = self.shared_channel.read(Channel::moved_at) + node.rpc.drain_timeout;
-        now < until
-            && !node.life.leave.has_reached(Phase::Left)
-            && !self.next.as_ref().is_some_and(Watch::was_refused)
+        let was_refused = self.next.as_ref().is_some_and(Watch::was_refused);
+        !self.target.shared.node.life.leave.has_reached(Phase::Left)
+            && self.shared_channel.read(|channel| channel.redials_in_leave(now, was_refused))
     }
 
     /// Closes the shared channel if it has been idle for `LINGER`. Returns the time at which that
