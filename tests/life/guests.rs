@@ -32,12 +32,47 @@ fn a_guest_leaves_a_source_that_is_cut_off() {
 fn a_guest_leaves_a_source_that_is_joining() {
     check(0..4, |world| async move {
         let nodes = bare(&world, 3).await;
-        let listen = (nodes[0].local_addr().ip(), 8_000).into();
-        let lost = Node::builder(9, listen).cluster(Config::lan().cluster).secret(secret(0));
-        let lost = lost.seeds(["nowhere:1"]).start_on(world.runtime(0)).await.expect("it starts");
+        let lost = outsider(&world, &nodes[0], Some("nowhere:1")).await;
         let seeds = [&lost, &nodes[1]].map(|node| node.advertised_addr().to_string());
         let guest = guest(&world, 0, seeds.to_vec()).await;
         guest.wait_for(|view| view.live() == 3, secs(2)).await.expect("it finds the cluster");
         assert_eq!(lost.health(), Health::Joining);
     });
+}
+
+/// The first seed either cannot reach its own seed, or has none and believes that it is alone.
+#[test]
+fn a_guest_prefers_a_seed_that_has_joined() {
+    for own_seed in [Some("nowhere:1"), None] {
+        check(0..8, move |world| async move {
+            let nodes = bare(&world, 3).await;
+            let lost = outsider(&world, &nodes[0], own_seed).await;
+            let seeds = nodes.iter().chain([&lost]).map(|node| node.advertised_addr().to_string());
+            let guest = guest(&world, 0, seeds.collect()).await;
+            assert_eq!((guest.members().live(), guest.members().gone().len()), (3, 0));
+            PeerClient(guest.balanced()).ping().await.expect("its first call works");
+        });
+    }
+}
+
+#[test]
+fn a_guest_takes_a_seed_that_is_joining_until_another_one_answers() {
+    check(0..4, |world| async move {
+        world.spare_hosts(1);
+        let nodes = bare(&world, 3).await;
+        let lost = outsider(&world, &nodes[0], Some("nowhere:1")).await;
+        world.now_goes_wrong().lasting(secs(10)).partition([3], [1]);
+        world.run_for(secs(1)).await;
+        let seeds = [&lost, &nodes[1]].map(|node| node.advertised_addr().to_string());
+        let guest = guest(&world, 3, seeds.to_vec()).await;
+        assert!(guest.members().get(lost.id()).is_some());
+        guest.wait_for(|view| view.live() == 3, secs(30)).await.expect("it finds the cluster");
+    });
+}
+
+/// Starts a node on host 0, beside `first`, that the cluster does not know.
+async fn outsider(world: &World, first: &Node, seed: Option<&str>) -> Node {
+    let listen = (first.local_addr().ip(), 8_000).into();
+    let builder = Node::builder(9, listen).cluster(Config::lan().cluster).secret(secret(0));
+    builder.seeds(seed).start_on(world.runtime(0)).await.expect("it starts")
 }

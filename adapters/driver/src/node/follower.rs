@@ -4,6 +4,7 @@
 
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
+use std::time::Duration;
 
 use chinwag_core::endpoint::{Reach, Table};
 use chinwag_core::guest::{View, is_isolated};
@@ -18,10 +19,14 @@ use crate::base::limits::{
 use crate::base::runtime::Alarm;
 use crate::base::sync::first_of;
 use crate::call::stream_call::StreamCall;
-use crate::node::sources::{self, MEMBERS_TRIED_MAX, within};
+use crate::node::sources::{self, MEMBERS_TRIED_MAX, Offer, Rank, within};
 use crate::node::start_error::StartError;
 use crate::serve::guests::Follow;
 use crate::serve::shared::Shared;
+
+/// The wait for each further seed once one has answered that has not joined. It is short, because
+/// the other seeds of a cluster's first node may all be silent.
+const BETTER_SEED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The updater of a guest's member list, which a member streams to it. It runs inside `connect`
 /// until the first list arrives, and then as a background task.
@@ -130,26 +135,34 @@ impl Follower {
         if let Some(stream) = self.follow_any(&hopeful, &mut tried).await {
             return Ok(stream);
         }
-        for (seed, source) in sources::seeds(&self.shared, &mut self.rng) {
-            let addrs = match sources::look_up(&*runtime, (&seed, &source), &mut self.rng).await {
-                Ok(addrs) => addrs,
-                Err(why) => {
-                    tried.push((seed, why));
-                    continue;
-                }
-            };
-            for addr in addrs {
-                let follow = async {
-                    let member = sources::meet(&self.shared, addr).await?;
-                    self.follow(member).await
-                };
-                match within(&*runtime, FOLLOW_TIMEOUT, follow).await {
-                    Ok(stream) => return Ok(stream),
+        if let Some(stream) = self.follow_seed(&mut tried).await {
+            return Ok(stream);
+        }
+        self.follow_any(&unreachable, &mut tried).await.ok_or(ConnectError::Unreachable(tried))
+    }
+
+    /// Follows the first seed that has joined other members, or else the best one that answers.
+    /// Appends each failure to `tried`.
+    async fn follow_seed(
+        &mut self,
+        tried: &mut Vec<(String, String)>,
+    ) -> Option<StreamCall<Follow>> {
+        let (shared, mut best) = (self.shared.clone(), None::<Offer>);
+        let runtime = &*shared.node.runtime;
+        'seeds: for (seed, source) in sources::seeds(&shared, &mut self.rng) {
+            let addrs = sources::look_up(runtime, (&seed, &source), &mut self.rng).await;
+            for addr in addrs.map_err(|why| tried.push((seed, why))).unwrap_or_default() {
+                let timeout = if best.is_some() { BETTER_SEED_TIMEOUT } else { FOLLOW_TIMEOUT };
+                match within(runtime, timeout, Offer::at(&shared, addr)).await {
+                    Ok(offer) => best = best.into_iter().chain([offer]).min_by_key(|it| it.rank),
                     Err(why) => tried.push((addr.to_string(), why)),
+                }
+                if best.as_ref().is_some_and(|it| it.rank == Rank::Joined) {
+                    break 'seeds;
                 }
             }
         }
-        self.follow_any(&unreachable, &mut tried).await.ok_or(ConnectError::Unreachable(tried))
+        Some(self.accept(best?))
     }
 
     fn may_be_reached(&self, member: NodeId) -> bool {
@@ -169,32 +182,34 @@ impl Follower {
         let runtime = self.shared.node.runtime.clone();
         // Try only a few: the whole cluster may have moved, and then only the seeds can find it.
         for &member in members.iter().take(MEMBERS_TRIED_MAX) {
-            match within(&*runtime, FOLLOW_TIMEOUT, self.follow(member)).await {
-                Ok(stream) => return Some(stream),
+            match within(&*runtime, FOLLOW_TIMEOUT, Offer::of(&self.shared, member)).await {
+                Ok(offer) => return Some(self.accept(offer)),
                 Err(why) => tried.push((format!("node {member}"), why)),
             }
         }
         None
     }
 
-    /// Opens a stream of the member list from `member`, and returns it once the full list has
-    /// arrived.
-    async fn follow(&mut self, member: NodeId) -> Result<StreamCall<Follow>, String> {
-        let mut stream = sources::open(&self.shared, member).await?;
-        while self.view.source().is_none() {
-            self.hear(&mut stream).await?;
+    /// Takes the view of `offer`, and returns the stream of its changes.
+    fn accept(&mut self, Offer { member, chunks, stream, .. }: Offer) -> StreamCall<Follow> {
+        for chunk in chunks {
+            // The offer has decoded each chunk already.
+            _ = self.apply(&chunk);
         }
         tracing::debug!(target: "chinwag::guest", local = %self.shared.node.id, %member, "follows");
-        Ok(stream)
+        stream
     }
 
     /// Reads one chunk of member list updates from `stream`, applies it, and publishes the changes.
     /// Fails if the stream has ended or failed, or the chunk is malformed.
     async fn hear(&mut self, stream: &mut StreamCall<Follow>) -> Result<(), String> {
-        let chunk = sources::next_chunk(stream).await?;
-        self.is_source_isolated = is_isolated(&chunk);
+        self.apply(&sources::next_chunk(stream).await?)
+    }
+
+    fn apply(&mut self, chunk: &[u8]) -> Result<(), String> {
+        self.is_source_isolated = is_isolated(chunk);
         let now = self.shared.node.runtime.now();
-        let events = self.view.handle_chunk_at(now, &chunk).map_err(|error| error.to_string())?;
+        let events = self.view.handle_chunk_at(now, chunk).map_err(|error| error.to_string())?;
         if !events.is_empty() {
             self.shared.publish_followed(self.view.snapshot(), &events);
         }
@@ -231,7 +246,6 @@ mod tests {
     use std::net::SocketAddr;
     use std::pin::pin;
     use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::time::Duration;
 
     use super::*;
     use crate::base::runtime::fake::FakeRuntime;

@@ -384,9 +384,10 @@ impl<R> GuestBuilder<R> {
         self.with(|node| node.interceptor(Role::Outbound, interceptor))
     }
 
-    /// Connects to the first member that answers, and returns once that member has sent the member
-    /// list. Seeds are tried one at a time, each of their addresses for at most
-    /// [`FOLLOW_TIMEOUT`](crate::limits::FOLLOW_TIMEOUT).
+    /// Connects to a member, and returns once that member has sent the member list. Seeds are tried
+    /// one at a time, each of their addresses for at most
+    /// [`FOLLOW_TIMEOUT`](crate::limits::FOLLOW_TIMEOUT). A seed that is alone, joining or cut off
+    /// is taken only if no better one answers.
     ///
     /// # Errors
     /// See [`ConnectError`].

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chinwag_core::drain::Phase;
 use chinwag_core::endpoint::Table;
-use chinwag_core::guest::is_isolated;
+use chinwag_core::guest::{View, is_isolated};
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Destination, State};
 use chinwag_core::rng::Rng;
@@ -28,11 +28,54 @@ use crate::serve::shared::Shared;
 /// The maximum number of known members that are asked in a row for the member list.
 pub(super) const MEMBERS_TRIED_MAX: usize = 3;
 
+/// The most chunks of one whole view. They hold a million members.
+const VIEW_CHUNKS_MAX: usize = 1 << 14;
+
+/// How good a member is as a source, the best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    Joined,
+    /// It knows no other member, and looks for none.
+    Alone,
+    /// It is joining or cut off.
+    Isolated,
+}
+
+/// The whole view of a member, which a guest has received and not yet applied.
+pub(super) struct Offer {
+    pub(super) member: NodeId,
+    pub(super) rank: Rank,
+    pub(super) chunks: Vec<Bytes>,
+    pub(super) stream: StreamCall<Follow>,
+}
+
+impl Offer {
+    pub(super) async fn at(shared: &Arc<Shared>, addr: SocketAddr) -> Result<Self, String> {
+        Self::of(shared, meet(shared, addr).await?).await
+    }
+
+    pub(super) async fn of(shared: &Arc<Shared>, member: NodeId) -> Result<Self, String> {
+        let (mut stream, mut chunks) = (open(shared, member).await?, Vec::new());
+        let mut view = View::new(shared.view.members().local().clone());
+        while view.source().is_none() {
+            if chunks.len() == VIEW_CHUNKS_MAX {
+                return Err("its member list does not end".into());
+            }
+            let chunk = next_chunk(&mut stream).await?;
+            view.handle_chunk(&chunk).map_err(|error| error.to_string())?;
+            chunks.push(chunk);
+        }
+        let rank = match view.snapshot().members() {
+            _ if chunks.iter().any(|chunk| is_isolated(chunk)) => Rank::Isolated,
+            [] | [_] => Rank::Alone,
+            _ => Rank::Joined,
+        };
+        Ok(Self { member, rank, chunks, stream })
+    }
+}
+
 /// Asks `member` for its view.
-pub(super) async fn open(
-    shared: &Arc<Shared>,
-    member: NodeId,
-) -> Result<StreamCall<Follow>, String> {
+async fn open(shared: &Arc<Shared>, member: NodeId) -> Result<StreamCall<Follow>, String> {
     let mut target = Target::new(shared.clone(), member, shared.next_caller());
     // A drained node still needs its view, and holds back all calls that are not nested.
     target.depth = shared.node.life.leave.has_reached(Phase::Drained).into();
@@ -115,7 +158,7 @@ pub(super) async fn look_up(
 }
 
 /// Connects a guest to whichever member is at `addr`.
-pub(super) async fn meet(shared: &Shared, addr: SocketAddr) -> Result<NodeId, String> {
+async fn meet(shared: &Shared, addr: SocketAddr) -> Result<NodeId, String> {
     let Shared { node, links, .. } = shared;
     let to = Destination::new(addr, None);
     let link = links.find_or_dial(node.runtime.now(), to);
