@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use chinwag_core::rng::Rng;
 use chinwag_core::rpc::{
     CallId, CloseReason, Connection, Event, Held, InboundId, RequestError, RespondError, Shape,
     Status, StreamError, StreamRef,
@@ -233,9 +234,11 @@ impl Ledger {
         all.get(usize::from(nth) % all.len().max(1)).copied()
     }
 
+    /// Returns up to `count` tokens, in a random order that `count` seeds.
     pub(super) fn take_held(&mut self, count: usize) -> Vec<Held> {
         self.kept.drain(..count.min(self.kept.len()));
-        self.held.drain(..count.min(self.held.len())).collect()
+        let (held, mut rng) = (&mut self.held, Rng::new(count as u64));
+        (0..count.min(held.len())).map(|_| held.swap_remove(rng.index(held.len()))).collect()
     }
 
     /// Retains the buffers of a request or one-way message until `take_held` drops them.

@@ -1,4 +1,5 @@
-//! Runs two connections on random steps (`docs/protocol.md` §5.4, §5.10 to §5.12).
+//! Runs two connections on random steps (`docs/protocol.md` §5.4, §5.10 to §5.12). The steps
+//! release the `Held` of chunks and answers in random order.
 
 use chinwag_core::rng::Rng;
 
