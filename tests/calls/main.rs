@@ -17,7 +17,6 @@ mod progress;
 mod reconnect;
 mod sick_members;
 mod worker;
-mod workloads;
 
 use std::time::Duration;
 

@@ -11,6 +11,8 @@ use super::op::OpId;
 use super::record::Record;
 
 pub(super) const LEN_MAX: usize = 1024 * 1024;
+/// The largest body of a bulk transfer between nodes with default settings.
+pub(super) const BULK_LEN_MAX: usize = 15 * LEN_MAX;
 /// Bytes of the number with which a request begins. A shorter request has it in [`HEADER`].
 pub(super) const ID_LEN: usize = 8;
 pub(super) const HEADER: &str = "op";
@@ -19,7 +21,7 @@ const OFFSETS: usize = 4_093;
 
 static NOISE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let block: Vec<u8> = (0..65_521).map(|at| mix(at).to_le_bytes()[0]).collect();
-    block.repeat(LEN_MAX / block.len() + 2)
+    block.repeat(BULK_LEN_MAX / block.len() + 2)
 });
 
 /// Returns the reply of an operation, or its chunk with this index.

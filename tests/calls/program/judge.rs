@@ -17,7 +17,7 @@ use super::record::History;
 
 /// What must hold. The first seven are the promises, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Rule {
+pub(super) enum Rule {
     AcceptedMessagesBeginOnceAndInOrder,
     FailedSendsHaveSentNothing,
     FlushAndLogReportEveryLoss,
@@ -41,6 +41,10 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
+    pub(super) fn breaks(&self, rule: Rule) -> bool {
+        self.broken.contains_key(&rule)
+    }
+
     #[track_caller]
     pub(super) fn assert_kept(&self) {
         assert!(self.broken.is_empty(), "{self}");

@@ -28,7 +28,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    fn clients(&self, timeout: Timeout) -> Clients {
+    pub(super) fn clients(&self, timeout: Timeout) -> Clients {
         Clients::new(&self.party, &self.record, self.run, self.to, timeout)
     }
 

@@ -7,13 +7,14 @@
 //! |---|---|
 //! | `plan` | draws the settings, the bursts and their incidents |
 //! | `story` | plays a plan on a `stage`: the simulator, or real sockets |
-//! | `task`, `attempt`, `load` | the callers |
+//! | `task`, `attempt`, `load`, `bulk` | the callers |
 //! | `services`, `body` | the handlers, and the bytes that they check |
 //! | `op`, `record` | what everybody did and saw |
 //! | `judge` | checks the record against the promises |
 
 mod attempt;
 mod body;
+mod bulk;
 mod judge;
 mod load;
 mod op;
@@ -29,20 +30,47 @@ use chinwag_sim::{World, check};
 use chinwag_tests::log::Log;
 use chinwag_tests::seeds;
 
-use self::plan::Plan;
+use self::judge::{Rule, Verdict};
+use self::plan::{Limits, Plan};
 use self::stage::{Simulated, Sockets};
 
 #[test]
 #[ignore = "slow"]
 fn an_ordinary_program_sees_every_promise_kept() {
-    check(seeds!(quick: 6, whole: 250), simulated);
+    check(seeds!(quick: 6, whole: 250), |world| simulate(Plan::draw(world.seed()), world));
 }
 
-async fn simulated(world: World) {
-    let (plan, warnings) = (Plan::draw(world.seed()), Log::warnings());
+#[test]
+#[ignore = "slow"]
+fn nothing_is_refused_lost_or_reordered_within_small_limits() {
+    check(0..6, |world| simulate(Plan::draw_bulk(world.seed(), Limits::Small), world));
+}
+
+#[test]
+#[ignore = "slow"]
+fn nothing_is_refused_lost_or_reordered_with_default_settings() {
+    check(0..4, |world| simulate(Plan::draw_bulk(world.seed(), Limits::Default), world));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_oracle_sees_the_refusals_of_nodes_that_shed_load() {
+    check(0..3, |world| async move {
+        let mut plan = Plan::draw_bulk(world.seed(), Limits::Small);
+        plan.rpc.waiting_calls_max = 1;
+        assert!(verdict(plan, world).await.breaks(Rule::FailuresHaveAnExcuse));
+    });
+}
+
+async fn simulate(plan: Plan, world: World) {
+    verdict(plan, world).await.assert_kept();
+}
+
+async fn verdict(plan: Plan, world: World) -> Verdict {
+    let warnings = Log::warnings();
     let stage = Simulated::new(world, &plan).await;
     let history = story::play(&stage, &plan).await;
-    judge::judge(&history, &plan, &warnings).assert_kept();
+    judge::judge(&history, &plan, &warnings)
 }
 
 /// A program without faults and long waits, on two threads.

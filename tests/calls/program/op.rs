@@ -137,12 +137,14 @@ pub(super) struct Order {
     pub(super) hold: Duration,
     /// The host to which a forwarding handler turns.
     pub(super) next: Host,
+    /// How often a forwarded call or message is forwarded in all.
+    pub(super) hops: u32,
 }
 
 impl Order {
     /// Returns a small order whose handler does not wait.
     pub(super) fn new(kind: Kind, to: Host) -> Self {
-        Self { kind, to, len: 8, part_len: 0, chunks: 0, hold: Duration::ZERO, next: to }
+        Self { kind, to, len: 8, part_len: 0, chunks: 0, hold: Duration::ZERO, next: to, hops: 1 }
     }
 }
 

@@ -8,6 +8,7 @@ use chinwag::protocol::rpc;
 use chinwag_sim::{millis, secs};
 
 use super::body;
+use super::bulk::Bulk;
 use super::op::{GUEST, Host, NODES, ServiceName};
 
 const KIB: u32 = 1024;
@@ -106,6 +107,7 @@ pub(super) enum Incident {
     Backlog {
         to: Host,
     },
+    Bulk(Bulk),
     Resets {
         link: (Host, Host),
         per_million: u32,
@@ -158,6 +160,13 @@ impl Burst {
     }
 }
 
+/// The windows and budgets of the nodes.
+#[derive(Clone, Copy)]
+pub(super) enum Limits {
+    Small,
+    Default,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     /// Whether time is virtual, and one task runs at a time. On sockets nothing is timed.
@@ -183,6 +192,20 @@ impl Plan {
         };
         plan.bursts = (0..3).map(|_| plan.burst(dice, seed % 2 == 1)).collect();
         plan
+    }
+
+    /// Draws one burst of bulk transfers, within small limits or the default ones.
+    pub(super) fn draw_bulk(seed: u64, limits: Limits) -> Self {
+        let dice = &mut Dice::new(seed);
+        let (rpc, count_max, len_max) = match limits {
+            Limits::Small => (shrunk(dice), 300, body::LEN_MAX),
+            Limits::Default => (rpc::Config::default(), 3_000, body::BULK_LEN_MAX),
+        };
+        let bulks = (0..dice.among(3..9)).map(|_| Bulk::draw(dice, count_max, len_max));
+        let incidents = bulks.map(|bulk| (Duration::ZERO, Incident::Bulk(bulk))).collect();
+        let rest = Rest::For(Duration::ZERO);
+        let bursts = vec![Burst { seed, span: millis(5), large: 1, incidents, rest }];
+        Self { is_simulated: true, rpc, held_max: None, has_idle_connections: true, bursts }
     }
 
     pub(super) fn draw_for_sockets(seed: u64) -> Self {

@@ -9,7 +9,7 @@ use chinwag::{
 
 use super::attempt::{Clients, Manner};
 use super::body;
-use super::op::{Kind, Letter, Moment, OpId, Order, RunId, ServiceName, Via};
+use super::op::{Kind, Letter, Moment, NODES, OpId, Order, RunId, ServiceName, Via};
 use super::record::Record;
 
 /// One instance of a service.
@@ -83,10 +83,12 @@ impl Handling<'_> {
         true
     }
 
-    /// Makes a call or sends a message to the order's next host.
-    async fn forward(&self, cx: &Context, kind: Kind) {
+    /// Makes a call or sends a message to the order's next host. The last hop is of kind `last`.
+    async fn forward(&self, cx: &Context, last: Kind) {
         let Instance { record, run, .. } = self.instance;
-        let order = Order { kind, to: self.order.next, ..self.order };
+        let Order { kind, next: to, hops, .. } = self.order;
+        let (kind, next) = (if hops > 1 { kind } else { last }, (to + hops) % NODES);
+        let order = Order { kind, to, next, hops: hops - 1, ..self.order };
         let timeout = self.via.timeout;
         let via = Via { run: *run, made: record.now(), timeout, parent: Some(self.id) };
         Clients::of_handler(cx, record, order.to, via).attempt(order, Manner::Await).await;

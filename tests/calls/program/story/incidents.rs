@@ -38,6 +38,9 @@ impl<S: Stage> Story<'_, S> {
             Incident::Batch { pair } => {
                 join_all(self.spawn(pair, |load| load.batch(5 * slots))).await;
             }
+            Incident::Bulk(bulk) => {
+                join_all(self.spawn((bulk.from, bulk.order.to), |load| bulk.run(load))).await;
+            }
             Incident::Polls { pair } => {
                 join_all((0..POLLS).filter_map(|_| self.spawn(pair, Load::poll))).await;
             }
