@@ -98,7 +98,9 @@ jobs:
         uses: actions/upload-artifact@v6
         with:
           name: simulation
-          path: target/sim
+          path: |
+            target/sim
+            target/chinwag-sim
 
   planted:
     runs-on: ubuntu-24.04
@@ -159,7 +161,7 @@ jobs:
           restore-keys: corpus-
       - name: Ten minutes for each target
         run: fuzz/run --jobs 2 600
-      - name: The target of the one unsafe, with the address sanitizer
+      - name: The target that covers unsafe code, with the address sanitizer
         run: fuzz/run --sanitizer address 600 view
       - name: Failing inputs
         if: failure()
@@ -175,7 +177,7 @@ jobs:
       - uses: actions/checkout@v6
       - name: Toolchains
         run: .github/toolchains stable
-      - name: All tests, twenty times, four at once
+      - name: The quick suite, twenty times, four at once
         run: .ci/repeat 20 4
       - name: Each crate builds from its package alone
         run: .ci/package
