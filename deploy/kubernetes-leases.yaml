@@ -51,6 +51,7 @@ spec:
             - { name: VOTERS, value: "1,2,3" }
             - { name: SEEDS, value: "voters:7001" }
           # An update stops the next voter only after this one grants leases again.
+          # It does not wait for a voter with a lower number, so begin only while all are ready.
           readinessProbe:
             httpGet: { path: /ready, port: 8001 }
             periodSeconds: 2

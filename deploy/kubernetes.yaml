@@ -15,7 +15,7 @@ spec:
     - { name: node-tcp, port: 7001, protocol: TCP, appProtocol: tcp }
     - { name: node-udp, port: 7001, protocol: UDP, appProtocol: udp }
 ---
-# For callers from outside of the cluster of nodes: pods that are ready alone.
+# For HTTP clients. It selects only pods that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -96,6 +96,7 @@ metadata:
   name: shards
 spec:
   # Each key is on two nodes: one of them may be away.
+  # An update ignores this budget, so begin one only while all pods are ready.
   maxUnavailable: 1
   selector:
     matchLabels: { app: shards }

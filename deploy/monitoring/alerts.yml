@@ -1,6 +1,6 @@
 # Alert rules for Prometheus, for programs that serve `Stats::to_openmetrics`. Load the file under
-# `rule_files`, and give all nodes of one cluster one `job`. docs/operations.md says what to do about
-# each. `alerts.test.yml` has an example of each alert, which `promtool test rules` checks.
+# `rule_files`, and give all nodes of one cluster one `job`. docs/operations.md explains the
+# counters. `alerts.test.yml` has an example of each alert, which `promtool test rules` checks.
 groups:
   - name: chinwag
     rules:
