@@ -57,7 +57,4 @@ jobs:
       - name: The quickstart
         run: cargo run --example quickstart
       - name: The quick suite
-        # The benchmarks read Unix's CPU clocks, and the example `queue` waits for SIGTERM.
-        run: >
-          cargo test --workspace
-          ${{ runner.os == 'Windows' && '--exclude chinwag-benches --exclude queue' || '' }}
+        run: cargo test --workspace

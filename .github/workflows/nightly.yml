@@ -46,7 +46,7 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}199
         run: >
-          cargo test --locked --release -p chinwag-tests --test calls workloads::
+          cargo test --locked --release -p chinwag-tests --test calls program::nothing_is_refused
           -- --include-ignored
       - name: A write-ahead log under power cuts
         run: cargo run --locked --release -p chinwag-sim --example wal

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use criterion::Criterion;
-use rustix::time::{ClockId, clock_gettime};
+use cpu_time::{ProcessTime, ThreadTime};
 
 use crate::args::Common;
 use crate::table::{Role, Table};
@@ -105,18 +105,12 @@ impl<'a> Entrant<'a> {
 
 /// CPU time of this thread, user and system.
 pub fn cpu_time() -> Duration {
-    read_clock(ClockId::ThreadCPUTime)
+    ThreadTime::now().as_duration()
 }
 
 /// CPU time of all threads of this process, user and system.
 pub fn process_cpu_time() -> Duration {
-    read_clock(ClockId::ProcessCPUTime)
-}
-
-fn read_clock(clock: ClockId) -> Duration {
-    let time = clock_gettime(clock);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
-    Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or_default())
+    ProcessTime::now().as_duration()
 }
 
 /// Times `iteration` on inputs from `prepare`, whose time does not count.

@@ -55,7 +55,7 @@ fn an_accepted_handler_takes_a_work_guard_that_holds_the_leave() {
             time_of_leave(&world, &nodes[1]).await
         };
         let (is_started, took) = join(client.start(1_000), leave).await;
-        assert!(is_started.expect("answered"));
+        assert!(*is_started.expect("answered"));
         assert_eq!((took.as_secs(), jobs.0.load(SeqCst)), (4, 2));
     });
 }
@@ -69,7 +69,7 @@ fn steady_calls_whose_handlers_take_guards_do_not_hold_the_leave() {
             let client = JobsClient(nodes[caller].client(2));
             let calls = async {
                 let mut started = 0;
-                while let Ok(true) = client.start(100).await {
+                while client.start(100).await.is_ok_and(|is_started| *is_started) {
                     started += 1;
                 }
                 started

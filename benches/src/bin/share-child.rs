@@ -10,7 +10,7 @@ use chinwag::Node;
 use chinwag_share::{Change, Item, RegistryExtension, TopicsExtension};
 use chinwag_sim::{check, secs};
 use clap::{Parser, ValueEnum};
-use rustix::time::{ClockId, clock_gettime};
+use cpu_time::ProcessTime;
 use stats_alloc::{Region, StatsAlloc};
 
 #[global_allocator]
@@ -73,6 +73,5 @@ fn main() {
 }
 
 fn cpu_micros() -> f64 {
-    let time = clock_gettime(ClockId::ProcessCPUTime);
-    time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3
+    ProcessTime::now().as_duration().as_secs_f64() * 1e6
 }

@@ -11,7 +11,7 @@ use clap::Parser;
 use queue::{Error, Queue};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
@@ -38,7 +38,10 @@ struct Settings {
 async fn main() -> Result<(), Error> {
     let Settings { id, listen, seeds, secret_file, data, http, log } = Settings::parse();
     tracing_subscriber::registry().with(tracing_subscriber::fmt::layer()).with(log).init();
-    let mut terminate = signal(SignalKind::terminate())?;
+    #[cfg(unix)]
+    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = signal::windows::ctrl_c()?;
     std::fs::create_dir_all(&data)?;
     let log = RedbLog::open(data.join("jobs")).await?;
     let disk = RedbStorage::open(data.join("limits")).await?;

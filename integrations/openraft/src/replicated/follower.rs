@@ -127,8 +127,8 @@ impl<S: StateMachine> Replica<S> {
             return Ok(false);
         }
         // A deposed leader may rightly have such entries. openraft refuses it by its vote.
-        let own = raft.with_raft_state(|state| state.vote_ref().leader_id).await.map_err(failed)?;
-        Ok(vote.leader_id >= own)
+        let own = self.member()?.with_state(|state| state.vote_ref().leader_id).await;
+        Ok(own.map_err(failed)?.is_some_and(|own| vote.leader_id >= own))
     }
 }
 

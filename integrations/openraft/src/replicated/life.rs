@@ -190,7 +190,7 @@ impl<S: StateMachine> Life<S> {
         let member = MemberOf::start(node, config, log, machine, floor, Some(shared.clone()));
         let member = member.await.map_err(io::Error::other)?;
         // The handlers read openraft's metrics, which show an empty log until it has answered this.
-        member.raft.with_raft_state(|_| ()).await.map_err(io::Error::other)?;
+        member.with_state(|_| ()).await.map_err(io::Error::other)?;
         Ok(self.replica.member.get_or_init(|| member).clone())
     }
 
