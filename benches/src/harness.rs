@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use clap::Parser;
-use criterion::Criterion;
 use cpu_time::{ProcessTime, ThreadTime};
+use criterion::Criterion;
 
 use crate::args::Common;
 use crate::table::{Role, Table};

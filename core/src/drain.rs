@@ -55,6 +55,8 @@ pub struct Guards {
     pub with_handlers: bool,
     /// Whether a guard acts after the handlers.
     pub after_handlers: bool,
+    /// Whether a guard acts after all other guards. No time is reserved for it.
+    pub last: bool,
 }
 
 /// How far a node's connections have closed. Accepted ones without a hello do not count.
@@ -194,14 +196,14 @@ impl Drain {
     /// Returns the next phase, and the time until which `work` delays it. Returns `None` if time
     /// alone cannot end the present phase.
     fn next_phase(&self, work: &OpenWork, deadline: Instant) -> Option<(Phase, Option<Instant>)> {
-        let Guards { before_announcement, with_handlers, after_handlers } = work.guards;
+        let Guards { before_announcement, with_handlers, after_handlers, last } = work.guards;
         Some(match self.phase {
             Phase::Begun => {
                 (Phase::Announced, before_announcement.then(|| self.begun_at + GUARD_WAIT_MAX))
             }
             Phase::Announced => (Phase::HandlersEnded, self.awaits_handlers_until(work, deadline)),
             Phase::HandlersEnded => {
-                (Phase::WorkEnded, (with_handlers || after_handlers).then_some(deadline))
+                (Phase::WorkEnded, (with_handlers || after_handlers || last).then_some(deadline))
             }
             Phase::WorkEnded if self.is_requested => (Phase::Drained, None),
             Phase::Drained => (Phase::Closing, work.has_calls.then_some(deadline)),

@@ -73,7 +73,7 @@ impl Leaver {
     fn step(&mut self, input: &mut Input<'_>) {
         use Connections::{AwaitingPeers, Busy, Finished};
         let (work, now) = (&mut self.work, self.now);
-        match input.below(15) {
+        match input.below(16) {
             0 => self.leave(),
             1 => self.acknowledge(),
             2 => {
@@ -92,6 +92,7 @@ impl Leaver {
             11 => work.awaited_peers_heard_at = input.bit().then_some(now),
             12 => work.stranger_accepted_at = input.bit().then_some(now),
             13 => work.round_trip_max = Duration::from_nanos(input.uneven()),
+            14 => work.guards.last ^= true,
             _ => work.is_cut_off ^= true,
         }
     }
@@ -147,7 +148,8 @@ impl Leaver {
                 awaits_work && has_work && !is_reserved
             }
             Phase::HandlersEnded => {
-                awaits_work && (work.guards.with_handlers || work.guards.after_handlers)
+                awaits_work
+                    && (work.guards.with_handlers || work.guards.after_handlers || work.guards.last)
             }
             Phase::WorkEnded => !self.is_requested,
             Phase::Drained => has_time && work.has_calls,

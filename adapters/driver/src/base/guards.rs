@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use chinwag_core::drain::Phase;
 
 use crate::base::debug_as_display;
-use crate::base::leave::GuardKind;
+use crate::base::leave::{GuardKind, GuardTable};
 use crate::base::life::Life;
 
 /// Delays the announcement of a leave until it is dropped, for at most
@@ -82,12 +82,28 @@ impl WorkGuard {
     /// is stuck is not waited for in the last 2 s of `drain_timeout`, or in its last quarter if
     /// that is shorter. The wait also ends with an eviction, and with the node.
     pub async fn drained(&self) {
-        let (LeaveGuard { life, key }, kind) = (&self.0, GuardKind::AfterHandlers);
+        let (kind, key) = (GuardKind::AfterHandlers, self.0.key);
+        self.await_turn(kind, |guards| guards.latest(kind) <= Some(key)).await;
+    }
+
+    /// Waits like [`WorkGuard::drained`], but until all other work guards are dropped or wait here,
+    /// whatever the order of their creation. It is for a resource that any of their holders may
+    /// use, such as a lease. No part of `drain_timeout` is reserved for it.
+    pub async fn drained_last(&self) {
+        let is_turn = |guards: &GuardTable| {
+            let others = guards.summary();
+            !others.with_handlers && !others.after_handlers
+        };
+        self.await_turn(GuardKind::Last, is_turn).await;
+    }
+
+    async fn await_turn(&self, kind: GuardKind, is_turn: impl Fn(&GuardTable) -> bool) {
+        let LeaveGuard { life, key } = &self.0;
         life.leave.with(|state| state.guards.set_kind(*key, kind));
         life.leave.waiters.wake_all();
         Leaving::new(life, Phase::HandlersEnded).await;
-        let is_latest = || life.leave.with(|state| state.guards.latest(kind)) == Some(*key);
-        life.leave.wait_until(|| is_latest() || life.has_reached_or_ended(Phase::WorkEnded)).await;
+        let is_over = || life.has_reached_or_ended(Phase::WorkEnded);
+        life.leave.wait_until(|| is_over() || life.leave.with(|it| is_turn(&it.guards))).await;
     }
 }
 

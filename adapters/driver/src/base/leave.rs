@@ -130,6 +130,8 @@ pub(crate) enum GuardKind {
     OfHandler,
     /// A work guard that waits for the handlers delays only the end of the leave.
     AfterHandlers,
+    /// The same for one that also waits for the guards of all other kinds.
+    Last,
 }
 
 /// The names of the guards that are held, by kind and by key. Later guards have greater keys.
@@ -169,6 +171,7 @@ impl GuardTable {
         guards.before_announcement = has(GuardKind::Leave) || has(GuardKind::Work);
         guards.with_handlers = has(GuardKind::Work) || has(GuardKind::OfHandler);
         guards.after_handlers = has(GuardKind::AfterHandlers);
+        guards.last = has(GuardKind::Last);
         guards
     }
 

@@ -82,6 +82,7 @@ fn advance(shared: &Shared, goal: Phase) -> Option<Instant> {
             let guards = state.guards.summary();
             work.guards.with_handlers |= guards.with_handlers;
             work.guards.after_handlers |= guards.after_handlers;
+            work.guards.last |= guards.last;
             (state.drain.poll_phase(now.mono, &work), state.drain.poll_timeout())
         });
         let Some(phase) = phase else { return timeout.into_iter().chain(idle_at).min() };

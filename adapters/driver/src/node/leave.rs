@@ -1,5 +1,7 @@
 //! The methods with which a [`Node`] leaves, and with which its tasks take part in that.
 
+use std::time::Duration;
+
 use chinwag_core::drain::{Drain, Phase};
 
 use crate::base::debug_as_display;
@@ -15,6 +17,12 @@ impl Node {
     /// [guards](Node::leave_guard) delay its announcement, the node still takes calls.
     pub fn is_leaving(&self) -> bool {
         self.shared().node.life.leave.has_reached(Phase::Begun)
+    }
+
+    /// Returns the longest time for which this node works on after its leave has begun: its
+    /// [`drain_timeout`](chinwag_core::rpc::Config::drain_timeout).
+    pub fn drain_timeout(&self) -> Duration {
+        self.shared().node.rpc.drain_timeout
     }
 
     /// Waits until a leave has begun or the node has ended. The future does not keep the node
@@ -107,9 +115,9 @@ impl Node {
     /// makes no more calls, for example a dead one, is given up after 5 s of silence
     /// (`keepalive_calls`). The leave does not wait for the node's calls to itself.
     ///
-    /// A second call waits for the same leave. To stop waiting, drop the future or call
-    /// [`Node::shutdown`]. A handler that awaits the leave blocks it, so [spawn](Node::spawn) the
-    /// leave there.
+    /// A second call waits for the same leave. It goes on if the future is dropped, and only
+    /// [`Node::shutdown`] cuts it short. A handler that awaits the leave blocks it, so
+    /// [spawn](Node::spawn) the leave there.
     ///
     /// # Errors
     /// [`LeaveError`] when the node ends first.
