@@ -28,13 +28,15 @@ async fn cluster(world: &World, authority: &Authority, config: &Config) -> Vec<N
 #[ignore = "slow"]
 fn an_evicted_node_that_only_the_others_know_as_revoked_is_not_ready() {
     for preset in [Config::lan, Config::wan] {
-        check(0..1, |world| async move {
+        check(0..2, |world| async move {
             let authority = Authority::new("demo", 1..=4);
             let nodes = cluster(&world, &authority, &preset()).await;
             world.run_for(secs(3)).await;
             authority.revoke(&[4]);
             reload(&nodes[..3]);
             nodes[0].evict(nodes[3].id()).expect("a member");
+            world.run_for(secs(1)).await;
+            assert!(!nodes[3].readiness().is_ready(), "the closed connections have told it");
             for _ in 0..3 {
                 world.run_for(secs(10)).await;
                 assert_eq!(nodes[3].readiness().health, Health::CertificateRevoked);

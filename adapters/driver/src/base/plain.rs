@@ -59,6 +59,7 @@ impl Security {
         fn accept(Box<dyn Stream>) -> Box<dyn Stream>;
         fn certificate_trouble() -> Option<Distrust>;
         fn is_refused_as_revoked() -> bool;
+        fn note_revoked(Now);
         fn trust_changes() -> u64;
         fn renewals() -> u64;
         fn check_again(&dyn Stream, bool) -> Result<(), Distrust>;

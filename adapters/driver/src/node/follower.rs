@@ -120,7 +120,6 @@ impl Follower {
     /// known members that seem reachable, then the seeds, then the other known members. The error
     /// lists every failed attempt.
     pub(super) async fn begin(&mut self) -> Result<StreamCall<Follow>, ConnectError> {
-        let runtime = self.shared.node.runtime.clone();
         let mut tried = Vec::new();
         let lost = self.view.source();
         self.view.lose_source();

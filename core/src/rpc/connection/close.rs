@@ -86,6 +86,11 @@ impl Connection {
         }
     }
 
+    /// Returns the reason for which the peer has shut this side out, if it has given one (§5.9.6).
+    pub fn shut_out_by_peer(&self) -> Option<Distrust> {
+        self.away.of_local
+    }
+
     /// Returns whether the connection has [drained](CloseReason::Drained), but its byte stream is
     /// still open.
     pub fn is_closing(&self) -> bool {

@@ -28,7 +28,7 @@ pub(crate) struct GoAway {
     /// The reason why this side no longer trusts the peer.
     of_peer: Option<Distrust>,
     /// The reason why the peer no longer trusts this side, from its `GoAway`.
-    of_local: Option<Distrust>,
+    pub(crate) of_local: Option<Distrust>,
     /// Whether this side still has to send a `GoAway`. The frame waits for the peer's hello, and
     /// for earlier requests to be sent.
     pub(crate) is_owed: bool,

@@ -177,6 +177,10 @@ impl Refusals {
         revoked_at.is_some_and(|at| self.runtime.now().mono.since(at) < REVOKED_FOR)
     }
 
+    pub(super) fn note_revoked(&self, now: Instant) {
+        *lock(&self.revoked_at) = Some(now);
+    }
+
     pub(super) fn by_reason(&self) -> BTreeMap<RefusalReason, u64> {
         lock(&self.by_reason).clone()
     }
@@ -187,7 +191,7 @@ impl Refusals {
         *lock(&self.by_reason).entry(reason).or_default() += 1;
         let now = self.runtime.now().mono;
         if reason == RefusalReason::OwnRevoked {
-            *lock(&self.revoked_at) = Some(now);
+            self.note_revoked(now);
         }
         let repeats = lock(&self.warned).admit(now, why);
         let from = from.map_or_else(|| "an unknown address".into(), |addr| addr.to_string());

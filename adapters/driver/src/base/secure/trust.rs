@@ -125,6 +125,11 @@ impl Security {
         (checks.now().as_secs() > checks.own.not_after).then_some(Distrust::Expired)
     }
 
+    /// Records that a peer has closed a connection because this node's certificate is revoked.
+    pub(crate) fn note_revoked(&self, now: Now) {
+        self.refusals.note_revoked(now.mono);
+    }
+
     /// Returns whether a peer has recently refused this node's certificate as revoked.
     pub(crate) fn is_refused_as_revoked(&self) -> bool {
         self.refusals.is_revoked()

@@ -273,6 +273,7 @@ impl LinkTask {
             self.link.channel_tasks.wake_all();
         }
         if !self.link.is_usable() {
+            self.trust.iter().for_each(|trust| trust.hear_go_away(now, &self.link));
             self.link.listeners.wake_all();
         }
         self.inbound.handle(now, &mut events);

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_core::rpc::Distrust;
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::runtime::Stream;
@@ -27,6 +28,8 @@ pub(super) struct TrustCheck {
     /// The last seen value of `Security::renewals`. A different value means that the node has a new
     /// key or certificate, so the connection must be replaced.
     renewals: u64,
+    /// Whether the node has had a new key or certificate since this connection's handshake.
+    is_outdated: bool,
     /// Whether a better protected connection may still have to replace this one.
     may_upgrade: bool,
     is_shut_out: bool,
@@ -37,7 +40,15 @@ impl TrustCheck {
     /// change of trust is missed.
     pub(super) fn new(security: Arc<Security>) -> Self {
         let (changes, renewals) = (security.trust_changes(), security.renewals());
-        Self { security, changes, due_at: None, renewals, may_upgrade: true, is_shut_out: false }
+        Self {
+            security,
+            changes,
+            due_at: None,
+            renewals,
+            is_outdated: false,
+            may_upgrade: true,
+            is_shut_out: false,
+        }
     }
 
     /// Checks the peer again if that is due, and stops accepting its calls and gossip if it is no
@@ -64,6 +75,15 @@ impl TrustCheck {
         }
     }
 
+    /// Records it if a member has shut this node out because its present certificate is revoked.
+    /// The node would otherwise learn that only from its next dial.
+    pub(super) fn hear_go_away(&self, now: Now, link: &Link) {
+        let is_revoked = link.state.lock().machine.shut_out_by_peer() == Some(Distrust::Revoked);
+        if is_revoked && !self.is_outdated && link.peer().is_some_and(|peer| !peer.is_guest) {
+            self.security.note_revoked(now);
+        }
+    }
+
     /// Replaces the connection if a new one would be better protected. Only the side that dialled
     /// decides. It knows how it would dial next, so replacements cannot loop.
     fn upgrade(&mut self, now: Now, link: &Link, stream: &dyn Stream) {
@@ -80,7 +100,7 @@ impl TrustCheck {
     fn renew(&mut self, now: Now, link: &Link) {
         let renewals = self.security.renewals();
         if renewals != self.renewals && link.peer().is_some() {
-            self.renewals = renewals;
+            (self.renewals, self.is_outdated) = (renewals, true);
             link.give_way(now);
         }
     }
