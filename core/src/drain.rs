@@ -28,13 +28,13 @@ const HELLO_ROUND_TRIPS: u32 = 4;
 pub enum Phase {
     /// No leave has begun.
     Serving,
-    /// Tell the node's tasks of the leave. Peers see no change yet.
+    /// [`Drain::leave`] enters it. Tell the node's tasks. Peers see no change yet.
     Begun,
     /// Announce the leave, go away on every connection, and refuse new calls.
     Announced,
     /// Let the guards act that have waited for the handlers.
     HandlersEnded,
-    /// Stop waiting for guards. An evicted node stays here until its user asks it to leave.
+    /// Stop waiting for guards. The node can still call, until [`Drain::finish`].
     WorkEnded,
     /// Hold back the node's own new calls and messages.
     Drained,
@@ -89,7 +89,7 @@ pub struct OpenWork {
     /// When bytes last came from any peer whose `GoAway` is awaited, if there is such a peer.
     pub awaited_peers_heard_at: Option<Instant>,
     /// When the latest connection was accepted whose peer has sent no hello.
-    pub stranger_accepted_at: Option<Instant>,
+    pub awaits_hello_since: Option<Instant>,
     /// The longest round trip to a member.
     pub round_trip_max: Duration,
     /// Whether no member answers the node, so that it need not wait for any (§4.11.7).
@@ -116,6 +116,7 @@ pub struct OpenWork {
 /// assert_eq!(drain.poll_timeout(), drain.deadline());
 ///
 /// work.has_handlers = false;
+/// drain.finish();
 /// while drain.poll_phase(now, &work).is_some() {}
 /// assert_eq!(drain.phase(), Phase::Left);
 /// ```
@@ -129,7 +130,7 @@ pub struct Drain {
     announced_at: Instant,
     /// The end of the present phase, if the open work stays as it was last reported.
     phase_ends_at: Option<Instant>,
-    is_requested: bool,
+    may_finish: bool,
     is_evicted: bool,
     is_acknowledged: bool,
 }
@@ -144,7 +145,7 @@ impl Drain {
             begun_at: Instant::ZERO,
             announced_at: Instant::ZERO,
             phase_ends_at: None,
-            is_requested: false,
+            may_finish: false,
             is_evicted: false,
             is_acknowledged: false,
         }
@@ -152,21 +153,21 @@ impl Drain {
 
     /// Enters [`Phase::Begun`], unless a leave has begun.
     pub fn leave(&mut self, now: Instant) {
-        self.is_requested = true;
-        self.begin(now);
+        if self.phase == Phase::Serving {
+            (self.phase, self.begun_at) = (Phase::Begun, now);
+        }
+    }
+
+    /// Lets the leave go on from [`Phase::WorkEnded`], because the user waits for its end.
+    pub fn finish(&mut self) {
+        self.may_finish = true;
     }
 
     /// Handles [`Event::Evicted`](crate::membership::Event::Evicted). It begins a leave too, which
     /// waits for no guard.
     pub fn handle_evicted(&mut self, now: Instant) {
         self.is_evicted = true;
-        self.begin(now);
-    }
-
-    fn begin(&mut self, now: Instant) {
-        if self.phase == Phase::Serving {
-            (self.phase, self.begun_at) = (Phase::Begun, now);
-        }
+        self.leave(now);
     }
 
     /// Handles [`Event::LeaveCompleted`](crate::membership::Event::LeaveCompleted). No leave is
@@ -205,7 +206,7 @@ impl Drain {
             Phase::HandlersEnded => {
                 (Phase::WorkEnded, (with_handlers || after_handlers || last).then_some(deadline))
             }
-            Phase::WorkEnded if self.is_requested => (Phase::Drained, None),
+            Phase::WorkEnded if self.may_finish => (Phase::Drained, None),
             Phase::Drained => (Phase::Closing, work.has_calls.then_some(deadline)),
             Phase::Closing if self.is_acknowledged => {
                 (Phase::Left, self.awaits_connections_until(work, deadline))
@@ -233,8 +234,8 @@ impl Drain {
             Connections::Finished => None,
         };
         let round_trips = work.round_trip_max.saturating_mul(HELLO_ROUND_TRIPS);
-        let stranger_at = work.stranger_accepted_at.filter(|_| !work.is_cut_off);
-        connections.max(stranger_at.map(|at| at + HELLO_WAIT_MIN + round_trips))
+        let silent_since = work.awaits_hello_since.filter(|_| !work.is_cut_off);
+        connections.max(silent_since.map(|at| at + HELLO_WAIT_MIN + round_trips))
     }
 
     fn awaits_peers_until(&self, work: &OpenWork) -> Option<Instant> {

@@ -29,6 +29,7 @@ pub fn run(data: &[u8]) {
         }
     }
     node.leave();
+    node.finish();
     node.acknowledge();
     node.poll();
     while let Some(timeout) = node.drain.poll_timeout() {
@@ -50,7 +51,7 @@ struct Leaver {
     work: OpenWork,
     begun_at: Option<Instant>,
     announced_at: Option<Instant>,
-    is_requested: bool,
+    may_finish: bool,
     is_evicted: bool,
     is_acknowledged: bool,
 }
@@ -64,7 +65,7 @@ impl Leaver {
             work: OpenWork::default(),
             begun_at: None,
             announced_at: None,
-            is_requested: false,
+            may_finish: false,
             is_evicted: false,
             is_acknowledged: false,
         }
@@ -73,7 +74,7 @@ impl Leaver {
     fn step(&mut self, input: &mut Input<'_>) {
         use Connections::{AwaitingPeers, Busy, Finished};
         let (work, now) = (&mut self.work, self.now);
-        match input.below(16) {
+        match input.below(17) {
             0 => self.leave(),
             1 => self.acknowledge(),
             2 => {
@@ -90,9 +91,10 @@ impl Leaver {
             9 => work.has_calls ^= true,
             10 => work.connections = input.one_of(&[Finished, AwaitingPeers, Busy]),
             11 => work.awaited_peers_heard_at = input.bit().then_some(now),
-            12 => work.stranger_accepted_at = input.bit().then_some(now),
+            12 => work.awaits_hello_since = input.bit().then_some(now),
             13 => work.round_trip_max = Duration::from_nanos(input.uneven()),
             14 => work.guards.last ^= true,
+            15 => self.finish(),
             _ => work.is_cut_off ^= true,
         }
     }
@@ -100,7 +102,11 @@ impl Leaver {
     fn leave(&mut self) {
         self.drain.leave(self.now);
         self.begun_at.get_or_insert(self.now);
-        self.is_requested = true;
+    }
+
+    fn finish(&mut self) {
+        self.drain.finish();
+        self.may_finish = true;
     }
 
     fn acknowledge(&mut self) {
@@ -151,14 +157,14 @@ impl Leaver {
                 awaits_work
                     && (work.guards.with_handlers || work.guards.after_handlers || work.guards.last)
             }
-            Phase::WorkEnded => !self.is_requested,
+            Phase::WorkEnded => !self.may_finish,
             Phase::Drained => has_time && work.has_calls,
             Phase::Closing => {
                 let hello_wait = Duration::from_millis(500) + 4 * work.round_trip_max;
                 let is_open = work.has_calls
                     || work.connections == Connections::Busy
                     || work.connections == Connections::AwaitingPeers && awaits_peers
-                    || !work.is_cut_off && is_within(hello_wait, work.stranger_accepted_at);
+                    || !work.is_cut_off && is_within(hello_wait, work.awaits_hello_since);
                 !self.is_acknowledged || has_time && is_open
             }
             Phase::Left => true,

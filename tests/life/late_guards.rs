@@ -99,3 +99,19 @@ fn a_task_gets_no_work_guard_although_handlers_are_open() {
         join(time_of_leave(&world, &nodes[1]), ask).await;
     });
 }
+
+#[test]
+fn steady_messages_to_the_node_itself_do_not_hold_the_leave_by_their_guards() {
+    check(0..2, |world| async move {
+        let (nodes, _) = pair(&world).await;
+        let (client, runtime) = (JobsClient(nodes[1].client(2)), nodes[1].runtime());
+        nodes[1].spawn(async move {
+            while client.post(0).await.is_ok() {
+                runtime.sleep(millis(100)).await;
+            }
+        });
+        world.run_for(secs(2)).await;
+        let took = time_of_leave(&world, &nodes[1]).await;
+        assert!(took < secs(3), "{took:?}");
+    });
+}

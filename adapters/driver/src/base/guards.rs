@@ -28,7 +28,8 @@ impl LeaveGuard {
         name: String,
         kind: GuardKind,
     ) -> Result<Self, LeaveGuardError> {
-        let too_late = if kind == GuardKind::OfHandler { Phase::WorkEnded } else { Phase::Begun };
+        let too_late =
+            if kind == GuardKind::OfHandler { Phase::HandlersEnded } else { Phase::Begun };
         let key = life.leave.with(|state| {
             (!life.has_reached_or_ended(too_late)).then(|| state.guards.add(name, kind))
         });

@@ -162,7 +162,7 @@ impl GuardTable {
         self.by_kind.values().find_map(|names| names.get(&key))
     }
 
-    pub(super) fn latest(&self, kind: GuardKind) -> Option<u64> {
+    pub(crate) fn latest(&self, kind: GuardKind) -> Option<u64> {
         self.by_kind.get(&kind)?.keys().next_back().copied()
     }
 

@@ -8,6 +8,7 @@ use chinwag_core::drain::Phase;
 use chinwag_core::rpc::{Code, Status};
 
 use super::target::Target;
+use crate::base::leave::GuardKind;
 use crate::base::runtime::Alarm;
 
 impl Target {
@@ -26,7 +27,8 @@ impl Target {
             node.is_at(self.peer)
                 && !node.life.leave.has_reached(Phase::HandlersEnded)
                 && !node.is_handling_calls()
-                && !node.life.leave.guards().with_handlers
+                // Guards from the handlers of these messages would admit ever more of them.
+&& node.life.leave.with(|state| state.guards.latest(GuardKind::Work)).is_none()
         };
         node.life.leave.has_reached(Phase::Announced)
             && (node.life.leave.has_reached(Phase::Drained) || prolongs_the_drain())

@@ -244,8 +244,7 @@ impl Link {
     pub(crate) fn drain(&self, now: Now) {
         {
             let mut state = self.state.lock();
-            // A future that awaits the leave calls this whenever a link wakes it, so repeated calls
-            // must do nothing.
+            // The leave calls this whenever a link wakes it, so repeated calls must do nothing.
             if state.machine.peer().is_none() || state.machine.is_going_away() {
                 return;
             }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag_core::clock::SharedHlc;
+use chinwag_core::drain::Connections;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{self, Destination, Member};
 use chinwag_core::rpc::{
@@ -421,19 +422,30 @@ fn a_leave_waits_for_the_hello_and_the_go_away_of_a_peer_that_was_dialled() {
     let links = &pair.sides[0].links;
     let to = Destination::new(addr(2), Some(NodeId::new(2)));
     links.find_or_dial(pair.runtime.now(), to).expect("a link");
-    assert!(!links.holds_leave(true), "nobody has heard of it");
+    assert_eq!(links.progress_of_close(), Connections::Finished, "nobody has heard of it");
     pair.runtime.run();
     links.drain(pair.runtime.now());
-    assert!(links.holds_leave(true), "the stream is open, and the peer may have the hello");
-    assert!(!links.holds_leave(false), "a peer is waited for so long only");
+    assert_eq!(
+        links.progress_of_close(),
+        Connections::AwaitingPeers,
+        "the peer may have the hello"
+    );
     let stream = lock(&pair.runtime.dialed).pop().expect("it was dialled");
     pair.sides[1].links.accept(pair.runtime.now(), Box::new(stream));
     pair.runtime.run();
-    assert!(!links.holds_leave(true), "it is open, and nothing is under way");
+    assert_eq!(
+        links.progress_of_close(),
+        Connections::Finished,
+        "it is open, and nothing is under way"
+    );
     links.drain(pair.runtime.now());
-    assert!(links.holds_leave(true), "until the peer has gone away too");
+    assert_ne!(
+        links.progress_of_close(),
+        Connections::Finished,
+        "until the peer has gone away too"
+    );
     pair.runtime.run();
-    assert!(!links.holds_leave(true));
+    assert_eq!(links.progress_of_close(), Connections::Finished);
     assert_eq!(links.len(), 0);
 }
 

@@ -77,6 +77,10 @@ fn advance(shared: &Shared, goal: Phase) -> Option<Instant> {
             idle_at = links.cancel_idle_subscriptions(now);
             work = open_work(shared);
         }
+        // The end of the node drops its work, which must not count as finished.
+        if node.life.is_closed() {
+            break;
+        }
         let (phase, timeout) = node.life.leave.with(|state| {
             // Since the report, a handler on another thread may have taken a guard and ended.
             let guards = state.guards.summary();
@@ -124,10 +128,11 @@ fn open_work(shared: &Shared) -> OpenWork {
     work.guards = node.life.leave.guards();
     note_calls(&mut work);
     // The end of every call leads here, so the connections are scanned only after the last one.
-    if !work.has_handlers && !work.has_calls {
+    let is_guarded = work.guards.with_handlers && !node.life.leave.has_reached(Phase::Drained);
+    if !work.has_handlers && !work.has_calls && !is_guarded {
         work.connections = links.progress_of_close();
         work.awaited_peers_heard_at = links.awaited_peers_heard_at();
-        work.stranger_accepted_at = links.last_stranger_at();
+        work.awaits_hello_since = links.last_stranger_at();
         let round_trip_max = view.members().members().iter().filter_map(|it| it.rtt).max();
         work.round_trip_max = round_trip_max.unwrap_or_default();
         work.is_cut_off = shared.is_cut_off();

@@ -148,6 +148,7 @@ impl Follower {
     ) -> Option<StreamCall<Follow>> {
         let (shared, mut best) = (self.shared.clone(), None::<Offer>);
         let runtime = &*shared.node.runtime;
+        let mut search_until = None;
         'seeds: for (seed, source) in sources::seeds(&shared, &mut self.rng) {
             let addrs = sources::look_up(runtime, (&seed, &source), &mut self.rng).await;
             for addr in addrs.map_err(|why| tried.push((seed, why))).unwrap_or_default() {
@@ -156,7 +157,10 @@ impl Follower {
                     Ok(offer) => best = best.into_iter().chain([offer]).min_by_key(|it| it.rank),
                     Err(why) => tried.push((addr.to_string(), why)),
                 }
-                if best.as_ref().is_some_and(|it| it.rank == Rank::Joined) {
+                let (Some(best), now) = (&best, runtime.now().mono) else { continue };
+                if best.rank == Rank::Joined
+                    || *search_until.get_or_insert(now + FOLLOW_TIMEOUT) <= now
+                {
                     break 'seeds;
                 }
             }

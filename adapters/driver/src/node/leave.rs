@@ -115,15 +115,18 @@ impl Node {
     /// makes no more calls, for example a dead one, is given up after 5 s of silence
     /// (`keepalive_calls`). The leave does not wait for the node's calls to itself.
     ///
-    /// A second call waits for the same leave. It goes on if the future is dropped, and only
-    /// [`Node::shutdown`] cuts it short. A handler that awaits the leave blocks it, so
-    /// [spawn](Node::spawn) the leave there.
+    /// A second call waits for the same leave. To stop waiting, drop the future or call
+    /// [`Node::shutdown`]. A handler that awaits the leave blocks it, so [spawn](Node::spawn) the
+    /// leave there.
     ///
     /// # Errors
     /// [`LeaveError`] when the node ends first.
     pub async fn leave(&self) -> Result<LeaveReport, LeaveError> {
         let life = &self.shared().node.life;
         drain::begin(self.shared(), Drain::leave);
+        Leaving::new(life, Phase::WorkEnded).await;
+        life.leave.with(|state| state.drain.finish());
+        life.leave.waiters.wake_all();
         Leaving::new(life, Phase::Left).await;
         life.leave.report().filter(|_| life.leave.has_reached(Phase::Left)).ok_or(LeaveError)
     }

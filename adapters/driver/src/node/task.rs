@@ -327,8 +327,7 @@ impl NodeTask {
         true
     }
 
-    /// Logs `event`, begins the leave after an eviction, and wakes the callers of `leave` when the
-    /// leave is complete.
+    /// Logs `event`, and tells the drain of an eviction or an acknowledged leave.
     fn act_on(&mut self, event: &Event) {
         self.was_joined |= matches!(event, Event::Joined(_));
         // A node that has never joined does not log `Isolated`: it logs why each seed failed. Nor

@@ -181,6 +181,10 @@ impl Refusals {
         *lock(&self.revoked_at) = Some(now);
     }
 
+    pub(super) fn forget_revoked(&self) {
+        *lock(&self.revoked_at) = None;
+    }
+
     pub(super) fn by_reason(&self) -> BTreeMap<RefusalReason, u64> {
         lock(&self.by_reason).clone()
     }

@@ -68,6 +68,9 @@ impl Security {
             self.set_up.store(Arc::new(SetUp { tls, of_secret, trust: Some(trust) }));
             self.trust_changes.fetch_add(1, Ordering::SeqCst);
             self.renewals.fetch_add(is_renewed.into(), Ordering::SeqCst);
+            if is_renewed {
+                self.refusals.forget_revoked();
+            }
         }
         self.review(self.runtime.now());
         Ok(has_changed)

@@ -2,12 +2,14 @@
 
 use std::task::{Context, Waker};
 
+use chinwag_core::drain::Drain;
 use chinwag_core::membership::TimeoutReason;
 
 use super::*;
 use crate::base::inbox::DialFailure;
 use crate::base::limits::{DATAGRAMS_PER_TURN_MAX, TURNS_MAX};
 use crate::base::logged::logged;
+use crate::node::drain;
 
 fn start(runtime: &Arc<FakeRuntime>, id: u16, seeds: &[&str]) -> Node {
     let builder =
@@ -80,9 +82,9 @@ fn s5_9_5_a_connection_that_opens_during_a_leave_goes_away_too() {
     let stream = lock(&runtime.dialed).pop().expect("it was dialled");
     far.links.accept(runtime.now(), Box::new(stream));
     runtime.run();
-    assert!(leave.as_mut().poll(cx).is_pending() && link.is_leaving());
+    assert!(leave.as_mut().poll(cx).is_pending());
     runtime.run();
-    assert!(leave.as_mut().poll(cx).is_ready());
+    assert!(leave.as_mut().poll(cx).is_ready() && link.is_leaving());
 }
 
 /// The node task wakes whoever waits for a leave. A waker is user code, as a log's subscriber is.
@@ -97,8 +99,9 @@ fn a_panic_in_the_node_task_ends_the_node() {
     let runtime = Arc::<FakeRuntime>::default();
     let node = node_with(&runtime, &[]);
     let waker = Arc::new(Panics).into();
-    let mut leave = pin!(node.leave());
-    assert!(leave.as_mut().poll(&mut std::task::Context::from_waker(&waker)).is_pending());
+    drain::begin(node.shared(), Drain::leave);
+    let mut registration = node.shared().node.life.leave.waiters.registration();
+    registration.register(&waker);
     assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| runtime.run())).is_err());
     assert!(node.shared().node.life.is_closed());
 }
