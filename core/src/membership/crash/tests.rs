@@ -469,3 +469,21 @@ fn s4_9_11_who_has_moved_itself_declares_nobody_dead() {
     net.run_for(secs(1));
     assert!(!deaths(&net).iter().any(|&(who, _)| who == 4));
 }
+
+/// The leaver's view comes from another member by then, which reports the death too (§5.9.5).
+#[test]
+fn s4_11_a_dial_that_ends_after_the_leave_declares_no_death() {
+    for (seed, wait) in (0..).zip([100, 200, 400, 500]) {
+        let mut net = settled(seed, Config::lan(), 3);
+        net.slow_diallers.insert(0);
+        net.kill(2);
+        net.run_for(millis(wait));
+        net.with(0, |machine, now| {
+            machine.leave(now);
+            machine.handle_refused(now, addr(2));
+        });
+        net.run_for(secs(6));
+        let last = net.hosts[0].events.last().map(|(_, event)| event);
+        assert!(matches!(last, Some(Event::LeaveCompleted { .. })), "{wait} ms: {last:?}");
+    }
+}

@@ -106,6 +106,9 @@ impl Membership {
 
     /// Handles the outcome of a dial that [`poll_dial`](Self::poll_dial) requested.
     pub fn handle_dialed(&mut self, now: Now, addr: SocketAddr, dialed: Dialed) {
+        if self.is_done() {
+            return;
+        }
         if dialed == Dialed::Refused {
             self.handle_refused(now, addr);
         }

@@ -83,6 +83,8 @@ pub(crate) struct Net {
     pub(crate) proxied: BTreeSet<SocketAddr>,
     /// Hosts that have no descriptor left to dial with.
     pub(crate) exhausted: BTreeSet<usize>,
+    /// Hosts whose dials take 300 ms.
+    pub(crate) slow_diallers: BTreeSet<usize>,
     /// Data centres of hosts that are not in `eu`.
     pub(crate) centers: BTreeMap<usize, &'static str>,
     /// Addresses of which no dial ever hears anything.
@@ -145,6 +147,7 @@ impl Net {
             silent: BTreeSet::new(),
             rejected: BTreeSet::new(),
             proxied: BTreeSet::new(),
+            slow_diallers: BTreeSet::new(),
             exhausted: BTreeSet::new(),
             centers: BTreeMap::new(),
             swallowed: BTreeSet::new(),
@@ -296,6 +299,8 @@ impl Net {
         let takes = Duration::from_nanos(500_000 + self.rng.below_u64(1_500_000));
         // A dial that nobody answers is given up.
         let is_failed = matches!(notice, Notice::Dialed(_, Dialed::Failed));
+        let is_slow = matches!(notice, Notice::Dialed(..)) && self.slow_diallers.contains(&host);
+        let takes = if is_slow { millis(300) } else { takes };
         let takes = if is_failed { secs(1) } else { takes };
         self.sent_count += 1;
         self.notices.insert((self.now + takes, self.sent_count), (host, notice));
