@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use chinwag::cluster::State;
 use chinwag::{Config, Node, NodeId};
 use chinwag_share::GapReason::Disconnected;
-use chinwag_share::{Item, Topics, TopicsExtension};
+use chinwag_share::{Change, Item, Topics, TopicsExtension};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use futures_lite::future::zip;
@@ -13,11 +13,11 @@ use futures_lite::future::zip;
 use crate::cluster::{Cluster, lock};
 use crate::topics::due;
 
-fn missing(topics: &Topics) -> Vec<(NodeId, State)> {
+pub(crate) fn missing(topics: &Topics) -> Vec<(NodeId, State)> {
     topics.missing_publishers().iter().map(|member| (member.id, member.state)).collect()
 }
 
-async fn add_topics(node: &Node) -> Topics {
+pub(crate) async fn add_topics(node: &Node) -> Topics {
     node.add_extension(TopicsExtension::new()).await.expect("added")
 }
 
@@ -215,5 +215,105 @@ fn a_paused_member_without_topics_delays_only_the_first_subscription() {
             topics.publish(topic, &1_u64).await.expect("published");
         }
         assert!(world.now() - began < millis(50), "{:?}", world.now() - began);
+    });
+}
+
+/// The new subscriber never meets the process that publishes. It has a neighbour that remembers
+/// that process, or is alone. The publisher is back before the partition ends, or only after it.
+#[test]
+#[ignore = "slow"]
+fn a_gap_comes_although_both_ends_restart_in_a_partition() {
+    for (hosts, away) in [(3, 1), (3, 25), (2, 1), (2, 25)] {
+        check(0..2, move |world| async move {
+            let cluster = Cluster::start(&world, hosts).await;
+            let (near, far) = if world.seed() % 2 == 0 { (0, 1) } else { (1, 0) };
+            let others = (0..hosts).filter(|host| *host != far);
+            world.now_goes_wrong().lasting(secs(60)).partition([far], others);
+            world.run_for(secs(25)).await;
+            world.now_goes_wrong().lasting(secs(1)).kill(near);
+            world.run_for(secs(10)).await;
+            let subscriber = cluster.at(near).topics;
+            let mut numbers = subscriber.subscribe("t").await.expect("subscribed");
+            world.run_for(secs(5)).await;
+            assert_eq!(due(&mut numbers), []);
+            cluster.at(far).topics.publish("t", &1_u64).await.expect("published");
+            world.now_goes_wrong().lasting(secs(away)).kill(far);
+            world.run_for(secs(70)).await;
+            let found = (due(&mut numbers), missing(&subscriber));
+            assert_eq!(found, (vec![Err(Disconnected)], vec![]), "{hosts} hosts, {away} s");
+        });
+    }
+}
+
+#[test]
+fn an_evicted_publisher_stops_being_missing_after_a_last_gap() {
+    for is_dead in [true, false] {
+        check(0..1, move |world| async move {
+            let cluster = Cluster::start(&world, 3).await;
+            let subscriber = cluster.at(0).topics;
+            let mut numbers = subscriber.subscribe("t").await.expect("subscribed");
+            if is_dead {
+                world.now_goes_wrong().partition([0, 2], [1]);
+                world.run_for(secs(30)).await;
+                assert_eq!(due(&mut numbers), [Err(Disconnected)]);
+            }
+            cluster.node(if is_dead { 2 } else { 0 }).evict(2).expect("it is known");
+            world.run_for(secs(5)).await;
+            assert_eq!(missing(&subscriber), []);
+            assert_eq!(due(&mut numbers), [Err(Disconnected)]);
+        });
+    }
+}
+
+/// In some runs the view never learns of the leave, because exchanges compare only live members.
+#[test]
+#[ignore = "slow"]
+fn a_publisher_that_has_left_on_the_other_side_stops_being_missing_after_a_last_gap() {
+    check(0..8, |world| async move {
+        let cluster = Cluster::start(&world, 5).await;
+        let subscriber = cluster.at(0).topics;
+        let mut numbers = subscriber.subscribe("t").await.expect("subscribed");
+        world.now_goes_wrong().lasting(secs(60)).partition([0, 1], [2, 3, 4]);
+        world.run_for(secs(40)).await;
+        assert_eq!(due(&mut numbers), [Err(Disconnected); 3]);
+        world.now_goes_wrong().leave(4);
+        world.run_for(secs(60)).await;
+        assert_eq!(missing(&subscriber), []);
+        assert_eq!(due(&mut numbers), [Err(Disconnected); 3]);
+    });
+}
+
+#[test]
+fn a_new_node_with_one_broken_link_becomes_ready_and_flags_that_member() {
+    check(0..1, |world| async move {
+        world.spare_hosts(1);
+        let (cluster, unheard) = (Cluster::start(&world, 3).await, NodeId::new(3));
+        world.now_goes_wrong().lasting(secs(30)).partition([2], [3]);
+        let node = world.start(3).await;
+        world.run_for(secs(5)).await;
+        assert!(!node.readiness().is_ready());
+        node.ready(secs(12)).await.expect("the wait is bounded");
+        let (topics, mut changes) = (cluster.at(3).topics, cluster.at(3).registry.watch(""));
+        assert_eq!(missing(&topics), [(unheard, State::Alive)]);
+        assert_eq!(changes.try_next(), Some(Change::Stale(unheard)));
+        world.run_for(secs(35)).await;
+        assert_eq!((missing(&topics), changes.try_next()), (vec![], Some(Change::Fresh(unheard))));
+    });
+}
+
+#[test]
+fn a_member_whose_entries_outlast_the_wait_for_readiness_is_stale() {
+    check(0..1, |world| async move {
+        world.spare_hosts(1);
+        let cluster = Cluster::start(&world, 3).await;
+        (0..10).for_each(|key| cluster.at(2).registry.set(key.to_string(), [0; 30_000]).unwrap());
+        let quality = Quality { bandwidth: Some(10_000), ..Quality::default() };
+        world.now_goes_wrong().fault(Fault::Link { from: vec![2], to: vec![3], quality });
+        let node = world.start(3).await;
+        world.run_for(secs(1)).await;
+        node.ready(secs(16)).await.expect("the wait is bounded");
+        let mut changes = cluster.at(3).registry.watch("none");
+        assert_eq!(changes.try_next(), Some(Change::Stale(NodeId::new(3))));
+        assert_eq!(changes.next().await, Some(Change::Fresh(NodeId::new(3))));
     });
 }

@@ -6,10 +6,11 @@ mod registry;
 mod topics;
 
 use chinwag_sim::fault::{Fault, Quality};
-use chinwag_sim::{millis, secs};
+use chinwag_sim::{World, millis, secs};
 use futures_lite::future::zip;
 
 use super::cluster::Cluster;
+use super::drains::in_drain;
 
 const HOSTS: u32 = 4;
 
@@ -32,13 +33,15 @@ enum Trouble {
     Pauses,
     /// Links to one node that carry less than is published.
     ThinLinks,
+    /// Nodes join while others drain, at times over thin links or with resets.
+    Drains,
 }
 
 impl Trouble {
     fn of_seed(seed: u64) -> Self {
         use Trouble::*;
-        let all = [Keys, Restarts, Resets, Splits, Swarm, Odd, Pauses, ThinLinks, Swarm];
-        all[usize::try_from(seed % 9).expect("it is small")]
+        let all = [Keys, Restarts, Resets, Splits, Swarm, Odd, Pauses, ThinLinks, Swarm, Drains];
+        all[usize::try_from(seed % 10).expect("it is small")]
     }
 
     /// Returns when the trouble is over, and the cluster has had time to settle.
@@ -86,15 +89,46 @@ impl Trouble {
                 }
             }
             Self::ThinLinks => {
-                let quality =
-                    Quality { bandwidth: Some(5_000 << world.choose(3)), ..Quality::default() };
-                let (from, to) = ((0..HOSTS).collect(), vec![world.choose(HOSTS)]);
-                world.now_goes_wrong().fault(Fault::Link { from, to, quality });
+                world.now_goes_wrong().fault(thin_links(world));
                 world.run_for(secs(30)).await;
+            }
+            Self::Drains => {
+                world.start(join_during_drain(world).await).await;
+                world.run_for(secs(2)).await;
+                // This leaver stays away, because a gap of its successor would hide a loss.
+                join_during_drain(world).await;
             }
         }
         world.calm().converges_within(secs(300)).await;
     }
+}
+
+fn thin_links(world: &World) -> Fault {
+    let quality = Quality { bandwidth: Some(5_000 << world.choose(3)), ..Quality::default() };
+    Fault::Link { from: (0..HOSTS).collect(), to: vec![world.choose(HOSTS)], quality }
+}
+
+/// Lets a node leave, and returns its host. Another starts before the drain, in it, or after it.
+async fn join_during_drain(world: &World) -> u32 {
+    let any_time = |millis_max| world.run_for(millis(world.choose(millis_max).into()));
+    let leaver = world.choose(HOSTS);
+    let joiner = (leaver + 1 + world.choose(HOSTS - 1)) % HOSTS;
+    world.shut_down(joiner).await;
+    let meanwhile = world.now_goes_wrong().lasting(secs(20));
+    match world.choose(3) {
+        0 => meanwhile.fault(thin_links(world)),
+        1 => meanwhile.links(Quality { reset: 10_000, ..Quality::default() }),
+        _ => {}
+    }
+    let join = async {
+        world.run_for(secs(4)).await;
+        any_time(8_000).await;
+        world.start(joiner).await;
+    };
+    zip(in_drain(world, leaver, async { any_time(15_000).await }), join).await;
+    world.shut_down(leaver).await;
+    any_time(5_000).await;
+    leaver
 }
 
 /// Seconds after the last write in which every broken stream is noticed and reopened.

@@ -3,8 +3,8 @@
 //! - A subscription gets each publisher's messages in order, and none twice.
 //! - Where messages are missing, a gap is read after they were published and before the next one.
 //! - Once the faults have ended, no cache holds an evicted value: a gap is read after the last lost
-//!   message of each process. Excused is only a process that has come and gone unseen, unless the
-//!   subscriber had lost an earlier one of its id.
+//!   message of each process. Excused is only a process that was never in the subscriber's view,
+//!   not even as dead or left, unless the subscriber had lost an earlier one of its id.
 //! - While only keys change, a prompt subscriber gets no gap.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +51,8 @@ struct Reader {
     last_gaps: BTreeMap<NodeId, Tick>,
     /// The view since `subscribe` returned.
     watch: Watch,
+    /// The dead and left publishers that the view has had when an item was read.
+    gone: BTreeSet<Run>,
 }
 
 #[derive(Default)]
@@ -75,13 +77,17 @@ impl Oracle {
 
     fn subscribed(&mut self, me: usize, topic: usize, watch: Watch) {
         let before = self.publishers.iter().map(|it| it.published[topic].len()).collect();
-        let (last, last_gaps) = Default::default();
-        self.readers.insert((me, topic), Reader { topic, before, last, last_gaps, watch });
+        let (last, last_gaps, gone) = Default::default();
+        self.readers.insert((me, topic), Reader { topic, before, last, last_gaps, watch, gone });
     }
 
     fn read(&mut self, me: usize, topic: usize, item: &Item<Note>) {
         let now = self.tick();
         let reader = self.readers.get_mut(&(me, topic)).expect("it has subscribed");
+        if let Some(view) = self.publishers[me].process.node.upgrade().map(|node| node.view()) {
+            let gone = view.gone().iter().filter(|it| it.member.has("chinwag.topics", "1"));
+            reader.gone.extend(gone.map(|it| (it.member.id, it.member.epoch)));
+        }
         let (from, note) = match item {
             Item::Message { from, body } => (from, body),
             Item::Gap { from, .. } => {
@@ -125,6 +131,7 @@ impl Oracle {
                 let (from, count) = (publisher.run.0, published.len());
                 let is_known = publisher.process.node.upgrade().is_some()
                     || seen.contains(&publisher.run)
+                    || reader.gone.contains(&publisher.run)
                     || died.iter().any(|run| run.0 == from && *run < publisher.run);
                 let is_cleared = reader.last_gaps.get(&from) > Some(&last.max(since));
                 assert!(

@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 
 use chinwag::cluster::{Snapshot, State};
 use chinwag::monitoring::Counter;
-use chinwag::protocol::time::{Instant, Now};
 use chinwag::{Member, NodeId};
 
-use super::departures::Departures;
 use super::protocol::{Detached, Effects, Protocol, Run, Sink, TaskWaker};
 use super::ticket::{Ticket, Tickets};
 
@@ -26,7 +24,6 @@ pub(crate) struct Feeds<P: Protocol> {
     pub(crate) sink: P::Sink,
     all: BTreeMap<NodeId, Feed>,
     tickets: Tickets,
-    departures: Departures,
     broken: Counter,
 }
 
@@ -48,8 +45,7 @@ enum Phase {
 
 impl<P: Protocol> Feeds<P> {
     pub(super) fn new(sink: P::Sink, broken: Counter) -> Self {
-        let (all, tickets, departures) = Default::default();
-        Self { sink, all, tickets, departures, broken }
+        Self { sink, all: BTreeMap::new(), tickets: Tickets::default(), broken }
     }
 
     /// Starts or cancels the stream from `member` after a membership change. With `READS_LEAVERS`,
@@ -63,9 +59,6 @@ impl<P: Protocol> Feeds<P> {
         let (run, is_live) = (Run::of(member), member.state.is_live());
         let is_wanted = is_live && announces::<P>(member);
         effects.note_progress();
-        if !is_live && P::READS_LEAVERS && self.phase(run).is_some() {
-            self.departures.insert(member);
-        }
         if let Some(feed) = self.all.get_mut(&run.id) {
             let is_same = feed.ticket.run == run;
             match feed.phase {
@@ -75,8 +68,7 @@ impl<P: Protocol> Feeds<P> {
                     return None;
                 }
                 phase if is_same && is_wanted && phase != Phase::Draining => return None,
-                Phase::Draining => self.remove(run.id, Detached::Left, effects),
-                _ => self.remove(run.id, Detached::of(member), effects),
+                _ => self.remove(run.id, effects),
             }
         }
         let ticket = is_wanted.then(|| self.tickets.issue(run, TaskWaker::default()))?;
@@ -91,24 +83,7 @@ impl<P: Protocol> Feeds<P> {
             |feed: &Feed| view.get(feed.ticket.run.id).map(Run::of) != Some(feed.ticket.run);
         let gone = self.all.iter().filter(|(_, feed)| is_gone(feed)).map(|(id, _)| *id);
         for id in gone.collect::<Vec<_>>() {
-            self.remove(id, Detached::Dead, effects);
-        }
-    }
-
-    /// Tells the sink (the state machine that applies updates) of the members in `view` that have
-    /// run and ended after `since`, although no event has said so.
-    pub(super) fn handle_departures(
-        &mut self,
-        view: &Snapshot,
-        since: Instant,
-        now: Now,
-        effects: &mut Effects,
-    ) {
-        for member in self.departures.news(view, since, now) {
-            // If there is still a stream, its event is on the way.
-            if announces::<P>(member) && self.phase(Run::of(member)).is_none() {
-                self.sink.detach(Run::of(member), Detached::of(member), effects);
-            }
+            self.remove(id, effects);
         }
     }
 
@@ -121,10 +96,11 @@ impl<P: Protocol> Feeds<P> {
         self.all.get(&ticket.run.id).is_some_and(|feed| feed.ticket.number == ticket.number)
     }
 
-    /// Returns whether a stream from `run` (one process lifetime of a member) is open, or will be
-    /// opened.
-    pub(crate) fn follows(&self, run: Run) -> bool {
-        self.phase(run).is_some_and(|phase| phase != Phase::Finished)
+    /// Tells the sink that `run` has missed a deadline, unless its stream has ended for good.
+    pub(crate) fn give_up(&mut self, run: Run, effects: &mut Effects) {
+        if self.phase(run).is_some_and(|phase| phase != Phase::Finished) {
+            self.sink.handle_late(run, effects);
+        }
     }
 
     pub(crate) fn has_finished(&self, run: Run) -> bool {
@@ -135,30 +111,26 @@ impl<P: Protocol> Feeds<P> {
         self.all.get(&run.id).filter(|feed| feed.ticket.run == run).map(|feed| feed.phase)
     }
 
-    /// Records that a new stream from the member of `ticket` is open, and tells the state machine
-    /// that applies updates. The caller must have checked the ticket with `has`.
+    /// Records that a new stream is open. Here and below, `ticket` must have passed `has`.
     pub(super) fn handle_attached(&mut self, ticket: &Ticket) {
         self.all.entry(ticket.run.id).and_modify(|feed| feed.phase = Phase::Attached);
         self.sink.attach(ticket.run, ticket.waker.clone());
     }
 
-    /// Records that the stream of `ticket` has failed or could not be opened. Tells the state
-    /// machine that applies updates once per outage. The caller must have checked the ticket with
-    /// `has`.
+    /// Records that a stream has failed or could not be opened. Tells the sink once per outage.
     pub(super) fn handle_broken(&mut self, ticket: &Ticket, effects: &mut Effects) {
         let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
         let before = std::mem::replace(&mut feed.phase, Phase::Broken);
         self.broken.add(matches!(before, Phase::Attached | Phase::Draining).into());
         match before {
             Phase::Broken => {}
-            Phase::Draining => self.remove(ticket.run.id, Detached::Left, effects),
+            Phase::Draining => self.remove(ticket.run.id, effects),
             _ => self.sink.detach(ticket.run, Detached::Broken, effects),
         }
         effects.note_progress();
     }
 
-    /// Records that the member of `ticket` has sent all its data and is leaving, and tells the
-    /// state machine that applies updates. The caller must have checked the ticket with `has`.
+    /// Records that the member has sent all its data and is leaving.
     pub(super) fn handle_finished(&mut self, ticket: &Ticket, effects: &mut Effects) {
         let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
         if std::mem::replace(&mut feed.phase, Phase::Finished) == Phase::Draining {
@@ -168,18 +140,15 @@ impl<P: Protocol> Feeds<P> {
         effects.note_progress();
     }
 
-    fn remove(&mut self, id: NodeId, how: Detached, effects: &mut Effects) {
+    fn remove(&mut self, id: NodeId, effects: &mut Effects) {
         let Some(feed) = self.all.remove(&id) else { return };
         effects.wake(&feed.ticket.waker);
         if feed.phase != Phase::Finished {
-            self.sink.detach(feed.ticket.run, how, effects);
+            self.sink.detach(feed.ticket.run, Detached::Gone, effects);
         }
     }
 
-    /// Cancels all incoming streams and wakes the application's pending futures, because this node
-    /// has left or ended.
-    pub(super) fn close(&mut self, effects: &mut Effects) {
+    pub(super) fn cancel_all(&mut self, effects: &mut Effects) {
         std::mem::take(&mut self.all).values().for_each(|feed| effects.wake(&feed.ticket.waker));
-        self.sink.close(effects);
     }
 }

@@ -1,12 +1,11 @@
 //! [`Mesh`]: a long-lived stream from every member that runs an extension.
 //!
 //! A *reader* opens a stream to a *source*, which keeps a *session* with that reader's state. When
-//! the stream's connection is replaced, the reader finishes its sending direction. The source then
-//! parks (keeps) the session and replies `Moved`, and the reader resumes it on the next connection.
-//! So a key rotation or a simultaneous dial loses no data. After a failure, the reader pauses and
-//! begins a new session.
+//! the stream's connection is replaced, and a probe passes over the next one, the reader finishes
+//! its sending direction. The source then parks (keeps) the session and replies `Moved`, and the
+//! reader resumes it on the next connection. So a key rotation or a simultaneous dial loses no
+//! data. After a failure, the reader pauses and begins a new session.
 
-mod departures;
 mod feeds;
 pub(crate) mod protocol;
 mod reader;
@@ -22,19 +21,19 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 
-use chinwag::Node;
 use chinwag::cluster::{NodeRuntime, WeakNode};
 use chinwag::error::AddServiceError;
 use chinwag::monitoring::Counter;
 use chinwag::protocol::time::Instant;
+use chinwag::{Client, Node};
 use tokio::sync::Notify;
 
 pub(crate) use self::feeds::announces;
 use self::feeds::{Feeds, VERSION};
 use self::protocol::{Effects, Protocol, Run, TaskWaker};
-use self::server::Server;
+pub(crate) use self::server::Server;
 use self::sessions::Sessions;
-pub(crate) use self::wait::{Probing, Unmet};
+pub(crate) use self::wait::Probing;
 use crate::error::InitError;
 
 /// One extension's streams to and from all other members. The extension's handles, tasks and RPC
@@ -56,11 +55,9 @@ pub(crate) struct State<P: Protocol> {
     /// The members that have not answered whether they run the extension, while this node was
     /// starting it. Frequent waits do not ask them again.
     silent: BTreeSet<Run>,
-    /// Whether a leave has begun, so that no stream moves to another connection any more.
-    is_leaving: bool,
-    /// Whether the node has left or ended. It reads no streams then.
+    /// Whether the node has left or ended, which ends its subscriptions, watches and waits.
     pub(crate) is_closed: bool,
-    /// Whether the source takes nothing more, and ends its streams after their last chunks.
+    /// Whether the handlers have ended too. The source then takes nothing more.
     pub(crate) is_finished: bool,
 }
 
@@ -74,8 +71,8 @@ impl<P: Protocol> Mesh<P> {
         broken: Counter,
     ) -> Result<Arc<Self>, InitError> {
         let (sessions, feeds) = (Sessions::new(source), Feeds::new(sink, broken));
-        let (silent, is_leaving, is_closed, is_finished) = Default::default();
-        let state = State { sessions, feeds, silent, is_leaving, is_closed, is_finished };
+        let (silent, is_closed, is_finished) = Default::default();
+        let state = State { sessions, feeds, silent, is_closed, is_finished };
         let mesh = Arc::new(Self {
             node: node.downgrade(),
             runtime: node.runtime(),
@@ -95,7 +92,7 @@ impl<P: Protocol> Mesh<P> {
             return Err(error.into());
         }
         // A leave that has begun gives out no guard. The source then ends with the readers.
-        let guard = P::READS_LEAVERS.then(|| node.work_guard(P::NAME).ok()).flatten();
+        let guard = node.work_guard(P::NAME).ok();
         node.spawn(roster::follow_view(mesh.clone(), watch, guard));
         Ok(mesh)
     }
@@ -132,16 +129,13 @@ impl<P: Protocol> Mesh<P> {
         .await
     }
 
-    /// Tells the sink (the state machine that applies updates) of the members that have run and
-    /// ended without an event.
-    pub(crate) fn check_departures(&self) {
-        let Some(node) = self.node.upgrade() else { return };
-        // The view is read under the lock, so that it is no older than the last handled event.
-        self.with(|state, effects| {
-            if !state.is_closed {
-                state.feeds.handle_departures(&node.view(), self.started_at, node.now(), effects);
-            }
-        });
+    /// Returns a client for the extension's service at `member`, unless this node has ended.
+    pub(crate) fn client(&self, member: Run) -> Option<Client<Server<P>>> {
+        self.node.upgrade().map(|node| node.client(member.id))
+    }
+
+    fn is_leaving(&self) -> bool {
+        self.node.upgrade().is_none_or(|node| node.is_leaving())
     }
 
     fn warn(&self, warning: &str) {

@@ -4,13 +4,16 @@
 use std::sync::Arc;
 use std::task::Waker;
 
-use chinwag::cluster::{Epoch, State};
+use chinwag::cluster::Epoch;
 use chinwag::messages::{Described, Received};
-use chinwag::protocol::time::Instant;
-use chinwag::{Bytes, Code, Member, NodeId, Status, body};
+use chinwag::server::Methods;
+use chinwag::{Bytes, Code, Member, NodeId, Status, body, message};
 use futures_util::task::AtomicWaker;
 
+use super::Server;
+
 /// One lifetime of a member, from its start to its end: the node id and the start time.
+#[message]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Run {
     pub(crate) id: NodeId,
@@ -28,8 +31,7 @@ impl Run {
 pub(crate) trait Protocol: Sized + Send + Sync + 'static {
     /// The name of the service, and the key of the announcement in the metadata.
     const NAME: &'static str;
-    /// Whether a member's last updates matter. If so, a leaving member finishes its streams, they
-    /// are read to their end, and the sink learns of every member that has ended otherwise.
+    /// Whether a member's last updates matter, so that a leaver's stream is read to its end.
     const READS_LEAVERS: bool;
     /// A chunk from the reader.
     type Request: Described;
@@ -40,6 +42,9 @@ pub(crate) trait Protocol: Sized + Send + Sync + 'static {
     type Source: Source<Self>;
     /// The state machine that applies the updates from other members.
     type Sink: Sink<Self>;
+
+    /// Adds the methods that only this extension has.
+    fn add_methods(_: &mut Methods<Server<Self>>) {}
 }
 
 /// The state machine that produces this node's updates for all members that read them. Between
@@ -85,13 +90,10 @@ pub(crate) trait Sink<P: Protocol>: Send {
     /// Handles the end of the stream from `source`. It can be called without an earlier `attach`.
     fn detach(&mut self, source: Run, how: Detached, effects: &mut Effects);
 
-    /// Handles that the view no longer remembers the dead or left member `id`.
-    fn handle_forgotten(&mut self, _id: NodeId, _: &mut Effects) {}
+    /// Flags `source`, which has missed a deadline, until it has caught up.
+    fn handle_late(&mut self, source: Run, effects: &mut Effects);
 
-    /// Acts on the passing of time. With `READS_LEAVERS`, it is called every few seconds.
-    fn handle_tick(&mut self, _now: Instant, _: &mut Effects) {}
-
-    /// Wakes the application's pending futures, because this node has left or ended.
+    /// Ends the application's subscriptions or watches, because this node has left or ended.
     fn close(&mut self, effects: &mut Effects);
 }
 
@@ -102,17 +104,8 @@ pub(crate) enum Detached {
     Broken,
     /// The member has sent all its data, and is leaving the cluster.
     Finished,
-    /// The member has left the cluster without finishing its stream.
-    Left,
-    /// The member has restarted or was declared dead. It may still run behind a partition.
-    Dead,
-}
-
-impl Detached {
-    /// Returns the reason for `member`, whose stream is unfinished and will not be opened again.
-    pub(super) fn of(member: &Member) -> Self {
-        if member.state == State::Left { Self::Left } else { Self::Dead }
-    }
+    /// The member has died, restarted or left, without finishing its stream.
+    Gone,
 }
 
 /// Returns the bytes of a source's update.

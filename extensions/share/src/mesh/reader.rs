@@ -15,7 +15,7 @@ use super::feeds::Feeds;
 use super::protocol::{Effects, Protocol, Sink};
 use super::server::Server;
 use super::ticket::Ticket;
-use super::wire::{Attach, Ending, Open};
+use super::wire::{Attach, Ending, Open, Probe};
 use super::{Mesh, State};
 
 /// The time limit for opening a stream and receiving its first chunk, including a dial and a
@@ -25,6 +25,9 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// [`PAUSE_MAX`], and random jitter shortens it by up to half.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The wait before each attempt to move a stream. If the member has closed the connection because
+/// it leaves, this node usually knows that by then, and does not dial it.
+const MOVE_PAUSE: Duration = Duration::from_millis(500);
 /// The time for which a stream must keep failing before one warning is logged. A killed member is
 /// removed sooner, so it causes no warning.
 const WARN_AFTER: Duration = Duration::from_secs(3);
@@ -64,7 +67,8 @@ impl<P: Protocol> Reader<'_, P> {
             outage.take_if(|_| attached_at.is_some_and(|at| now.since(at) > PAUSE_MAX));
             let outage =
                 outage.get_or_insert(Outage { since: now, pause: PAUSE_MIN, is_logged: false });
-            if !outage.is_logged && now.since(outage.since) >= WARN_AFTER {
+            if !outage.is_logged && now.since(outage.since) >= WARN_AFTER && !self.mesh.is_leaving()
+            {
                 outage.is_logged = true;
                 let id = self.ticket.run.id;
                 self.mesh.warn(&format!("the stream from member {id} keeps failing: {status}"));
@@ -126,11 +130,7 @@ impl<P: Protocol> Reader<'_, P> {
     ) -> Result<(), Status> {
         let mut must_move = pin!(async {
             replaced.await;
-            // A leaving node closes all its connections, so it does not move the stream. It keeps
-            // reading until its leave completes.
-            if self.mesh.node.upgrade().is_none_or(|node| node.is_leaving()) {
-                pending::<()>().await;
-            }
+            while !self.can_move().await {}
             None
         });
         let next = |state: &mut State<P>, _: &mut _| {
@@ -146,6 +146,15 @@ impl<P: Protocol> Reader<'_, P> {
         }
         requests.finish();
         pending().await
+    }
+
+    /// Pauses, and returns whether a new stream could be opened. That is not so if either end
+    /// leaves. The present stream then has to carry requests and updates until the end.
+    async fn can_move(&self) -> bool {
+        self.mesh.runtime.sleep(MOVE_PAUSE).await;
+        let client = self.mesh.client(self.ticket.run).filter(|_| !self.mesh.is_leaving());
+        let Some(client) = client else { return false };
+        client.call(&Probe).await.is_ok()
     }
 
     async fn apply(&self, updates: &mut CallReader<Attach<P>>) -> Result<(), Status> {

@@ -1,7 +1,6 @@
 //! The task that watches membership changes, starts a reader task for each member, and closes the
 //! mesh when this node leaves.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,31 +18,37 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for which a leave waits for members that are opening or moving their streams.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The time between two checks for members that have run and ended without an event.
-const DEPARTURES_INTERVAL: Duration = Duration::from_secs(2);
-
 /// Returns the task that starts and stops stream readers as members come and go. Dropping the task,
 /// even if it was never polled, ends all of the extension's streams. With a `guard`, the source
 /// works until the node's handlers have ended.
 pub(super) fn follow_view<P: Protocol>(
     mesh: Arc<Mesh<P>>,
-    watch: Watch,
+    mut watch: Watch,
     guard: Option<WorkGuard>,
 ) -> impl Future<Output = ()> {
     let roster = Roster(mesh);
     async move {
         let read = async {
-            or(roster.follow(watch), roster.watch_departures()).await;
+            watch.members().members().iter().for_each(|member| roster.see(member));
+            roster.follow(&mut watch).await;
             roster.close();
+            // Handlers still read the registry, whereas messages have no subscription left.
+            if let Some(guard) = guard.as_ref().filter(|_| !P::READS_LEAVERS) {
+                or(guard.drained(), roster.follow(&mut watch)).await;
+            }
+            roster.0.with(|state, effects| state.feeds.cancel_all(effects));
         };
         let serve = async {
-            let Some(guard) = guard else { return };
-            guard.leaving().await;
-            roster.settle_streams().await;
+            let Some(guard) = &guard else { return };
+            if P::READS_LEAVERS {
+                guard.leaving().await;
+                roster.settle_streams().await;
+            }
             guard.drained().await;
         };
         zip(read, serve).await;
         roster.finish();
+        drop(guard);
         roster.0.runtime.sleep(DRAIN_TIMEOUT).await;
     }
 }
@@ -53,23 +58,19 @@ struct Roster<P: Protocol>(Arc<Mesh<P>>);
 impl<P: Protocol> Roster<P> {
     /// Applies membership events to the incoming streams, until this node has left, is evicted or
     /// ends.
-    async fn follow(&self, mut watch: Watch) {
-        watch.members().members().iter().for_each(|member| self.see(member));
+    async fn follow(&self, watch: &mut Watch) {
         while let Some(event) = watch.next().await {
             match event {
                 Event::LeaveCompleted { .. } | Event::Evicted => return,
-                Event::Forgotten(id) => {
-                    self.0.with(|state, effects| state.feeds.sink.handle_forgotten(id, effects));
-                }
                 Event::Lost(_) => {
                     let Some(node) = self.0.node.upgrade() else { return };
-                    watch = node.watch();
+                    *watch = node.watch();
                     let view = watch.members();
-                    if view.local().state == State::Left {
-                        return;
-                    }
                     self.0.with(|state, effects| state.feeds.handle_lost_events(view, effects));
                     view.members().iter().for_each(|member| self.see(member));
+                    if view.local().state == State::Left && !self.0.with(|it, _| it.is_closed) {
+                        return;
+                    }
                 }
                 event => event.member().into_iter().for_each(|member| self.see(member)),
             }
@@ -90,35 +91,21 @@ impl<P: Protocol> Roster<P> {
         }
     }
 
-    /// Checks at intervals for members that have run and ended without an event. Never returns.
-    async fn watch_departures(&self) {
-        if !P::READS_LEAVERS {
-            return pending().await;
-        }
-        loop {
-            self.0.runtime.sleep(DEPARTURES_INTERVAL).await;
-            self.0.check_departures();
-            let now = self.0.runtime.now().mono;
-            self.0.with(|state, effects| state.feeds.sink.handle_tick(now, effects));
-        }
-    }
-
     /// Waits up to [`SETTLE_TIMEOUT`] until every member has a stream from this node, and none is
     /// between two connections. After the announcement of the leave no stream can be opened, so a
     /// member without one would have to assume that it has missed something.
     async fn settle_streams(&self) {
-        self.0.with(|state, _| state.is_leaving = true);
         let is_settled = |state: &super::State<P>, run| {
             state.sessions.source.has_begun(run) && !state.sessions.is_parked(run)
         };
         _ = self.0.wait(Probing::Never, SETTLE_TIMEOUT, is_settled).await;
     }
 
-    /// Stops reading, which ends the subscriptions and watches of this node.
+    /// Ends the subscriptions, watches and waits of this node.
     fn close(&self) {
         self.0.with(|state, effects| {
             state.is_closed = true;
-            state.feeds.close(effects);
+            state.feeds.sink.close(effects);
             effects.note_progress();
         });
     }
@@ -136,6 +123,7 @@ impl<P: Protocol> Drop for Roster<P> {
     fn drop(&mut self) {
         self.close();
         self.finish();
+        self.0.with(|state, effects| state.feeds.cancel_all(effects));
         self.0.with(|state, effects| state.sessions.end_all(effects));
     }
 }

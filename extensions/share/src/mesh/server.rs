@@ -18,13 +18,13 @@ use super::{Mesh, State};
 /// resume it. It is longer than the reader's `OPEN_TIMEOUT`.
 const PARKED_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(super) struct Server<P: Protocol>(pub(super) Arc<Mesh<P>>);
+pub(crate) struct Server<P: Protocol>(pub(crate) Arc<Mesh<P>>);
 
 impl<P: Protocol> Service for Server<P> {
     const NAME: &'static str = P::NAME;
 
     fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Probe>().add_stream::<Attach<P>>();
+        P::add_methods(methods.add::<Probe>().add_stream::<Attach<P>>());
     }
 }
 
@@ -99,7 +99,7 @@ enum Step {
 
 impl<P: Protocol> Stream<P> {
     /// Passes the reader's requests to the source state machine. When they end, marks the stream as
-    /// moving to another connection, unless this node is leaving. Returns only on failure.
+    /// moving to another connection. Returns only on failure.
     async fn read(&self, mut requests: Incoming<P::Request>) -> Result<Ending, Status> {
         while let Some(request) = requests.next().await {
             let request = request?;
@@ -110,9 +110,7 @@ impl<P: Protocol> Stream<P> {
                 Ok(state.sessions.source.handle_request(self.ticket.run, &request, effects)?)
             })?;
         }
-        // A leaving node would refuse the next stream, so it keeps this one to the end.
-        let stays = self.mesh.node.upgrade().is_some_and(|node| !node.is_leaving());
-        self.is_moving.store(stays, Ordering::Relaxed);
+        self.is_moving.store(true, Ordering::Relaxed);
         pending().await
     }
 
@@ -133,7 +131,8 @@ impl<P: Protocol> Stream<P> {
         if !sessions.has(&self.ticket) {
             return None;
         }
-        if self.is_moving.load(Ordering::Relaxed) && !state.is_leaving && !state.is_finished {
+        // A leaving node would refuse the next stream, so it keeps this one to the end.
+        if self.is_moving.load(Ordering::Relaxed) && !self.mesh.is_leaving() {
             sessions.park(self.ticket.run);
             return Some(Step::End(Ending::Moved(self.ticket.number)));
         }

@@ -11,7 +11,6 @@ use futures_util::future::join_all;
 
 use super::feeds::announces;
 use super::protocol::{Protocol, Run};
-use super::server::Server;
 use super::wire::Probe;
 use super::{Mesh, State};
 use crate::error::SyncError;
@@ -37,15 +36,9 @@ pub(crate) enum Probing {
     Never,
 }
 
-/// The reason why `Mesh::wait` has failed: it timed out on some members, or this node has left or
-/// ended.
-pub(crate) enum Unmet {
-    Missing(Vec<Run>),
-    Closed,
-}
-
 impl<P: Protocol> Mesh<P> {
     /// Meets `condition`, for good, once the node has joined and `is_done` holds for each member.
+    /// Members that take too long are flagged instead, so that one bad link keeps no node out.
     pub(crate) async fn report_first_sync(
         self: Arc<Self>,
         condition: Condition,
@@ -56,13 +49,12 @@ impl<P: Protocol> Mesh<P> {
         while self.node.upgrade().is_some_and(|node| node.health() == Health::Joining) {
             self.runtime.sleep(JOINING_INTERVAL).await;
         }
-        loop {
-            match self.sync(probing, TIMEOUT_DEFAULT, is_done).await {
-                Ok(()) => return condition.set_ready(),
-                Err(SyncError::Closed) => return,
-                Err(error) => condition.set_waiting(error.to_string()),
-            }
+        let Some(late) = self.wait(probing, TIMEOUT_DEFAULT, is_done).await else { return };
+        for run in late {
+            self.warn(&format!("readiness no longer waits to hear from member {}", run.id));
+            self.with(|state, effects| state.feeds.give_up(run, effects));
         }
+        condition.set_ready();
     }
 
     /// Waits like [`Mesh::wait`], and converts a failure into the public `SyncError`.
@@ -72,23 +64,19 @@ impl<P: Protocol> Mesh<P> {
         timeout: Duration,
         is_done: impl Fn(&State<P>, Run) -> bool,
     ) -> Result<(), SyncError> {
-        self.wait(probing, timeout, is_done).await.map_err(|unmet| match unmet {
-            Unmet::Missing(runs) => {
-                SyncError::TimedOut { missing: runs.iter().map(|run| run.id).collect(), timeout }
-            }
-            Unmet::Closed => SyncError::Closed,
-        })
+        let missing = self.wait(probing, timeout, is_done).await.ok_or(SyncError::Closed)?;
+        let missing: Vec<_> = missing.iter().map(|run| run.id).collect();
+        if missing.is_empty() { Ok(()) } else { Err(SyncError::TimedOut { missing, timeout }) }
     }
 
-    /// Waits up to `timeout` until `is_done` holds for each member that runs the extension. Members
-    /// that have finished their stream because they are leaving are skipped. `probing` says whether
-    /// to first ask the members that have not announced the extension if they run it.
+    /// Waits up to `timeout` until `is_done` holds for each member that runs the extension and
+    /// has not finished its stream. Returns the same as [`Mesh::wait_for_none`].
     pub(crate) async fn wait(
         &self,
         probing: Probing,
         timeout: Duration,
         is_done: impl Fn(&State<P>, Run) -> bool,
-    ) -> Result<(), Unmet> {
+    ) -> Option<Vec<Run>> {
         let deadline = self.runtime.now().mono + timeout;
         let unannounced = self.probe(probing, timeout.min(MEMBER_WAIT_MAX)).await;
         let missing = |state: &State<P>, view: &Snapshot| {
@@ -97,25 +85,24 @@ impl<P: Protocol> Mesh<P> {
         self.wait_for_none(deadline, missing).await
     }
 
-    /// Waits until `missing` returns no member, or until `deadline`.
+    /// Waits until `missing` returns no member, or until `deadline`. Returns the members that are
+    /// still missing then, or `None` if this node has left or ended.
     pub(crate) async fn wait_for_none(
         &self,
         deadline: Instant,
         missing: impl Fn(&State<P>, &Snapshot) -> Vec<Run>,
-    ) -> Result<(), Unmet> {
+    ) -> Option<Vec<Run>> {
         self.runtime.cooperate().await;
-        let mut is_over = false;
         loop {
             // Created before the state is read, so that no notification is missed.
             let progress = self.progress.notified();
-            let view = self.node.upgrade().ok_or(Unmet::Closed)?.view();
-            let missing = self.with(|state, _| (!state.is_closed).then(|| missing(state, &view)));
-            match missing.ok_or(Unmet::Closed)? {
-                missing if missing.is_empty() => return Ok(()),
-                missing if is_over => return Err(Unmet::Missing(missing)),
-                _ => _ = self.runtime.timeout_at(deadline, progress).await,
+            let view = self.node.upgrade()?.view();
+            let missing =
+                self.with(|state, _| (!state.is_closed).then(|| missing(state, &view)))?;
+            if missing.is_empty() || self.runtime.now().mono >= deadline {
+                return Some(missing);
             }
-            is_over = self.runtime.now().mono >= deadline;
+            _ = self.runtime.timeout_at(deadline, progress).await;
         }
     }
 
@@ -128,15 +115,11 @@ impl<P: Protocol> Mesh<P> {
             Probing::WhileStarting if is_starting() => self.with(|state, _| state.silent.clone()),
             Probing::WhileStarting | Probing::Never => return Vec::new(),
         };
-        let clients: Vec<_> = {
-            let Some(node) = self.node.upgrade() else { return Vec::new() };
-            let view = node.view();
-            let unknown = view.members().iter().filter(|it| it.metadata.get(P::NAME).is_none());
-            let asked = unknown.map(Run::of).filter(|run| !skipped.contains(run));
-            asked.map(|run| (run, node.client::<Server<P>>(run.id))).collect()
-        };
-        let answers = clients.into_iter().map(|(run, client)| async move {
-            let answer = client.timeout(timeout).call(&Probe).await;
+        let Some(view) = self.node.upgrade().map(|node| node.view()) else { return Vec::new() };
+        let unknown = view.members().iter().filter(|it| it.metadata.get(P::NAME).is_none());
+        let asked = unknown.map(Run::of).filter(|run| !skipped.contains(run));
+        let answers = asked.map(|run| async move {
+            let answer = self.client(run)?.timeout(timeout).call(&Probe).await;
             let is_silent = answer.as_ref().is_err_and(|it| it.code == Code::DeadlineExceeded);
             if is_silent && timeout == MEMBER_WAIT_MAX && probing == Probing::WhileStarting {
                 self.with(|state, _| state.silent.insert(run));

@@ -119,8 +119,13 @@ impl Sink<Entries> for Mirrors {
         }
     }
 
+    fn handle_late(&mut self, source: Run, effects: &mut Effects) {
+        self.all.entry(source).or_default();
+        self.table.set_stale(source.id, !self.is_current(source), effects);
+    }
+
     fn close(&mut self, effects: &mut Effects) {
-        self.table.watchers.wake_all(effects);
+        self.table.watchers.close(effects);
     }
 }
 

@@ -84,7 +84,8 @@ impl ClusterExtension for RegistryExtension {
 /// entries, and every node holds a copy of all entries.
 ///
 /// The handle is cheap to clone, and does not keep the node alive. Dropping it removes no entry. A
-/// member's entries are removed when it leaves, dies or restarts.
+/// member's entries are removed when it leaves, dies or restarts. The copy of a leaving node stays
+/// current until its handlers have ended.
 #[derive(Clone)]
 pub struct Registry {
     mesh: Arc<Mesh<Entries>>,
@@ -101,7 +102,7 @@ impl Registry {
     pub fn set(&self, key: impl AsRef<str>, value: impl AsRef<[u8]>) -> Result<(), SetError> {
         let (key, value) = (Arc::from(key.as_ref()), Bytes::copy_from_slice(value.as_ref()));
         self.mesh.with(|state, effects| {
-            if state.is_closed {
+            if state.is_finished {
                 return Err(SetError::Closed);
             }
             if state.sessions.source.set(&key, &value, effects)? {
@@ -116,7 +117,7 @@ impl Registry {
     pub fn remove(&self, key: impl AsRef<str>) -> bool {
         let key = key.as_ref();
         self.mesh.with(|state, effects| {
-            let removed = (!state.is_closed).then(|| state.sessions.source.remove(key, effects));
+            let removed = (!state.is_finished).then(|| state.sessions.source.remove(key, effects));
             let Some(key) = removed.flatten() else { return false };
             state.feeds.sink.table.put(key, self.own, None, effects);
             true
@@ -146,7 +147,7 @@ impl Registry {
         self.mesh.with(|state, _| {
             let mirrors = &state.feeds.sink;
             let entry = |key| Some(Entry { epoch: run.epoch, ..mirrors.table.entry(key, run.id)? });
-            if state.is_closed {
+            if state.is_finished {
                 Vec::new()
             } else if run.id == self.own.id {
                 state.sessions.source.keys().filter_map(entry).collect()
@@ -191,7 +192,7 @@ impl Registry {
         };
         self.mesh.with(|state, _| {
             let mirrors = &state.feeds.sink;
-            let mut entries = if state.is_closed { Vec::new() } else { select(&mirrors.table) };
+            let mut entries = if state.is_finished { Vec::new() } else { select(&mirrors.table) };
             entries.retain_mut(|entry| {
                 let Some(run) = view.get(entry.member).map(Run::of) else { return false };
                 // This node's epoch can change once, after it has set entries.

@@ -19,6 +19,7 @@ pub(super) struct Watchers {
     /// find the watches that match it.
     lengths: BTreeMap<usize, usize>,
     last_number: u64,
+    is_closed: bool,
 }
 
 /// The key of one watch: its prefix, and a unique number.
@@ -87,6 +88,9 @@ impl Watchers {
         for prefix in self.lengths.keys().filter_map(|&len| place.0.get(..len)) {
             for watcher in self.by_prefix.get_mut(prefix).into_iter().flat_map(BTreeMap::values_mut)
             {
+                if self.is_closed && !watcher.changed.contains_key(place) {
+                    continue;
+                }
                 if watcher.changed.is_empty() {
                     effects.wake(&watcher.waker);
                 }
@@ -102,14 +106,16 @@ impl Watchers {
     /// the opposite change is still unreported, the two cancel out.
     pub(super) fn note_staleness(&mut self, member: NodeId, is_stale: bool, effects: &mut Effects) {
         for watcher in self.by_prefix.values_mut().flat_map(BTreeMap::values_mut) {
-            if watcher.staleness.remove(&member).is_none() {
+            if !self.is_closed && watcher.staleness.remove(&member).is_none() {
                 watcher.staleness.insert(member, is_stale);
                 effects.wake(&watcher.waker);
             }
         }
     }
 
-    pub(super) fn wake_all(&self, effects: &mut Effects) {
+    /// Records changes of no further entry, so that each watch ends after those that it has.
+    pub(super) fn close(&mut self, effects: &mut Effects) {
+        self.is_closed = true;
         self.by_prefix.values().flat_map(BTreeMap::values).for_each(|it| effects.wake(&it.waker));
     }
 }

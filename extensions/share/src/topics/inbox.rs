@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use chinwag::monitoring::Counter;
+use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId};
 
 use super::item::GapReason;
@@ -42,9 +43,8 @@ pub(super) struct Terms {
 
 pub(super) struct Inbox {
     pub(super) waker: TaskWaker,
-    /// Whether `subscribe` has returned. Messages missed before then are no loss, so a publisher's
-    /// late confirmation of the subscription causes no gap (notice of lost messages).
-    pub(super) is_open: bool,
+    /// The time at which `subscribe` has returned. Messages missed before then are no loss.
+    pub(super) opened_at: Option<WallTime>,
     topic: Arc<str>,
     /// The fingerprint of the subscribed type.
     layout: u64,
@@ -61,7 +61,7 @@ pub(super) struct Inbox {
 impl Inbox {
     pub(super) fn new(topic: Arc<str>, layout: u64, waker: TaskWaker, terms: Arc<Terms>) -> Self {
         let (queue, gapped, logged) = Default::default();
-        Self { waker, is_open: false, topic, layout, terms, queue, len: 0, gapped, logged }
+        Self { waker, opened_at: None, topic, layout, terms, queue, len: 0, gapped, logged }
     }
 
     pub(super) fn push(&mut self, batch: &Arc<Batch>, effects: &mut Effects) {

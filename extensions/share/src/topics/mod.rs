@@ -1,9 +1,10 @@
 //! [`Topics`]: publish and subscribe. A subscriber gets a gap wherever a message may be missing.
 
+mod absent;
 mod backlog;
-mod disconnected;
 mod inbox;
 pub(crate) mod item;
+mod monitor;
 mod outlet;
 mod publisher;
 mod subscribers;
@@ -15,10 +16,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::cluster::{self, Snapshot};
+use chinwag::cluster::Snapshot;
 use chinwag::messages::Described;
+use chinwag::server::Methods;
 use chinwag::{Bytes, ClusterExtension, Member, Node, body};
 
+use self::absent::Absent;
 use self::inbox::Terms;
 use self::outlet::Outlet;
 use self::publisher::Publisher;
@@ -31,7 +34,7 @@ use crate::limits::{
     TOPIC_LEN_MAX,
 };
 use crate::mesh::protocol::{Protocol, Run, Source, TaskWaker};
-use crate::mesh::{Mesh, Probing, State, Unmet, announces};
+use crate::mesh::{Mesh, Probing, Server, State, announces};
 
 /// The settings of [`Topics`], for [`Node::add_extension`].
 #[derive(Clone, Copy, Debug)]
@@ -96,8 +99,11 @@ impl ClusterExtension for TopicsExtension {
         let broken =
             node.counter("chinwag_topics_broken_streams_total", "Streams that have broken.")?;
         let count = node.gauge("chinwag_topics_subscribed", "Topics with a subscription here.")?;
-        let sink = Subscribers::new(Terms { len_max: self.queue_len_max, gaps }, count);
+        let absent = Absent::new(node.now().mono, node.drain_timeout());
+        let sink = Subscribers::new(Terms { len_max: self.queue_len_max, gaps }, absent, count);
         let mesh = Mesh::start(node, Publisher::new(self.lag_len_max), sink, broken)?;
+        absent::announce_drain_timeout(node);
+        node.spawn(monitor::run(mesh.clone(), node.watch()));
         let outlet = Arc::new(Outlet::new(mesh.clone(), published, self));
         let (condition, probing) = (node.condition("topics"), Probing::WhileStarting);
         node.spawn(mesh.clone().report_first_sync(condition, probing, is_ready));
@@ -146,20 +152,13 @@ impl Topics {
             let publishers = state.members(view, &unannounced).chain(state.feeds.leavers());
             publishers.filter(|run| !state.feeds.sink.is_settled(id, *run)).collect()
         };
-        let late = match self.mesh.wait_for_none(deadline, unsettled).await {
-            Ok(()) => Vec::new(),
-            Err(Unmet::Missing(late)) => late,
-            Err(Unmet::Closed) => return Err(SubscribeError::Closed),
-        };
+        let late = self.mesh.wait_for_none(deadline, unsettled).await;
+        let late = late.ok_or(SubscribeError::Closed)?;
         // Members that have ended before now are no loss to this subscription.
-        self.mesh.check_departures();
+        _ = self.mesh.runtime.timeout_at(deadline, monitor::check_leavers(&self.mesh)).await;
         self.mesh.with(|State { feeds, .. }, effects| {
-            for run in late {
-                if feeds.follows(run) {
-                    feeds.sink.give_up(id, run);
-                }
-            }
-            feeds.sink.open(id, effects);
+            late.into_iter().for_each(|run| feeds.give_up(run, effects));
+            feeds.sink.open(id, self.mesh.runtime.now(), effects);
         });
         Ok(subscription)
     }
@@ -206,25 +205,21 @@ impl Topics {
 
     /// Returns the publishers whose messages cannot arrive now, sorted by id.
     ///
-    /// These are the live members whose stream is broken or not yet open, or that are
-    /// [late](crate::GapReason::Late), and the members that were declared dead since this node
-    /// added the extension. A dead member may still run behind a partition, so it stays listed
-    /// until it is back, is known to have left, or is forgotten. [`Member::state`] tells the two
-    /// kinds apart. The list is empty once this node has left or ended.
+    /// These are the members whose stream is broken or not yet open, or that are
+    /// [late](crate::GapReason::Late). One that has left is listed until its drain is over. A dead
+    /// one may still run behind a partition, so it is listed until it is back, is known to have
+    /// left, is [evicted](Node::evict) or is forgotten. [`Member::state`] tells the kinds apart.
+    /// The list is empty once this node has left or ended.
     pub fn missing_publishers(&self) -> Vec<Member> {
-        let Some(view) = self.mesh.node.upgrade().map(|node| node.view()) else {
-            return Vec::new();
-        };
-        self.mesh.with(|State { feeds, is_closed, .. }, _| {
-            let live = view.members().iter().filter(|member| {
+        let Some(view) = monitor::review(&self.mesh) else { return Vec::new() };
+        self.mesh.with(|State { feeds, .. }, _| {
+            let live = view.members().iter().filter(|member| announces::<Messages>(member));
+            let missing = live.chain(feeds.sink.absent.members()).filter(|member| {
                 !feeds.has_finished(Run::of(member)) && !feeds.sink.hears(Run::of(member))
             });
-            let dead = view.gone().iter().map(|gone| &gone.member).filter(|member| {
-                member.state == cluster::State::Dead && feeds.sink.has_lost(member.id)
-            });
-            let publishers = live.chain(dead).filter(|it| !*is_closed && announces::<Messages>(it));
-            let mut missing: Vec<_> = publishers.cloned().collect();
+            let mut missing: Vec<_> = missing.cloned().collect();
             missing.sort_by_key(|member| member.id);
+            missing.dedup_by_key(|member| member.id);
             missing
         })
     }
@@ -273,6 +268,10 @@ impl Protocol for Messages {
     type Update = wire::Update;
     type Source = Publisher;
     type Sink = Subscribers;
+
+    fn add_methods(methods: &mut Methods<Server<Self>>) {
+        methods.add::<wire::WhichEnded>();
+    }
 }
 
 #[cfg(test)]

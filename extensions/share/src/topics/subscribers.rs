@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
+use chinwag::cluster::{Epoch, Snapshot};
 use chinwag::monitoring::Gauge;
-use chinwag::protocol::time::Instant;
+use chinwag::protocol::time::Now;
 use chinwag::{Bytes, NodeId, View};
 
 use super::Messages;
-use super::disconnected::Disconnected;
+use super::absent::Absent;
 use super::inbox::{Batch, Inbox, Terms};
 use super::item::GapReason;
 use super::wire::{ALIGN, Added, ArchivedRecord, Message, OVERHEAD_LEN, Request, Update};
@@ -20,10 +20,6 @@ use crate::mesh::protocol::{Detached, Effects, Refusal, Run, Sink, TaskWaker};
 /// The size in bytes at which a subscription request is full. Further topic names go into the next
 /// request.
 const REQUEST_LEN: usize = 48 * 1024;
-
-/// The time for which a member can still publish after announcing its leave: the default of
-/// `drain_timeout`.
-const LEAVE_TIME: Duration = Duration::from_secs(30);
 
 /// The receiving side of the topics. It tells each publisher this node's topics, and queues the
 /// incoming messages for the local subscriptions.
@@ -36,11 +32,7 @@ pub(crate) struct Subscribers {
     /// The publishers that missed a confirmation deadline. `subscribe` does not wait for them
     /// until they have confirmed all topics.
     late: BTreeSet<Run>,
-    disconnected: Disconnected,
-    /// The publishers that have announced their leave while their stream did not work. They can
-    /// still publish, so each is owed a final gap. The value is when that gap is due, or `None`
-    /// until the next tick.
-    unheard_leavers: BTreeMap<NodeId, Option<Instant>>,
+    pub(super) absent: Absent,
     terms: Arc<Terms>,
     topic_count: Gauge,
 }
@@ -76,20 +68,10 @@ struct Stream {
 }
 
 impl Subscribers {
-    pub(super) fn new(terms: Terms, topic_count: Gauge) -> Self {
-        let (numbers, topics, streams, late, disconnected, unheard_leavers) = Default::default();
-        let (last_number, terms) = (0, terms.into());
-        Self {
-            numbers,
-            topics,
-            last_number,
-            streams,
-            late,
-            disconnected,
-            unheard_leavers,
-            terms,
-            topic_count,
-        }
+    pub(super) fn new(terms: Terms, absent: Absent, topic_count: Gauge) -> Self {
+        let (numbers, topics, last_number, streams, late) = Default::default();
+        let terms = terms.into();
+        Self { numbers, topics, last_number, streams, late, absent, terms, topic_count }
     }
 
     pub(super) fn add(
@@ -151,31 +133,31 @@ impl Subscribers {
         self.confirmed(publisher).is_some() && !self.late.contains(&publisher)
     }
 
-    /// Returns whether the last stream from the id `publisher` has failed, and the publisher has
-    /// neither come back nor left.
-    pub(super) fn has_lost(&self, publisher: NodeId) -> bool {
-        self.disconnected.contains(publisher)
-    }
-
     fn confirmed(&self, publisher: Run) -> Option<u64> {
         self.streams.get(&publisher)?.confirmed
     }
 
-    /// Marks `publisher` as late, unless it has confirmed the subscription `id`. Later calls of
-    /// `subscribe` do not wait for a late publisher.
-    pub(super) fn give_up(&mut self, id: InboxId, publisher: Run) {
-        if !self.is_settled(id, publisher) {
-            self.late.insert(publisher);
+    /// Updates the table of absent publishers, and queues the gaps that are due.
+    pub(super) fn review(&mut self, view: &Snapshot, now: Now, effects: &mut Effects) {
+        for from in self.absent.review(view, now, |run| self.streams.contains_key(run)) {
+            self.report_outage(from, Epoch::MAX, effects);
         }
+    }
+
+    /// Queues a gap for each subscription that was established before the outage's `end`.
+    pub(super) fn report_outage(&mut self, from: NodeId, end: Epoch, effects: &mut Effects) {
+        let inboxes = self.topics.values_mut().flat_map(|topic| topic.inboxes.values_mut());
+        let open = inboxes.filter(|inbox| inbox.opened_at.is_some_and(|at| Epoch::at(at) < end));
+        open.for_each(|inbox| inbox.push_gap(from, GapReason::Disconnected, effects));
     }
 
     /// Marks the subscription `id` as established. Queues a `Late` gap (a notice that messages may
     /// be missing) for each publisher that is marked as late and has not confirmed the topic.
-    pub(super) fn open(&mut self, id: InboxId, effects: &mut Effects) {
+    pub(super) fn open(&mut self, id: InboxId, now: Now, effects: &mut Effects) {
         let late = self.late.iter().filter(|run| self.confirmed(**run) < Some(id.topic));
         let late: Vec<_> = late.map(|run| run.id).collect();
         let Some(inbox) = self.inbox(id) else { return };
-        inbox.is_open = true;
+        inbox.opened_at = Some(now.wall);
         late.into_iter().for_each(|from| inbox.push_gap(from, GapReason::Late, effects));
     }
 
@@ -202,7 +184,7 @@ impl Topic {
     /// Queues a gap (a notice that messages of `from` may be missing) for each subscription whose
     /// `subscribe` has returned. The others are not owed any message yet.
     fn report_gap(&mut self, from: NodeId, reason: GapReason, effects: &mut Effects) {
-        let open = self.inboxes.values_mut().filter(|inbox| inbox.is_open);
+        let open = self.inboxes.values_mut().filter(|inbox| inbox.opened_at.is_some());
         open.for_each(|inbox| inbox.push_gap(from, reason, effects));
     }
 }
@@ -218,6 +200,10 @@ impl Sink<Messages> for Subscribers {
         update: &View<Update>,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
+        // The gap at the start of an outage does not cover what was published later.
+        if self.confirmed(source).is_none() && self.absent.handle_return(source) {
+            self.report_outage(source.id, Epoch::MAX, effects);
+        }
         let Some(stream) = self.streams.get_mut(&source) else { return Ok(()) };
         for record in update.records.iter() {
             match record {
@@ -236,13 +222,6 @@ impl Sink<Messages> for Subscribers {
                     topic.deliver(Batch { from: source.id, layout, lens, bytes }, effects);
                 }
                 ArchivedRecord::Confirmed { number, published } => {
-                    // The gap at the start of the outage does not cover what was published later.
-                    let was_lost = self.disconnected.remove(source.id);
-                    if self.unheard_leavers.remove(&source.id).is_some() || was_lost {
-                        for topic in self.topics.values_mut() {
-                            topic.report_gap(source.id, GapReason::Disconnected, effects);
-                        }
-                    }
                     for number in published.iter() {
                         if let Some(topic) = self.topics.get_mut(&number.to_native()) {
                             topic.report_gap(source.id, GapReason::Late, effects);
@@ -287,15 +266,8 @@ impl Sink<Messages> for Subscribers {
         if how != Detached::Broken {
             self.late.remove(&source);
         }
-        let was_lost = self.disconnected.remove(source.id);
-        if matches!(how, Detached::Broken | Detached::Dead) {
-            self.disconnected.insert(source.id);
-        }
-        let mut inboxes = self.topics.values().flat_map(|topic| topic.inboxes.values());
-        if how == Detached::Left && (confirmed.is_some() || inboxes.any(|inbox| inbox.is_open)) {
-            self.unheard_leavers.insert(source.id, None);
-        }
-        let is_clean = how == Detached::Finished && !was_lost;
+        self.absent.handle_detached(source, how);
+        let is_clean = how == Detached::Finished;
         let reason = if is_clean { GapReason::Late } else { GapReason::Disconnected };
         for (number, topic) in &mut self.topics {
             if Some(*number) > confirmed {
@@ -308,21 +280,10 @@ impl Sink<Messages> for Subscribers {
         }
     }
 
-    fn handle_forgotten(&mut self, id: NodeId, effects: &mut Effects) {
-        // Nothing will show whether this publisher has run after it was declared dead.
-        for topic in self.topics.values_mut().take_while(|_| self.disconnected.contains(id)) {
-            topic.report_gap(id, GapReason::Disconnected, effects);
+    fn handle_late(&mut self, source: Run, _: &mut Effects) {
+        if !self.is_current(source) {
+            self.late.insert(source);
         }
-    }
-
-    fn handle_tick(&mut self, now: Instant, effects: &mut Effects) {
-        self.unheard_leavers.retain(|id, due_at| {
-            let is_due = *due_at.get_or_insert(now + LEAVE_TIME) <= now;
-            for topic in self.topics.values_mut().take_while(|_| is_due) {
-                topic.report_gap(*id, GapReason::Disconnected, effects);
-            }
-            !is_due
-        });
     }
 
     fn close(&mut self, effects: &mut Effects) {

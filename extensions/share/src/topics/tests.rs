@@ -11,7 +11,7 @@ use super::inbox::Queued;
 use super::wire::{Added, Record, Request, Update};
 use super::*;
 use crate::limits::TOPICS_MAX;
-use crate::mesh::protocol::{Effects, Run, Sink};
+use crate::mesh::protocol::{Detached, Effects, Run, Sink};
 
 const RUN: Run = Run { id: NodeId::new(2), epoch: Epoch::new(1) };
 
@@ -31,8 +31,10 @@ struct Pair(Publisher, Subscribers, Effects);
 impl Pair {
     fn new() -> Self {
         let terms = Terms { len_max: QUEUE_LEN_DEFAULT, ..Terms::default() };
-        let (mut source, mut sink) =
-            (Publisher::new(LAG_LEN_DEFAULT), Subscribers::new(terms, Gauge::default()));
+        let (mut source, mut sink) = (
+            Publisher::new(LAG_LEN_DEFAULT),
+            Subscribers::new(terms, Absent::default(), Gauge::default()),
+        );
         source.attach(RUN, TaskWaker::default());
         sink.attach(RUN, TaskWaker::default());
         Self(source, sink, Effects::default())
@@ -154,4 +156,16 @@ fn lengths_that_do_not_fit_their_bytes_are_refused() {
         let update = sent(&Update { records: vec![record] });
         assert!(pair.1.handle_update(RUN, &update, &mut pair.2).is_err());
     }
+}
+
+#[tokio::test]
+async fn only_the_latest_forgotten_publishers_are_kept() {
+    let node = chinwag_tokio::Node::builder(0, ([127, 0, 0, 1], 0).into()).start().await.unwrap();
+    let run = |number| Run { id: NodeId::new(number), epoch: Epoch::new(number) };
+    let (mut table, last) = (Absent::default(), absent::FORGOTTEN_MAX as u64 + 1);
+    for gaps in [absent::FORGOTTEN_MAX + 1, 0] {
+        (1..=last).for_each(|number| table.handle_detached(run(number), Detached::Gone));
+        assert_eq!(table.review(&node.view(), node.now(), |_| false).len(), gaps);
+    }
+    assert_eq!([1, 2, last].map(|number| table.handle_return(run(number))), [false, true, true]);
 }

@@ -3,6 +3,7 @@
 use chinwag::message;
 
 use crate::limits::{MESSAGE_LEN_MAX, TOPIC_LEN_MAX};
+use crate::mesh::protocol::Run;
 
 /// The alignment of each message within a record, in bytes, so that it can be read in place.
 pub(super) const ALIGN: usize = 16;
@@ -52,6 +53,10 @@ pub(super) enum Record {
     /// may have published earlier, so the subscriber may have missed messages.
     Confirmed { number: u64, published: Vec<u64> },
 }
+
+/// Asks a member which of these publishers it knows to have ended.
+#[message(name = "ended", reply = Vec<Run>, idempotent)]
+pub(super) struct WhichEnded(pub(super) Vec<Run>);
 
 impl Record {
     /// Returns an upper bound on the record's encoded size, in bytes.

@@ -1,0 +1,154 @@
+//! The topics and the registry while a node drains: it has announced its leave, and still works.
+
+use std::time::Duration;
+
+use chinwag::cluster::State;
+use chinwag::protocol::rpc;
+use chinwag::{Builder, Config, Node, NodeId, OnRuntime};
+use chinwag_share::GapReason::Disconnected;
+use chinwag_share::SetError;
+use chinwag_sim::fault::Quality;
+use chinwag_sim::{World, check, millis, secs};
+use futures_lite::future::zip;
+
+use crate::cluster::Cluster;
+use crate::outages::{add_topics, missing};
+use crate::topics::due;
+
+/// Lets `host` leave, and holds its drain open for `work`, which begins after the announcement.
+pub(crate) async fn in_drain<T>(world: &World, host: u32, work: impl Future<Output = T>) -> T {
+    let node = world.node(host).expect("it runs");
+    let guard = node.work_guard("last job").expect("in time");
+    let job = async {
+        while node.view().local().state != State::Left {
+            world.run_for(millis(50)).await;
+        }
+        let output = work.await;
+        drop(guard);
+        output
+    };
+    let (left, output) = zip(node.leave(), job).await;
+    left.expect("it leaves");
+    output
+}
+
+async fn join(world: &World, host: u32) {
+    let node = world.start(host).await;
+    world.run_for(millis(1)).await;
+    node.ready(secs(20)).await.expect("it joins");
+}
+
+#[test]
+fn a_node_that_joins_during_a_drain_gets_a_gap_after_the_last_message() {
+    check(0..3, |world| async move {
+        world.spare_hosts(1);
+        let cluster = Cluster::start(&world, 3).await;
+        let mut numbers = in_drain(&world, 1, async {
+            world.run_for(secs(world.seed())).await;
+            join(&world, 3).await;
+            let mut numbers = cluster.at(3).topics.subscribe("t").await.expect("subscribed");
+            world.run_for(secs(5 * world.seed())).await;
+            assert_eq!(due(&mut numbers), []);
+            cluster.at(1).topics.publish("t", &1_u64).await.expect("published");
+            numbers
+        })
+        .await;
+        let listed = missing(&cluster.at(3).topics);
+        world.run_for(secs(3)).await;
+        assert_eq!(due(&mut numbers), [Err(Disconnected)]);
+        assert_eq!(listed, [(NodeId::new(2), State::Left)]);
+        assert_eq!(missing(&cluster.at(3).topics), []);
+    });
+}
+
+#[test]
+fn a_node_that_joins_after_a_drain_gets_no_gap() {
+    check(0..2, |world| async move {
+        world.spare_hosts(1);
+        let cluster = Cluster::start(&world, 3).await;
+        in_drain(&world, 1, cluster.at(1).topics.publish("t", &1_u64)).await.expect("published");
+        join(&world, 3).await;
+        let mut numbers = cluster.at(3).topics.subscribe("t").await.expect("subscribed");
+        assert_eq!(missing(&cluster.at(3).topics), []);
+        world.run_for(secs(40)).await;
+        assert_eq!(due(&mut numbers), []);
+    });
+}
+
+/// With the second timeout, the subscriber itself closes the connection after 30 s.
+#[test]
+fn a_reset_in_a_long_drain_gives_a_gap_after_the_last_message() {
+    for timeouts in [[120, 120], [30, 120]] {
+        check(0..1, move |world| async move {
+            let configure = move |builder: Builder<OnRuntime>, host| {
+                let drain_timeout = Duration::from_secs(timeouts[host as usize]);
+                builder.rpc(rpc::Config { drain_timeout, ..rpc::Config::default() })
+            };
+            let boot = |_: &Node| Ok::<(), String>(());
+            let nodes = world.cluster_with(2, Config::lan(), configure, boot).await;
+            let (subscriber, leaver) = (add_topics(&nodes[0]).await, add_topics(&nodes[1]).await);
+            let mut numbers = subscriber.subscribe("t").await.expect("subscribed");
+            in_drain(&world, 1, async {
+                world.run_for(secs(50)).await;
+                let resets = Quality { reset: 1_000_000, ..Quality::default() };
+                world.now_goes_wrong().lasting(secs(1)).links(resets);
+                world.run_for(millis(1)).await;
+                leaver.publish("t", &1_u64).await.expect("published");
+                world.run_for(secs(50)).await;
+                assert_eq!(due(&mut numbers).last(), Some(&Err(Disconnected)));
+                leaver.publish("t", &2_u64).await.expect("published");
+            })
+            .await;
+            world.run_for(secs(25)).await;
+            assert_eq!(due(&mut numbers), [Err(Disconnected)]);
+            assert_eq!(missing(&subscriber), []);
+        });
+    }
+}
+
+#[test]
+fn subscribing_while_a_publisher_drains_is_prompt_and_gives_no_gap() {
+    check(0..2, |world| async move {
+        let cluster = Cluster::start(&world, 3).await;
+        let (subscriber, leaver) = (cluster.at(0).topics, cluster.at(1).topics);
+        let mut all = Vec::new();
+        in_drain(&world, 1, async {
+            for topic in ["a", "b", "c"] {
+                leaver.publish(topic, &1_u64).await.expect("published");
+                let began = world.now();
+                all.push(subscriber.subscribe(topic).await.expect("subscribed"));
+                assert!(world.now() - began < millis(50), "{:?}", world.now() - began);
+                leaver.publish(topic, &2_u64).await.expect("published");
+                assert_eq!(missing(&subscriber), []);
+                world.run_for(secs(6)).await;
+            }
+        })
+        .await;
+        world.run_for(secs(35)).await;
+        assert_eq!(Vec::from_iter(all.iter_mut().map(due)), [[Ok(2)]; 3]);
+    });
+}
+
+#[test]
+fn the_registry_of_a_leaver_stays_current_until_it_is_drained() {
+    check(0..2, |world| async move {
+        world.spare_hosts(1);
+        let cluster = Cluster::start(&world, 3).await;
+        let leaver = cluster.at(1).registry;
+        leaver.set("early", "").expect("it fits");
+        let mut changes = leaver.watch("");
+        in_drain(&world, 1, async {
+            join(&world, 3).await;
+            world.run_for(secs(1)).await;
+            assert!(leaver.remove("early"), "the watch has not reported it, and never will");
+            assert_eq!(changes.next().await, None, "a loop over a watch holds no leave");
+            (0..4).for_each(|host| cluster.at(host).registry.set("k", "").expect("it works"));
+            cluster.node(2).leave().await.expect("it leaves");
+            world.run_for(secs(3)).await;
+            let holders = Vec::from_iter(leaver.get("k").iter().map(|entry| entry.member.get()));
+            assert_eq!((holders, changes.next().await), (vec![1, 2, 4], None));
+        })
+        .await;
+        assert_eq!((leaver.list(""), leaver.set("k", "")), (vec![], Err(SetError::Closed)));
+    });
+}
