@@ -37,7 +37,8 @@ pub struct Queue {
     jobs: Replicated<Jobs>,
     slots: Slots,
     limits: Keyspace,
-    cached_limits: Mutex<BTreeMap<String, u64>>,
+    /// `None` once the subscription that clears the cache has ended, as it does in a leave.
+    cached_limits: Mutex<Option<BTreeMap<String, u64>>>,
 }
 
 #[service(name = "queue")]
@@ -89,7 +90,7 @@ impl Queue {
             registry: node.add_extension(RegistryExtension::new()).await?,
             topics: node.add_extension(TopicsExtension::new()).await?,
             limits: store.keyspace("limits")?,
-            cached_limits: Mutex::default(),
+            cached_limits: Mutex::new(Some(BTreeMap::new())),
             store,
             leases,
         });
@@ -97,8 +98,9 @@ impl Queue {
         node.spawn(async move {
             // A gap may hide a change, so it clears the cache too.
             while changes.next().await.is_some() {
-                own.cached_limits.lock().await.clear();
+                *own.cached_limits.lock().await = Some(BTreeMap::new());
             }
+            *own.cached_limits.lock().await = None;
         });
         let own = queue.clone();
         node.spawn(async move {
@@ -113,15 +115,23 @@ impl Queue {
     }
 
     async fn limit(&self, tenant: String) -> Result<u64, Status> {
-        // The lock is held during the read, so that a later clearing removes its result.
-        let mut cached = self.cached_limits.lock().await;
-        if let Some(limit) = cached.get(&tenant) {
-            return Ok(*limit);
+        // A missing publisher can change a limit unheard. A gap comes when its absence ends.
+        if self.topics.missing_publishers().is_empty()
+            && let Some(cached) = &mut *self.cached_limits.lock().await
+        {
+            // The lock is held during the read, so that a later clearing removes its result.
+            if !cached.contains_key(&tenant) {
+                cached.insert(tenant.clone(), self.stored_limit(&tenant).await?);
+            }
+            return Ok(cached[&tenant]);
         }
-        let stored = self.limits.get(&*tenant, Consistency::Quorum).await;
+        self.stored_limit(&tenant).await
+    }
+
+    async fn stored_limit(&self, tenant: &str) -> Result<u64, Status> {
+        let stored = self.limits.get(tenant, Consistency::Quorum).await;
         let stored = stored.map_err(Status::from_error)?;
-        let limit = stored.and_then(|it| str::from_utf8(&it).ok()?.parse().ok());
-        Ok(*cached.entry(tenant).or_insert(limit.unwrap_or(LIMIT_DEFAULT)))
+        Ok(stored.and_then(|it| str::from_utf8(&it).ok()?.parse().ok()).unwrap_or(LIMIT_DEFAULT))
     }
 
     /// Runs the jobs of one slot until its lease is ending. The next holder repeats an open job.

@@ -69,6 +69,24 @@ fn a_new_limit_reaches_the_cache_of_another_node() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_worker_with_a_broken_link_becomes_ready_and_bypasses_its_cache() {
+    check(0..1, |world| async move {
+        world.spare_hosts(1);
+        let (nodes, _) = world.cluster_of_with(4, Config::lan(), life::encrypt, start).await;
+        world.now_goes_wrong().partition([3], [4]);
+        let worker = world.start(4).await;
+        world.run_for(secs(20)).await;
+        worker.ready(secs(20)).await.expect("one link does not keep it out");
+        let [four, five] = [4, 5].map(|id| QueueClient(nodes[0].client(id)));
+        five.submit(1, "acme".into()).await.expect("the default limit has room");
+        four.set_limit("acme".into(), 0).await.expect("it is set");
+        let refused = five.submit(2, "acme".into()).await.expect_err("the limit is 0");
+        assert_eq!(refused.code, Code::AppError);
+    });
+}
+
+#[test]
 fn a_rollout_logs_no_warning_or_error() {
     check(0..1, roll_out);
 }
