@@ -6,7 +6,7 @@ use chinwag::cluster::State;
 use chinwag::protocol::rpc;
 use chinwag::{Builder, Config, Node, NodeId, OnRuntime};
 use chinwag_share::GapReason::Disconnected;
-use chinwag_share::SetError;
+use chinwag_share::{Change, SetError};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
 use futures_lite::future::zip;
@@ -135,17 +135,21 @@ fn the_registry_of_a_leaver_stays_current_until_it_is_drained() {
         world.spare_hosts(1);
         let cluster = Cluster::start(&world, 3).await;
         let leaver = cluster.at(1).registry;
-        leaver.set("early", "").expect("it fits");
+        for host in [1, 2] {
+            cluster.at(host).registry.set("k", "").expect("it fits");
+        }
         let mut changes = leaver.watch("");
         in_drain(&world, 1, async {
             join(&world, 3).await;
             world.run_for(secs(1)).await;
-            assert!(leaver.remove("early"), "the watch has not reported it, and never will");
-            assert_eq!(changes.next().await, None, "a loop over a watch holds no leave");
-            (0..4).for_each(|host| cluster.at(host).registry.set("k", "").expect("it works"));
+            assert_eq!(leaver.set("k", "nobody would get it"), Err(SetError::Closed));
+            for host in [0, 3] {
+                cluster.at(host).registry.set("k", "").expect("it fits");
+            }
             cluster.node(2).leave().await.expect("it leaves");
             world.run_for(secs(3)).await;
             let holders = Vec::from_iter(leaver.get("k").iter().map(|entry| entry.member.get()));
+            assert!(matches!(changes.next().await, Some(Change::Set(it)) if it.member.get() == 2));
             assert_eq!((holders, changes.next().await), (vec![1, 2, 4], None));
         })
         .await;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use chinwag::cluster::State;
 use chinwag::{Config, Node, NodeId};
 use chinwag_share::GapReason::Disconnected;
-use chinwag_share::{Change, Item, Topics, TopicsExtension};
+use chinwag_share::{Change, Item, RegistryExtension, Topics, TopicsExtension};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use futures_lite::future::zip;
@@ -253,7 +253,7 @@ fn an_evicted_publisher_stops_being_missing_after_a_last_gap() {
             let subscriber = cluster.at(0).topics;
             let mut numbers = subscriber.subscribe("t").await.expect("subscribed");
             if is_dead {
-                world.now_goes_wrong().partition([0, 2], [1]);
+                world.now_goes_wrong().lasting(secs(40)).partition([0, 2], [1]);
                 world.run_for(secs(30)).await;
                 assert_eq!(due(&mut numbers), [Err(Disconnected)]);
             }
@@ -261,6 +261,9 @@ fn an_evicted_publisher_stops_being_missing_after_a_last_gap() {
             world.run_for(secs(5)).await;
             assert_eq!(missing(&subscriber), []);
             assert_eq!(due(&mut numbers), [Err(Disconnected)]);
+            world.now_goes_wrong().lasting(secs(6)).kill(1);
+            world.run_for(secs(10)).await;
+            assert_eq!(due(&mut numbers), [Err(Disconnected)], "it may have published on");
         });
     }
 }
@@ -276,6 +279,10 @@ fn a_publisher_that_has_left_on_the_other_side_stops_being_missing_after_a_last_
         world.now_goes_wrong().lasting(secs(60)).partition([0, 1], [2, 3, 4]);
         world.run_for(secs(40)).await;
         assert_eq!(due(&mut numbers), [Err(Disconnected); 3]);
+        if world.seed() % 2 == 1 {
+            world.now_goes_wrong().lasting(secs(1)).kill(4);
+            world.run_for(secs(8)).await;
+        }
         world.now_goes_wrong().leave(4);
         world.run_for(secs(60)).await;
         assert_eq!(missing(&subscriber), []);
@@ -315,5 +322,20 @@ fn a_member_whose_entries_outlast_the_wait_for_readiness_is_stale() {
         let mut changes = cluster.at(3).registry.watch("none");
         assert_eq!(changes.try_next(), Some(Change::Stale(NodeId::new(3))));
         assert_eq!(changes.next().await, Some(Change::Fresh(NodeId::new(3))));
+    });
+}
+
+#[test]
+fn a_node_that_can_read_no_member_stays_unready() {
+    check(0..1, |world| async move {
+        let nodes = plain_cluster(&world, 3).await;
+        for node in &nodes[1..] {
+            let registry = node.add_extension(RegistryExtension::new()).await.expect("added");
+            registry.set("key", "value").expect("it fits");
+        }
+        world.run_for(secs(2)).await;
+        nodes[0].add_extension(RegistryExtension::new().member_len_max(1)).await.expect("added");
+        let error = nodes[0].ready(secs(20)).await.expect_err("its registry is empty");
+        assert!(error.to_string().contains("the members 2, 3"), "{error}");
     });
 }

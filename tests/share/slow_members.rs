@@ -76,10 +76,13 @@ fn a_pause_of_the_publisher_is_not_held_against_a_subscriber() {
 #[test]
 #[ignore = "slow"]
 fn a_new_key_during_a_burst_to_a_distant_member_loses_nothing() {
-    check(0..4, |world| async move {
+    check(0..6, |world| async move {
         let cluster = Cluster::start(&world, 2).await;
         let tally = count(&cluster, 1, "t").await;
         world.now_goes_wrong().delay(millis(100 + 50 * (world.seed() % 2)), millis(0));
+        if world.seed() % 6 >= 4 {
+            thin_link(&world);
+        }
         zip(burst(&cluster, "t", 80), cluster.rotate_key(millis(100))).await;
         world.run_for(secs(10)).await;
         assert_eq!((tally().messages, tally().gaps), (80, 0));

@@ -115,15 +115,16 @@ impl Queue {
     }
 
     async fn limit(&self, tenant: String) -> Result<u64, Status> {
-        // A missing publisher can change a limit unheard. A gap comes when its absence ends.
-        if self.topics.missing_publishers().is_empty()
-            && let Some(cached) = &mut *self.cached_limits.lock().await
-        {
-            // The lock is held during the read, so that a later clearing removes its result.
-            if !cached.contains_key(&tenant) {
-                cached.insert(tenant.clone(), self.stored_limit(&tenant).await?);
+        // The lock is held during the read, so that a later clearing removes its result.
+        if let Some(cached) = &mut *self.cached_limits.lock().await {
+            if self.topics.missing_publishers().is_empty() {
+                if !cached.contains_key(&tenant) {
+                    cached.insert(tenant.clone(), self.stored_limit(&tenant).await?);
+                }
+                return Ok(cached[&tenant]);
             }
-            return Ok(cached[&tenant]);
+            // A missing publisher can change a limit unheard.
+            cached.clear();
         }
         self.stored_limit(&tenant).await
     }

@@ -51,7 +51,7 @@ struct Reader {
     last_gaps: BTreeMap<NodeId, Tick>,
     /// The view since `subscribe` returned.
     watch: Watch,
-    /// The dead and left publishers that the view has had when an item was read.
+    /// The dead and left publishers that the view has had at an item, or at the end.
     gone: BTreeSet<Run>,
 }
 
@@ -84,10 +84,7 @@ impl Oracle {
     fn read(&mut self, me: usize, topic: usize, item: &Item<Note>) {
         let now = self.tick();
         let reader = self.readers.get_mut(&(me, topic)).expect("it has subscribed");
-        if let Some(view) = self.publishers[me].process.node.upgrade().map(|node| node.view()) {
-            let gone = view.gone().iter().filter(|it| it.member.has("chinwag.topics", "1"));
-            reader.gone.extend(gone.map(|it| (it.member.id, it.member.epoch)));
-        }
+        reader.note_gone(&self.publishers[me].process);
         let (from, note) = match item {
             Item::Message { from, body } => (from, body),
             Item::Gap { from, .. } => {
@@ -121,6 +118,7 @@ impl Oracle {
             if self.publishers[*me].process.node.upgrade().is_none() {
                 continue;
             }
+            reader.note_gone(&self.publishers[*me].process);
             let (seen, died) = reader.runs_in_view();
             for (of, publisher) in self.publishers.iter().enumerate() {
                 let (published, (had, since)) =
@@ -146,6 +144,12 @@ impl Oracle {
 }
 
 impl Reader {
+    fn note_gone(&mut self, own: &Process) {
+        let Some(view) = own.node.upgrade().map(|node| node.view()) else { return };
+        let gone = view.gone().iter().filter(|it| it.member.has("chinwag.topics", "1"));
+        self.gone.extend(gone.map(|it| (it.member.id, it.member.epoch)));
+    }
+
     /// Returns the number of the publisher's message that the next one must follow, and when that
     /// was read.
     fn position(&self, publisher: usize) -> (usize, Tick) {

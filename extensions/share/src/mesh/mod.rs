@@ -138,7 +138,7 @@ impl<P: Protocol> Mesh<P> {
         self.node.upgrade().is_none_or(|node| node.is_leaving())
     }
 
-    fn warn(&self, warning: &str) {
+    pub(crate) fn warn(&self, warning: &str) {
         let local = self.runtime.id();
         tracing::warn!(target: "chinwag::share", %local, service = P::NAME, "{warning}");
     }

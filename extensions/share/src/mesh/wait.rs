@@ -49,7 +49,15 @@ impl<P: Protocol> Mesh<P> {
         while self.node.upgrade().is_some_and(|node| node.health() == Health::Joining) {
             self.runtime.sleep(JOINING_INTERVAL).await;
         }
-        let Some(late) = self.wait(probing, TIMEOUT_DEFAULT, is_done).await else { return };
+        let late = loop {
+            let Some(late) = self.wait(probing, TIMEOUT_DEFAULT, is_done).await else { return };
+            let Some(view) = self.node.upgrade().map(|node| node.view()) else { return };
+            // A node that hears none of several members is at fault itself.
+            if late.len() < self.with(|state, _| state.members(&view, &[]).count()).max(2) {
+                break late;
+            }
+            condition.set_waiting(timed_out(&late, TIMEOUT_DEFAULT).to_string());
+        };
         for run in late {
             self.warn(&format!("readiness no longer waits to hear from member {}", run.id));
             self.with(|state, effects| state.feeds.give_up(run, effects));
@@ -65,8 +73,7 @@ impl<P: Protocol> Mesh<P> {
         is_done: impl Fn(&State<P>, Run) -> bool,
     ) -> Result<(), SyncError> {
         let missing = self.wait(probing, timeout, is_done).await.ok_or(SyncError::Closed)?;
-        let missing: Vec<_> = missing.iter().map(|run| run.id).collect();
-        if missing.is_empty() { Ok(()) } else { Err(SyncError::TimedOut { missing, timeout }) }
+        if missing.is_empty() { Ok(()) } else { Err(timed_out(&missing, timeout)) }
     }
 
     /// Waits up to `timeout` until `is_done` holds for each member that runs the extension and
@@ -128,6 +135,10 @@ impl<P: Protocol> Mesh<P> {
         });
         join_all(answers).await.into_iter().flatten().collect()
     }
+}
+
+fn timed_out(missing: &[Run], timeout: Duration) -> SyncError {
+    SyncError::TimedOut { missing: missing.iter().map(|run| run.id).collect(), timeout }
 }
 
 impl<P: Protocol> State<P> {

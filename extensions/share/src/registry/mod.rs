@@ -102,7 +102,7 @@ impl Registry {
     pub fn set(&self, key: impl AsRef<str>, value: impl AsRef<[u8]>) -> Result<(), SetError> {
         let (key, value) = (Arc::from(key.as_ref()), Bytes::copy_from_slice(value.as_ref()));
         self.mesh.with(|state, effects| {
-            if state.is_finished {
+            if state.is_closed {
                 return Err(SetError::Closed);
             }
             if state.sessions.source.set(&key, &value, effects)? {
@@ -117,7 +117,7 @@ impl Registry {
     pub fn remove(&self, key: impl AsRef<str>) -> bool {
         let key = key.as_ref();
         self.mesh.with(|state, effects| {
-            let removed = (!state.is_finished).then(|| state.sessions.source.remove(key, effects));
+            let removed = (!state.is_closed).then(|| state.sessions.source.remove(key, effects));
             let Some(key) = removed.flatten() else { return false };
             state.feeds.sink.table.put(key, self.own, None, effects);
             true

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chinwag::cluster::{Cause, GoneMember, Snapshot, State};
+use chinwag::error::MetadataError;
 use chinwag::protocol::time::{Instant, Now};
 use chinwag::{Member, Node, NodeId};
 
@@ -20,35 +21,35 @@ const EVICTION_TIME: Duration = Duration::from_secs(1);
 /// The most forgotten publishers that are kept. Those that never return would otherwise add up.
 pub(super) const FORGOTTEN_MAX: usize = 4_096;
 
-/// The table of absent publishers. Subscriptions get a gap when an absence begins and when it ends.
+/// The table of absent publishers. Open subscriptions get a gap when an absence begins or ends.
 #[derive(Default)]
 pub(super) struct Absent {
     runs: BTreeMap<Run, Absence>,
     started_at: Instant,
     /// The `drain_timeout` that is assumed for a publisher that announces none.
     drain_time: Duration,
-    /// The version of the last view that was applied.
+    /// The version of the last view that was applied, or `None` if it must be applied again.
     version: Option<u64>,
 }
 
 enum Absence {
     /// The stream has failed.
     Broken,
-    /// The publisher is dead or has left. It can publish until the given time, if one is known.
-    Gone(Member, Option<Instant>),
-    /// The view has forgotten the publisher. Only the return of its id gives another gap.
+    /// The publisher may run behind a partition. `is_old` if it died before this node began.
+    Dead { member: Member, is_old: bool },
+    /// The publisher has left or is evicted, and gets its last gap at the given time.
+    Ending(Member, Instant),
+    /// The publisher is forgotten or evicted. It may still run, so its id's return gives a gap.
     Forgotten,
     /// The publisher publishes no more, and no gap is owed.
     Ended,
 }
 
-/// Tells the members for how long `node` can publish in a leave. If its metadata is full, they
-/// assume their own `drain_timeout`.
-pub(super) fn announce_drain_timeout(node: &Node) {
-    if node.drain_timeout() > DRAIN_TIME_MIN {
-        let seconds = node.drain_timeout().as_secs().saturating_add(1);
-        _ = node.pin_metadata_entry(DRAIN_KEY, &seconds.to_string());
-    }
+/// Tells the members for how long `node` can publish in a leave.
+pub(super) fn announce_drain_timeout(node: &Node) -> Result<(), MetadataError> {
+    let seconds = node.drain_timeout().as_secs().saturating_add(1).to_string();
+    let is_long = node.drain_timeout() > DRAIN_TIME_MIN;
+    if is_long { node.pin_metadata_entry(DRAIN_KEY, &seconds) } else { Ok(()) }
 }
 
 impl Absent {
@@ -56,16 +57,19 @@ impl Absent {
         Self { started_at, drain_time: drain_timeout.max(DRAIN_TIME_MIN), ..Self::default() }
     }
 
-    /// Returns the dead and left members that may still publish.
-    pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
-        self.runs.values().filter_map(|absence| match absence {
-            Absence::Gone(member, _) => Some(member),
+    /// Returns the dead and left members that may still publish, with or without old deaths.
+    pub(super) fn members(&self, with_old: bool) -> impl Iterator<Item = &Member> {
+        self.runs.values().filter_map(move |absence| match absence {
+            Absence::Dead { member, is_old } if with_old || !is_old => Some(member),
+            Absence::Ending(member, _) => Some(member),
             _ => None,
         })
     }
 
+    /// Returns whether `run`, or the next known run of its id, has had its last gap.
     pub(super) fn has_ended(&self, run: Run) -> bool {
-        matches!(self.runs.get(&run), Some(Absence::Ended))
+        let next = self.runs.range(run..).next().filter(|(it, _)| it.id == run.id);
+        matches!(next, Some((_, Absence::Ended | Absence::Forgotten)))
     }
 
     pub(super) fn handle_detached(&mut self, run: Run, how: Detached) {
@@ -77,9 +81,10 @@ impl Absent {
     }
 
     /// Makes the last gap of `run` due, because another member knows that it has ended.
-    pub(super) fn handle_ended(&mut self, run: Run) {
-        if let Some(Absence::Gone(_, until)) = self.runs.get_mut(&run) {
-            *until = Some(self.started_at);
+    pub(super) fn handle_ended(&mut self, run: Run, now: Instant) {
+        if let Some(Absence::Dead { member, .. } | Absence::Ending(member, _)) = self.runs.get(&run)
+        {
+            self.runs.insert(run, Absence::Ending(member.clone(), now));
         }
     }
 
@@ -88,7 +93,7 @@ impl Absent {
     pub(super) fn handle_return(&mut self, run: Run) -> bool {
         let count = self.runs.len();
         self.runs.retain(|it, absence| {
-            it.id != run.id || matches!(absence, Absence::Ended | Absence::Gone(_, Some(_)))
+            it.id != run.id || matches!(absence, Absence::Ended | Absence::Ending(..))
         });
         self.runs.len() < count
     }
@@ -108,18 +113,19 @@ impl Absent {
             self.forget(view, &mut due);
         }
         for (run, absence) in &mut self.runs {
-            let Absence::Gone(member, Some(until)) = absence else { continue };
+            let Absence::Ending(member, until) = absence else { continue };
             // Two processes cannot have one address.
             let is_replaced = view.get(run.id).is_some_and(|it| it.addr == member.addr);
             if (*until <= now.mono || is_replaced) && !is_read(run) {
-                *absence = Absence::Ended;
+                let has_left = member.state == State::Left;
+                *absence = if has_left { Absence::Ended } else { Absence::Forgotten };
                 due.push(*run);
             }
         }
         due.into_iter().filter(|run| !is_read(run)).map(|run| run.id).collect()
     }
 
-    /// Records a dead or left publisher. Returns its run if its absence is news.
+    /// Records a dead or left publisher. Returns its run if its record is news.
     fn insert(&mut self, gone: &GoneMember, now: Now) -> Option<Run> {
         let (member, run, age) = (&gone.member, Run::of(&gone.member), gone.age(now));
         let cause = member.death.as_ref().map(|death| death.cause);
@@ -128,19 +134,24 @@ impl Absent {
             State::Left => Some(announced.map_or(self.drain_time, Duration::from_secs)),
             _ => (cause == Some(Cause::Evicted)).then_some(EVICTION_TIME),
         };
-        // A publisher whose process has ended before this node began is no loss.
-        let is_earlier = (lasts.is_some() || cause == Some(Cause::Refused))
-            && age.saturating_sub(lasts.unwrap_or_default()) > now.mono.since(self.started_at);
+        let is_old =
+            age.saturating_sub(lasts.unwrap_or_default()) > now.mono.since(self.started_at);
         let until = lasts.map(|lasts| now.mono + lasts.saturating_sub(age));
-        let absence = match self.runs.get(&run) {
-            Some(Absence::Ended) => return None,
-            None if is_earlier => return None,
-            Some(Absence::Gone(_, Some(known))) if until.is_none_or(|it| it >= *known) => {
-                return None;
-            }
-            _ => Absence::Gone(member.clone(), until),
+        let is_news = match self.runs.get(&run) {
+            // A process that has ended before this node began is no loss.
+            None if is_old && (lasts.is_some() || cause == Some(Cause::Refused)) => return None,
+            None => true,
+            Some(Absence::Broken) => false,
+            Some(Absence::Dead { member: known, .. }) => known != member,
+            Some(Absence::Ending(_, known)) if until.is_some_and(|it| it < *known) => false,
+            Some(_) => return None,
         };
-        self.runs.insert(run, absence).is_none().then_some(run)
+        let absence = match until {
+            Some(until) => Absence::Ending(member.clone(), until),
+            None => Absence::Dead { member: member.clone(), is_old },
+        };
+        self.runs.insert(run, absence);
+        is_news.then_some(run)
     }
 
     /// Gives up the publishers that `view` no longer has, and adds those that need a gap to `due`.
@@ -151,10 +162,10 @@ impl Absent {
         self.runs.retain(|run, absence| {
             match absence {
                 _ if known.get(&run.id) == Some(&run.epoch) => {}
-                Absence::Gone(_, Some(_)) => {}
+                Absence::Ending(..) if known.contains_key(&run.id) => {}
                 Absence::Ended => return false,
                 Absence::Forgotten => forgotten.push(*run),
-                Absence::Broken | Absence::Gone(_, None) => {
+                _ => {
                     *absence = Absence::Forgotten;
                     due.push(*run);
                     // After a restart, this gap is the last.

@@ -41,8 +41,8 @@ impl<T: Body<Received: fmt::Debug>> fmt::Debug for Item<T> {
 #[non_exhaustive]
 pub enum GapReason {
     /// The stream from the member has broken or cannot be opened, the member has died, or it has
-    /// dropped this node for being too slow. A last gap follows when the member is back, can
-    /// publish no more, or is forgotten.
+    /// dropped this node for being too slow. Another gap follows when the member is back, is known
+    /// to have run meanwhile, can publish no more, or is forgotten.
     Disconnected,
     /// The publisher did not confirm the subscription in time, for example just after it joined.
     Late,

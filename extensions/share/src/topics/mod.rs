@@ -102,7 +102,9 @@ impl ClusterExtension for TopicsExtension {
         let absent = Absent::new(node.now().mono, node.drain_timeout());
         let sink = Subscribers::new(Terms { len_max: self.queue_len_max, gaps }, absent, count);
         let mesh = Mesh::start(node, Publisher::new(self.lag_len_max), sink, broken)?;
-        absent::announce_drain_timeout(node);
+        if let Err(error) = absent::announce_drain_timeout(node) {
+            mesh.warn(&format!("subscribers cannot learn this node's `drain_timeout`: {error}"));
+        }
         node.spawn(monitor::run(mesh.clone(), node.watch()));
         let outlet = Arc::new(Outlet::new(mesh.clone(), published, self));
         let (condition, probing) = (node.condition("topics"), Probing::WhileStarting);
@@ -206,15 +208,15 @@ impl Topics {
     /// Returns the publishers whose messages cannot arrive now, sorted by id.
     ///
     /// These are the members whose stream is broken or not yet open, or that are
-    /// [late](crate::GapReason::Late). One that has left is listed until its drain is over. A dead
-    /// one may still run behind a partition, so it is listed until it is back, is known to have
-    /// left, is [evicted](Node::evict) or is forgotten. [`Member::state`] tells the kinds apart.
-    /// The list is empty once this node has left or ended.
+    /// [late](crate::GapReason::Late). One that has left is listed until its drain ends. One that
+    /// was declared dead since this node added the extension may still run behind a partition. It
+    /// is listed until it is back, is known to have left, is [evicted](Node::evict) or is
+    /// forgotten. The list is empty once this node has left or ended.
     pub fn missing_publishers(&self) -> Vec<Member> {
         let Some(view) = monitor::review(&self.mesh) else { return Vec::new() };
         self.mesh.with(|State { feeds, .. }, _| {
             let live = view.members().iter().filter(|member| announces::<Messages>(member));
-            let missing = live.chain(feeds.sink.absent.members()).filter(|member| {
+            let missing = live.chain(feeds.sink.absent.members(false)).filter(|member| {
                 !feeds.has_finished(Run::of(member)) && !feeds.sink.hears(Run::of(member))
             });
             let mut missing: Vec<_> = missing.cloned().collect();

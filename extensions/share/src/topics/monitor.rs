@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::cluster::{Epoch, GoneMember, State};
+use chinwag::cluster::{GoneMember, State};
+use chinwag::protocol::time::WallTime;
 use chinwag::server::Handler;
 use chinwag::{Context, Event, Health, Member, Members, Status, View, Watch};
 use futures_lite::future::or;
@@ -19,7 +20,9 @@ use crate::mesh::{Mesh, Server, announces};
 /// The time between two questions about absent publishers, and the time limit of one.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The time after its start within which a node is known to all, unless there is a partition.
-const JOIN_MILLIS: u64 = 3_000;
+const JOIN_TIME: Duration = Duration::from_secs(3);
+/// After so many intervals without a new view, only one in so many asks about dead publishers.
+const QUIET_INTERVALS: u64 = 30;
 /// The number of times that `subscribe` asks about a leaver, because not every member knows.
 const QUESTIONS: u32 = 3;
 /// The time within which a leave without work is over.
@@ -28,9 +31,12 @@ const SHORT_LEAVE: Duration = Duration::from_millis(500);
 /// Reviews the table after each event and at intervals, until this node has left or ended.
 pub(super) async fn run(mesh: Arc<Mesh<Messages>>, watch: Watch) {
     let poll = async {
-        loop {
+        let (mut version, mut quiet) = (0, 0);
+        while let Some(latest) = review(&mesh).map(|view| view.version()) {
+            (version, quiet) = (latest, if version == latest { quiet + 1 } else { 0 });
             mesh.runtime.sleep(INTERVAL).await;
-            ask(&mesh, |_| true).await;
+            let asks_all = quiet < QUIET_INTERVALS || quiet % QUIET_INTERVALS == 0;
+            ask(&mesh, |member| asks_all || member.state == State::Left).await;
         }
     };
     or(follow(&mesh, watch), poll).await;
@@ -39,8 +45,9 @@ pub(super) async fn run(mesh: Arc<Mesh<Messages>>, watch: Watch) {
 /// Reviews the table after each change of the view. Reports a gap for a publisher that this node
 /// meets after a partition, because an earlier run of it may have come and gone unseen.
 async fn follow(mesh: &Mesh<Messages>, mut watch: Watch) {
-    let now = || Epoch::at(mesh.runtime.now().wall);
-    let is_recent = |at: Epoch| now().get() < at.get() + JOIN_MILLIS;
+    let now = || mesh.runtime.now().wall;
+    let is_recent = |at: WallTime| now() < at + JOIN_TIME;
+    let start_of = |it: &Member| WallTime::UNIX_EPOCH + Duration::from_millis(it.epoch.get());
     let is_joining = || mesh.node.upgrade().is_some_and(|it| it.health() == Health::Joining);
     let (started_at, mut alone_at) = (now(), None);
     while review(mesh).is_some() {
@@ -48,13 +55,19 @@ async fn follow(mesh: &Mesh<Messages>, mut watch: Watch) {
             alone_at = Some(now());
         }
         let Ok(event) = mesh.runtime.timeout(INTERVAL / 2, watch.next()).await else { continue };
-        let (end, member) = match (event, alone_at.filter(|at| is_recent(*at))) {
-            (None, _) => return,
-            (Some(Event::Joined(it) | Event::Updated(it)), Some(at)) => (it.epoch.min(at), it),
-            (Some(Event::Joined(it)), _) if !is_recent(it.epoch) => (it.epoch, it),
+        alone_at.take_if(|at| !is_recent(*at));
+        let (end, met) = match event {
+            None => return,
+            // This node has found no seed until just now.
+            Some(Event::Joined(it) | Event::Updated(it)) if alone_at.is_some() => {
+                (alone_at, vec![it])
+            }
+            // The member has run for a while without this node knowing it.
+            Some(Event::Joined(it)) if !is_recent(start_of(&it)) => (Some(start_of(&it)), vec![it]),
+            Some(Event::Lost(_)) => (None, review(mesh).map_or(vec![], |it| it.members().to_vec())),
             _ => continue,
         };
-        if announces::<Messages>(&member) {
+        for member in met.into_iter().filter(announces::<Messages>) {
             mesh.with(|state, effects| state.feeds.sink.report_outage(member.id, end, effects));
         }
     }
@@ -78,7 +91,7 @@ pub(super) async fn check_leavers(mesh: &Mesh<Messages>) {
         match ask(mesh, |member| member.state == State::Left).await {
             _ if count < QUESTIONS => {}
             Some(view) if view.gone().iter().any(is_new) => {
-                mesh.runtime.sleep(SHORT_LEAVE / 10).await
+                mesh.runtime.sleep(SHORT_LEAVE / 10).await;
             }
             _ => return,
         }
@@ -87,11 +100,11 @@ pub(super) async fn check_leavers(mesh: &Mesh<Messages>) {
 
 /// Asks a random member whether the absent publishers that match `is_wanted` have ended. Returns
 /// the view if there was such a publisher, and an answer.
-async fn ask(mesh: &Mesh<Messages>, is_wanted: fn(&Member) -> bool) -> Option<Members> {
+async fn ask(mesh: &Mesh<Messages>, is_wanted: impl Fn(&Member) -> bool) -> Option<Members> {
     let view = review(mesh)?;
     let (absent, asked) = mesh.with(|state, _| {
         let sink = &state.feeds.sink;
-        let absent = sink.absent.members().filter(|it| is_wanted(it)).map(Run::of);
+        let absent = sink.absent.members(true).filter(|it| is_wanted(it)).map(Run::of);
         let absent = Vec::from_iter(absent.filter(|run| !sink.hears(*run)));
         let heard = view.members().iter().map(Run::of).filter(|run| sink.hears(*run));
         let asked =
@@ -100,7 +113,7 @@ async fn ask(mesh: &Mesh<Messages>, is_wanted: fn(&Member) -> bool) -> Option<Me
     })?;
     let ended = mesh.client(asked)?.timeout(INTERVAL).call(&WhichEnded(absent)).await.ok()?;
     for run in ended.into_owned().ok()? {
-        mesh.with(|state, _| state.feeds.sink.absent.handle_ended(run));
+        mesh.with(|state, _| state.feeds.sink.absent.handle_ended(run, mesh.runtime.now().mono));
     }
     review(mesh)
 }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chinwag::cluster::{Epoch, Snapshot};
+use chinwag::cluster::Snapshot;
 use chinwag::monitoring::Gauge;
-use chinwag::protocol::time::Now;
+use chinwag::protocol::time::{Now, WallTime};
 use chinwag::{Bytes, NodeId, View};
 
 use super::Messages;
@@ -140,14 +140,20 @@ impl Subscribers {
     /// Updates the table of absent publishers, and queues the gaps that are due.
     pub(super) fn review(&mut self, view: &Snapshot, now: Now, effects: &mut Effects) {
         for from in self.absent.review(view, now, |run| self.streams.contains_key(run)) {
-            self.report_outage(from, Epoch::MAX, effects);
+            self.report_outage(from, None, effects);
         }
     }
 
-    /// Queues a gap for each subscription that was established before the outage's `end`.
-    pub(super) fn report_outage(&mut self, from: NodeId, end: Epoch, effects: &mut Effects) {
+    /// Queues a gap for each subscription that was established before the outage's `end`, if any.
+    pub(super) fn report_outage(
+        &mut self,
+        from: NodeId,
+        end: Option<WallTime>,
+        effects: &mut Effects,
+    ) {
         let inboxes = self.topics.values_mut().flat_map(|topic| topic.inboxes.values_mut());
-        let open = inboxes.filter(|inbox| inbox.opened_at.is_some_and(|at| Epoch::at(at) < end));
+        let open =
+            inboxes.filter(|it| it.opened_at.is_some() && (end.is_none() || it.opened_at < end));
         open.for_each(|inbox| inbox.push_gap(from, GapReason::Disconnected, effects));
     }
 
@@ -202,7 +208,7 @@ impl Sink<Messages> for Subscribers {
     ) -> Result<(), Refusal> {
         // The gap at the start of an outage does not cover what was published later.
         if self.confirmed(source).is_none() && self.absent.handle_return(source) {
-            self.report_outage(source.id, Epoch::MAX, effects);
+            self.report_outage(source.id, None, effects);
         }
         let Some(stream) = self.streams.get_mut(&source) else { return Ok(()) };
         for record in update.records.iter() {
