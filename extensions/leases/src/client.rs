@@ -3,9 +3,12 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use chinwag::{CallOptions, Code, Handler, Message, Method, Received, Route, Service, Status};
+use chinwag::{
+    CallOptions, Code, Handler, Message, Method, Received, Route, Service, State, Status,
+};
 
 use crate::error::NotHolder;
+use crate::shared::ended;
 use crate::slots::Slots;
 
 /// A client for the service `S` on whichever node holds one slot; see [`Slots::client`].
@@ -71,16 +74,15 @@ impl<S: Service> SlotClient<S> {
         let deadline = runtime.now().mono + self.timeout;
         let (mut hint, mut pause, mut has_run) = (None, Duration::from_millis(1), false);
         let mut last = String::new();
+        // The voters name a holder whose host is lost until its grants have expired.
+        let is_alive = |id: &_| set.shared.member(*id).is_some_and(|it| it.state == State::Alive);
         let failure = loop {
             let own = set.held(slot).map(|_| runtime.id());
             // Follow at most one redirect in a row, so that nodes with outdated member lists cannot
             // redirect the call in a circle.
-            let (hinted, first) = (hint.take(), self.slots.holder(slot));
+            let (hinted, first) = (hint.take().filter(is_alive), self.slots.holder(slot));
             if let Some(peer) = own.or(hinted).or(first) {
-                let Some(client) = set.shared.node.upgrade().map(|node| node.client::<S>(peer))
-                else {
-                    break Status::never_ran(Code::Unavailable, "the node has ended");
-                };
+                let Ok(client) = set.shared.client::<S>(peer) else { break ended() };
                 let client = client.with_options(self.options.clone()).until(deadline);
                 let status = match client.call_method::<M>(request).await {
                     Ok(reply) => return Ok(reply),

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{CallOptions, NodeId, Status};
+use chinwag::{NodeId, Status};
 use tracing::error;
 
 use crate::marks::Competitors;
@@ -71,9 +71,7 @@ pub(crate) async fn check(set: Arc<Set>) {
 }
 
 async fn settings_of(set: &Set, member: NodeId) -> Result<Settings, Status> {
-    let options = CallOptions::new().timeout(set.shared.term.window() * 2).urgent();
-    let client = set.shared.client(member)?.with_options(options);
-    Ok(client.call(&AskSettings).await?.into_owned()?)
+    Ok(set.shared.urgent(member, 2)?.call(&AskSettings).await?.into_owned()?)
 }
 
 /// Records whether the settings with `hash`, which `member` has, conflict with this node's.

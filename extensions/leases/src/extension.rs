@@ -2,8 +2,10 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use chinwag::protocol::time::Instant;
 use chinwag::{ClusterExtension, Code, Node, NodeId, Status};
 
 use crate::error::LeasesError;
@@ -15,7 +17,7 @@ use crate::service::Voting;
 use crate::set::{Placement, Set};
 use crate::shared::{Shared, ended, lock};
 use crate::slots::Slots;
-use crate::task;
+use crate::{leave, task};
 
 /// The settings of leases, for [`Node::add_extension`]. They should be the same on every node.
 ///
@@ -56,6 +58,9 @@ impl ClusterExtension for LeasesExtension {
         node.add_service(Voting(shared.clone()))?;
         node.add_service(Operator(shared.clone()))?;
         node.spawn(monitor.run(node.condition("leases"), node.watch()));
+        if let Ok(guard) = node.work_guard("leases") {
+            node.spawn(leave::run(shared.clone(), guard));
+        }
         Ok(Leases { shared })
     }
 }
@@ -100,8 +105,8 @@ impl Leases {
     /// Competes for `name` with a single slot, whose holder stays the leader for as long as its
     /// lease is healthy. No join ends the lease, and [`Slots::holder`] names the leader.
     ///
-    /// If a lease waits a whole term for [`Slots::next`], this node gives it up, and competes again
-    /// at the next call of that method. So another node leads if this node's task has ended.
+    /// The node competes until it has known a leader for a term, and for a term after
+    /// [`Slots::next`] last waited. If the leader gives its lease up, another candidate gets it.
     ///
     /// # Errors
     /// As [`Leases::spread`].
@@ -109,7 +114,7 @@ impl Leases {
         self.open(name, 1, Some(Placement::Election))
     }
 
-    /// Returns the slots of `name` without competing for them, to call their holders.
+    /// Returns the slots of `name` without competing, to call their holders, also in a leave.
     ///
     /// # Errors
     /// As [`Leases::spread`].
@@ -131,7 +136,10 @@ impl Leases {
         }
         let node = self.shared.node.upgrade().ok_or(LeasesError::Leaving)?;
         let mut sets = lock(&self.shared.sets);
-        let guard = node.work_guard(format!("leases {name}")).map_err(|_| LeasesError::Leaving)?;
+        let is_over = self.shared.is_drained.load(Relaxed) || self.shared.runtime.has_ended();
+        if is_over || (placement.is_some() && node.is_leaving()) {
+            return Err(LeasesError::Leaving);
+        }
         let known = sets.get(name).cloned();
         let set = known.clone().unwrap_or_else(|| Set::new(self.shared.clone(), name, count));
         if set.count != count {
@@ -142,6 +150,7 @@ impl Leases {
             self.shared.announce(&node, &sets, Some((&set, role)))?;
             set.update(|state, _| {
                 (state.placement, state.is_open) = (Some(placement), true);
+                state.active_until = Some(Instant::FAR_FUTURE);
                 set.rank(state);
             });
         }
@@ -152,7 +161,7 @@ impl Leases {
         drop(sets);
         self.shared.recheck.notify_one();
         if known.is_none() {
-            node.spawn(task::run(set, watch, guard));
+            node.spawn(task::run(set, watch));
         }
         Ok(slots)
     }

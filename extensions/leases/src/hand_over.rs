@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, NodeId, Status};
+use futures_lite::future::or;
 use tracing::{debug, warn};
 
 use crate::error::HandOverError;
 use crate::legacy::Offer;
+use crate::limits::OFFERS_LEN_MAX;
 use crate::machine::Ticket;
 use crate::peers::{self, Peer};
-use crate::service::{Candidacy, Cargo, Inheritance, Outcome, Transfer};
+use crate::service::{Candidacy, Cargo, Inheritance, Outcome, Transfer, Voting};
 use crate::set::{Set, State};
 use crate::shared::LOG;
 
@@ -27,9 +29,11 @@ pub(crate) struct Passing {
     deadline: Instant,
     /// The node that gets the next offer, whatever its rank.
     first: Option<NodeId>,
+    /// Whether an elected leader gives up a healthy lease. The other candidates then come first.
+    resigns: bool,
     /// The last heir that has failed, and the reason.
     failure: Option<(NodeId, Status)>,
-    /// The last offer that may have been taken although its call has failed.
+    /// The last offer that may have been taken although its call has failed, or was too large.
     unanswered: Option<(NodeId, Status)>,
 }
 
@@ -39,18 +43,19 @@ type End = Result<NodeId, HandOverError>;
 impl Passing {
     /// Stops holding the lease `ticket`, whose heir will get `inheritance`.
     pub(crate) fn new(set: Arc<Set>, ticket: Ticket, inheritance: Inheritance) -> Self {
-        let (signal, now) = set.update(|state, now| {
-            if state.holder.held(now, ticket.slot) == Some(ticket) {
-                state.leads = false;
-            }
+        let (signal, resigns, now) = set.update(|state, now| {
+            let is_held = state.holder.held(now, ticket.slot) == Some(ticket);
             state.holder.pass(ticket);
-            state.seen_ending.remove(&ticket);
-            (state.signals.remove(&ticket), now.mono)
+            let signal = state.signals.remove(&ticket);
+            if signal.is_some() {
+                state.active_until = Some(now.mono + set.shared.term.0);
+            }
+            (signal, is_held && mem::take(&mut state.leads), now.mono)
         });
         signal.inspect(|signal| signal.raise(None));
         let transfer = Transfer { name: set.name.clone(), count: set.count, ticket, inheritance };
         let deadline = now + set.shared.term.ending_max();
-        Self { set, transfer, deadline, first: None, failure: None, unanswered: None }
+        Self { set, transfer, deadline, first: None, resigns, failure: None, unanswered: None }
     }
 
     /// Hands the slot over in a background task. Without state, the slot is only released unless
@@ -67,6 +72,12 @@ impl Passing {
                 if let Err(error @ HandOverError::NoSuccessor) = self.hand_over().await {
                     log_loss(&set, slot, &error);
                 }
+            });
+        } else if self.resigns && !set.state().others.candidates.is_empty() {
+            set.shared.runtime.spawn(async move {
+                // Candidates that all fail at once would otherwise keep the voters busy.
+                self.set.shared.runtime.sleep(self.set.shared.term.window() / 2).await;
+                self.offer_to_each().await;
             });
         } else if first.is_some() || set.next_owner(&set.state(), slot).is_some() {
             set.shared.runtime.spawn(async move { _ = self.offer_until_deadline().await });
@@ -130,41 +141,46 @@ impl Passing {
             let Some(heir) = queue.pop_front() else { break };
             tried.insert(heir);
             let outcome = if heir != local {
-                self.offer_to(heir, named == Some(heir)).await
-            } else if self.state_len().is_some() {
-                let Transfer { ticket, inheritance, .. } = &self.transfer;
-                set.inherit(*ticket, inheritance.clone()).await.map(Some)
+                self.offer_to(heir, self.resigns || named == Some(heir)).await
+            } else if let Some(len) = self.state_len() {
+                self.take_back(len).await.map(Some)
             } else {
                 // A program that drops each lease at once would get the next one without a pause.
                 return Some(Err(HandOverError::NoSuccessor));
             };
             match outcome {
                 Ok(Some(Outcome::Taken)) => return Some(Ok(heir)),
-                Ok(Some(Outcome::Superseded)) => {
-                    let failed = |(heir, status)| HandOverError::Failed(heir, status);
-                    return Some(Err(self.unanswered.take().map_or(HandOverError::Lapsed, failed)));
-                }
+                Ok(Some(Outcome::Superseded)) => return Some(self.fail(HandOverError::Lapsed)),
                 Ok(Some(Outcome::Declined)) => continue,
                 Ok(None) => {}
                 Err(status) if status.code == Code::TooLarge => {
-                    return Some(Err(HandOverError::Failed(heir, status)));
+                    self.failure = Some(self.unanswered.insert((heir, status)).clone());
+                    continue;
                 }
                 Err(status) => self.failure = Some((heir, status)),
             }
             has_heir = true;
         }
-        if has_heir || set.state().placement.is_some() {
-            return None;
-        }
-        let failed = |(heir, status)| HandOverError::Failed(heir, status);
-        Some(Err(self.unanswered.take().map_or(HandOverError::NoSuccessor, failed)))
+        let is_last = !has_heir && set.state().placement.is_none();
+        is_last.then(|| self.fail(HandOverError::NoSuccessor))
+    }
+
+    /// Ends the hand-over with `error`, unless the failure of an offer says more.
+    fn fail(&mut self, error: HandOverError) -> End {
+        Err(self.unanswered.take().map_or(error, |(heir, why)| HandOverError::Failed(heir, why)))
     }
 
     /// Returns the nodes that may take the slot and are not in `tried`, the highest-ranked first.
     fn heirs(&self, tried: &BTreeSet<NodeId>) -> VecDeque<NodeId> {
+        let local = self.set.shared.runtime.id();
         let (heirs, is_stalled) = self.set.read(|state, _| {
-            let owners = self.set.owners(state, self.transfer.ticket.slot, usize::MAX).into_iter();
-            let heirs = owners.chain(state.others.reserves_of(self.set.shared.runtime.id()));
+            let mut owners =
+                Vec::from_iter(self.set.owners(state, self.transfer.ticket.slot, usize::MAX));
+            if self.resigns {
+                // By rank, two failing candidates would pass the slot between them for ever.
+                owners.sort_by_key(|id| (*id <= local, *id));
+            }
+            let heirs = owners.into_iter().chain(state.others.reserves_of(local));
             (VecDeque::from_iter(heirs.filter(|id| !tried.contains(id))), state.holder.is_stalled())
         });
         if is_stalled {
@@ -175,50 +191,65 @@ impl Passing {
         heirs
     }
 
+    /// Offers the slot with `len` bytes of state to this node. After a failed move it then stays
+    /// here for so long that further tries leave it vacant for at most about 5 % of the time.
+    async fn take_back(&self, len: u64) -> Result<Outcome, Status> {
+        let (Transfer { name, ticket, inheritance, .. }, set) = (&self.transfer, &self.set);
+        let outcome = set.inherit(*ticket, inheritance.clone()).await?;
+        let (local, slot, time) = (set.shared.runtime.id(), ticket.slot, travel_time(len) * 20);
+        let stays = outcome == Outcome::Taken && time > set.shared.term.0;
+        if let Some((heir, status)) = self.failure.as_ref().filter(|_| stays) {
+            set.update(|state, now| state.holder.keep(slot, now.mono + time));
+            let why = format!("its state has not reached node {heir}: {status}");
+            warn!(target: LOG, %local, name, slot, "a slot stays here for {time:.0?}, because {why}");
+        }
+        Ok(outcome)
+    }
+
     /// Offers the slot to another node. Returns `None` if that node cannot have it now, but may
     /// later. `is_named` says that the application expects it to go there.
     async fn offer_to(&mut self, heir: NodeId, is_named: bool) -> Result<Option<Outcome>, Status> {
         let set = self.set.clone();
         let shared = &set.shared;
         let Peer { candidacy, is_legacy } = peers::ask(&set, heir).await?;
+        // After announcing its leave, a voter answers only the nodes that it is calling.
+        let brings_vote = shared.is_leaving() && shared.voters.0.contains(&shared.runtime.id());
         match candidacy {
             Candidacy::Absent => return Ok(Some(Outcome::Declined)),
-            Candidacy::CutOff => return Ok(None),
+            Candidacy::CutOff if !brings_vote => return Ok(None),
             // A node that has just started may crash again, so this one keeps the slot if it can.
             Candidacy::New if !is_named && set.state().is_candidate() => return Ok(None),
-            Candidacy::New | Candidacy::Stable => {}
+            Candidacy::CutOff | Candidacy::New | Candidacy::Stable => {}
         }
         let queued_at = shared.runtime.now().mono;
-        let place = shared.lanes.enter(heir, self.state_len().unwrap_or(0)).await;
+        let (lane, len) = (shared.lane(heir), self.state_len().unwrap_or(0));
+        let permits = u32::try_from(len).unwrap_or(u32::MAX).min(OFFERS_LEN_MAX);
+        let permit = lane.acquire_many(permits).await;
         let waited = shared.runtime.now().mono.since(queued_at);
         self.deadline = self.deadline + waited;
-        let Some(place) = place else { return Ok(None) };
+        let late = || Status::new(Code::DeadlineExceeded, "the heir or its link is too slow");
+        let _permit = permit.map_err(|_| late())?;
         // An heir may have begun to leave during a long wait.
         if waited > shared.term.window() && !set.state().others.candidates.contains(&heir) {
             return Ok(None);
         }
-        // An heir tries for two windows. The link gets a second for each megabyte.
-        let timeout = (shared.term.window() * 4).max(Duration::from_secs(2));
-        let timeout = timeout + Duration::from_micros(place.len_under_way());
-        let reply = self.send(heir, is_legacy, timeout).await;
-        if let Err(status) = &reply {
-            if status.code == Code::DeadlineExceeded {
-                place.note_timeout();
-            }
+        let timeout = async {
+            // An heir tries for two windows, and the offers under way share the link.
+            shared.runtime.sleep((shared.term.window() * 4).max(Duration::from_secs(2))).await;
+            let under_way = u64::from(OFFERS_LEN_MAX) - lane.available_permits() as u64;
+            shared.runtime.sleep(travel_time(under_way.max(len))).await;
+            lane.close(); // the waiting offers go to other heirs
+            Err(late().having_run())
+        };
+        or(self.send(heir, is_legacy), timeout).await.map(Some).inspect_err(|status| {
             if status.code != Code::AppError && status.may_have_run() {
                 self.unanswered = Some((heir, status.clone()));
             }
-        }
-        reply.map(Some)
+        })
     }
 
-    async fn send(
-        &self,
-        heir: NodeId,
-        is_legacy: bool,
-        timeout: Duration,
-    ) -> Result<Outcome, Status> {
-        let client = self.set.shared.client(heir)?.timeout(timeout);
+    async fn send(&self, heir: NodeId, is_legacy: bool) -> Result<Outcome, Status> {
+        let client = self.set.shared.client::<Voting>(heir)?.without_timeout();
         if !is_legacy {
             return Ok(client.call(&self.transfer).await?.into_owned()?);
         }
@@ -242,6 +273,11 @@ impl Drop for Passing {
     fn drop(&mut self) {
         self.set.update(|state, now| state.holder.release(now.mono, self.transfer.ticket));
     }
+}
+
+/// Returns the time that `len` bytes get on a link, which must carry at least 100 kB/s.
+fn travel_time(len: u64) -> Duration {
+    Duration::from_micros(len * 10)
 }
 
 /// Counts the `end` of the hand-over of the state of `ticket`, and logs a loss. Returns `end`.

@@ -3,7 +3,7 @@
 use std::any::type_name;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use chinwag::{Described, NodeId, Received, body};
 
@@ -23,8 +23,6 @@ pub struct Lease {
     predecessor: Option<u64>,
     cargo: Cargo,
     signal: Arc<Signal>,
-    /// Whether a future from `ending` has completed, so that the application knows the next holder.
-    is_told: Arc<AtomicBool>,
     is_handed_over: bool,
 }
 
@@ -35,8 +33,7 @@ impl Lease {
         Inheritance { predecessor, cargo }: Inheritance,
         signal: Arc<Signal>,
     ) -> Self {
-        let is_told = Arc::default();
-        Self { slots, ticket, predecessor, cargo, signal, is_told, is_handed_over: false }
+        Self { slots, ticket, predecessor, cargo, signal, is_handed_over: false }
     }
 
     /// Returns the number of the slot.
@@ -74,22 +71,16 @@ impl Lease {
     ///
     /// If renewals fail, the lease is held for at most a quarter of the term more, which is 1 s by
     /// default, and after a pause it may be over already. Otherwise it is renewed for at most 5 s
-    /// more, or for 1.25 terms if that is longer. While the node leaves, a lease for which this has
-    /// returned is renewed until you give it up, within the node's `drain_timeout`.
+    /// more, or for 1.25 terms if that is longer. Within the `drain_timeout` of a leave, it is
+    /// renewed while handlers or work guards run, and until you give it up if this has returned.
     pub fn ending(&self) -> impl Future<Output = Option<NodeId>> + Send + use<> {
-        let (signal, is_told) = (self.signal.clone(), self.is_told.clone());
-        let (set, ticket) = (self.slots.set().clone(), self.ticket);
+        let signal = self.signal.clone();
         async move {
             let raised = signal.notify.notified();
             if signal.next.get().is_none() {
                 raised.await;
             }
-            is_told.store(true, Relaxed);
-            set.read(|state, now| {
-                // This future may outlive its lease.
-                let is_held = state.holder.held(now, ticket.slot) == Some(ticket);
-                state.seen_ending.extend(is_held.then_some(ticket));
-            });
+            signal.is_told.store(true, Relaxed);
             signal.next.get().copied().flatten()
         }
     }
@@ -109,11 +100,12 @@ impl Lease {
         Ok(Some(state))
     }
 
-    /// Stops holding the slot, and gives it to the next owner with `state`, which must fit into one
-    /// message. Returns the node that then holds it. No other lease comes between the two.
+    /// Stops holding the slot, and gives it to the next owner with `state`. Returns the node that
+    /// then holds it. No other lease comes between the two.
     ///
-    /// If that node fails or is leaving, the following owners are tried, also this node. It works
-    /// for a lease that has lapsed too, as long as no later lease has begun.
+    /// If that node fails or is leaving, or the state exceeds one message or travels at under
+    /// 100 kB/s, the following owners are tried, also this node. It works for a lease that has
+    /// lapsed too, as long as no later lease has begun.
     ///
     /// If no node has taken the slot after 5 s, or 1.25 terms if that is longer, this returns
     /// [`HandOverError::Failed`]. The node then keeps the state, and offers it until the slot has a
@@ -148,7 +140,7 @@ impl Drop for Lease {
             tracing::warn!(target: LOG, %local, name, slot, "inherited state was never taken");
         }
         if !self.is_handed_over {
-            let told = self.signal.next.get().filter(|_| self.is_told.load(Relaxed));
+            let told = self.signal.next.get().filter(|_| self.signal.is_told.load(Relaxed));
             let next = told.copied().flatten();
             self.pass(if next.is_some() { Cargo::Pushed } else { Cargo::Nothing }).finish(next);
         }

@@ -2,7 +2,7 @@
 
 use chinwag::message;
 
-use crate::machine::{self, Request, Ticket, VoterList, VoterState};
+use crate::machine::{self, Request, Ticket, Voter, VoterList, VoterState};
 use crate::service::Cargo;
 
 /// A holder's requests to one voter about the slots of one name.
@@ -52,9 +52,9 @@ pub(crate) struct Answer {
 }
 
 impl Vote {
-    /// Returns the same requests as a present message. `token_of` returns the token of the lease
-    /// with a given slot and id.
-    pub(crate) fn to_request(&self, token_of: impl Fn(u32, u64) -> Option<u64>) -> Request {
+    /// Returns the same requests as a present message for `voter`.
+    pub(crate) fn to_request(&self, voter: &Voter) -> Request {
+        let token_of = |slot, id| voter.token_of(&self.name, slot, id);
         let convert = |&(ask, ticket): &(Ask, Ticket)| {
             let ask = match ask {
                 Ask::Undo => machine::Ask::Undo,

@@ -17,8 +17,8 @@ mod conflict;
 mod error;
 mod extension;
 mod hand_over;
-mod lane;
 mod lease;
+mod leave;
 mod legacy;
 pub mod limits;
 #[cfg(feature = "fuzzing")]

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use chinwag::{NodeId, View, message, service};
 
-use crate::machine::VoterState;
-use crate::readiness::describe;
+use crate::machine::{Voter, VoterState};
+use crate::readiness::{NO_MAJORITY, describe};
 use crate::shared::{Shared, lock};
 
 /// The request for a node's [`Report`]. Any caller may send it, including one that is not a member.
@@ -54,16 +54,19 @@ pub struct Operator(pub(crate) Arc<Shared>);
 impl Operator {
     async fn describe(&self, _request: View<Describe>) -> Report {
         let voter = lock(&self.0.voter);
-        let state = voter.state(self.0.runtime.now());
+        let state = voter.as_ref().map(|voter| voter.state(self.0.runtime.now()));
+        let (problem, names) =
+            (state.map_or(NO_MAJORITY, describe), voter.iter().flat_map(Voter::names));
         Report {
             voters: self.0.voters.0.clone(),
-            problem: (state != VoterState::Ready).then(|| describe(state).to_owned()),
-            names: voter.names().map(|(name, count)| (name.to_owned(), count)).collect(),
+            problem: (state != Some(VoterState::Ready)).then(|| problem.to_owned()),
+            names: names.map(|(name, count)| (name.to_owned(), count)).collect(),
         }
     }
 
     async fn grants(&self, name: View<ListGrants>) -> Vec<Grant> {
-        let grants = lock(&self.0.voter).grants(self.0.runtime.now().mono, &name.0).into_iter();
+        let (voter, now) = (lock(&self.0.voter), self.0.runtime.now().mono);
+        let grants = voter.iter().flat_map(|voter| voter.grants(now, &name.0));
         grants.map(|(it, holder)| Grant { slot: it.slot, holder, token: it.token }).collect()
     }
 }

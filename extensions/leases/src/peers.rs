@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::time::Instant;
-use chinwag::{CallOptions, Code, NodeId, Status};
+use chinwag::{Code, NodeId, Status};
 use futures_lite::future::or;
 use tokio::sync::Notify;
 
@@ -71,8 +71,7 @@ pub(crate) async fn ask(set: &Arc<Set>, peer: NodeId) -> Result<Peer, Status> {
 }
 
 async fn call(set: &Set, peer: NodeId) -> Result<Peer, Status> {
-    let options = CallOptions::new().timeout(set.shared.term.window() * 2).urgent();
-    let client = set.shared.client(peer)?.with_options(options);
+    let client = set.shared.urgent(peer, 2)?;
     let (candidacy, is_legacy) =
         match client.call(&AskCandidacy { name: set.name.clone(), count: set.count }).await {
             Ok(candidacy) => (candidacy.into_owned()?, false),

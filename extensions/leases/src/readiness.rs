@@ -3,14 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chinwag::cluster::Cause;
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, Condition, Epoch, Gauge, MetricError, Node, NodeId, Status, Watch};
 use futures_lite::future::or;
 use tracing::{error, warn};
 
-use crate::machine::VoterState;
-use crate::service::vote;
+use crate::machine::{Voter, VoterState};
+use crate::service::{AskSettings, vote};
 use crate::shared::{LOG, Shared, ended, lock};
+
+/// The words that follow "voter 1" in a message about a voter that has not started.
+pub(crate) const NO_MAJORITY: &str = "has not yet reached a majority of its own list of voters";
 
 /// The answer of each voter in force to one question.
 pub(crate) struct Survey(BTreeMap<NodeId, Result<VoterState, Status>>);
@@ -55,6 +59,9 @@ impl Survey {
         }
         let missing = self.0.iter().filter(|(id, _)| !is_ready(**id)).map(|(id, it)| match it {
             Ok(state) => format!("voter {id} {}", describe(*state)),
+            Err(status) if status.code == Code::UnknownService => {
+                format!("voter {id}: it has not added the extension `Leases`")
+            }
             Err(status) => format!("voter {id}: {status}"),
         });
         Some(missing.collect::<Vec<_>>().join("; "))
@@ -71,7 +78,7 @@ pub(crate) fn describe(state: VoterState) -> &'static str {
         VoterState::Starting => "has just started",
         VoterState::Ready => "answers",
         VoterState::ClockSetBack => {
-            "has started with its wall clock ahead, and is of no use until it is restarted"
+            "has started with its wall clock ahead, or that clock is behind the fencing tokens"
         }
     }
 }
@@ -82,6 +89,9 @@ async fn ask(
     voter: NodeId,
     mut names: Vec<(String, u32)>,
 ) -> Result<VoterState, Status> {
+    if lock(&shared.voter).is_none() {
+        find(&shared, voter).await?;
+    }
     loop {
         let (name, count) = names.pop().unwrap_or_default();
         let asked = shared.runtime.now().mono;
@@ -94,6 +104,30 @@ async fn ask(
             return Ok(answer.state);
         }
     }
+}
+
+/// Checks that the node `id` has leases. Starts this node's voter once a majority has (rule 13).
+async fn find(shared: &Shared, id: NodeId) -> Result<(), Status> {
+    match shared.urgent(id, 2)?.call(&AskSettings).await {
+        Err(status) if status.code != Code::UnknownMethod => return Err(status),
+        _ => lock(&shared.found).insert(id),
+    };
+    if shared.voters.agreed(&|id| lock(&shared.found).contains(&id)) {
+        let Shared { runtime, voter, term, .. } = shared;
+        lock(voter).get_or_insert_with(|| Voter::new(runtime.now(), *term, runtime.seed()));
+    }
+    Ok(())
+}
+
+/// Tells the quorum of the evicted nodes whose leases and grants have all expired (rule 14).
+fn note_evictions(Shared { node, quorum, term, runtime, .. }: &Shared) {
+    let Some(view) = node.upgrade().map(|node| node.view()) else { return };
+    let gone = |id| view.gone().iter().find(|gone| gone.member.id == id);
+    let is_evicted = |id| {
+        let gone = gone(id).filter(|it| it.age(runtime.now()) >= term.ending_max() * 2);
+        gone.and_then(|it| it.member.death.as_ref()).is_some_and(|it| it.cause == Cause::Evicted)
+    };
+    lock(quorum).retire(is_evicted, |id| view.get(id).is_some() || gone(id).is_some());
 }
 
 /// Returns the description of a conflict with other competitors' settings, if there is one.
@@ -143,6 +177,7 @@ impl Monitor {
         let (runtime, term) = (&shared.runtime, shared.term);
         while let Some(runs) = voter_runs(&shared) {
             let began = runtime.now().mono;
+            note_evictions(&shared);
             let survey = Survey::take(&shared, checks_counts).await;
             self.record(&survey);
             let missing = conflict(&shared).or_else(|| survey.missing(&shared));

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use chinwag::protocol::time::nanos;
-use chinwag::{Bytes, CallOptions, Code, Context, NodeId, Status, View, message, service};
+use chinwag::{Bytes, Code, Context, NodeId, Status, View, message, service};
 
 use crate::legacy::{self, Offer, Vote};
 use crate::machine::{Answer, Request, Sender, Ticket, Voter, VoterList};
+use crate::readiness::NO_MAJORITY;
 use crate::set::Set;
 use crate::shared::{Shared, lock};
 
@@ -115,7 +116,7 @@ impl Voting {
         if term_nanos != nanos(self.0.term.0) {
             return Err(self.settings_differ());
         }
-        self.decide(&mut lock(&self.0.voter), from, (&name, count), &request)
+        self.decide(from, (&name, count), |_| request)
     }
 
     async fn transfer(&self, cx: &Context, transfer: View<Transfer>) -> Result<Outcome, Status> {
@@ -141,9 +142,7 @@ impl Voting {
         if vote.settings != self.0.settings {
             return Err(self.settings_differ());
         }
-        let mut voter = lock(&self.0.voter);
-        let request = vote.to_request(|slot, id| voter.token_of(&vote.name, slot, id));
-        Ok(self.decide(&mut voter, from, (&vote.name, vote.count), &request)?.into())
+        Ok(self.decide(from, (&vote.name, vote.count), |voter| vote.to_request(voter))?.into())
     }
 
     async fn offer(&self, cx: &Context, offer: View<Offer>) -> Result<bool, Status> {
@@ -165,13 +164,16 @@ impl Voting {
 
     fn decide(
         &self,
-        voter: &mut Voter,
         from: Sender,
         slots: (&str, u32),
-        request: &Request,
+        request: impl FnOnce(&Voter) -> Request,
     ) -> Result<Answer, Status> {
+        let mut voter = lock(&self.0.voter);
+        let voter = voter.as_mut().ok_or_else(|| {
+            Status::new(Code::Unavailable, format!("it {NO_MAJORITY}, {:?}", self.0.voters))
+        })?;
         let (now, quorum) = (self.0.runtime.now(), lock(&self.0.quorum));
-        let answer = voter.handle_request(now, &quorum, from, slots, request);
+        let answer = voter.handle_request(now, &quorum, from, slots, &request(voter));
         answer.map_err(|error| Status::new(Code::AppError, error.to_string()))
     }
 
@@ -200,20 +202,14 @@ pub(crate) async fn vote(
     (name, count): (&str, u32),
     request: Request,
 ) -> Result<Answer, Status> {
-    // A renewal must not wait behind the program's own calls to the voter.
-    let options = CallOptions::new().timeout(shared.term.window() * 3).urgent();
-    let client = shared.client(voter)?.with_options(options);
+    let client = shared.urgent(voter, 3)?;
     let ballot = Ballot { term_nanos: nanos(shared.term.0), name: name.to_owned(), count, request };
-    let legacy_run = lock(&shared.legacy_voters).get(&voter).copied();
-    if legacy_run.is_none() || legacy_run != shared.epoch_of(voter) {
-        let run = shared.epoch_of(voter);
+    let run = shared.member(voter).map(|member| member.epoch);
+    if run.is_none() || lock(&shared.legacy_voters).get(&voter) != run.as_ref() {
         match client.call(&ballot).await {
             Ok(answer) => return Ok(answer.into_owned()?),
             Err(status) if status.code == Code::UnknownMethod => {
                 lock(&shared.legacy_voters).extend(run.map(|run| (voter, run)));
-            }
-            Err(status) if status.code == Code::UnknownService => {
-                return Err(Status::new(status.code, "it has not added the extension `Leases`"));
             }
             Err(status) => return Err(status),
         }

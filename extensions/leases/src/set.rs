@@ -1,8 +1,9 @@
 //! [`Set`]: the slots of one name on one node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::iter;
 use std::mem::{self, Discriminant};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
@@ -12,7 +13,7 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::conflict::{self, Conflicts};
 use crate::error::HandOverError;
-use crate::machine::{Holder, Takeover, Ticket};
+use crate::machine::{Holder, Takeover, Term, Ticket};
 use crate::marks::{Competitors, Marks, Role};
 use crate::peers::Peers;
 use crate::service::{Candidacy, Inheritance, Outcome};
@@ -27,7 +28,7 @@ pub(crate) struct Set {
     state: Mutex<State>,
     /// Wakes the background task that drives this set's `Holder`.
     pub(crate) task_waker: Notify,
-    /// Wakes the callers of `Slots::next`.
+    /// Wakes the callers of [`Set::wait_for`].
     pub(crate) arrivals: Notify,
 }
 
@@ -52,22 +53,18 @@ pub(crate) struct State {
     pub(crate) has_held: bool,
     /// Whether this node has won the election, and its lease is not ending.
     pub(crate) leads: bool,
-    /// Whether a lease has waited a whole term for `Slots::next`, which has not caught up since.
-    pub(crate) is_neglected: bool,
+    /// The time until which the program counts as asking for leases, or `None` once that is past.
+    pub(crate) active_until: Option<Instant>,
     /// Whether `Slots::next` should wait for more leases. After this node stops competing, it stays
     /// `true` until the background task's next step.
     pub(crate) is_open: bool,
     /// The number of handles from `Leases::open` that are still in use, directly or through a clone
     /// or a lease.
     pub(crate) users: usize,
-    /// The leases that this node has won and `Slots::next` has not returned yet, each with the time
-    /// at which it began.
-    pub(crate) untaken: BTreeMap<Ticket, (Inheritance, Instant)>,
-    /// The end notification of each lease that `Slots::next` has returned and that is not yet
-    /// ending.
+    /// The leases that this node has won and `Slots::next` has not returned yet.
+    pub(crate) untaken: BTreeMap<Ticket, Inheritance>,
+    /// The end notification of each lease that the program has.
     pub(crate) signals: BTreeMap<Ticket, Arc<Signal>>,
-    /// Leases whose users have seen them ending, and have not given them up yet.
-    pub(crate) seen_ending: BTreeSet<Ticket>,
     /// Incoming hand-overs in progress, by slot, each with a sender for its outcome. The sender is
     /// dropped if the takeover fails.
     pub(crate) offers: BTreeMap<u32, (Inheritance, oneshot::Sender<Outcome>)>,
@@ -82,6 +79,8 @@ pub(crate) struct Signal {
     /// until the lease is ending.
     pub(crate) next: OnceLock<Option<NodeId>>,
     pub(crate) notify: Notify,
+    /// Whether `Lease::ending` has returned, so that the application knows the next holder.
+    pub(crate) is_told: AtomicBool,
 }
 
 impl Signal {
@@ -92,11 +91,26 @@ impl Signal {
 }
 
 impl State {
+    /// Advances `active_until`. Its first term begins once a holder is known, and it does not run
+    /// out while the program leads.
+    pub(crate) fn update_activity(&mut self, now: Instant, term: Term) {
+        let is_known = self.has_held || self.others.leader.is_some();
+        let begins = is_known && self.active_until == Some(Instant::FAR_FUTURE);
+        if begins || (self.leads && self.untaken.is_empty()) {
+            self.active_until = Some(now + term.0);
+        }
+        self.active_until.take_if(|until| now >= *until);
+    }
+
+    /// Returns whether this node is in an election, but its program has stopped asking for leases.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.active_until.is_none() && self.placement == Some(Placement::Election)
+    }
+
     /// Returns whether this node wants leases. It does not if they would go unused in an election,
     /// or if it would be the newcomer beside nodes that get the same slots from other voters.
     fn wants_leases(&self) -> bool {
-        let is_unused = self.is_neglected && self.placement == Some(Placement::Election);
-        self.placement.is_some() && !is_unused && (self.has_held || self.conflicts.is_empty())
+        self.placement.is_some() && !self.is_idle() && (self.has_held || self.conflicts.is_empty())
     }
 
     /// Returns whether slots can be assigned to this node: it wants leases, and is not cut off from
@@ -129,12 +143,11 @@ impl Set {
             conflicts: Conflicts::default(),
             has_held: false,
             leads: false,
-            is_neglected: false,
+            active_until: None,
             is_open: false,
             users: 0,
             untaken: BTreeMap::new(),
             signals: BTreeMap::new(),
-            seen_ending: BTreeSet::new(),
             offers: BTreeMap::new(),
             loss_warnings: Vec::new(),
         });
@@ -159,6 +172,22 @@ impl Set {
         let result = self.read(change);
         self.task_waker.notify_one();
         result
+    }
+
+    /// Calls `read` now and after each step of the background task, until it returns a value.
+    pub(crate) async fn wait_for<T>(&self, read: impl Fn(&mut State, Now) -> Option<T>) -> T {
+        loop {
+            let arrival = self.arrivals.notified();
+            match self.read(&read) {
+                Some(value) => return value,
+                None => arrival.await,
+            }
+        }
+    }
+
+    /// Returns whether this node has stopped competing, and has given up all leases.
+    pub(crate) fn is_settled(&self, state: &State) -> bool {
+        !state.is_open && state.holder.is_settled(&lock(&self.shared.quorum))
     }
 
     /// Returns whether the background task has ended, so that nothing updates the state any more.
@@ -235,7 +264,7 @@ impl Set {
         let has_stopped = self.update(|state, _| {
             let stops = is_due(state) && state.placement.take().is_some();
             if stops {
-                (state.leads, state.is_neglected) = (false, false);
+                state.leads = false;
                 self.rank(state);
             }
             stops

@@ -1,18 +1,20 @@
 //! [`Shared`]: the settings, the voter, the metrics and the open names of one node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
 use chinwag::protocol::time::nanos;
 use chinwag::{
-    Client, Code, Counter, Epoch, Gauge, MetricError, Node, NodeId, NodeRuntime, Status, WeakNode,
+    CallOptions, Client, Code, Counter, Epoch, Gauge, Member, MetricError, Node, NodeId,
+    NodeRuntime, Service, Status, WeakNode,
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use crate::error::LeasesError;
-use crate::lane::Lanes;
+use crate::limits::OFFERS_LEN_MAX;
 use crate::machine::{Quorum, Term, Voter, VoterList};
 use crate::marks::{self, Role};
 use crate::service::{Settings, Voting};
@@ -35,14 +37,18 @@ pub(crate) struct Shared {
     /// A hash of the voters and the term.
     pub(crate) settings: u64,
     pub(crate) sets: Mutex<Sets>,
-    /// Every node has a voter, because another node's list may name it.
-    pub(crate) voter: Mutex<Voter>,
+    /// Every node has a voter, because another node's list may name it. It starts once a majority
+    /// of `voters` is in `found` (rule 13).
+    pub(crate) voter: Mutex<Option<Voter>>,
+    pub(crate) found: Mutex<BTreeSet<NodeId>>,
     pub(crate) quorum: Mutex<Quorum>,
     /// The run of each voter that has turned out to know only the messages of release 0.1.3.
     pub(crate) legacy_voters: Mutex<BTreeMap<NodeId, Epoch>>,
-    pub(crate) lanes: Lanes,
+    lanes: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
     /// Makes the node's readiness be checked again, after a change in one of the sets.
     pub(crate) recheck: Notify,
+    /// Whether the node leaves, and its handlers and work guards have ended.
+    pub(crate) is_drained: AtomicBool,
     pub(crate) won: Counter,
     pub(crate) lost: Counter,
     pub(crate) handed_over: Counter,
@@ -58,14 +64,16 @@ impl Shared {
             node: node.downgrade(),
             settings: voters.0.iter().fold(fnv1a(&nanos(term.0).to_le_bytes()), add),
             sets: Mutex::default(),
-            voter: Voter::new(runtime.now(), term, runtime.seed()).into(),
+            voter: Mutex::default(),
+            found: Mutex::default(),
             quorum: Quorum::new(term, voters.clone()).into(),
             runtime,
             voters,
             term,
             legacy_voters: Mutex::default(),
-            lanes: Lanes::default(),
+            lanes: Mutex::default(),
             recheck: Notify::new(),
+            is_drained: false.into(),
             won: node.counter("chinwag_leases_won_total", "Leases that began on this node.")?,
             lost: node
                 .counter("chinwag_leases_lost_total", "Leases that lapsed or were overdue.")?,
@@ -81,14 +89,28 @@ impl Shared {
         self.node.upgrade().is_some_and(|node| node.is_leaving() && !node.is_evicted())
     }
 
-    /// Returns a client for the leases of `peer`, or an error if this node has ended.
-    pub(crate) fn client(&self, peer: NodeId) -> Result<Client<Voting>, Status> {
+    /// Returns a client for `peer`, or an error if this node has ended.
+    pub(crate) fn client<S: Service>(&self, peer: NodeId) -> Result<Client<S>, Status> {
         self.node.upgrade().map(|node| node.client(peer)).ok_or_else(ended)
     }
 
-    /// Returns the run of `peer`, if that is another live member.
-    pub(crate) fn epoch_of(&self, peer: NodeId) -> Option<Epoch> {
-        self.node.upgrade()?.members().get(peer).map(|member| member.epoch)
+    /// Returns a client whose calls pass the program's own, and time out after `windows` windows.
+    pub(crate) fn urgent(&self, peer: NodeId, windows: u32) -> Result<Client<Voting>, Status> {
+        let options = CallOptions::new().timeout(self.term.window() * windows).urgent();
+        Ok(self.client(peer)?.with_options(options))
+    }
+
+    /// Returns the queue of offers to `heir`, with a permit for each byte that may be under way.
+    /// Without it, the states of many slots would share the link, and all arrive late.
+    pub(crate) fn lane(&self, heir: NodeId) -> Arc<Semaphore> {
+        let mut lanes = lock(&self.lanes);
+        lanes.retain(|_, lane| Arc::strong_count(lane) > 1 && !lane.is_closed());
+        lanes.entry(heir).or_insert_with(|| Semaphore::new(OFFERS_LEN_MAX as usize).into()).clone()
+    }
+
+    /// Returns the live member `id`, if there is one.
+    pub(crate) fn member(&self, id: NodeId) -> Option<Member> {
+        self.node.upgrade()?.members().get(id).cloned()
     }
 
     pub(crate) fn settings_in_force(&self) -> Settings {

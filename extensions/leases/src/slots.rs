@@ -10,7 +10,7 @@ use chinwag::{NodeId, Service};
 use crate::client::SlotClient;
 use crate::error::NotHolder;
 use crate::lease::Lease;
-use crate::set::{Set, Signal};
+use crate::set::Set;
 
 /// A handle for the slots of one lease name, from [`Leases::spread`](crate::Leases::spread). It is
 /// cheap to clone, and does not keep the node alive. The node stops competing for the slots when
@@ -46,37 +46,29 @@ impl Slots {
     /// not compete, because it is leaving, has withdrawn or ended, or only observes. Keep calling
     /// until then, because a lease may carry handed-over state. Dropping the future loses nothing.
     ///
-    /// Leases are won and renewed even while no task waits here, but one that waits for a whole
-    /// term is logged. A slot is returned again only after its last lease was given up, or has been
+    /// Leases are won and renewed even while no task waits here, but after a term without a call
+    /// that is logged. A slot is returned again only after its last lease was given up, or has been
     /// [ending](Lease::ending) for too long.
     pub async fn next(&self) -> Option<Lease> {
         let set = self.set();
-        loop {
-            let arrival = set.arrivals.notified();
-            let taken = set.read(|state, now| {
-                let Some((ticket, (inheritance, _))) = state.untaken.pop_first() else {
-                    if std::mem::take(&mut state.is_neglected) {
-                        set.task_waker.notify_one();
-                    }
-                    return (!state.is_open).then_some(None);
-                };
-                let signal = Arc::<Signal>::default();
-                if state.holder.is_ending(now, ticket) {
-                    signal.raise(set.next_owner(state, ticket.slot));
-                } else {
-                    state.signals.insert(ticket, signal.clone());
-                }
-                Some(Some(Lease::new(self.clone(), ticket, inheritance, signal)))
-            });
-            match taken {
-                Some(Some(lease)) => return Some(lease),
-                Some(None) => {
-                    set.shared.runtime.cooperate().await;
-                    return None;
-                }
-                None => arrival.await,
+        let lease = set.wait_for(|state, now| {
+            if state.active_until.replace(now.mono + set.shared.term.0).is_none() {
+                set.task_waker.notify_one();
             }
+            let Some((ticket, inheritance)) = state.untaken.pop_first() else {
+                return (!state.is_open).then_some(None);
+            };
+            let signal = state.signals.entry(ticket).or_default().clone();
+            if state.holder.is_ending(now, ticket) {
+                signal.raise(set.next_owner(state, ticket.slot));
+            }
+            Some(Some(Lease::new(self.clone(), ticket, inheritance, signal)))
+        });
+        let lease = lease.await;
+        if lease.is_none() {
+            set.shared.runtime.cooperate().await;
         }
+        lease
     }
 
     /// Returns the number of slots. They are numbered from 0.

@@ -1,12 +1,12 @@
-//! The background task of a [`Set`]. It drives the `Holder`, calls the voters, and delays the
-//! node's leave until the leases are given up.
+//! The background task of a [`Set`]. It drives the `Holder`, and calls the voters.
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::time::Instant;
-use chinwag::{NodeId, Status, Watch, WorkGuard};
+use chinwag::{NodeId, Status, Watch};
 use futures_lite::future::or;
 use tracing::warn;
 
@@ -30,6 +30,8 @@ struct Task {
     /// The time since which this node has requested slots without winning one. It is moved into the
     /// future after a warning, to delay the next warning.
     asking_since: Option<Instant>,
+    /// Whether a lease was waiting for an inactive program at the last step.
+    was_unused: bool,
 }
 
 /// Actions that are deferred until the state is unlocked.
@@ -45,37 +47,25 @@ struct Effects {
     misplaced: Vec<(u32, NodeId)>,
     has_new_role: bool,
     has_stalled: bool,
-    is_newly_neglected: bool,
+    has_unused_lease: bool,
 }
 
 /// Returns the background task that acquires and renews the leases of `set`. It ends when the set
 /// has no handle and no lease left, or when the node ends.
-pub(crate) fn run(set: Arc<Set>, mut watch: Watch, guard: WorkGuard) -> impl Future<Output = ()> {
-    let role = set.state().role();
-    let mut task =
-        Task { set: set.clone(), news: Arc::default(), role, held: 0, asking_since: None };
+pub(crate) fn run(set: Arc<Set>, mut watch: Watch) -> impl Future<Output = ()> {
+    let (role, news, asking_since) = (set.state().role(), Arc::default(), None);
+    let mut task = Task { set: set.clone(), news, role, held: 0, asking_since, was_unused: false };
     async move {
-        let (mut leaving, mut guard) = (Some(guard.leaving()), Some(guard));
         let mut alarm = set.shared.runtime.sleep_until(Instant::FAR_FUTURE);
-        let is_settled =
-            |state: &State| !state.is_open && state.holder.is_settled(&lock(&set.shared.quorum));
         loop {
             alarm.reset(task.step().unwrap_or(Instant::FAR_FUTURE));
-            if is_settled(&set.state()) {
-                guard.take_if(|_| leaving.is_none());
+            if set.is_settled(&set.state()) {
                 let mut sets = lock(&set.shared.sets);
                 if set.state().users == 0 {
                     sets.remove(&set.name);
                     return;
                 }
             }
-            let leave = async {
-                let Some(begun) = &mut leaving else { return std::future::pending().await };
-                begun.await;
-                leaving = None;
-                set.withdraw_if(|_| true);
-                true
-            };
             let view = async {
                 let is_alive = watch.next().await.is_some();
                 while watch.try_next().is_some() {}
@@ -85,7 +75,7 @@ pub(crate) fn run(set: Arc<Set>, mut watch: Watch, guard: WorkGuard) -> impl Fut
                 or(set.task_waker.notified(), &mut alarm).await;
                 true
             };
-            if !or(leave, or(view, work)).await {
+            if !or(view, work).await {
                 return;
             }
         }
@@ -101,13 +91,14 @@ impl Task {
         let mut state = set.state();
         let (now, was_stalled) = (shared.runtime.now(), state.holder.is_stalled());
         if is_leaving {
-            // The node's `drain_timeout` bounds the users that prepare a hand-over.
-            let State { holder, seen_ending, .. } = &mut *state;
-            seen_ending.iter().for_each(|ticket| holder.extend(now.mono, *ticket));
+            // A program that has seen its lease ending may prepare a hand-over without a guard.
+            let State { holder, signals, .. } = &mut *state;
+            let is_told = |ticket| signals.get(&ticket).is_some_and(|it| it.is_told.load(Relaxed));
+            holder.extend(now.mono, |it| !shared.is_drained.load(Relaxed) || is_told(it));
         }
-        let is_old = |(_, began): &(_, Instant)| now.mono.since(*began) >= shared.term.0;
-        effects.is_newly_neglected = !state.is_neglected && state.untaken.values().any(is_old);
-        state.is_neglected |= effects.is_newly_neglected;
+        state.update_activity(now.mono, shared.term);
+        let is_unused = state.active_until.is_none() && !state.untaken.is_empty();
+        effects.has_unused_lease = !mem::replace(&mut self.was_unused, is_unused) && is_unused;
 
         let quorum = lock(&shared.quorum);
         state.holder.handle_timeout(now, &quorum);
@@ -122,28 +113,30 @@ impl Task {
         }
         state.is_open = state.placement.is_some();
         while let Some(event) = state.holder.poll_event() {
-            self.apply(&mut state, now.mono, event, &mut effects);
+            self.apply(&mut state, event, &mut effects);
         }
         let misplaced = state.holder.misplaced(now.mono).into_iter();
         effects
             .misplaced
             .extend(misplaced.filter_map(|it| Some((it, set.next_owner(&state, it)?))));
         let (deadline, (held, asking)) = (state.holder.poll_timeout(), state.holder.counts());
+        // Each step makes a waiting `Slots::next` renew `active_until`.
+        let renewal = state.active_until.map(|at| at.min(now.mono + shared.term.0 / 2));
         drop(state);
         self.set_held(held);
         self.warn_of_vacancies(now.mono, asking);
         self.warn_of(&effects);
         self.perform(effects);
-        deadline
+        deadline.into_iter().chain(renewal).min()
     }
 
-    fn apply(&mut self, state: &mut State, now: Instant, event: Event, effects: &mut Effects) {
+    fn apply(&mut self, state: &mut State, event: Event, effects: &mut Effects) {
         match event {
             Event::Won(ticket) | Event::Inherited(ticket) => {
                 let is_heir = matches!(event, Event::Inherited(_));
                 let offer = is_heir.then(|| state.offers.remove(&ticket.slot)).flatten();
                 let (inheritance, outcome) = offer.unzip();
-                state.untaken.insert(ticket, (inheritance.unwrap_or(Inheritance::NONE), now));
+                state.untaken.insert(ticket, inheritance.unwrap_or(Inheritance::NONE));
                 state.has_held = true;
                 outcome.map(|outcome| outcome.send(Outcome::Taken));
                 self.set.shared.won.add(1);
@@ -155,17 +148,17 @@ impl Task {
             }
             Event::Ending(ticket) => {
                 let next = self.set.next_owner(state, ticket.slot);
-                effects.signals.extend(state.signals.remove(&ticket).map(|signal| (signal, next)));
+                effects.signals.extend(state.signals.get(&ticket).map(|it| (it.clone(), next)));
                 let is_last = next.is_none() && state.placement.is_none() && state.users > 0;
-                let stays_queued = |(it, _): &(Inheritance, _)| match it.cargo {
+                let stays_queued = |it: &Inheritance| match it.cargo {
                     Cargo::Nothing => false,
                     // The state is with the application, which must get the lease for it.
-                    Cargo::Pushed => true,
+                    Cargo::Pushed => !state.is_idle(),
                     // No node is left to take the state, but the application may want to save it.
                     Cargo::State { .. } => is_last,
                 };
                 if !state.untaken.get(&ticket).is_some_and(stays_queued) {
-                    effects.unused.extend(state.untaken.remove(&ticket).map(|it| (ticket, it.0)));
+                    effects.unused.extend(state.untaken.remove(&ticket).map(|it| (ticket, it)));
                 }
             }
             Event::Lapsed(ticket) => {
@@ -235,8 +228,8 @@ impl Task {
             let why = self.news();
             warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
         }
-        if effects.is_newly_neglected {
-            warn!(target: LOG, %local, name, "a lease has waited a whole term for `Slots::next`");
+        if effects.has_unused_lease {
+            warn!(target: LOG, %local, name, "a holder has waited a whole term for `Slots::next`");
         }
     }
 

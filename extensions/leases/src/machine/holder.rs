@@ -69,15 +69,14 @@ impl Holder {
 
     /// Returns the slots on which this node has a healthy lease, but is not the first owner.
     pub fn misplaced(&mut self, now: Instant) -> Vec<u32> {
-        let term = self.common.term;
-        let leases = self.slots.iter_mut().filter_map(|slot| slot.misplaced(now, term));
+        let leases = self.slots.iter_mut().filter_map(|slot| slot.misplaced(now));
         leases.map(|lease| lease.ticket.slot).collect()
     }
 
     /// Marks the lease on `slot` as ending, if it is [misplaced](Holder::misplaced). Call it once
     /// the first owner has said that it is stable (rule 7).
     pub fn vacate(&mut self, now: Instant, slot: u32) {
-        if let Some(lease) = self.slots[slot as usize].misplaced(now, self.common.term) {
+        if let Some(lease) = self.slots[slot as usize].misplaced(now) {
             self.common.end(now, lease);
         }
     }
@@ -118,11 +117,17 @@ impl Holder {
         }
     }
 
-    /// Gives an ending lease [`Term::ending_max`] from now.
-    pub fn extend(&mut self, now: Instant, ticket: Ticket) {
-        let until = now + self.common.term.ending_max();
-        if let Some(Tenure { phase: Phase::Ending(at), .. }) = self.lease(ticket) {
-            *at = until;
+    /// Keeps the present lease on `slot` from being misplaced before `until`.
+    pub fn keep(&mut self, slot: u32, until: Instant) {
+        self.slots[slot as usize].leases.iter_mut().for_each(|lease| lease.stays_until = until);
+    }
+
+    /// Gives each ending lease for which `is_used` returns `true` at least a window from now.
+    pub fn extend(&mut self, now: Instant, is_used: impl Fn(Ticket) -> bool) {
+        for lease in self.slots.iter_mut().flat_map(|slot| &mut slot.leases) {
+            if let (Phase::Ending(at), true) = (&mut lease.phase, is_used(lease.ticket)) {
+                *at = (*at).max(now + self.common.term.window());
+            }
         }
     }
 

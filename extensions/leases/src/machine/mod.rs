@@ -34,6 +34,10 @@
 //! 12. Every node votes for whoever asks. An answer has the voter's own list of voters, and the
 //!     lists that it has last heard from those. The lists from the asker's listed voters, and its
 //!     own, are *in force*. A *quorum* is a majority of every list in force.
+//! 13. A node starts its voter only once it has reached a majority of its own list. So a list that
+//!     has never worked comes into force nowhere else, and its node counts as one that is down.
+//! 14. The list of a silent voter stays in force, unless the voter was evicted and too few nodes of
+//!     that list are left for a majority. A leaver may still renew its leases by its list.
 
 mod holder;
 mod line;
@@ -160,8 +164,8 @@ pub enum VoterState {
     Starting,
     /// The voter grants new leases.
     Ready,
-    /// The voter's wall clock was set back to about its start or before. It accepts only tokens
-    /// that voters with a correct clock refuse (rule 6).
+    /// The voter's wall clock was set back to about its start or before, or is over a term behind
+    /// the token of a lease. The voter and its fellows may accept no common token (rule 6).
     ClockSetBack,
 }
 

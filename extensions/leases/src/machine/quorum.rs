@@ -24,7 +24,7 @@ impl VoterList {
     }
 
     /// Returns the highest value that a majority of the list reaches or exceeds.
-    fn agreed<T: Ord + Copy + Default>(&self, value: &impl Fn(NodeId) -> T) -> T {
+    pub fn agreed<T: Ord + Copy + Default>(&self, value: &impl Fn(NodeId) -> T) -> T {
         let mut values = [T::default(); VOTERS_MAX];
         let values = &mut values[..self.0.len()];
         values.iter_mut().zip(&self.0).for_each(|(it, id)| *it = value(*id));
@@ -141,6 +141,14 @@ impl Quorum {
         }
         heard.lists = lists.to_vec();
         true
+    }
+
+    /// Forgets the lists of each evicted voter whose own list can have no majority without evicted
+    /// nodes, and nodes that have neither answered nor are known as members (rule 14).
+    pub fn retire(&mut self, evicted: impl Fn(NodeId) -> bool, known: impl Fn(NodeId) -> bool) {
+        let may_vote = |id| !evicted(id) && (known(id) || self.voters[&id].answered.is_some());
+        self.heard.retain(|id, heard| !evicted(*id) || heard.lists[0].agreed(&may_vote));
+        self.update_lists();
     }
 
     fn update_lists(&mut self) {

@@ -125,11 +125,8 @@ impl Slot {
     }
 
     /// Returns the healthy lease of this slot, if another node should hold it.
-    pub(super) fn misplaced(&mut self, now: Instant, term: Term) -> Option<&mut Tenure> {
-        // After a hand-over, this node's member list may be older than the previous holder's. So a
-        // new lease is not moved again for one window `W`.
-        let can_move =
-            |it: &&mut Tenure| it.phase == Phase::Held && now >= it.began + term.window();
+    pub(super) fn misplaced(&mut self, now: Instant) -> Option<&mut Tenure> {
+        let can_move = |it: &&mut Tenure| it.phase == Phase::Held && now >= it.stays_until;
         self.leases.iter_mut().find(can_move).filter(|_| !self.is_wanted)
     }
 

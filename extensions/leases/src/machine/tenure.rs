@@ -9,7 +9,9 @@ use super::{Quorum, Term, Ticket, Verdict, shortened};
 #[derive(Debug)]
 pub(super) struct Tenure {
     pub(super) ticket: Ticket,
-    pub(super) began: Instant,
+    /// The time before which the lease is not given up for a node that ranks higher. After a
+    /// hand-over, this node's member list may be older than the previous holder's for a while.
+    pub(super) stays_until: Instant,
     pub(super) phase: Phase,
     /// The deadline of the attempt, or the expiry time of the lease. Once this time has passed, it
     /// is never extended.
@@ -59,7 +61,7 @@ impl Tenure {
         let vote = |&voter| Vote { voter, reply: Reply::Awaited, granted: None };
         Self {
             ticket,
-            began: now.mono,
+            stays_until: now.mono + term.window(),
             phase: Phase::Attempt,
             until: now.mono + shortened(term.window()), // rule 1
             wall_until: now.wall + shortened(term.window()),

@@ -23,6 +23,8 @@ pub struct Voter {
     /// The highest wall time seen. Fencing tokens more than half a term ahead of it are refused. It
     /// never falls, so that tokens can still rise after the clock was set back.
     wall_max: WallTime,
+    /// The highest token of a lease that is known to have begun, under any name.
+    begun: u64,
     names: BTreeMap<String, Records>,
 }
 
@@ -63,7 +65,15 @@ impl Voter {
     /// Returns a voter that starts at `now`. `run` must be random.
     pub fn new(now: Now, term: Term, run: u64) -> Self {
         let floor = (now.wall + term.0).as_micros(); // rule 6
-        Self { term, started: now, run, floor, wall_max: now.wall, names: BTreeMap::new() }
+        Self {
+            term,
+            started: now,
+            run,
+            floor,
+            wall_max: now.wall,
+            begun: 0,
+            names: BTreeMap::new(),
+        }
     }
 
     /// Decides each ask of `request`, in order, for the lease `name` with `count` slots. With an
@@ -113,6 +123,9 @@ impl Voter {
             }
             let record = slots.entry(ticket.slot).or_insert_with(|| Record::new(*floor));
             let grant = Grant { ticket, to: from, until };
+            if matches!(ask, Ask::Release | Ask::Renew | Ask::Reserve) {
+                self.begun = self.begun.max(ticket.token);
+            }
             match ask {
                 Ask::Undo => record.undo(ticket),
                 Ask::Release => record.release(ticket),
@@ -164,9 +177,10 @@ impl Voter {
 
     /// Returns whether the voter grants new leases.
     pub fn state(&self, now: Now) -> VoterState {
+        let is_behind = (self.wall_max.max(now.wall) + self.term.0).as_micros() < self.begun;
         if !self.has_waited(now.mono) {
             VoterState::Starting
-        } else if now.wall < self.started.wall + self.term.0 / 2 {
+        } else if is_behind || now.wall < self.started.wall + self.term.0 / 2 {
             VoterState::ClockSetBack
         } else {
             VoterState::Ready

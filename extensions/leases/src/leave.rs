@@ -1,0 +1,27 @@
+//! The part of the leases in a leave of their node.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use chinwag::WorkGuard;
+use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
+
+use crate::shared::{Shared, lock};
+
+/// Stops competing when the node leaves, and delays the end of the leave until all leases are given
+/// up. The guard acts last, because the holder of any other guard may need its lease to the end.
+pub(crate) async fn run(shared: Arc<Shared>, guard: WorkGuard) {
+    guard.leaving().await;
+    let sets = lock(&shared.sets).clone();
+    sets.values().for_each(|set| set.withdraw_if(|_| true));
+    let settled = || async {
+        for set in sets.values() {
+            set.wait_for(|state, _| set.is_settled(state).then_some(())).await;
+        }
+    };
+    // Until the announcement, the node still takes calls for the slots that it holds.
+    _ = shared.runtime.timeout(LEAVE_GUARD_WAIT_MAX, settled()).await;
+    guard.drained_last().await;
+    shared.is_drained.store(true, Relaxed);
+    settled().await;
+}
