@@ -9,6 +9,7 @@ use std::time::Duration;
 use chinwag::{Node, NodeRuntime};
 use chinwag_benches::args::Common;
 use chinwag_benches::table::{Better, Role, Table, median};
+use chinwag_leases::limits::TERM_DEFAULT;
 use chinwag_leases::{Leases, Slots};
 use chinwag_sim::{World, check, millis, secs};
 use clap::Parser;
@@ -33,27 +34,28 @@ fn main() {
     let seeds = if common.quick || common.test { 1 } else { 20 };
     let title = "Until all slots have new holders";
     let mut table = Table::new("leases-failover", title, "ms", Better::Lower).about(ABOUT);
-    for end in ENDS {
+    let rows = [("chinwag", TERM_DEFAULT), ("chinwag, term 500 ms", millis(500))];
+    for ((row, term), end) in rows.into_iter().flat_map(|row| ENDS.map(|end| (row, end))) {
         // Times are keyed by seed, because some seeds run twice.
         let times = Arc::new(Mutex::new(BTreeMap::new()));
         check(0..seeds, |world| {
             let times = times.clone();
             async move {
-                let time = failover(&world, end).await.as_secs_f64() * 1e3;
+                let time = failover(&world, term, end).await.as_secs_f64() * 1e3;
                 times.lock().expect("no panic").insert(world.seed(), time);
             }
         });
         let times: Vec<f64> = times.lock().expect("no panic").values().copied().collect();
         let slowest = times.iter().copied().reduce(f64::max);
         for (name, time) in [("p50", median(times)), ("slowest", slowest)] {
-            table.add(Role::Main, "chinwag", &format!("{end}, {name}"), Vec::from_iter(time));
+            table.add(Role::Main, row, &format!("{end}, {name}"), Vec::from_iter(time));
         }
     }
     common.report(vec![table]);
 }
 
-async fn boot(node: Node) -> Result<Slots, Box<dyn Error>> {
-    let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
+async fn boot(node: Node, term: Duration) -> Result<Slots, Box<dyn Error>> {
+    let leases = node.add_extension(Leases::voters([1, 2, 3]).term(term)).await?;
     let slots = leases.spread("slots", SLOTS)?;
     let own = slots.clone();
     node.spawn(async move {
@@ -67,8 +69,8 @@ async fn boot(node: Node) -> Result<Slots, Box<dyn Error>> {
     Ok(slots)
 }
 
-async fn failover(world: &World, end: &str) -> Duration {
-    world.cluster_of(NODES as usize, boot).await;
+async fn failover(world: &World, term: Duration, end: &str) -> Duration {
+    world.cluster_of(NODES as usize, move |node| boot(node, term)).await;
     world.run_for(secs(10) + millis(world.choose(1_000).into())).await;
     let gone = world.choose(NODES);
     let held = |host| world.node(host)?.stats().extension("chinwag_leases_held");

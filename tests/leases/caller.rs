@@ -40,6 +40,7 @@ impl Caller {
         };
         let (_, handles) = world.cluster_of(count, boot).await;
         let mut caller = Self { world: world.clone(), handles, settings, rounds: 0 };
+        world.run_for(millis(4_700)).await; // calls would only be retried until then
         caller.round(0).await;
         caller
     }

@@ -1,7 +1,8 @@
 //! A join moves a slot only to a node that can use it, and never ends an elected leader's lease.
 
-use chinwag::Node;
+use chinwag::{Node, Raw};
 use chinwag_leases::{Lease, Leases, Slots};
+use chinwag_sim::fault::Quality;
 use chinwag_sim::{Handles, World, check, millis, secs};
 use chinwag_tests::log::Log;
 
@@ -165,5 +166,58 @@ fn calls_find_the_holders_while_many_joiners_wait_for_their_slots() {
         caller.round(0).await;
         assert!(world.now() - began < millis(100), "the calls have waited for the slots to move");
         caller.assert_holders(&[0, 1, 2]);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_large_state_moves_to_a_joiner_or_stays_with_its_holder() {
+    // The state's size, the bandwidth, whether it moves, and the longest vacancy in seconds.
+    const CASES: [(usize, u32, bool, u32); 4] = [
+        (4_000_000, 500_000, true, 9),
+        (17_000_000, 100_000_000, false, 1),
+        (1_000_000, 110_000, true, 10),
+        (1_000_000, 30_000, false, 13),
+    ];
+    check(0..4, |world| async move {
+        let (len, bandwidth, moves, vacancy) =
+            CASES[usize::try_from(world.seed() % 4).expect("small")];
+        let (all, leader, mut lease) = led(&world, |it| it.leader(NAME).expect("added")).await;
+        world.now_goes_wrong().links(Quality { bandwidth: Some(bandwidth), ..Quality::default() });
+        world.start(JOINER).await;
+        let slots = |host| all.get(host).expect("it runs");
+        let keep = async {
+            loop {
+                lease.ending().await;
+                let heir = lease.hand_over(&Raw::from(vec![7; len])).await.expect("it is kept");
+                lease = slots(host(heir)).next().await.expect("it competes");
+                assert!(lease.inherit::<Raw>().expect("bytes").is_some(), "the state is lost");
+            }
+        };
+        let watch = async {
+            let mut holders = Vec::new();
+            for _ in 0..600 {
+                world.run_for(millis(100)).await;
+                holders.push((0..=JOINER).find(|host| slots(*host).check("").is_ok()));
+            }
+            holders
+        };
+        let holders = futures_lite::future::or(keep, watch).await;
+        let vacant: u32 = holders.iter().map(|it| u32::from(it.is_none())).sum();
+        assert!(vacant <= vacancy * 10, "vacant in {vacant} of 600 samples");
+        assert_eq!(holders[599], Some(if moves { JOINER } else { leader }));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_joiner_is_ready_although_it_cannot_reach_another_worker() {
+    check(0..1, |world| async move {
+        world.spare_hosts(1);
+        let caller = Caller::new(&world, 4).await;
+        world.now_goes_wrong().partition([3], [4]);
+        let began = world.now();
+        caller.start(4).await;
+        assert!(world.now() - began < secs(2));
     });
 }

@@ -2,8 +2,10 @@
 
 mod caller;
 mod counters;
+mod elections;
 mod hand_over;
 mod joins;
+mod leave;
 mod mistakes;
 mod oracle;
 mod outages;

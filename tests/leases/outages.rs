@@ -147,3 +147,18 @@ fn an_old_offer_does_not_undo_a_later_lease() {
         assert!(handed_over.is_err(), "the reply of B was to be lost");
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_call_that_begins_three_seconds_after_the_loss_of_a_host_reaches_the_next_holder() {
+    check(0..10, |world| async move {
+        let count = [3, 5, 8][usize::try_from(world.seed() % 3).expect("small")];
+        let (caller, lost) = (Caller::new(&world, count as usize).await, world.choose(count));
+        world.run_for(millis(world.choose(5_000).into())).await;
+        world.now_goes_wrong().power_off(lost);
+        world.run_for(secs(3)).await;
+        let began = world.now();
+        caller.add_all((lost + 1) % count).await;
+        assert!(world.now() - began < secs(3));
+    });
+}

@@ -195,3 +195,97 @@ fn a_listed_voter_that_never_runs_gets_a_warning_and_shows_in_the_gauges() {
         }
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_voter_that_lists_strangers_hurts_only_itself() {
+    const LISTS: [&[u64]; 4] = [&[3, 8, 9], &[3, 9], &[1, 2, 3, 7, 8, 9], &[7, 8, 9]];
+    check(0..4, |world| async move {
+        let mut caller = Caller::new(&world, 4).await;
+        let list = LISTS[usize::try_from(world.seed() % 4).expect("small")];
+        caller.configure(Leases::voters(list.iter().copied()));
+        caller.stop(2).await;
+        world.start(2).await;
+        caller.run(0, secs(12)).await;
+        caller.assert_holders(&[0, 1, 3]);
+        assert_eq!([0, 1, 3].map(|host| readiness(&world, host)), ["ready"; 3]);
+        let why = readiness(&world, 2);
+        assert!(why.contains(&format!("{list:?}")), "{why}");
+        caller.stop(2).await;
+        caller.run(3, secs(6)).await;
+    });
+}
+
+/// Such a list works, so the others must respect it for as long as its voter may run.
+#[test]
+#[ignore = "slow"]
+fn an_eviction_ends_the_outage_after_a_voter_that_its_wrong_list_needs() {
+    check(0..8, |world| async move {
+        let caller = Caller::new(&world, 4).await;
+        caller.configure(Leases::voters(if world.seed() % 8 < 4 {
+            vec![3]
+        } else {
+            vec![3, 4, 9]
+        }));
+        caller.stop(2).await;
+        caller.start(2).await;
+        world.run_for(secs(6)).await;
+        match world.seed() % 4 {
+            0 => caller.stop(2).await,
+            1 => world.now_goes_wrong().kill(2),
+            2 => world.now_goes_wrong().power_off(2),
+            _ => {}
+        }
+        world.run_for(secs(15)).await;
+        world.node(0).expect("it runs").evict(3).expect("it is known");
+        world.run_for(secs(25)).await;
+        assert_eq!([0, 1, 3].map(|host| readiness(&world, host)), ["ready"; 3]);
+        caller.assert_holders(&[0, 1, 3]);
+    });
+}
+
+/// Nodes 4 and 5 can go on by the new list, and only node 3 has told the others of it.
+#[test]
+#[ignore = "slow"]
+fn an_eviction_of_the_only_common_voter_gives_no_second_holder() {
+    check(0..1, |world| async move {
+        let caller = Caller::new(&world, 5).await;
+        caller.configure(Leases::voters([3, 4, 5]));
+        for host in [4, 3, 2] {
+            caller.stop(host).await;
+            caller.start(host).await;
+        }
+        world.run_for(secs(10)).await;
+        world.node(0).expect("it runs").evict(3).expect("it is known");
+        world.run_for(secs(1)).await;
+        world.now_goes_wrong().partition([0, 1], [3, 4]);
+        world.run_for(secs(30)).await;
+        caller.assert_holders(&[3, 4]);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rollout_after_the_clocks_went_back_is_not_ready_and_says_why() {
+    check(0..1, |world| async move {
+        let caller = Caller::new(&world, 4).await;
+        let step_all = |by: fn(_) -> _, time| {
+            (0..4).for_each(|host| world.now_goes_wrong().clock(host, by(secs(time))));
+        };
+        step_all(step, 3_600); // as if the voters had run for an hour
+        world.run_for(secs(10)).await;
+        step_all(step_back, 600);
+        let cause = "is behind the fencing tokens";
+        for host in 0..2 {
+            caller.stop(host).await;
+            world.start(host).await;
+            world.run_for(secs(8)).await;
+            assert!(readiness(&world, host).contains(cause), "{}", readiness(&world, host));
+        }
+        assert!((0..4).all(|host| readiness(&world, host).contains(cause)));
+        step_all(step, 600);
+        world.run_for(secs(20)).await;
+        assert!((0..4).all(|host| readiness(&world, host) == "ready"));
+        caller.assert_holders(&[0, 1, 2, 3]);
+    });
+}

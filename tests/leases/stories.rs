@@ -67,6 +67,35 @@ fn a_slot_has_a_new_holder_soon_after_a_leave_a_kill_and_a_lost_host() {
     });
 }
 
+/// The figures of the guide.
+#[test]
+#[ignore = "slow"]
+fn a_short_term_gives_a_quick_failover_and_forgives_only_short_pauses() {
+    check(0..3, |world| async move {
+        let settings = || Leases::voters([1, 2, 3]).term(millis(500));
+        let boot = move |node: Node| async move { node.add_extension(settings()).await };
+        let (nodes, all) = world.cluster_of(5, boot).await;
+        let all: Vec<_> = (0..).map_while(|host| all.get(host)).collect();
+        let (slots, leader, lease) = elect(&world, &all).await;
+        drop(nodes);
+        world.now_goes_wrong().lasting(millis(250)).pause(leader);
+        world.run_for(secs(2) + millis(world.choose(1_000).into())).await;
+        assert!(futures_lite::future::poll_once(lease.ending()).await.is_none());
+        let (fault, kind) = (world.now_goes_wrong(), world.seed() % 3);
+        match kind {
+            0 => fault.kill(leader),
+            1 => fault.power_off(leader),
+            _ => {
+                fault.lasting(millis(500)).pause(leader);
+                world.run_for(millis(600)).await;
+                return assert!(!lease.is_held());
+            }
+        }
+        let time = succession(&world, &slots, leader).await;
+        assert!(time <= if kind == 0 { millis(700) } else { secs(3) }, "{time:?}");
+    });
+}
+
 #[test]
 fn an_ending_lease_names_the_next_owner_and_delays_the_leave() {
     check(0..2, |world| async move {

@@ -100,6 +100,10 @@ fn step(world: &mut World, input: &mut Input<'_>, was_set_back: &mut bool) {
         19 | 20 => world.repeat_offer(a, input.u8().into()),
         21 => world.suspend(a, input.one_of(&[W, T / 2, T, 2 * T])),
         22 => world.unreserve(a),
-        _ => world.wait(T / 200),
+        _ => {
+            // With one voter more or less, even a wrong report of evictions must be harmless.
+            world.nodes[a].quorum.retire(|it| it.get() >= b as u64, |_| false);
+            world.wait(T / 200);
+        }
     }
 }

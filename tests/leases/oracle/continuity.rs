@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use chinwag::{Node, NodeRuntime, service};
+use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs, step};
 use chinwag_tests::seeds;
+use futures_lite::future::zip;
 
 use super::ledger::OnEnding;
-use super::{HOSTS, cluster, heal, settles};
+use super::{HOSTS, cluster, heal, settles, voters_with_strangers};
 
 pub(crate) struct Slow;
 
@@ -22,18 +24,29 @@ impl Slow {
 /// Opens 800 slow calls from `node` to each of the first three voters. With a timeout under 10 s,
 /// they fill the pool of slots that votes use too.
 pub(crate) fn load(node: &Node) {
-    for voter in (1..=3_u64).flat_map(|voter| [voter; 800]) {
-        let slow = SlowClient(node.client(voter).timeout(secs(9)));
-        node.spawn(async move { _ = slow.wait().await });
-    }
+    (1..=3).flat_map(|voter| [voter; 800]).for_each(|voter| call_slowly(node, voter));
+}
+
+/// Keeps a handler of `peer` busy for 6 s.
+pub(crate) fn call_slowly(node: &Node, peer: u64) {
+    let slow = SlowClient(node.client(peer).timeout(secs(9)));
+    node.spawn(async move { _ = slow.wait().await });
 }
 
 /// Lets the node on `host` leave, starts it again, and waits until it is ready.
 async fn replace(world: &World, host: u32) {
+    stop(world, host).await;
+    start(world, host).await;
+}
+
+async fn stop(world: &World, host: u32) {
     world.now_goes_wrong().leave(host);
     while world.node(host).is_some() {
         world.run_for(millis(100)).await;
     }
+}
+
+async fn start(world: &World, host: u32) {
     let node = world.start(host).await;
     world.run_for(millis(100)).await;
     node.ready(secs(30)).await.expect("a majority runs");
@@ -85,5 +98,45 @@ fn shared_outages_load_skew_and_changes_of_the_voters_lose_no_state() {
         }
         heal(&world).await;
         settles(&world, &ledger).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn joins_during_drains_wrong_voters_and_thin_links_lose_no_state() {
+    check(seeds!(quick: 1, whole: 6), |world| async move {
+        let ledger = cluster(&world).await;
+        ledger.book().on_ending = OnEnding::HandOver;
+        let some_time = |most: u32| millis(world.choose(most).into());
+        for _ in 0..5 {
+            if world.choose(2) == 0 {
+                let bandwidth = Some(20_000 + world.choose(500_000));
+                let fault = world.now_goes_wrong().lasting(secs(1) + some_time(30_000));
+                fault.links(Quality { bandwidth, ..Quality::default() });
+            }
+            // One of the two is no voter, so that a majority always runs.
+            let worker = 3 + world.choose(2);
+            let mut hosts = [worker, (worker + 1 + world.choose(HOSTS - 1)) % HOSTS];
+            hosts.rotate_left(world.choose(2) as usize);
+            let [joiner, leaver] = hosts;
+            stop(&world, joiner).await;
+            ledger.book().leave_delay = some_time(12_000);
+            let is_wrong = world.choose(2) == 0;
+            let join = async {
+                world.run_for(some_time(10_000)).await;
+                if is_wrong {
+                    ledger.book().voters = voters_with_strangers(&world);
+                }
+                world.start(joiner).await;
+                world.run_for(millis(100) + some_time(10_000)).await;
+            };
+            zip(stop(&world, leaver), join).await;
+            ledger.book().voters = vec![1, 2, 3];
+            start(&world, leaver).await;
+            settles(&world, &ledger).await;
+            if is_wrong {
+                replace(&world, joiner).await;
+            }
+        }
     });
 }

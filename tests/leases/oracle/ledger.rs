@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use chinwag::NodeRuntime;
+use chinwag::{Node, NodeRuntime};
 use chinwag_leases::Lease;
 use chinwag_sim::history::{History, KeyValue, KeyValueOp};
 use chinwag_sim::millis;
@@ -23,7 +24,11 @@ pub(super) struct Book {
     pub(super) key: u8,
     /// The voters that a starting node lists.
     pub(super) voters: Vec<u64>,
+    /// The nodes that list other voters instead.
+    pub(super) wrong_voters: BTreeMap<u64, Vec<u64>>,
     pub(super) on_ending: OnEnding,
+    /// The time for which a leaver's program goes on using a lease that is ending.
+    pub(super) leave_delay: Duration,
     /// Whether hosts are suspended with their wall clocks, which the promise does not cover.
     pub(super) clocks_stop: bool,
     /// Whether nodes beyond the first three may vote.
@@ -108,6 +113,10 @@ impl Ledger {
         let entry = self.enter(lease, runtime.id().get());
         or(self.write(slot, token), async { _ = ending.await }).await;
         self.access(slot, token, None); // a read that was under way
+        let delay = self.book().leave_delay;
+        if !delay.is_zero() && Node::current().is_some_and(|node| node.is_leaving()) {
+            runtime.sleep(delay).await;
+        }
         let on_ending = self.book().on_ending;
         match (on_ending, runtime.rng().below(4)) {
             (OnEnding::Any, 0) => {}

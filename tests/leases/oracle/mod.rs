@@ -27,7 +27,8 @@ async fn cluster(world: &World) -> Ledger {
         move |builder: Builder<OnRuntime>, _| builder.secret(secret(for_keys.book().key));
     let boot = move |node: &Node| {
         let (ledger, weak) = (for_boot.clone(), node.downgrade());
-        let voters = ledger.book().voters.clone();
+        let wrong = ledger.book().wrong_voters.get(&node.id().get()).cloned();
+        let voters = wrong.unwrap_or_else(|| ledger.book().voters.clone());
         node.add_service(Slow).expect("it is the only one");
         node.spawn(async move {
             let node = weak.upgrade().expect("it runs");
@@ -45,6 +46,12 @@ async fn cluster(world: &World) -> Ledger {
     world.cluster_with(HOSTS as usize, Config::lan(), configure, boot).await;
     world.run_for(secs(6)).await;
     ledger
+}
+
+/// Draws a list of voters of which at least half never run.
+fn voters_with_strangers(world: &World) -> Vec<u64> {
+    let known: Vec<_> = (1..=HOSTS.into()).filter(|_| world.choose(2) == 0).collect();
+    (100..).take((known.len() + world.choose(2) as usize).max(1)).chain(known).collect()
 }
 
 fn nodes(world: &World) -> impl Iterator<Item = Node> {
@@ -102,6 +109,20 @@ fn no_slot_is_held_twice_under_a_swarm() {
         let ledger = cluster(&world).await;
         world.swarm(secs(40));
         world.run_for(secs(40)).await;
+        heal(&world).await;
+        settles(&world, &ledger).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_slot_is_held_twice_or_stays_vacant_while_one_node_has_wrong_voters() {
+    check(seeds!(quick: 1, whole: 6), |world| async move {
+        let (ledger, wrong) = (cluster(&world).await, world.choose(HOSTS));
+        ledger.book().wrong_voters.insert(u64::from(wrong) + 1, voters_with_strangers(&world));
+        world.restart(wrong).await;
+        world.swarm(secs(30));
+        world.run_for(secs(30)).await;
         heal(&world).await;
         settles(&world, &ledger).await;
     });
