@@ -48,7 +48,8 @@ fn main() {
         let times: Vec<f64> = times.lock().expect("no panic").values().copied().collect();
         let slowest = times.iter().copied().reduce(f64::max);
         for (name, time) in [("p50", median(times)), ("slowest", slowest)] {
-            table.add(Role::Main, row, &format!("{end}, {name}"), Vec::from_iter(time));
+            let role = if term == TERM_DEFAULT { Role::Main } else { Role::Chinwag };
+            table.add(role, row, &format!("{end}, {name}"), Vec::from_iter(time));
         }
     }
     common.report(vec![table]);

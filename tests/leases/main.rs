@@ -15,3 +15,4 @@ mod recipe;
 mod scheduler;
 mod settings;
 mod stories;
+mod thin_links;

@@ -220,13 +220,10 @@ fn a_voter_that_lists_strangers_hurts_only_itself() {
 #[test]
 #[ignore = "slow"]
 fn an_eviction_ends_the_outage_after_a_voter_that_its_wrong_list_needs() {
-    check(0..8, |world| async move {
+    check(0..4, |world| async move {
         let caller = Caller::new(&world, 4).await;
-        caller.configure(Leases::voters(if world.seed() % 8 < 4 {
-            vec![3]
-        } else {
-            vec![3, 4, 9]
-        }));
+        let lists = [vec![3], vec![3, 4, 9], vec![2, 3, 9]];
+        caller.configure(Leases::voters(lists[world.choose(3) as usize].clone()));
         caller.stop(2).await;
         caller.start(2).await;
         world.run_for(secs(6)).await;

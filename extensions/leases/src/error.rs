@@ -39,7 +39,7 @@ pub enum LeasesError {
     /// The node cannot announce the lease name in its metadata, for example because that is full.
     #[error("the name cannot be announced: {0}")]
     Metadata(#[from] MetadataError),
-    /// The node is leaving, or has ended.
+    /// The node is leaving, or has ended. `observe` works until the leaver has no work left.
     #[error("it is too late for leases: the node is leaving, or has ended")]
     Leaving,
 }

@@ -105,8 +105,8 @@ impl Leases {
     /// Competes for `name` with a single slot, whose holder stays the leader for as long as its
     /// lease is healthy. No join ends the lease, and [`Slots::holder`] names the leader.
     ///
-    /// The node competes until it has known a leader for a term, and for a term after
-    /// [`Slots::next`] last waited. If the leader gives its lease up, another candidate gets it.
+    /// The node stops competing one term after [`Slots::next`] last waited. Before the first call,
+    /// that term begins once a leader is known. A lease that is given up goes to another candidate.
     ///
     /// # Errors
     /// As [`Leases::spread`].
@@ -136,8 +136,10 @@ impl Leases {
         }
         let node = self.shared.node.upgrade().ok_or(LeasesError::Leaving)?;
         let mut sets = lock(&self.shared.sets);
-        let is_over = self.shared.is_drained.load(Relaxed) || self.shared.runtime.has_ended();
-        if is_over || (placement.is_some() && node.is_leaving()) {
+        let is_over = self.shared.is_drained.load(Relaxed)
+            && sets.values().all(|set| set.is_settled(&set.state()));
+        if is_over || self.shared.runtime.has_ended() || (placement.is_some() && node.is_leaving())
+        {
             return Err(LeasesError::Leaving);
         }
         let known = sets.get(name).cloned();

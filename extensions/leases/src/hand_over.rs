@@ -19,6 +19,9 @@ use crate::service::{Candidacy, Cargo, Inheritance, Outcome, Transfer, Voting};
 use crate::set::{Set, State};
 use crate::shared::LOG;
 
+/// After a failed move, a slot stays for this multiple of the time that the move has wasted.
+const STAY_FACTOR: u32 = 20;
+
 /// A lease that is being handed over. It is no longer held, and is released when this value is
 /// dropped.
 pub(crate) struct Passing {
@@ -31,10 +34,12 @@ pub(crate) struct Passing {
     first: Option<NodeId>,
     /// Whether an elected leader gives up a healthy lease. The other candidates then come first.
     resigns: bool,
+    /// The time for which the slot is not moved again if it returns to this node.
+    stay: Duration,
     /// The last heir that has failed, and the reason.
     failure: Option<(NodeId, Status)>,
     /// The last offer that may have been taken although its call has failed, or was too large.
-    unanswered: Option<(NodeId, Status)>,
+    final_failure: Option<(NodeId, Status)>,
 }
 
 /// The end of a hand-over: the node that holds the slot now, or the reason why none will.
@@ -55,7 +60,8 @@ impl Passing {
         signal.inspect(|signal| signal.raise(None));
         let transfer = Transfer { name: set.name.clone(), count: set.count, ticket, inheritance };
         let deadline = now + set.shared.term.ending_max();
-        Self { set, transfer, deadline, first: None, resigns, failure: None, unanswered: None }
+        let (first, failure, final_failure, stay) = (None, None, None, Duration::ZERO);
+        Self { set, transfer, deadline, first, resigns, stay, failure, final_failure }
     }
 
     /// Hands the slot over in a background task. Without state, the slot is only released unless
@@ -140,21 +146,25 @@ impl Passing {
             }
             let Some(heir) = queue.pop_front() else { break };
             tried.insert(heir);
+            let began = set.shared.runtime.now().mono;
             let outcome = if heir != local {
                 self.offer_to(heir, self.resigns || named == Some(heir)).await
-            } else if let Some(len) = self.state_len() {
-                self.take_back(len).await.map(Some)
+            } else if self.state_len().is_some() {
+                self.take_back().await.map(Some)
             } else {
                 // A program that drops each lease at once would get the next one without a pause.
                 return Some(Err(HandOverError::NoSuccessor));
             };
+            let took = set.shared.runtime.now().mono.since(began);
+            self.stay += took.saturating_sub(self.reply_time()) * STAY_FACTOR;
             match outcome {
                 Ok(Some(Outcome::Taken)) => return Some(Ok(heir)),
                 Ok(Some(Outcome::Superseded)) => return Some(self.fail(HandOverError::Lapsed)),
                 Ok(Some(Outcome::Declined)) => continue,
                 Ok(None) => {}
                 Err(status) if status.code == Code::TooLarge => {
-                    self.failure = Some(self.unanswered.insert((heir, status)).clone());
+                    self.stay += self.reply_time() * STAY_FACTOR;
+                    self.failure = Some(self.final_failure.insert((heir, status)).clone());
                     continue;
                 }
                 Err(status) => self.failure = Some((heir, status)),
@@ -167,7 +177,7 @@ impl Passing {
 
     /// Ends the hand-over with `error`, unless the failure of an offer says more.
     fn fail(&mut self, error: HandOverError) -> End {
-        Err(self.unanswered.take().map_or(error, |(heir, why)| HandOverError::Failed(heir, why)))
+        Err(self.final_failure.take().map_or(error, |(heir, why)| HandOverError::Failed(heir, why)))
     }
 
     /// Returns the nodes that may take the slot and are not in `tried`, the highest-ranked first.
@@ -191,24 +201,27 @@ impl Passing {
         heirs
     }
 
-    /// Offers the slot with `len` bytes of state to this node. After a failed move it then stays
-    /// here for so long that further tries leave it vacant for at most about 5 % of the time.
-    async fn take_back(&self, len: u64) -> Result<Outcome, Status> {
+    /// Offers the slot to this node, where it then stays for a while if a move has failed.
+    async fn take_back(&self) -> Result<Outcome, Status> {
         let (Transfer { name, ticket, inheritance, .. }, set) = (&self.transfer, &self.set);
         let outcome = set.inherit(*ticket, inheritance.clone()).await?;
-        let (local, slot, time) = (set.shared.runtime.id(), ticket.slot, travel_time(len) * 20);
+        let (local, slot, time) = (set.shared.runtime.id(), ticket.slot, self.stay);
         let stays = outcome == Outcome::Taken && time > set.shared.term.0;
         if let Some((heir, status)) = self.failure.as_ref().filter(|_| stays) {
             set.update(|state, now| state.holder.keep(slot, now.mono + time));
             let why = format!("its state has not reached node {heir}: {status}");
-            warn!(target: LOG, %local, name, slot, "a slot stays here for {time:.0?}, because {why}");
+            warn!(target: LOG, %local, name, slot, "a slot stays here for {time:.0?}: {why}");
         }
         Ok(outcome)
     }
 
     /// Offers the slot to another node. Returns `None` if that node cannot have it now, but may
-    /// later. `is_named` says that the application expects it to go there.
-    async fn offer_to(&mut self, heir: NodeId, is_named: bool) -> Result<Option<Outcome>, Status> {
+    /// later. `may_be_new` admits an heir that has run for less than a term.
+    async fn offer_to(
+        &mut self,
+        heir: NodeId,
+        may_be_new: bool,
+    ) -> Result<Option<Outcome>, Status> {
         let set = self.set.clone();
         let shared = &set.shared;
         let Peer { candidacy, is_legacy } = peers::ask(&set, heir).await?;
@@ -218,7 +231,7 @@ impl Passing {
             Candidacy::Absent => return Ok(Some(Outcome::Declined)),
             Candidacy::CutOff if !brings_vote => return Ok(None),
             // A node that has just started may crash again, so this one keeps the slot if it can.
-            Candidacy::New if !is_named && set.state().is_candidate() => return Ok(None),
+            Candidacy::New if !may_be_new && set.state().is_candidate() => return Ok(None),
             Candidacy::CutOff | Candidacy::New | Candidacy::Stable => {}
         }
         let queued_at = shared.runtime.now().mono;
@@ -233,19 +246,26 @@ impl Passing {
         if waited > shared.term.window() && !set.state().others.candidates.contains(&heir) {
             return Ok(None);
         }
+        // A leaver has little time, so it soon gives up its first heir if there is a second.
+        let is_hurried = shared.is_leaving() && set.state().others.candidates.len() > 1;
+        let bytes_per_ms = if is_hurried && self.failure.is_none() { 500 } else { 100 };
         let timeout = async {
-            // An heir tries for two windows, and the offers under way share the link.
-            shared.runtime.sleep((shared.term.window() * 4).max(Duration::from_secs(2))).await;
+            shared.runtime.sleep(self.reply_time()).await;
             let under_way = u64::from(OFFERS_LEN_MAX) - lane.available_permits() as u64;
-            shared.runtime.sleep(travel_time(under_way.max(len))).await;
+            shared.runtime.sleep(Duration::from_millis(under_way.max(len) / bytes_per_ms)).await;
             lane.close(); // the waiting offers go to other heirs
             Err(late().having_run())
         };
         or(self.send(heir, is_legacy), timeout).await.map(Some).inspect_err(|status| {
             if status.code != Code::AppError && status.may_have_run() {
-                self.unanswered = Some((heir, status.clone()));
+                self.final_failure = Some((heir, status.clone()));
             }
         })
+    }
+
+    /// Returns the time limit of an offer without state. An heir tries for two windows.
+    fn reply_time(&self) -> Duration {
+        (self.set.shared.term.window() * 4).max(Duration::from_secs(2))
     }
 
     async fn send(&self, heir: NodeId, is_legacy: bool) -> Result<Outcome, Status> {
@@ -273,11 +293,6 @@ impl Drop for Passing {
     fn drop(&mut self) {
         self.set.update(|state, now| state.holder.release(now.mono, self.transfer.ticket));
     }
-}
-
-/// Returns the time that `len` bytes get on a link, which must carry at least 100 kB/s.
-fn travel_time(len: u64) -> Duration {
-    Duration::from_micros(len * 10)
 }
 
 /// Counts the `end` of the hand-over of the state of `ticket`, and logs a loss. Returns `end`.

@@ -64,6 +64,9 @@ impl Survey {
             }
             Err(status) => format!("voter {id}: {status}"),
         });
+        let lists = lock(&shared.quorum).lists().clone();
+        let differ = format!("the nodes have different voters, {lists:?}, and need each list");
+        let missing = missing.chain((lists.len() > 1).then_some(differ));
         Some(missing.collect::<Vec<_>>().join("; "))
     }
 }
@@ -90,7 +93,7 @@ async fn ask(
     mut names: Vec<(String, u32)>,
 ) -> Result<VoterState, Status> {
     if lock(&shared.voter).is_none() {
-        find(&shared, voter).await?;
+        reach(&shared, voter).await?;
     }
     loop {
         let (name, count) = names.pop().unwrap_or_default();
@@ -107,19 +110,19 @@ async fn ask(
 }
 
 /// Checks that the node `id` has leases. Starts this node's voter once a majority has (rule 13).
-async fn find(shared: &Shared, id: NodeId) -> Result<(), Status> {
+async fn reach(shared: &Shared, id: NodeId) -> Result<(), Status> {
     match shared.urgent(id, 2)?.call(&AskSettings).await {
         Err(status) if status.code != Code::UnknownMethod => return Err(status),
-        _ => lock(&shared.found).insert(id),
+        _ => lock(&shared.reached).insert(id),
     };
-    if shared.voters.agreed(&|id| lock(&shared.found).contains(&id)) {
+    if shared.voters.agreed(&|id| lock(&shared.reached).contains(&id)) {
         let Shared { runtime, voter, term, .. } = shared;
         lock(voter).get_or_insert_with(|| Voter::new(runtime.now(), *term, runtime.seed()));
     }
     Ok(())
 }
 
-/// Tells the quorum of the evicted nodes whose leases and grants have all expired (rule 14).
+/// Tells the quorum of the evicted nodes (rule 14). One that was live gets time to end its leases.
 fn note_evictions(Shared { node, quorum, term, runtime, .. }: &Shared) {
     let Some(view) = node.upgrade().map(|node| node.view()) else { return };
     let gone = |id| view.gone().iter().find(|gone| gone.member.id == id);

@@ -54,6 +54,7 @@ pub(crate) struct State {
     /// Whether this node has won the election, and its lease is not ending.
     pub(crate) leads: bool,
     /// The time until which the program counts as asking for leases, or `None` once that is past.
+    /// It is `FAR_FUTURE` until the first call of `Slots::next`, or the first known holder.
     pub(crate) active_until: Option<Instant>,
     /// Whether `Slots::next` should wait for more leases. After this node stops competing, it stays
     /// `true` until the background task's next step.
@@ -92,11 +93,12 @@ impl Signal {
 
 impl State {
     /// Advances `active_until`. Its first term begins once a holder is known, and it does not run
-    /// out while the program leads.
+    /// out while the program leads or hands over.
     pub(crate) fn update_activity(&mut self, now: Instant, term: Term) {
         let is_known = self.has_held || self.others.leader.is_some();
         let begins = is_known && self.active_until == Some(Instant::FAR_FUTURE);
-        if begins || (self.leads && self.untaken.is_empty()) {
+        let hands_over = self.active_until.is_some() && self.holder.is_reserved(0);
+        if begins || hands_over || (self.leads && self.untaken.is_empty()) {
             self.active_until = Some(now + term.0);
         }
         self.active_until.take_if(|until| now >= *until);

@@ -38,9 +38,9 @@ pub(crate) struct Shared {
     pub(crate) settings: u64,
     pub(crate) sets: Mutex<Sets>,
     /// Every node has a voter, because another node's list may name it. It starts once a majority
-    /// of `voters` is in `found` (rule 13).
+    /// of `voters` is in `reached` (rule 13).
     pub(crate) voter: Mutex<Option<Voter>>,
-    pub(crate) found: Mutex<BTreeSet<NodeId>>,
+    pub(crate) reached: Mutex<BTreeSet<NodeId>>,
     pub(crate) quorum: Mutex<Quorum>,
     /// The run of each voter that has turned out to know only the messages of release 0.1.3.
     pub(crate) legacy_voters: Mutex<BTreeMap<NodeId, Epoch>>,
@@ -65,7 +65,7 @@ impl Shared {
             settings: voters.0.iter().fold(fnv1a(&nanos(term.0).to_le_bytes()), add),
             sets: Mutex::default(),
             voter: Mutex::default(),
-            found: Mutex::default(),
+            reached: Mutex::default(),
             quorum: Quorum::new(term, voters.clone()).into(),
             runtime,
             voters,
@@ -94,7 +94,7 @@ impl Shared {
         self.node.upgrade().map(|node| node.client(peer)).ok_or_else(ended)
     }
 
-    /// Returns a client whose calls pass the program's own, and time out after `windows` windows.
+    /// Returns a client whose calls wait behind no others, and time out after `windows` windows.
     pub(crate) fn urgent(&self, peer: NodeId, windows: u32) -> Result<Client<Voting>, Status> {
         let options = CallOptions::new().timeout(self.term.window() * windows).urgent();
         Ok(self.client(peer)?.with_options(options))

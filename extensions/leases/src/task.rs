@@ -229,7 +229,7 @@ impl Task {
             warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
         }
         if effects.has_unused_lease {
-            warn!(target: LOG, %local, name, "a holder has waited a whole term for `Slots::next`");
+            warn!(target: LOG, %local, name, "a lease has waited a whole term for `Slots::next`");
         }
     }
 

@@ -53,7 +53,7 @@ pub(crate) async fn run(session: &Session, name: Option<&str>) -> Result<(), Fai
     table.print()
 }
 
-/// Asks all members. Returns the voters, and the different lists of them that members have.
+/// Asks all members. Returns the voters, and the different lists of them that members use.
 async fn voters(session: &Session) -> Result<(Voters, BTreeSet<Vec<NodeId>>), Failure> {
     let describe = |id| async move {
         let client = session.guest.client::<Operator>(id).timeout(session.timeout);
@@ -65,6 +65,10 @@ async fn voters(session: &Session) -> Result<(Voters, BTreeSet<Vec<NodeId>>), Fa
     if lists.is_empty() {
         return Err(Failure::Refused("no live member has leases that answer this tool".into()));
     }
+    // A node that has never voted and is not ready may have a wrong list, which binds no other.
+    let voting =
+        reports.values().flatten().filter(|it| it.problem.is_none() || !it.names.is_empty());
+    let in_use: BTreeSet<_> = voting.map(|it| it.voters.clone()).collect();
     let why_not = |status: Status| match status.code {
         Code::UnknownService => "it has no leases that answer this tool".into(),
         _ => reason(&status),
@@ -74,7 +78,7 @@ async fn voters(session: &Session) -> Result<(Voters, BTreeSet<Vec<NodeId>>), Fa
         None => (id, Err("it is no live member".to_owned())),
     };
     let listed: BTreeSet<_> = lists.iter().flatten().copied().collect();
-    Ok((listed.into_iter().map(report).collect(), lists))
+    Ok((listed.into_iter().map(report).collect(), if in_use.is_empty() { lists } else { in_use }))
 }
 
 fn print_voters(session: &Session, voters: &Voters) -> Result<(), Failure> {

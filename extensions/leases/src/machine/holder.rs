@@ -271,6 +271,11 @@ impl Holder {
         lease.lasts(now).then_some(lease.ticket)
     }
 
+    /// Returns whether `slot` is reserved for a hand-over by this node.
+    pub fn is_reserved(&self, slot: u32) -> bool {
+        self.slots[slot as usize].leases.iter().any(|lease| lease.phase == Phase::Reserved)
+    }
+
     /// Returns the node that holds `slot` according to a voter, if this node requests it in vain.
     pub fn held_by(&self, slot: u32) -> Option<NodeId> {
         self.slots.get(slot as usize)?.held_by

@@ -37,7 +37,7 @@
 //! 13. A node starts its voter only once it has reached a majority of its own list. So a list that
 //!     has never worked comes into force nowhere else, and its node counts as one that is down.
 //! 14. The list of a silent voter stays in force, unless the voter was evicted and too few nodes of
-//!     that list are left for a majority. A leaver may still renew its leases by its list.
+//!     that list are left for a majority. A leave is not enough: a leaver still renews leases.
 
 mod holder;
 mod line;

@@ -143,11 +143,16 @@ impl Quorum {
         true
     }
 
-    /// Forgets the lists of each evicted voter whose own list can have no majority without evicted
-    /// nodes, and nodes that have neither answered nor are known as members (rule 14).
+    /// Forgets each list that names an evicted node, and has no majority of other nodes that have
+    /// answered or are known as members (rule 14). A voter's own list goes only with that voter.
     pub fn retire(&mut self, evicted: impl Fn(NodeId) -> bool, known: impl Fn(NodeId) -> bool) {
         let may_vote = |id| !evicted(id) && (known(id) || self.voters[&id].answered.is_some());
+        let stays = |it: &VoterList| !it.0.iter().any(|id| evicted(*id)) || it.agreed(&may_vote);
         self.heard.retain(|id, heard| !evicted(*id) || heard.lists[0].agreed(&may_vote));
+        for Heard { lists, replaced, .. } in self.heard.values_mut() {
+            lists.extract_if(1.., |list| !stays(list)).for_each(drop);
+            replaced.take_if(|(list, _)| !stays(list));
+        }
         self.update_lists();
     }
 

@@ -230,6 +230,16 @@ fn a_quorum_is_a_majority_of_every_list_in_force() {
 }
 
 #[test]
+fn an_eviction_retires_a_list_that_was_passed_on_or_replaced() {
+    let mut quorum = Quorum::new(TERM, list(&[1, 2, 3]));
+    hear(&mut quorum, 0, 2, &[&[1, 2, 3], &[3], &[3, 4, 5]]);
+    hear(&mut quorum, 0, 3, &[&[3, 4]]);
+    hear(&mut quorum, 1, 3, &[&[1, 2, 3]]);
+    quorum.retire(|id| id.get() == 3, |_| true);
+    assert_eq!(quorum.lists(), &[list(&[1, 2, 3]), list(&[3, 4, 5])].into());
+}
+
+#[test]
 fn an_answer_with_invalid_lists_is_ignored() {
     let (mut quorum, many) = (Quorum::new(TERM, list(&[1])), Vec::from_iter(0..16));
     for lists in [&[][..], &[&[][..]], &[&[2, 1]], &[&many], &[&[1][..]; 32]] {

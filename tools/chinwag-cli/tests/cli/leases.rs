@@ -44,3 +44,16 @@ async fn the_voters_and_the_holders_are_listed() {
     let (code, error) = cluster.fails(&["leases", "other"]).await;
     assert!(code == 1 && error.contains("no voter knows a lease named \"other\""), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_that_lists_strangers_is_named_and_hides_no_slot() {
+    let cluster = Cluster::start(true, None).await;
+    let add = async |at: usize, voters: [u64; 3]| {
+        cluster.nodes[at].add_extension(Leases::voters(voters)).await.expect("added")
+    };
+    let all = [add(0, [1, 2, 3]).await, add(1, [1, 2, 3]).await, add(2, [3, 8, 9]).await];
+    let leader = all[0].leader("boss").expect("added");
+    let _lease = timeout(GENEROUS, leader.next()).await.expect("in time");
+    let table = cluster.prints(&["leases"]).await;
+    assert!(table.contains("its own list of voters") && table.contains("boss"), "{table}");
+}
