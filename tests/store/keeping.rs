@@ -1,14 +1,16 @@
 //! Replicas that lose their vote and keep their documents (PROTOCOL.md §6.10).
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
-use chinwag::Consistency::{All, EachQuorum, LocalQuorum, None as Local, Quorum};
+use chinwag::Consistency::{All, EachQuorum, LocalQuorum, None as Local, One, Quorum};
+use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::ReplicaState::{Left, Removed};
 use chinwag_store::{MemoryStorage, Storage, StoreExtension};
 use chinwag_tests::log::Log;
 use futures_lite::future::or;
+use futures_util::future::join_all;
 
 use crate::cluster::id;
 use crate::departures::{MINUTE, found, leave, narrow, seldom_comparing, two_sites, wait, write};
@@ -80,13 +82,138 @@ fn giving_up_a_site_by_leave_and_forget_names_the_loss() {
         for host in [4, 3] {
             deployment.store(1).forget(id(host)).await.expect("it has left");
         }
-        assert_eq!(log.of(2, FORGETS).len(), 1, "host 4 has handed over to host 3");
-        assert_eq!(pending, [[id(3)]; 3]);
+        assert_eq!(log.of(2, FORGETS).len(), 2, "each loss is named");
+        assert_eq!(pending, [[id(3), id(4)]; 3]);
         assert!(purges(&deployment, 0).await);
         assert_eq!(deployment.store(0).pending_hand_overs(), []);
         deployment.up([3]).await;
         deployment.ready([3]).await;
         assert_eq!(log.of(4, DROPS).len(), 1);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn forgetting_a_leaver_gives_up_nothing_that_an_earlier_one_holds() {
+    check(0..1, |world| async move {
+        let shape = Shape { site: two_sites, configure: purging_soon, ..Shape::new(5, 5) };
+        let deployment = with_backlog(&world, shape).await;
+        for host in [4, 3] {
+            leave(&deployment, host, 0).await;
+        }
+        deployment.store(0).forget(id(3)).await.expect("it has left");
+        let is_purged = purges(&deployment, 0).await;
+        wait(&world, 2).await;
+        deployment.up([4]).await;
+        deployment.ready([4]).await;
+        assert_eq!((found(&deployment, 0, 1_000, All).await, is_purged), (1_000, false));
+    });
+}
+
+/// Asserts that every replica on `hosts` comes to hold the key "apart", and not the key "later".
+async fn only_the_write_remains(deployment: &Deployment, hosts: &[u32]) {
+    deployment.sees(0, hosts.len() - 1).await;
+    deployment.world.run_for(secs(30)).await;
+    for &host in hosts {
+        let held = deployment.keyspace(host).get_many(["apart", "later"], Local).await;
+        assert_eq!(held.expect("local"), [Some("x".into()), None], "host {host}");
+    }
+}
+
+/// The past of a replica for which the voters hold back no purge.
+#[derive(Clone, Copy, PartialEq)]
+enum Past {
+    New,
+    HandedOver,
+    Forgotten,
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_that_starts_cut_off_keeps_its_writes_although_the_voters_purge() {
+    for past in [Past::New, Past::HandedOver, Past::Forgotten] {
+        check(0..1, |world| async move {
+            let configure = |it| purging_soon(it).replicas_at_least(3);
+            let shape = Shape { configure, ..Shape::new(3, 4) };
+            let deployment = Deployment::start(&world, shape).await;
+            deployment.keyspace(2).put("later", "x", All).await.expect("all are there");
+            let end = if past == Past::HandedOver { End::Leave } else { End::Crash };
+            deployment.down([2], end).await;
+            deployment.sees(0, 1).await;
+            deployment.up([3]).await;
+            deployment.ready([3]).await;
+            if past != Past::HandedOver {
+                deployment.store(0).forget(id(2)).await.expect("it is dead");
+            }
+            if past == Past::New {
+                deployment.disks.lose(id(2));
+            }
+            deployment.split(&[2], secs(20));
+            deployment.up([2]).await;
+            world.run_for(secs(1)).await;
+            deployment.keyspace(2).put("apart", "x", Local).await.expect("local");
+            if past != Past::Forgotten {
+                deployment.down([2], End::Crash).await;
+                deployment.up([2]).await;
+            }
+            assert!(purges(&deployment, 0).await);
+            only_the_write_remains(&deployment, &[0, 1, 2, 3]).await;
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_forgotten_majority_returns_with_its_new_writes_and_no_deleted_key() {
+    check(0..1, |world| async move {
+        let shape = Shape { configure: purging_soon, ..Shape::new(3, 3) };
+        let deployment = Deployment::start(&world, shape).await;
+        deployment.keyspace(2).put("later", "x", All).await.expect("all are there");
+        deployment.down([1, 2], End::Crash).await;
+        deployment.sees(0, 0).await;
+        for host in [1, 2] {
+            deployment.store(0).forget(id(host)).await.expect("it is dead");
+        }
+        deployment.split(&[0], secs(30));
+        deployment.up([1, 2]).await;
+        deployment.ready([1, 2]).await;
+        deployment.keyspace(2).put("apart", "x", Quorum).await.expect("the store has split");
+        assert!(purges(&deployment, 0).await);
+        only_the_write_remains(&deployment, &[0, 1, 2]).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn replicas_that_retire_at_once_do_not_vouch_for_each_others_writes() {
+    check(0..2, |world| async move {
+        let deployment = Deployment::start(&world, Shape::new(5, 5)).await;
+        let quality = Quality { delay: millis(100), ..Quality::default() };
+        world.now_goes_wrong().fault(Fault::Link { from: vec![3, 4], to: vec![0, 1, 2], quality });
+        let retires = async |host: u32| {
+            let (store, keyspace) = (deployment.store(host), deployment.keyspace(host));
+            let acknowledged = Arc::new(Mutex::new(Vec::new()));
+            let writer = async {
+                for key in u64::from(host) << 32.. {
+                    let (keyspace, acknowledged) = (keyspace.clone(), acknowledged.clone());
+                    world.node(host).expect("it runs").spawn(async move {
+                        if keyspace.put(key, "x", One).await.is_ok() {
+                            acknowledged.lock().expect("whole").push(key);
+                        }
+                    });
+                    world.run_for(millis(20)).await;
+                }
+            };
+            or(async { store.retire().await.expect("others stay") }, writer).await;
+            deployment.down([host], End::Crash).await;
+            acknowledged.lock().expect("whole").clone()
+        };
+        let keys = join_all([3, 4].map(retires)).await.concat();
+        deployment.sees(0, 2).await;
+        assert!(!keys.is_empty());
+        for key in keys {
+            assert!(deployment.keyspace(0).get(key, All).await.expect("all").is_some(), "{key}");
+        }
     });
 }
 

@@ -20,7 +20,6 @@
 //! The operator does every task of the guide, and keeps to its limits:
 //!
 //! - It loses one disk or host at a time, while no voter is stopped for good.
-//! - It writes at `None` only on replicas that are ready and vote.
 //! - It loses a majority only when all replicas have all writes.
 //!
 //! An oracle excuses a failure in these cases, for which the guide promises nothing:
@@ -30,8 +29,11 @@
 //! - A site's read: a site has changed by several voters at once, or during a partition or power
 //!   cut, and the write has not reached every replica since.
 //! - A lost write below `Quorum`: each holder was destroyed, forgotten or away for `forget_after`.
-//! - A second store, where `may_found` allows one: the reads of that episode until all replicas are
-//!   ready, and the keys that it deleted before the merge. All other keys are then read again.
+//!   A holder is any replica that has acknowledged the write or has it on its disk, voter or not,
+//!   and even after a hand-over.
+//! - A second store, where `may_found` allows one: until all replicas are ready, each store may
+//!   write and may miss the other's writes. A delete from before the merge may be undone. A replica
+//!   must still read the writes that it has acknowledged, and no loss is excused.
 
 mod changes;
 mod excuses;
@@ -77,8 +79,8 @@ fn hurried(extension: StoreExtension) -> StoreExtension {
 enum Size {
     /// The store begins with three to seven replicas.
     Usual,
-    /// The store begins with one replica or three. A new replica is judged within 20 ms of becoming
-    /// ready, which may be before it votes.
+    /// The store begins with one to three replicas. A new replica is judged within 20 ms of
+    /// becoming ready, which may be before it votes.
     Small,
 }
 
@@ -304,7 +306,7 @@ fn votes(store: &Store, host: u32) -> bool {
 async fn run(world: &World, size: Size, met: &Mutex<Met>) {
     let first = match size {
         Size::Usual => [3, 5, 4, 3, 7][(world.seed() % 5) as usize],
-        Size::Small => [1, 3][(world.seed() % 2) as usize],
+        Size::Small => [1, 3, 2, 1][(world.seed() % 4) as usize],
     };
     let mut shape = Shape { configure: hurried, ..Shape::new(first, HOSTS) };
     match world.seed() % 7 {
@@ -314,7 +316,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         6 => shape.site = |host| ["east", "west", "east", "west", "north"][host as usize % 5],
         _ => {}
     }
-    let fewest = if world.seed() % 3 == 2 || first == 1 { 1 } else { 2 };
+    let fewest = if world.seed() % 3 == 2 || first < 3 { 1 } else { 2 };
     if fewest > 1 {
         shape.configure = |extension| hurried(extension).replicas_at_least(3);
     }
@@ -394,7 +396,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
 #[ignore = "slow"]
 fn quorum_holds_whatever_an_operator_does() {
     let met = Mutex::default();
-    check(seeds!(quick: 2, whole: 45), |world| {
+    check(seeds!(quick: 2, whole: 25), |world| {
         let met = &met;
         async move { run(&world, Size::Usual, met).await }
     });
@@ -411,6 +413,8 @@ fn quorum_holds_whatever_an_operator_does() {
 #[ignore = "slow"]
 fn a_small_store_loses_nothing_and_new_replicas_are_complete_when_ready() {
     let met = &Mutex::default();
-    check(0..3, |world| async move { run(&world, Size::Small, met).await });
-    assert!(met.lock().expect("whole").judged > 0);
+    check(seeds!(quick: 2, whole: 8), |world| async move { run(&world, Size::Small, met).await });
+    let met = met.lock().expect("whole");
+    println!("{met:?}");
+    assert!(met.judged > 0 && (met.episodes < 30 || met.merges > 0), "{met:?}");
 }

@@ -17,6 +17,8 @@ use super::{HOSTS, LONG, Operator, REPLICAS_MAX};
 pub(super) enum Change {
     Rollout,
     ScaleOut,
+    /// Empty replicas start while they are cut off, and found a second store if they may.
+    StartApart,
     ScaleIn,
     Retire,
     /// Replicas are stopped and forgotten, one after the other.
@@ -36,12 +38,12 @@ pub(super) enum Change {
 }
 
 impl Change {
-    pub(super) const KINDS: usize = 12;
+    pub(super) const KINDS: usize = 13;
 
     /// Returns whether the change starts replicas that have no data.
     pub(super) const fn has_empty_disks(self) -> bool {
-        use Change::{EmptyDisk, LongAbsence, ReplaceHost, Rollout, ScaleOut};
-        matches!(self, Rollout | ScaleOut | EmptyDisk | ReplaceHost | LongAbsence)
+        use Change::{EmptyDisk, LongAbsence, ReplaceHost, Rollout, ScaleOut, StartApart};
+        matches!(self, Rollout | ScaleOut | StartApart | EmptyDisk | ReplaceHost | LongAbsence)
     }
 }
 
@@ -58,6 +60,8 @@ impl Operator {
             (Change::Rollout, unused >= count),
             (Change::NewIds, unused >= count),
             (Change::ScaleOut, count < REPLICAS_MAX && unused >= 4),
+            (Change::StartApart, count <= REPLICAS_MAX && unused >= 4),
+            (Change::StartApart, count <= 4 && unused >= 4),
             (Change::ScaleIn, count > 3),
             (Change::Retire, count > self.fewest),
             (Change::Forget, count > self.fewest),
@@ -87,6 +91,7 @@ impl Operator {
                 let count = self.draw(&[1, 2, 4]).min(REPLICAS_MAX - self.count());
                 self.add(count).await;
             }
+            Change::StartApart => self.start_apart().await,
             Change::ScaleIn => {
                 let hosts = self.some(self.draw(&[1, 2, 4]).min(self.count() - 3));
                 self.stop(&hosts, End::Leave).await;
@@ -121,6 +126,16 @@ impl Operator {
             }
             self.stop(rest, End::Leave).await;
         }
+    }
+
+    /// A larger store begins with a higher roster number, so the empty one can win the merge.
+    async fn start_apart(&self) {
+        let count = self.draw(&[1, 2, 3, 4, 4]).min(REPLICAS_MAX + 2 - self.count());
+        let (hosts, time) = (Vec::from_iter((self.unused.get()..).take(count)), secs(14));
+        self.site_users.note_disorder();
+        self.deployment.split(&hosts, time);
+        self.add(count).await;
+        self.deployment.world.run_for(time).await;
     }
 
     /// Stops and forgets `count` replicas, each after the one before it is removed.
@@ -223,8 +238,7 @@ impl Operator {
         self.deployment.within(2 * LONG, || self.is_whole()).await;
         self.stop(&[host], end).await;
         self.note(&format!("empty {host}"));
-        self.give_up(host);
-        self.deployment.disks.lose(id_of(host));
+        self.destroy(host);
         self.users.note_empty(host);
         self.start(&[host]).await;
     }
@@ -245,6 +259,7 @@ impl Operator {
         self.stop(&old, End::Crash).await;
         for (from, to) in old.iter().zip(self.unused.get()..) {
             self.deployment.move_disk(*from, to);
+            self.site_users.note_moved(*from, to);
         }
         self.add(old.len()).await;
         let survivor = self.some(1)[0];
@@ -329,6 +344,7 @@ impl Operator {
     async fn start(&self, hosts: &[u32]) {
         self.note(&format!("start {hosts:?}"));
         self.note_changing(hosts);
+        self.users.note_started(hosts);
         self.replicas.borrow_mut().extend(hosts);
         self.deployment.up(hosts.iter().copied()).await;
     }

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use chinwag::View;
 use chinwag_sim::secs;
-use chinwag_store::Storage;
-use futures_lite::future::block_on;
+use chinwag_store::ReplicaState::Ready;
 
 use super::sites::keys_on;
 use super::{HOSTS, LONG, Operator};
@@ -16,7 +15,7 @@ use crate::keeping::FORGETS;
 
 #[derive(Default)]
 pub(super) struct Excuses {
-    /// The latest time at which each host ran, and all replicas saw it.
+    /// The latest time at which each host ran, and all running replicas saw it.
     seen_at: BTreeMap<u32, Duration>,
     /// The hosts that were given up, and have not voted since.
     given_up: BTreeSet<u32>,
@@ -45,23 +44,25 @@ struct Roster {
 }
 
 impl Operator {
-    /// Excuses the loss of the writes whose last holder is `host`, and returns their number.
-    /// Holders are the voters that are meant to run, and the replicas whose hand-over is pending.
+    /// Stops counting `host` as a holder until it votes again. Excuses the loss of the writes whose
+    /// last holder it was, and returns their number.
     pub(super) fn give_up(&self, host: u32) -> usize {
-        let (deployment, mut excuses) = (&self.deployment, self.excuses.borrow_mut());
-        excuses.given_up.insert(host);
-        let disk = |host: u32| deployment.disks.of(id_of(host));
-        let votes = |host: &u32| {
-            block_on(disk(*host).load_mark("v1.join")).expect("infallible") == Some("1".into())
-        };
-        let voters = self.replicas.borrow().clone().into_iter().filter(votes);
-        let holders = voters.chain(self.pending()).filter(|it| !excuses.given_up.contains(it));
-        let mut keys = keys_on(&disk(host), self.site_users.at_risk());
-        for holder in holders {
+        let given_up = &mut self.excuses.borrow_mut().given_up;
+        given_up.insert(host);
+        let disk = |host: u32| self.deployment.disks.of(id_of(host));
+        let mut keys = keys_on(&disk(host), self.site_users.remove_holder(host));
+        for holder in (0..self.unused.get()).filter(|it| !given_up.contains(it)) {
             keys = &keys - &keys_on(&disk(holder), keys.clone());
         }
         self.site_users.note_given_up(&keys);
         keys.len()
+    }
+
+    /// Replaces the disk of `host` by an empty one, which is a holder from its first write.
+    pub(super) fn destroy(&self, host: u32) {
+        self.give_up(host);
+        self.deployment.disks.lose(id_of(host));
+        self.excuses.borrow_mut().given_up.remove(&host);
     }
 
     /// Returns how often replicas have warned of forgetting `host`.
@@ -80,23 +81,25 @@ impl Operator {
     /// Gives up the hosts that a replica may have missed for `forget_after`.
     pub(super) fn watch_absences(&self) {
         let (deployment, now) = (&self.deployment, self.deployment.world.now());
-        let view = |host: &u32| (*host, deployment.running(*host).map(|store| store.replicas()));
-        let views: Vec<_> = self.replicas.borrow().iter().map(view).collect();
+        let view = |host: &u32| Some((*host, deployment.running(*host)?.replicas()));
+        let views: Vec<_> = self.replicas.borrow().iter().filter_map(view).collect();
         for host in 0..self.unused.get() {
-            let is_seen = views.iter().all(|(at, live)| {
-                *at == host || live.as_ref().is_some_and(|live| live.contains(&id_of(host)))
-            });
+            let runs = deployment.running(host).is_some();
             let mut excuses = self.excuses.borrow_mut();
-            if is_seen && deployment.running(host).is_some_and(|store| super::votes(&store, host)) {
+            if runs && views.iter().all(|(at, live)| *at == host || live.contains(&id_of(host))) {
                 excuses.seen_at.insert(host, now);
-                excuses.given_up.remove(&host);
             }
             // This runs twice a second, and must not come later than the store's own timer.
             let is_overdue = now + secs(1) >= *excuses.seen_at.entry(host).or_insert(now) + LONG;
-            let is_news =
-                !excuses.given_up.contains(&host) || deployment.world.node(host).is_some();
-            drop(excuses);
-            if is_overdue && is_news {
+            let is_given_up = excuses.given_up.contains(&host);
+            let counts_it = |at: &u32| deployment.state(*at, host) == Some(Ready);
+            if is_given_up
+                && deployment.is_ready(host)
+                && self.replicas.borrow().iter().all(counts_it)
+            {
+                excuses.given_up.remove(&host);
+            } else if is_given_up && runs || !is_given_up && is_overdue {
+                drop(excuses);
                 self.give_up(host);
             }
         }

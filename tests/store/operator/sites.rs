@@ -1,6 +1,6 @@
 //! [`SiteUsers`]: programs that read and write at `LocalQuorum` and `EachQuorum` on every replica,
-//! and the oracles that judge their results. They also write at `None`, and make backlogs. Each
-//! write has a key of its own.
+//! and the oracles that judge their results. They also write at `None` and `One`, and make
+//! backlogs. Each write has a key of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -45,7 +45,7 @@ struct Record {
 #[derive(Clone, Debug)]
 struct Write {
     level: Consistency,
-    /// The hosts that acknowledged the write.
+    /// The hosts that acknowledged the write, and were not given up since.
     holders: Vec<u32>,
     /// The sites whose majority acknowledged the write.
     sites: BTreeSet<Site>,
@@ -92,11 +92,10 @@ impl SiteUsers {
         for host in 0..deployment.hosts {
             let node = world.node(host);
             let (Some(node), Some(store)) = (node, deployment.running(host)) else { continue };
-            if world.choose(8) == 0 && deployment.is_ready(host) {
+            if world.choose(8) == 0 {
+                let level = [Consistency::None, Consistency::One][world.choose(2) as usize];
                 let (users, store) = (self.clone(), store.clone());
-                node.spawn(
-                    async move { _ = users.write(&store, host, Consistency::None, 1).await },
-                );
+                node.spawn(async move { _ = users.write(&store, host, level, 1).await });
             }
             if !has_sites {
                 continue;
@@ -203,18 +202,28 @@ impl SiteUsers {
         self.record().required.remove(site);
     }
 
-    /// Returns the keys that are not yet known to be on every replica.
-    pub(super) fn at_risk(&self) -> BTreeSet<u64> {
-        let record = self.record();
-        let unspread = record.acknowledged.iter().filter(|(_, it)| it.spread != Spread::Everywhere);
-        unspread.map(|(key, _)| *key).filter(|key| !record.given_up.contains(key)).collect()
+    /// Strikes `host` from the acknowledgements. Returns the keys that have none left, and are
+    /// neither known to be on every replica nor given up.
+    pub(super) fn remove_holder(&self, host: u32) -> BTreeSet<u64> {
+        for write in self.record().acknowledged.values_mut() {
+            write.holders.retain(|holder| *holder != host);
+        }
+        let keys = self.keys(|it| it.holders.is_empty() && it.spread != Spread::Everywhere);
+        &BTreeSet::from_iter(keys) - &self.record().given_up
+    }
+
+    /// Notes that the disk of the host `from` is now in the host `to`.
+    pub(super) fn note_moved(&self, from: u32, to: u32) {
+        let mut record = self.record();
+        let holders = record.acknowledged.values_mut().flat_map(|it| &mut it.holders);
+        holders.filter(|holder| **holder == from).for_each(|holder| *holder = to);
     }
 
     pub(super) fn note_given_up(&self, keys: &BTreeSet<u64>) {
         self.record().given_up.extend(keys);
     }
 
-    /// Drops the findings so far. A lost write is still found later.
+    /// Drops the findings so far. Losses are judged afterwards.
     pub(super) fn excuse_findings(&self) {
         self.record().violations.clear();
     }

@@ -9,9 +9,13 @@ use chinwag_store::{Document, Key, Keyspace, Store, Version, WriteError};
 
 use super::super::cluster::contents;
 use super::super::deployment::{Deployment, id_of};
+use super::sites::host_of;
 
 /// Users write one of so many latest keys. A later write therefore seldom hides a lost one.
 const RECENT: u32 = 3;
+
+/// The oracle that holds even beside a second store.
+const MISSES_ITS_OWN: &str = "a read misses a write: its own replica has acknowledged it";
 
 #[derive(Clone, Default)]
 pub(super) struct Users(Arc<Mutex<Record>>);
@@ -20,6 +24,8 @@ pub(super) struct Users(Arc<Mutex<Record>>);
 struct Record {
     /// The latest acknowledged write of each key.
     acknowledged: BTreeMap<u64, Acknowledged>,
+    /// The hosts that acknowledged each write, unless the operator has stopped them since.
+    holders: BTreeSet<(u32, Version)>,
     /// The version of the latest delete that may have happened; `None` while it is not known.
     deletes: BTreeMap<(u64, u32, u32), Option<Version>>,
     /// The writes that were acknowledged before a host started with an empty disk, until that host
@@ -67,6 +73,7 @@ impl Record {
         let oracle = match found {
             _ if self.is_current(key, due, found) => return,
             Some(found) if due.is_delete && !found.is_tombstone() => "a deleted key returns",
+            _ if self.holders.contains(&(host, due.version)) => MISSES_ITS_OWN,
             _ => "a read misses a write",
         };
         let what = format!("host {host} finds {found:?} for key {key} after {due:?}");
@@ -155,12 +162,20 @@ impl Users {
             Err(WriteError::Select(_)) => _ = record.deletes.remove(&write),
             Err(_) => {}
         }
-        let version = result.map_err(|error| format!("host {host} cannot write: {error}"))?.version;
+        let written = result.map_err(|error| format!("host {host} cannot write: {error}"))?;
+        let version = written.version;
+        // The first replica is the writer, which need not be a voter.
+        record.holders.extend(written.replicas[1..].iter().map(|id| (host_of(*id), version)));
         if record.acknowledged.get(&key).is_none_or(|latest| latest.version < version) {
             record.acknowledged.insert(key, Acknowledged { version, is_delete });
         }
         split.inspect(|number| record.judge_write(host, *number));
         Ok(())
+    }
+
+    /// Notes that `hosts` start, and may have lost their votes or disks before.
+    pub(super) fn note_started(&self, hosts: &[u32]) {
+        self.record().holders.retain(|(host, _)| !hosts.contains(host));
     }
 
     /// Notes that `host` starts with an empty disk now.
@@ -203,13 +218,13 @@ impl Users {
     /// of two stores may have purged the tombstone while the other held the key.
     pub(super) fn excuse_deletes(&self) {
         let record = &mut *self.record();
-        record.acknowledged.retain(|key, _| !record.deleted_lately.contains(key));
+        record.acknowledged.retain(|key, it| !it.is_delete || !record.deleted_lately.contains(key));
     }
 
-    /// Drops the findings so far. Later reads still find a lost write or an undone delete.
+    /// Drops the findings that a second store explains. All keys are read again afterwards.
     pub(super) fn excuse_findings(&self) {
         let mut record = self.record();
-        record.violations.clear();
+        record.violations.retain(|oracle, _| *oracle == MISSES_ITS_OWN);
         record.due_at_ready.clear();
     }
 
