@@ -105,7 +105,6 @@ impl StoreExtension {
     /// Turn it off once the store exists. Otherwise empty replicas that reach only each other found
     /// a second store, whose reads miss the writes of the first until the two merge. With `false`,
     /// an empty replica is not ready until it has reached a store or a replica that founds one.
-    /// Wait for that before you write, because only the writes of voters are kept for certain.
     #[must_use]
     pub fn may_found(mut self, may_found: bool) -> Self {
         self.config.may_found = may_found;

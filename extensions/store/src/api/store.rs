@@ -80,8 +80,7 @@ impl Store {
 
     /// Removes a replica that is gone for good, so that it no longer counts for consistency levels
     /// or blocks purges. If that replica returns after all, it joins again. Unless it has handed
-    /// over its documents, a warning is logged: the writes that no remaining voter has are lost,
-    /// including those that earlier leavers have handed over to it.
+    /// over its documents, a warning is logged: the writes that only it holds are lost.
     ///
     /// If a majority of the voters (the replicas that count for quorums) is live, it waits for the
     /// removal. That has no deadline, because the remaining voters first copy the writes that they
@@ -103,7 +102,7 @@ impl Store {
     }
 
     /// Removes this replica for good, and [closes](Self::close) the store. It first sends its
-    /// documents to a voter (a replica that counts for quorums). Any number of replicas may retire
+    /// documents to a majority of the voters, which count for quorums. Any number may retire
     /// at once, and no `Quorum` write is lost. The storage may be deleted afterwards; a store that
     /// is opened on it joins again. Until then the node is not [ready](Node::health), unless you
     /// call `node.condition("store").remove()`.

@@ -242,11 +242,11 @@ impl Lies {
         RecordClaim {
             id: self.node(),
             storage: self.number(),
-            origin: self.number(),
-            removed: self.number().into(),
-            site: self.number(),
+            first: (self.number().into(), self.stamp()),
+            latest: (self.number().into(), self.stamp()),
+            handed_over: self.number().into(),
             released: self.number().into(),
-            hand_over: self.is().then(|| (self.number(), self.is())),
+            admission: (self.number().into(), self.number(), self.number(), self.number()),
         }
     }
 

@@ -42,24 +42,23 @@ pub(super) async fn load(
     let join = join.unwrap_or(JoinMark { is_joining: is_new, ..JoinMark::default() });
     let (has_agreement, drawn) = (agreement.is_some(), StorageId::drawn(node.runtime().seed()));
     let saved = read(load(keeping::MARK).await?, Keeping::from_mark)?;
-    let mut kept = saved.clone();
     // Only an earlier version raises the floor without this mark (PROTOCOL.md §6.9.6).
-    if let Some((Keeping { keepers, .. }, floor)) = &mut kept
-        && keepers.hold_back_purges()
-        && *floor < ledger.floor
-        && has_purged_up_to(storage, ledger.floor).await.map_err(OpenError::Storage)?
+    let was_rolled_back = saved.as_ref().is_some_and(|(_, floor)| *floor < ledger.floor);
+    let mut state = State::open(node.id(), (ledger, agreement, join), saved.map(|it| it.0), drawn);
+    let unseated: Vec<_> = state.unseated_keepers().map(|(seat, _)| seat).collect();
+    if was_rolled_back
+        && !unseated.is_empty()
+        && has_purged_up_to(storage, state.ledger.floor).await.map_err(OpenError::Storage)?
     {
-        keepers.release(|_, _| true);
+        state.keeping.keepers.release(|seat, _| unseated.contains(&seat));
         tracing::warn!(
             target: "chinwag::store",
             local = %node.id(),
             "an earlier version has purged on this storage, so pending hand-overs are given up",
         );
     }
-    let state = State::open(node.id(), (ledger, agreement, join), kept.map(|it| it.0), drawn);
-    if saved != Some((state.keeping.clone(), state.ledger.floor)) {
-        save(keeping::MARK, state.keeping.to_mark(state.ledger.floor)).await?;
-    }
+    state.begin_term(Timestamp::at(node.now().wall));
+    save(keeping::MARK, state.keeping.to_mark(state.ledger.floor)).await?;
     if stored != Some(state.join.to_mark()) {
         save(join::MARK, state.join.to_mark()).await?;
     }
@@ -135,8 +134,7 @@ impl Replica {
             self.counted(saved)
         };
         let floor = state.ledger.floor;
-        let notes_floor = floor != before.ledger.floor && state.keepers().hold_back_purges();
-        if saves_all || notes_floor || state.keeping != before.keeping {
+        if saves_all || floor != before.ledger.floor || state.keeping != before.keeping {
             save(keeping::MARK, state.keeping.to_mark(floor)).await?;
         }
         if saves_all || state.ledger != before.ledger {

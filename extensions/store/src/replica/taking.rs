@@ -19,6 +19,7 @@ use crate::replica::shelf::Shelf;
 use crate::replica::wire::{Origin, OriginClaim, ReadTurn, ReplicateReply, Ticket};
 use crate::roster::badge::Badge;
 use crate::roster::claims::later;
+use crate::roster::keepers::Record;
 use crate::storage::any::StorageError;
 
 /// The result of a durable local write: the sender information for replicating it, the versioned
@@ -55,8 +56,24 @@ impl Replica {
         let value_of = |document: &(Key, Document)| document.1.value.as_ref().map_or(0, Bytes::len);
         let len = room_for(documents.iter().map(|it| (&it.0, value_of(it))));
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
-        let taken = async move { replica.take_in(from, &keyspace, documents).await };
-        Ok(self.with_room(len, taken).await??)
+        let taken = async move {
+            replica.enter_sender(&from).await?;
+            Ok(replica.take_in(from, &keyspace, documents).await?)
+        };
+        self.with_room(len, taken).await?
+    }
+
+    /// Saves the term of a sender whose documents arrive before its list of keepers. They could
+    /// otherwise be deleted and purged without it (PROTOCOL.md §6.10.2).
+    async fn enter_sender(&self, from: &Sender) -> Result<(), Failure> {
+        if let Some((seat, term)) = from.badge.keeper(from.id)
+            && term > self.state().keepers().record(seat).latest.number
+        {
+            let entered = self.amend(|it| it.handle_keepers(vec![(seat, Record::of_term(term))]));
+            // The future is boxed, because it is rare and would enlarge that of every write.
+            Box::pin(entered).await?;
+        }
+        Ok(())
     }
 
     async fn take_in(
@@ -76,11 +93,14 @@ impl Replica {
         }
         let held = |key: &Key| self.index(keyspace, |index| index.version(key));
         let newer = documents.iter().filter(|(key, it)| held(key) > Some(it.version)).count();
-        let count = documents.len();
-        if let Some(floor) = self.state().floor_for(from.id, &from.badge, from.origin.cleansed) {
+        let (count, state) = (documents.len(), self.state());
+        if let Some(floor) = state.floor_for(from.id, &from.badge, from.origin.cleansed) {
             // Tombstones are always accepted, because they cannot revive a deleted key.
             documents.retain(|(key, it)| {
-                it.version.stamp > floor || it.is_tombstone() || held(key) >= Some(it.version)
+                it.version.stamp > floor
+                    || it.is_tombstone()
+                    || held(key) >= Some(it.version)
+                    || state.is_unsettled_at(from.id, &from.badge, it.version)
             });
         }
         self.store(keyspace, &documents).await?;

@@ -4,15 +4,17 @@
 use chinwag::{Headers, NodeId};
 
 use super::claims::Invalid;
+use super::keepers::Seat;
 use super::{Lineage, Roster, RosterId, StorageId, ledger};
+use crate::model::limits::GENERATION_MAX;
 
 /// The name of the message header that carries the sender's badge.
 pub(crate) const HEADER: &str = "roster";
 
 /// The length of a badge without its suffix: one byte for the phase, and four little-endian `u64`s.
 const SUFFIX_AT: usize = 1 + 4 * size_of::<u64>();
-/// The length of the badge header. The suffix has one byte of flags, and a little-endian `u64`.
-const LEN: usize = SUFFIX_AT + 1 + size_of::<u64>();
+/// The length of the badge header. The suffix has one byte of flags, and two more `u64`s.
+const LEN: usize = SUFFIX_AT + 1 + 2 * size_of::<u64>();
 
 /// The flag for [`Suffix::is_intact`].
 const INTACT: u8 = 1;
@@ -45,6 +47,8 @@ pub(crate) struct Badge {
 pub(crate) struct Suffix {
     /// The digest of the sender's list of keepers.
     pub(crate) keepers: u64,
+    /// The number of the sender's latest term in that list.
+    pub(crate) term: u64,
     /// Whether the sender is, by that list, a keeper that no purge has passed by.
     pub(crate) is_intact: bool,
     /// Whether the sender's settings let it found a store.
@@ -54,8 +58,13 @@ pub(crate) struct Suffix {
 impl Suffix {
     fn parse(bytes: &[u8]) -> Option<Self> {
         let (flags, rest) = bytes.split_first()?;
-        let keepers = u64::from_le_bytes(*rest.first_chunk()?);
-        Some(Self { keepers, is_intact: flags & INTACT != 0, may_found: flags & MAY_FOUND != 0 })
+        let [keepers, term] = rest.as_chunks().0.first_chunk()?.map(u64::from_le_bytes);
+        Some(Self {
+            keepers,
+            term,
+            is_intact: flags & INTACT != 0,
+            may_found: flags & MAY_FOUND != 0,
+        })
     }
 }
 
@@ -94,7 +103,8 @@ impl Badge {
             rest.as_chunks().0.first_chunk()?.map(u64::from_le_bytes);
         let roster = RosterId { number, origin: Lineage(origin), digest };
         let holder = Some(Holder { storage: StorageId(storage), roster });
-        Some(Self { phase, holder, suffix: header.get(SUFFIX_AT..).and_then(Suffix::parse) })
+        let suffix = header.get(SUFFIX_AT..).and_then(Suffix::parse);
+        suffix.is_none_or(|it| it.term <= GENERATION_MAX).then_some(Self { phase, holder, suffix })
     }
 
     /// Encodes the badge as the value of the header `roster`.
@@ -109,11 +119,17 @@ impl Badge {
             let numbers = [storage.0, roster.number, roster.origin.0, roster.digest];
             header[1..SUFFIX_AT].copy_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
         }
-        if let Some(Suffix { keepers, is_intact, may_found }) = self.suffix {
+        if let Some(Suffix { keepers, term, is_intact, may_found }) = self.suffix {
             header[SUFFIX_AT] = u8::from(is_intact) * INTACT + u8::from(may_found) * MAY_FOUND;
-            header[SUFFIX_AT + 1..].copy_from_slice(&keepers.to_le_bytes());
+            header[SUFFIX_AT + 1..]
+                .copy_from_slice([keepers, term].map(u64::to_le_bytes).as_flattened());
         }
         header
+    }
+
+    /// Returns the seat and the term of the sender `id`, unless it runs 0.1.4 or earlier.
+    pub(crate) fn keeper(&self, id: NodeId) -> Option<(Seat, u64)> {
+        Some((Seat { id, storage: self.holder?.storage }, self.suffix?.term))
     }
 
     pub(crate) const fn is_joining(&self) -> bool {

@@ -251,7 +251,7 @@ impl<'a> Census<'a> {
             let generation = &mut state.ledger.entry(peer.id).absence.generation;
             *generation = statement.cleansed.min(GENERATION_MAX / 2).max(*generation);
         }
-        if peer.heard.is_some_and(|heard| self.state.is_intact_peer(&heard.badge)) {
+        if peer.heard.and_then(|heard| heard.badge.suffix).is_some_and(|it| it.is_intact) {
             // After a merge, replicas can return that have missed the purges of the peer's store.
             state.raise_floor(statement.floor);
         }
@@ -302,7 +302,8 @@ impl<'a> Census<'a> {
         }
         if state.is_seated() {
             state.ledger.own.merge(self.own_absence());
-            if !state.ledger.is_cleansed() {
+            if !state.ledger.is_cleansed() && state.is_voting() {
+                state.keeping.keepers.release(|seat, _| seat.id == self.state.me);
                 state.start_joining();
             }
         }

@@ -204,7 +204,7 @@ impl Census<'_> {
         let (me, roster) = (self.state.me, self.roster());
         let new_peers = || self.peers.iter().filter(|peer| !peer.is_old);
         let is_heard = |peer: &Peer<'_>| {
-            peer.statement().is_some() && peer.heard.is_some_and(|it| it.badge.holds(roster.id()))
+            peer.statement().is_some() && peer.heard.is_some_and(|it| self.state.agrees(&it.badge))
         };
         let has_forgotten = || self.gone().into_iter().any(|id| !self.is_live(id));
         let is_begun = !self.state.join.is_joining

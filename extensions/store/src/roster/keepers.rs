@@ -1,16 +1,17 @@
-//! [`Keepers`]: the former voters that may hold documents which no voter has (PROTOCOL.md §6.10).
+//! [`Keepers`]: the replicas that may hold documents which no other has (PROTOCOL.md §6.10).
 //!
-//! The list travels with the roster, but no ballot decides it: a leaver finishes its hand-over when
-//! it may no longer propose, and the losers of a merge have no vote. Instead, every field of a
-//! record only rises, so replicas merge their lists in any order. A purge needs equal lists.
+//! The list travels with the roster, but no ballot decides it: a replica enters it before it can
+//! reach a voter, and a leaver finishes its hand-over when it may no longer propose. Instead, every
+//! field of a record only rises, so replicas merge their lists in any order.
 
 use std::collections::BTreeMap;
 
 use chinwag::protocol::rng::mix;
-use chinwag::{NodeId, message};
+use chinwag::{NodeId, Timestamp, message};
 
 use super::claims::{GenerationClaim, Invalid};
 use super::{Lineage, Site, StorageId};
+use crate::model::document::Version;
 use crate::model::limits::ROSTER_MAX;
 
 /// The records of present and former keepers. A former keeper's record stays, so that an outdated
@@ -24,67 +25,90 @@ pub(crate) struct Keepers {
     open: Vec<Seat>,
 }
 
-/// A replica as a voter in the rosters of one origin.
+/// A storage, and the node id under which it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Seat {
     pub(crate) id: NodeId,
     pub(crate) storage: StorageId,
-    pub(crate) origin: Lineage,
 }
 
 /// The history of one [`Seat`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// The number of the latest roster that removed the replica, or 0.
-    pub(crate) removed: u64,
-    /// The replica's data centre at that removal.
-    pub(crate) site: Site,
-    /// The roster number up to which removals no longer hold back purges.
+    /// The first term that was neither handed over nor released when `latest` began.
+    pub(crate) first: Term,
+    pub(crate) latest: Term,
+    /// The number of the latest term that has ended with a hand-over.
+    pub(crate) handed_over: u64,
+    /// The number of the latest term for which purges no longer wait.
     pub(crate) released: u64,
-    pub(crate) hand_over: Option<HandOver>,
+    pub(crate) admission: Admission,
 }
 
-/// A hand-over that a leaver finished while it was still a voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct HandOver {
-    /// The epoch of the run that left.
-    pub(crate) epoch: u64,
-    /// Whether the replica has run again, and so may have further writes.
-    pub(crate) is_outdated: bool,
+/// A period in which a replica takes writes. Each start of the replica begins one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Term {
+    pub(crate) number: u64,
+    pub(crate) since: Timestamp,
+}
+
+/// The latest time that a replica began to vote, and so had missed no purge.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Admission {
+    /// The number of the term, or 0 if the replica has never voted.
+    pub(crate) term: u64,
+    /// The number of the roster.
+    pub(crate) roster: u64,
+    pub(crate) origin: Lineage,
+    pub(crate) site: Site,
 }
 
 impl Seat {
-    /// Returns whether the node `id` with `storage` has this seat's documents. A disk may move to
-    /// another id, but all storages of early releases share one storage id.
-    pub(crate) fn is_held_by(&self, id: NodeId, storage: StorageId) -> bool {
-        self.storage == storage && (self.id == id || storage != StorageId::UPGRADED)
+    /// Returns whether both seats have the same documents. A disk may move to another id, but all
+    /// storages of early releases share one storage id.
+    pub(crate) fn shares_disk(self, other: Self) -> bool {
+        self == other || self.storage == other.storage && self.storage != StorageId::UPGRADED
     }
 }
 
 impl Record {
-    /// Returns whether the replica is a keeper, and so holds back purges.
-    pub(crate) const fn is_open(&self) -> bool {
-        self.removed > self.released
+    /// Returns a record that says only that the term `number` has begun.
+    pub(crate) fn of_term(number: u64) -> Self {
+        Self { latest: Term { number, ..Term::default() }, ..Self::default() }
     }
 
-    pub(crate) fn has_handed_over(&self) -> bool {
-        self.hand_over.is_some_and(|it| !it.is_outdated)
+    /// Returns whether the replica is a keeper.
+    pub(crate) const fn is_open(&self) -> bool {
+        self.latest.number > self.released
+    }
+
+    pub(crate) const fn has_handed_over(&self) -> bool {
+        self.handed_over > 0 && self.handed_over >= self.latest.number
+    }
+
+    /// Returns whether the replica has voted, and every purge since then has waited for it.
+    pub(crate) const fn is_intact(&self) -> bool {
+        self.admission.term > self.released
+    }
+
+    /// Returns the earliest known term whose writes were neither handed over nor given up.
+    pub(crate) fn unsettled(&self) -> Option<Term> {
+        let settled = self.released.max(self.handed_over);
+        [self.first, self.latest].into_iter().find(|term| term.number > settled)
     }
 
     fn merge(&mut self, other: Self) {
-        (self.removed, self.site) = (self.removed, self.site).max((other.removed, other.site));
+        self.first = self.first.max(other.first);
+        self.latest = self.latest.max(other.latest);
+        self.handed_over = self.handed_over.max(other.handed_over);
         self.released = self.released.max(other.released);
-        self.hand_over = self.hand_over.max(other.hand_over);
+        self.admission = self.admission.max(other.admission);
     }
 }
 
 impl Keepers {
     pub(crate) const fn digest(&self) -> u64 {
         self.digest
-    }
-
-    pub(crate) const fn hold_back_purges(&self) -> bool {
-        !self.open.is_empty()
     }
 
     /// Returns whether a keeper has the id `id`.
@@ -105,25 +129,23 @@ impl Keepers {
         self.open.iter().map(|seat| (*seat, self.record(*seat)))
     }
 
-    /// Ends the hold on purges of the keepers that `is_released` selects.
+    /// Returns whether `holder` wrote `version` itself, in a term that was neither handed over nor
+    /// given up. No floor applies to such a document (PROTOCOL.md §6.10.4).
+    pub(crate) fn is_unsettled(&self, holder: Seat, version: Version) -> bool {
+        let writer = Seat { id: version.node, ..holder };
+        writer.shares_disk(holder)
+            && self.record(writer).unsettled().is_some_and(|term| version.stamp >= term.since)
+    }
+
+    /// Lets purges go on without the keepers that `is_released` selects.
     pub(crate) fn release(&mut self, is_released: impl Fn(Seat, Record) -> bool) {
         let selected = self.open().filter(|(seat, record)| is_released(*seat, *record));
-        let released = selected.map(|(seat, it)| (seat, Record { released: it.removed, ..it }));
-        self.merge(released.collect());
+        let ended = selected.map(|(seat, it)| (seat, Record { released: it.latest.number, ..it }));
+        self.merge(ended.collect());
     }
 
-    /// Marks the hand-overs of the replicas that have run again as outdated.
-    pub(crate) fn outdate_hand_overs(&mut self, has_run_again: impl Fn(Seat, HandOver) -> bool) {
-        let outdated = self.records().filter_map(|(seat, record)| {
-            let last = record.hand_over.filter(|it| !it.is_outdated && has_run_again(seat, *it))?;
-            let hand_over = Some(HandOver { is_outdated: true, ..last });
-            Some((seat, Record { hand_over, ..record }))
-        });
-        self.merge(outdated.collect());
-    }
-
-    /// Merges `records` into the list. Beyond `ROSTER_MAX`, drops the oldest records, beginning
-    /// with those of former keepers.
+    /// Merges `records` into the list. Beyond `ROSTER_MAX`, drops the oldest records of former
+    /// keepers. Those that have handed over go first, because their own lists say so too.
     pub(crate) fn merge(&mut self, records: Vec<(Seat, Record)>) {
         if records.is_empty() {
             return;
@@ -133,27 +155,33 @@ impl Keepers {
         }
         if self.records.len() > ROSTER_MAX {
             let mut all: Vec<_> = self.records().collect();
-            all.sort_by_key(|(_, it)| (it.is_open(), it.removed.max(it.released)));
+            all.sort_by_key(|(_, it)| (it.is_open(), !it.has_handed_over(), it.latest.since));
             self.records = all.into_iter().rev().take(ROSTER_MAX).collect();
         }
         self.open = self.records().filter(|(_, it)| it.is_open()).map(|(seat, _)| seat).collect();
-        let numbers = self.records().flat_map(|(Seat { id, storage, origin }, it)| {
-            let (epoch, is_current) = (it.hand_over.map_or(0, |it| it.epoch), it.has_handed_over());
-            let record = [it.removed, it.site.0, it.released, epoch, is_current.into()];
-            [id.get(), storage.0, origin.0].into_iter().chain(record)
+        let numbers = self.records().flat_map(|(seat, it)| {
+            let Admission { term, roster, origin, site } = it.admission;
+            [
+                [seat.id.get(), seat.storage.0, it.handed_over, it.released],
+                [it.first.number, it.first.since.get(), it.latest.number, it.latest.since.get()],
+                [term, roster, origin.0, site.0],
+            ]
         });
-        self.digest = numbers.fold(0, |digest, number| mix(digest ^ number));
+        self.digest = numbers.flatten().fold(0, |digest, number| mix(digest ^ number));
     }
 
     pub(crate) fn to_claim(&self) -> KeepersClaim {
-        let claim = |(seat, record): (Seat, Record)| RecordClaim {
-            id: seat.id.get(),
-            storage: seat.storage.0,
-            origin: seat.origin.0,
-            removed: record.removed.into(),
-            site: record.site.0,
-            released: record.released.into(),
-            hand_over: record.hand_over.map(|it| (it.epoch, it.is_outdated)),
+        let claim = |(seat, record): (Seat, Record)| {
+            let Admission { term, roster, origin, site } = record.admission;
+            RecordClaim {
+                id: seat.id.get(),
+                storage: seat.storage.0,
+                first: (record.first.number.into(), record.first.since.get()),
+                latest: (record.latest.number.into(), record.latest.since.get()),
+                handed_over: record.handed_over.into(),
+                released: record.released.into(),
+                admission: (term.into(), roster, origin.0, site.0),
+            }
         };
         KeepersClaim(self.records().map(claim).collect())
     }
@@ -169,11 +197,11 @@ pub(crate) struct KeepersClaim(pub(crate) Vec<RecordClaim>);
 pub(crate) struct RecordClaim {
     pub(crate) id: u64,
     pub(crate) storage: u64,
-    pub(crate) origin: u64,
-    pub(crate) removed: GenerationClaim,
-    pub(crate) site: u64,
+    pub(crate) first: (GenerationClaim, u64),
+    pub(crate) latest: (GenerationClaim, u64),
+    pub(crate) handed_over: GenerationClaim,
     pub(crate) released: GenerationClaim,
-    pub(crate) hand_over: Option<(u64, bool)>,
+    pub(crate) admission: (GenerationClaim, u64, u64, u64),
 }
 
 impl ArchivedKeepersClaim {
@@ -189,18 +217,24 @@ impl ArchivedKeepersClaim {
 
 impl ArchivedRecordClaim {
     fn check(&self) -> Result<(Seat, Record), Invalid> {
-        let seat = Seat {
-            id: NodeId::new(self.id.to_native()),
-            storage: StorageId(self.storage.to_native()),
-            origin: Lineage(self.origin.to_native()),
+        const FIELD: &str = "the term of a keeper";
+        let term = |it: &rkyv::Archived<(GenerationClaim, u64)>| {
+            let since = Timestamp::from_raw(it.1.to_native());
+            it.0.check(FIELD).map(|number| Term { number, since })
         };
-        let hand_over = self.hand_over.as_ref();
         let record = Record {
-            removed: self.removed.check("the roster number of a keeper")?,
-            site: Site(self.site.to_native()),
-            released: self.released.check("the roster number of a keeper")?,
-            hand_over: hand_over.map(|it| HandOver { epoch: it.0.to_native(), is_outdated: it.1 }),
+            first: term(&self.first)?,
+            latest: term(&self.latest)?,
+            handed_over: self.handed_over.check(FIELD)?,
+            released: self.released.check(FIELD)?,
+            admission: Admission {
+                term: self.admission.0.check(FIELD)?,
+                roster: self.admission.1.to_native(),
+                origin: Lineage(self.admission.2.to_native()),
+                site: Site(self.admission.3.to_native()),
+            },
         };
-        Ok((seat, record))
+        let (id, storage) = (NodeId::new(self.id.to_native()), StorageId(self.storage.to_native()));
+        Ok((Seat { id, storage }, record))
     }
 }

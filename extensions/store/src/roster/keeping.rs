@@ -1,22 +1,25 @@
-//! [`Keeping`]: a replica's saved list of keepers, and the rules by which a voter becomes one
+//! [`Keeping`]: a replica's saved list of keepers, and the entries that the replica makes in it
 //! (PROTOCOL.md §6.10).
 
 use chinwag::{Bytes, NodeId, Timestamp, View};
 
-use super::keepers::{HandOver, Keepers, KeepersClaim, Record, Seat};
+use super::badge::Badge;
+use super::keepers::{Admission, Keepers, KeepersClaim, Record, Seat, Term};
 use super::state::State;
-use super::{Lineage, Roster, StorageId, Voter};
+use super::{Site, Voter};
+use crate::model::document::Version;
 use crate::model::limits::GENERATION_MAX;
 
 /// The name of the storage record (mark) that holds the [`Keeping`].
 pub(crate) const MARK: &str = "v1.keepers";
 
+/// The term that stands for a storage's time under versions up to 0.1.4, which have no list.
+const BEFORE_UPGRADE: u64 = 1;
+
 /// The list of keepers, and the local replica's own history as one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Keeping {
     pub(crate) keepers: Keepers,
-    /// The origin and number of the roster in which the replica voted when it last lost its vote.
-    pub(crate) last_vote: Option<(Lineage, u64)>,
     /// The time of the replica's latest finished hand-over.
     pub(crate) handed_over_at: Timestamp,
 }
@@ -26,104 +29,111 @@ impl State {
         &self.keeping.keepers
     }
 
-    /// Takes over the `saved` mark at the start of a run.
-    pub(super) fn resume_keeping(&mut self, saved: Option<Keeping>) {
-        let (me, storage, roster) = (self.me, self.agreement.storage, self.roster().id());
-        if let Some(saved) = saved {
-            self.keeping = saved;
-        } else if self.join.is_joining && self.agreement.keeps_all {
-            // The replica was upgraded in the middle of a merge.
-            let record = Record { removed: roster.number, ..Record::default() };
-            self.keeping.keepers.merge(vec![(self.own_seat(roster.origin), record)]);
-            self.keeping.last_vote = Some((roster.origin, 0));
-        }
-        let is_own = |voter: &Voter| voter.storage == storage && storage != StorageId::UPGRADED;
-        if !self.join.is_joining && !self.is_seated() && self.roster().voters().values().any(is_own)
-        {
-            // The disk of a voter has moved to another id.
-            self.keeping.last_vote = Some((roster.origin, roster.number));
-        }
-        self.keeping.keepers.outdate_hand_overs(|seat, _| seat.is_held_by(me, storage));
+    pub(crate) const fn own_seat(&self) -> Seat {
+        Seat { id: self.me, storage: self.agreement.storage }
     }
 
-    /// Returns whether the local replica is a keeper that no purge has passed by since it last
-    /// voted. None of its documents can then bring a deleted key back (PROTOCOL.md §6.10.4).
+    pub(crate) fn own_record(&self) -> Record {
+        self.keepers().record(self.own_seat())
+    }
+
+    fn note_own(&mut self, record: Record) {
+        self.keeping.keepers.merge(vec![(self.own_seat(), record)]);
+    }
+
+    /// Returns the keepers outside the roster. They cannot confirm a purge, so they hold it back.
+    pub(crate) fn unseated_keepers(&self) -> impl Iterator<Item = (Seat, Record)> {
+        self.keepers().open().filter(|(seat, _)| !self.roster().seats(seat.id, seat.storage))
+    }
+
+    /// Gives the replica a record, if it has none. A joining one may have missed purges, unless it
+    /// is upgraded in the middle of a merge.
+    pub(super) fn enter_keepers(&mut self) {
+        let mut record = Record::of_term(BEFORE_UPGRADE);
+        if self.own_record() == Record::default() && self.join.is_joining {
+            match self.agreement.keeps_all && self.keeping == Keeping::default() {
+                true => record.admission.term = BEFORE_UPGRADE,
+                false => record.released = BEFORE_UPGRADE,
+            }
+        }
+        self.note_own(record);
+    }
+
+    /// Makes the replica a keeper of its writes from `now` on (PROTOCOL.md §6.10.1).
+    pub(crate) fn begin_term(&mut self, now: Timestamp) {
+        let own = self.own_record();
+        let number = own.latest.number.max(own.released).max(own.handed_over) + 1;
+        let latest = Term { number, since: now.max(self.keeping.handed_over_at) };
+        let first = own.unsettled().filter(|it| it.number > BEFORE_UPGRADE).unwrap_or(latest);
+        if number <= GENERATION_MAX {
+            self.note_own(Record { first, latest, ..own });
+        }
+    }
+
+    /// Records that the replica votes, and has missed no purge. That ends the records of the ids
+    /// under which its disk has run before.
+    pub(super) fn note_admission(&mut self) {
+        let (me, own) = (self.own_seat(), self.own_record());
+        self.note_own(Record { admission: self.admission(self.me, own.latest.number), ..own });
+        self.keeping.keepers.release(|seat, _| seat != me && seat.shares_disk(me));
+    }
+
+    pub(super) fn admission(&self, id: NodeId, term: u64) -> Admission {
+        let (roster, voter) = (self.roster().id(), self.roster().voters().get(&id));
+        let site = voter.map_or(Site::UNKNOWN, Voter::site);
+        Admission { term, roster: roster.number, origin: roster.origin, site }
+    }
+
+    /// Enters the voters that an earlier version has admitted, and which may never run this one
+    /// (PROTOCOL.md §6.9.6). The local replica is among them even if it has no roster yet.
+    pub(super) fn enter_earlier_voters(&mut self) {
+        let voters = self.roster().voters().iter();
+        let seats = voters.map(|(id, voter)| Seat { id: *id, storage: voter.storage });
+        let records = seats.chain([self.own_seat()]).filter_map(|seat| {
+            let known = self.keepers().record(seat);
+            let admission = self.admission(seat.id, BEFORE_UPGRADE);
+            let record = Record { admission, ..Record::of_term(BEFORE_UPGRADE) };
+            let is_forgotten = self.ledger.standing(seat.id).is_removed();
+            (known.admission.term == 0 && known.released == 0 && !is_forgotten)
+                .then_some((seat, record))
+        });
+        self.keeping.keepers.merge(records.collect());
+    }
+
+    /// Returns whether the local replica has lost its vote, but no purge has passed it by. None of
+    /// its documents can then bring a deleted key back (PROTOCOL.md §6.10.4).
     pub(crate) fn is_intact(&self) -> bool {
-        let Some((origin, number)) = self.keeping.last_vote else { return false };
-        let is_own = |seat: Seat| seat.is_held_by(self.me, self.agreement.storage);
-        let mut open = self.keepers().open();
-        open.any(|(seat, it)| is_own(seat) && seat.origin == origin && it.released <= number)
+        let is_own = |seat: Seat| seat.shares_disk(self.own_seat());
+        !self.is_voting() && self.keepers().open().any(|(seat, it)| is_own(seat) && it.is_intact())
     }
 
-    /// Returns whether the local replica lost its last vote because two stores merged.
-    pub(crate) fn has_changed_store(&self) -> bool {
-        self.keeping.last_vote.is_some_and(|(origin, _)| origin != self.roster().id().origin)
+    /// Returns whether the sender `id` wrote `version` itself, and still has to hand it over.
+    pub(crate) fn is_unsettled_at(&self, id: NodeId, badge: &Badge, version: Version) -> bool {
+        let sender = badge.keeper(id).filter(|_| self.shares_keepers(badge));
+        sender.is_some_and(|(seat, _)| self.keepers().is_unsettled(seat, version))
     }
 
-    /// Makes keepers of the voters that the roster `next` lacks, before it replaces the present one
-    /// (PROTOCOL.md §6.10.1).
-    pub(super) fn note_removals(&mut self, next: &Roster) {
-        let (roster, id) = (&self.agreement.roster, self.roster().id());
-        let stays = |(id, voter): (&NodeId, &Voter)| next.seats(*id, voter.storage);
-        let is_seated_next = next.seats(self.me, self.agreement.storage);
-        let is_merge = id.origin != next.id().origin;
-        // Whether this replica can vouch that the removed voters have missed no purge.
-        let is_witness = match is_merge {
-            // Any other replica may have missed purges that passed the removed voters by.
-            false => self.is_seated() && is_seated_next,
-            // Voters that draw a new origin for themselves have given up the others.
-            true => !is_seated_next && (self.is_seated() || !roster.voters().iter().any(stays)),
-        };
-        let removed = GENERATION_MAX.min(id.number + 1);
-        let mut records = Vec::new();
-        for (&node, voter) in roster.voters().iter().filter(|it| is_witness && !stays(*it)) {
-            // The ledger also calls a keeper removed, if a crash kept `next` from being saved.
-            let is_forgotten =
-                self.ledger.standing(node).is_removed() && !self.keepers().contains(node);
-            let released = if is_forgotten { removed } else { 0 };
-            let seat = Seat { id: node, storage: voter.storage, origin: id.origin };
-            records.push((seat, Record { removed, site: voter.site(), released, hand_over: None }));
-        }
-        if !self.join.is_joining && !is_seated_next {
-            self.keeping.last_vote = Some((id.origin, id.number));
-            // A storage of an early release may have no roster that lists it.
-            let own = (self.own_seat(id.origin), Record { removed, ..Record::default() });
-            records.extend(is_merge.then_some(own));
+    /// Merges records from another replica.
+    pub(crate) fn handle_keepers(&mut self, records: Vec<(Seat, Record)>) {
+        for (seat, record) in &records {
+            // The keeper may have run again since this replica saw it go.
+            if record.latest.number > self.keepers().record(*seat).latest.number.max(BEFORE_UPGRADE)
+            {
+                self.agreement.away.remove(&seat.id);
+            }
         }
         self.keeping.keepers.merge(records);
     }
 
-    /// Merges the list of another replica.
-    pub(crate) fn handle_keepers(&mut self, theirs: &Keepers) {
-        for (seat, record) in theirs.open() {
-            // The keeper may have run again since this replica saw it go.
-            if record.removed > self.keepers().record(seat).removed {
-                self.agreement.away.remove(&seat.id);
-            }
-        }
-        self.keeping.keepers.merge(theirs.records().collect());
-    }
-
-    /// Records that the local replica, in its run `epoch`, has handed over all its documents at
-    /// `now` (PROTOCOL.md §6.10.3).
-    pub(crate) fn note_hand_over(&mut self, epoch: u64, now: Timestamp) {
-        let (me, storage, roster) = (self.me, self.agreement.storage, self.roster().id());
-        // Any other replica has withheld the documents up to the floor.
+    /// Records that the replica has handed over its documents at `now` (PROTOCOL.md §6.10.3).
+    pub(crate) fn note_hand_over(&mut self, now: Timestamp) {
+        // Any other replica has withheld documents up to the floor.
         if self.is_voting() || self.is_intact() {
             self.keeping.handed_over_at = now;
         }
-        if !self.is_voting() {
-            self.keeping.keepers.release(|seat, _| seat.is_held_by(me, storage));
-        }
-        if self.is_seated() {
-            let hand_over = Some(HandOver { epoch, is_outdated: false });
-            let record = Record { released: roster.number, hand_over, ..Record::default() };
-            self.keeping.keepers.merge(vec![(self.own_seat(roster.origin), record)]);
-        }
-    }
-
-    const fn own_seat(&self, origin: Lineage) -> Seat {
-        Seat { id: self.me, storage: self.agreement.storage, origin }
+        let own = self.keepers().open().filter(|(seat, _)| seat.shares_disk(self.own_seat()));
+        let ended = own.map(|(seat, it)| (seat, Record { handed_over: it.latest.number, ..it }));
+        self.keeping.keepers.merge(ended.collect());
     }
 }
 
@@ -131,18 +141,16 @@ impl State {
 #[derive(rkyv::Archive, rkyv::Serialize)]
 struct Written {
     keepers: KeepersClaim,
-    last_vote: Option<(u64, u64)>,
     handed_over_at: u64,
     /// The ledger's floor when the mark was saved.
     floor: u64,
 }
 
 impl Keeping {
-    /// Encodes the mark. While there are keepers, it must be saved whenever `floor` rises.
+    /// Encodes the mark. It must be saved whenever `floor` rises.
     pub(crate) fn to_mark(&self, floor: Timestamp) -> Bytes {
         let written = Written {
             keepers: self.keepers.to_claim(),
-            last_vote: self.last_vote.map(|(origin, number)| (origin.0, number)),
             handed_over_at: self.handed_over_at.get(),
             floor: floor.get(),
         };
@@ -153,10 +161,8 @@ impl Keeping {
     /// Decodes the mark and the floor in it, or returns `None` if the bytes are invalid.
     pub(crate) fn from_mark(mark: Bytes) -> Option<(Self, Timestamp)> {
         let written = View::<Written>::new(mark).ok()?;
-        let last_vote = written.last_vote.as_ref();
         let keeping = Self {
             keepers: written.keepers.check().ok()?,
-            last_vote: last_vote.map(|it| (Lineage(it.0.to_native()), it.1.to_native())),
             handed_over_at: Timestamp::from_raw(written.handed_over_at.to_native()),
         };
         Some((keeping, Timestamp::from_raw(written.floor.to_native())))

@@ -4,7 +4,7 @@
 //! | type | job |
 //! |---|---|
 //! | [`Roster`] | the numbered list of voters on which replicas agree |
-//! | [`keepers::Keepers`] | the former voters that still hold back purges |
+//! | [`keepers::Keepers`] | the replicas for which purges wait, voters or not |
 //! | [`state::State`] | one replica's saved state, and its Paxos acceptor rules |
 //! | [`badge::Badge`] | the sender's phase, storage id and roster id in a message header |
 //! | [`census::Census`] | the saved state and live replicas; decides quorums and roster changes |

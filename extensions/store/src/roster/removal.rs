@@ -108,6 +108,12 @@ impl Census<'_> {
         away.is_some_and(|it| wall.as_nanos().saturating_sub(it.since.as_nanos()) >= nanos(time))
     }
 
+    /// Returns how many other voters must receive a departing replica's documents, so that a
+    /// majority holds them.
+    pub(crate) fn recipients_min(&self) -> usize {
+        (self.roster().voters().len() / 2 + usize::from(!self.state.is_voting())).max(1)
+    }
+
     /// Returns the other live voters of the local data centre, and how many of them must receive a
     /// departing replica's documents. They need its `LocalQuorum` writes, because a roster change
     /// copies only `Quorum` writes. With one data centre those are the same, so none is required.

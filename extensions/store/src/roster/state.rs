@@ -19,10 +19,9 @@ pub(crate) const MARK: &str = "v1.roster";
 /// A replica's saved cluster state, in four storage records: keepers, ledger, agreement and join
 /// progress.
 ///
-/// The records are saved in that order, and a crash can come between two of them. So a voter is a
-/// keeper before the saved roster lacks it, a new voter's flags are cleared in the ledger before
-/// the roster lists it, and [`State::open`] marks the replica as joining if its roster does not
-/// list it.
+/// The records are saved in that order, and a crash can come between two of them. So a new voter's
+/// flags are cleared in the ledger before the roster lists it, and [`State::open`] marks the
+/// replica as joining if its roster does not list it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct State {
     pub(crate) me: NodeId,
@@ -37,7 +36,7 @@ pub(crate) struct State {
 pub(crate) struct Agreement {
     pub(crate) storage: StorageId,
     pub(crate) roster: Roster,
-    /// Whether the replica is joining from an unrelated chain of rosters (another origin). Under
+    /// Whether the replica last joined from an unrelated chain of rosters (another origin). Under
     /// releases up to 0.1.4, which know no keepers, it then drops none of its documents.
     pub(crate) keeps_all: bool,
     /// The greatest Paxos ballot that the replica has promised or accepted under `roster`.
@@ -67,9 +66,9 @@ impl State {
     ) -> Self {
         let storage = if join.is_joining { drawn } else { StorageId::UPGRADED };
         let agreement = agreement.unwrap_or(Agreement { storage, ..Agreement::default() });
-        let mut state = Self { me, keeping: Keeping::default(), ledger, agreement, join };
-        state.resume_keeping(keeping);
+        let mut state = Self { me, keeping: keeping.unwrap_or_default(), ledger, agreement, join };
         state.join.is_joining |= state.roster().exists() && !state.is_seated();
+        state.enter_keepers();
         state
     }
 
@@ -94,7 +93,8 @@ impl State {
         };
         let holder = Holder { storage: self.agreement.storage, roster: self.roster().id() };
         let (keepers, is_intact) = (self.keepers().digest(), self.is_intact());
-        let suffix = Suffix { keepers, is_intact, may_found: config.may_found };
+        let term = self.own_record().latest.number;
+        let suffix = Suffix { keepers, term, is_intact, may_found: config.may_found };
         Badge { phase, holder: Some(holder), suffix: Some(suffix) }
     }
 
@@ -134,7 +134,13 @@ impl State {
         if roster.id() <= self.roster().id() {
             return;
         }
-        self.note_removals(roster);
+        if !self.join.is_joining && !roster.seats(self.me, self.agreement.storage) {
+            // The absent replicas may have come and gone since this one was removed.
+            self.agreement.away.retain(|_, away| away.is_old_leaver);
+            if roster.id().origin != self.roster().id().origin {
+                self.enter_earlier_voters();
+            }
+        }
         let before = std::mem::replace(&mut self.agreement.roster, roster.clone());
         (self.agreement.promised, self.agreement.accepted) = (0, None);
         self.welcome(&before);
@@ -176,6 +182,7 @@ impl State {
 
     pub(crate) fn finish_joining(&mut self) {
         self.join = JoinMark::default();
+        self.note_admission();
         self.ledger.cleansed = self.ledger.cleansed.max(self.ledger.own.generation);
     }
 
@@ -208,9 +215,9 @@ impl State {
 
     /// Confirms a purge of tombstones by raising the floor (the greatest purged timestamp) to
     /// `horizon`. Returns `false` and changes nothing unless the replica votes in the roster
-    /// `under`, and knows no keeper.
+    /// `under`, and knows no keeper outside it.
     pub(crate) fn handle_confirm(&mut self, under: RosterId, horizon: Timestamp) -> bool {
-        let is_confirmed = self.votes_under(under) && !self.keepers().hold_back_purges();
+        let is_confirmed = self.votes_under(under) && self.unseated_keepers().next().is_none();
         if is_confirmed {
             self.raise_floor(horizon);
         }

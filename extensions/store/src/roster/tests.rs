@@ -333,7 +333,7 @@ fn a_badge_has_fixed_bytes() {
         suffix: None,
     };
     let bytes = b"b\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0";
-    let suffix = Some(Suffix { keepers: 5, is_intact: true, may_found: false });
+    let suffix = Some(Suffix { keepers: 5, term: 6, is_intact: true, may_found: false });
     let header = Badge { suffix, ..badge }.to_header();
     assert_eq!(header[..], [&bytes[..], b"\x01\x05\0\0\0\0\0\0\0"].concat());
     assert_eq!(Badge::parse(&header), Some(Badge { suffix, ..badge }));

@@ -40,19 +40,19 @@ pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Fa
     let (begun, mut roots) = (replica.node()?.now().mono, replica.roots());
     shared.set_intent(Intent::HandOver);
     let asked = shared.readiness.evidence().tick();
-    let first = replica.runtime().timeout(STEP_MAX, hand_over(shared, asked)).await;
+    let first = replica.runtime().timeout(STEP_MAX, hand_over(shared, asked, 1)).await;
     give_up_seat(shared, begun).await?;
     let rest = async {
         matches!(first, Ok(Ok(true))) || {
             roots = replica.roots();
-            with_retries(shared, || hand_over(shared, asked)).await.unwrap_or(false)
+            with_retries(shared, || hand_over(shared, asked, 1)).await.unwrap_or(false)
         }
     };
     let (is_reachable, ()) = zip(rest, or(guard.drained(), replica.closed())).await;
     if is_reachable || replica.roots() != roots {
         let sealed = seal(shared);
         let has_handed_over = with_retries(shared, || hand_over_finally(shared, sealed)).await?;
-        // After a failure this replica stays a keeper, so a write needs no second replica.
+        // After a failure this replica stays a keeper, so a write needs no quorum.
         shared.set_sealed(has_handed_over);
     }
     Ok(())
@@ -92,10 +92,10 @@ async fn give_up_seat(shared: &Shared, begun: Instant) -> Result<(), Failure> {
     shared.wait_for(begun + 2 * STEP_MAX, is_done).await.map(drop)
 }
 
-/// Sends the local documents to all live voters concurrently. Returns `true` as soon as one voter
-/// has all from before `asked`, and the local data centre has the copies that
+/// Sends the local documents to all live voters concurrently. Returns `true` as soon as `needed`
+/// voters have all from before `asked`, and the local data centre has the copies that
 /// [`Census::local_recipients`] names.
-async fn hand_over(shared: &Shared, asked: Tick) -> Result<bool, Failure> {
+async fn hand_over(shared: &Shared, asked: Tick, mut needed: usize) -> Result<bool, Failure> {
     let (voters, (local, mut lacking)) = shared.replica.census(|census| {
         (census.voting_peers().map(|peer| peer.id).collect::<Vec<_>>(), census.local_recipients())
     })?;
@@ -107,22 +107,24 @@ async fn hand_over(shared: &Shared, asked: Tick) -> Result<bool, Failure> {
     let mut pushes: FuturesUnordered<_> = voters.into_iter().map(push).collect();
     while let Some(pushed) = pushes.next().await {
         let Ok(peer) = pushed else { continue };
-        lacking -= usize::from(local.contains(&peer));
-        if lacking == 0 {
+        lacking = lacking.saturating_sub(local.contains(&peer).into());
+        needed = needed.saturating_sub(1);
+        if lacking == 0 && needed == 0 {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// Makes each further write wait for another replica, because the last hand-over may miss it.
+/// Makes each further write wait for a quorum, because the last hand-over may miss it.
 /// Returns the tick from which that holds.
 fn seal(shared: &Shared) -> Tick {
     shared.set_sealed(true);
     shared.readiness.evidence().tick()
 }
 
-/// Hands over, and on success lets the voters purge without this replica (PROTOCOL.md §6.10.3).
+/// Hands over to a majority, and on success lets the voters purge without this replica (PROTOCOL.md
+/// §6.10.3). The documents are then as safe as `Quorum` writes.
 ///
 /// The replica must no longer take hand-overs itself, because its node refuses calls or it is no
 /// voter. Otherwise two departing replicas could each rely on the other.
@@ -130,14 +132,18 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
     let replica = &shared.replica;
     loop {
         let before = replica.state();
-        if !hand_over(shared, asked).await? {
+        let has_sent = hand_over(shared, asked, replica.census(|it| it.recipients_min())?).await?;
+        if replica.state().roster().id() != before.roster().id() {
+            continue;
+        }
+        if !has_sent {
             return Ok(false);
         }
-        let (epoch, now) = replica.node().map(|it| (it.epoch().get(), it.now().wall))?;
+        let now = replica.node()?.now().wall;
         let noted = replica.amend(|state| {
-            // A removed replica withholds its old documents until it learns that it is a keeper.
+            // A replica withholds its old documents until it learns that it is intact.
             let has_sent_all = before.is_intact() || !state.is_intact();
-            has_sent_all.then(|| state.note_hand_over(epoch, Timestamp::at(now)))
+            has_sent_all.then(|| state.note_hand_over(Timestamp::at(now)))
         });
         if noted.await?.is_some() {
             return announce(replica).await.map(|()| true);
@@ -184,7 +190,7 @@ pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError>
     let retiring = Retiring(shared);
     shared.set_intent(Intent::HandOver);
     let asked = shared.readiness.evidence().tick();
-    until_done(shared, || hand_over(shared, asked)).await?;
+    until_done(shared, || hand_over(shared, asked, 1)).await?;
     shared.set_intent(Intent::Retire);
     let outcome = |census: &Census<'_>| match !census.state.is_seated() && is_roster_known(census) {
         true => Some(Ok(())),
@@ -242,7 +248,7 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
             }
         };
         shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(ForgetError::Closed))?;
-        // Another voter may have made a keeper of it first.
+        // Another voter may have known of a later term.
         replica.amend(|state| state.keeping.keepers.release(|seat, _| seat.id == id)).await?;
     }
     shared.readiness.check();

@@ -439,10 +439,18 @@ impl<'a> Exchange<'a> {
         for ranges in fetch.chunks(RANGES_MAX) {
             self.fetch(name, ranges).await?;
         }
+        // The floor does not apply to own writes that were never handed over. Versions up to 0.1.4
+        // would refuse them.
+        let state = self.replica.state();
+        let is_unsettled =
+            |entry: &Entry| state.keepers().is_unsettled(state.own_seat(), entry.version);
+        let is_upgraded = self.terms.badge.suffix.is_some();
         match self.terms.surplus {
             Surplus::Kept => {}
             Surplus::Sent(floor) => {
-                surplus.retain(|entry| entry.version.stamp > floor);
+                surplus.retain(|entry| {
+                    entry.version.stamp > floor || is_upgraded && is_unsettled(entry)
+                });
                 for entries in surplus.chunks(BATCH_MAX) {
                     self.push(name, entries.iter().map(|entry| entry.key.clone()).collect())
                         .await?;
@@ -450,9 +458,10 @@ impl<'a> Exchange<'a> {
             }
             Surplus::Dropped(floor) => {
                 // Tombstones stay, because they cannot revive a deleted key.
-                let documents = surplus.into_iter().filter(|entry| !entry.is_tombstone);
+                let documents =
+                    surplus.into_iter().filter(|it| !it.is_tombstone && !is_unsettled(it));
                 let documents = documents.map(|entry| (entry.key, entry.version));
-                let handed_over_at = self.replica.state().keeping.handed_over_at;
+                let handed_over_at = state.keeping.handed_over_at;
                 let (older, newer) = documents.partition(|(_, it)| it.stamp <= handed_over_at);
                 self.replica.cleanse(name, older, floor).await?;
                 self.lost.fetch_add(self.replica.cleanse(name, newer, floor).await?, Relaxed);

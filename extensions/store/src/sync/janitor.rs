@@ -49,7 +49,7 @@ impl Janitor {
     /// Logs the absent keepers, unless they are the ones that were `reported` last.
     fn report_keepers(&self, reported: &mut Vec<String>) {
         let (state, live) = (self.replica.state(), self.replica.peers());
-        let absent = state.keepers().open().filter(|(seat, _)| !live.contains(&seat.id));
+        let absent = state.unseated_keepers().filter(|(seat, _)| !live.contains(&seat.id));
         let ids: Vec<String> = absent.map(|(seat, _)| seat.id.to_string()).collect();
         if ids != *reported && !ids.is_empty() && self.is_first() {
             tracing::warn!(
@@ -107,8 +107,8 @@ impl Janitor {
     }
 
     /// Purges one batch in two phases: every voter confirms the tombstones under the same roster,
-    /// and then all remove them. Returns `None` if a voter is absent, there is a keeper, a replica
-    /// of an earlier release is live, or a step fails.
+    /// and then all remove them. Returns `None` if a voter is absent, a keeper has no vote, a
+    /// replica of an earlier release is live, or a step fails.
     async fn purge(&self, keyspace: &str, tombstones: &Tombstones) -> Option<()> {
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let (replica, state) = (&self.replica, self.replica.state());

@@ -144,7 +144,7 @@ async fn merge_keepers(replica: &Replica, client: &Client<StoreService>) -> Resu
     let message = MergeKeepers { keepers: replica.state().keepers().to_claim() };
     let reply = client.request::<MergeKeepers>(&message).send().await?;
     let theirs = replica.checked(reply.body.check())?;
-    replica.review_after(|state| state.handle_keepers(&theirs)).await?;
+    replica.review_after(|state| state.handle_keepers(theirs.records().collect())).await?;
     replica.checked(Badge::of(&reply.headers))
 }
 

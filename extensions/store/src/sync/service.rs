@@ -338,7 +338,9 @@ impl Handler<MergeKeepers> for StoreService {
         let (replica, theirs) =
             (self.replica.clone(), self.replica.checked(given.keepers.check())?);
         // The caller may be a leaver, which does not wait long and cannot try again.
-        let merged = async move { replica.review_after(|it| it.handle_keepers(&theirs)).await };
+        let merged = async move {
+            replica.review_after(|it| it.handle_keepers(theirs.records().collect())).await
+        };
         self.replica.to_the_end(merged).await??;
         self.show_badge(cx)?;
         Ok(self.replica.state().keepers().to_claim())

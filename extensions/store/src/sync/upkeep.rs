@@ -6,12 +6,13 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::NodeId;
+use chinwag::{NodeId, Timestamp};
 
 use super::peers;
 use super::shared::{Shared, UPKEEP_EVERY};
 use crate::model::lock;
 use crate::replica::Failure;
+use crate::roster::state::State;
 
 /// The first delay before retrying to exchange rosters with a peer. It doubles up to
 /// [`UPKEEP_EVERY`].
@@ -34,8 +35,15 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
                 });
             }
         }
+        let wall = replica.node()?.now().wall;
+        let resume = |state: &mut State| {
+            // A `retire` was cancelled after its last hand-over.
+            if state.own_record().has_handed_over() && !shared.is_sealed() {
+                state.begin_term(Timestamp::at(wall));
+            }
+        };
         // A failure of the storage is counted and logged, and the next round tries again.
-        let _reviewed = replica.review_after(|_| ()).await;
+        let _reviewed = replica.review_after(resume).await;
         let _advanced = shared.readiness.advance().await;
         shared.readiness.wanted().into_iter().for_each(|peer| shared.spread.request_exchange(peer));
         let now = replica.node()?.now().mono;

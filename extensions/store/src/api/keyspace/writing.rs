@@ -73,10 +73,10 @@ impl Keyspace {
         check(&values)?;
         let (shared, replica) = (&self.shared, &self.shared.replica);
         let node = replica.node_for_user().await?;
-        let plan_by = |until| shared.plan(&node, (level, Access::Write), until);
         // Select the replicas before writing, so that an error for too few replicas has no effect.
-        let mut plan =
-            plan_by(node.now().mono + shared.config.timeout).await.map_err(WriteError::Select)?;
+        let plan =
+            shared.plan(&node, (level, Access::Write), node.now().mono + shared.config.timeout);
+        let plan = plan.await.map_err(WriteError::Select)?;
         let keyspace = self.clone();
         let kept = |documents: &[_]| Rest::new(keyspace, documents);
         let (origin, documents, mut rest) = replica.write(&self.name, values, kept).await?;
@@ -87,27 +87,13 @@ impl Keyspace {
         };
         let until = node.now().mono + shared.config.timeout;
         let sending = Sending { keyspace: self, node: &node, until, origin, documents: &documents };
-        loop {
-            let few = match sending.replicate(&plan, &mut rest, version).await {
-                // The last hand-over may have missed this write (PROTOCOL.md §6.10.3).
-                Ok(written) if written.replicas.len() == 1 && shared.is_sealed() => {
-                    let one =
-                        shared.selection.plan(replica, &node, Consistency::One, Access::Write);
-                    let one = one.ok().filter(|plan| plan.quota.needed() > 0);
-                    let few = TooFew { answered: 1, needed: 2, failures: Vec::new() };
-                    plan = one.ok_or(WriteError::Replicas { version, few })?;
-                    continue;
-                }
-                Ok(written) => return Ok(written),
-                Err(few) => few,
-            };
-            let repeats =
-                plan.is_worth_repeating(replica, &few.failures) && node.now().mono < until;
-            let next = if repeats { Box::pin(plan_by(until)).await.ok() } else { None };
-            // Do not retry on a closed store: its plan would ask no replica.
-            let next = next.filter(|_| replica.node().is_ok());
-            plan = next.ok_or(WriteError::Replicas { version, few })?;
+        let has_handed_over =
+            || shared.is_sealed() || replica.state().own_record().has_handed_over();
+        let written = sending.reach(level, plan, &mut rest, version).await?;
+        if level == Consistency::Quorum || !has_handed_over() {
+            return Ok(written);
         }
+        Box::pin(sending.hand_over(written, &mut rest)).await
     }
 }
 
@@ -125,6 +111,51 @@ struct Sending<'a> {
 }
 
 impl Sending<'_> {
+    /// Sends the write by `plan` until `level` is reached. Plans anew when the roster changes.
+    async fn reach(
+        &self,
+        level: Consistency,
+        mut plan: Plan,
+        rest: &mut Rest,
+        version: Version,
+    ) -> Result<Written, WriteError> {
+        let Self { keyspace: Keyspace { shared, .. }, node, until, .. } = *self;
+        loop {
+            let few = match self.replicate(&plan, rest, version).await {
+                Ok(written) => return Ok(written),
+                Err(few) => few,
+            };
+            let repeats =
+                plan.is_worth_repeating(&shared.replica, &few.failures) && node.now().mono < until;
+            let next = if repeats { Box::pin(self.plan(level)).await } else { None };
+            plan = next.ok_or(WriteError::Replicas { version, few })?;
+        }
+    }
+
+    /// Sends a write that the last hand-over may have missed to a quorum (PROTOCOL.md §6.10.3).
+    async fn hand_over(
+        &self,
+        mut written: Written,
+        rest: &mut Rest,
+    ) -> Result<Written, WriteError> {
+        let (version, answered) = (written.version, written.replicas.len());
+        let few = TooFew { answered, needed: answered + 1, failures: Vec::new() };
+        let plan = self.plan(Consistency::Quorum).await;
+        let plan = plan.ok_or(WriteError::Replicas { version, few })?;
+        let mut more = self.reach(Consistency::Quorum, plan, rest, version).await?;
+        more.replicas.retain(|id| !written.replicas.contains(id));
+        written.replicas.extend(more.replicas);
+        Ok(Written { superseded: written.superseded.max(more.superseded), ..written })
+    }
+
+    /// Returns a new plan, unless too few replicas are live. The plan of a closed store would ask
+    /// no replica.
+    async fn plan(&self, level: Consistency) -> Option<Plan> {
+        let shared = &self.keyspace.shared;
+        let plan = shared.plan(self.node, (level, Access::Write), self.until).await;
+        plan.ok().filter(|_| shared.replica.node().is_ok())
+    }
+
     /// Sends the write to peers until as many have acknowledged it as `plan` requires, or fails
     /// with `TooFew`. Removes the peers that acknowledged from `rest`, which sends the write to the
     /// others in the background.

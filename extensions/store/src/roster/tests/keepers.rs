@@ -1,69 +1,82 @@
 //! PROTOCOL.md §6.9.6, §6.10.
 
 use super::*;
+use crate::model::document::Version;
 use crate::roster::keepers::{Keepers, KeepersClaim, Record, RecordClaim, Seat};
 use crate::roster::keeping::Keeping;
 
 fn seat(number: u64) -> Seat {
-    Seat { id: id(number), storage: voter(number).storage, origin: ORIGIN }
+    Seat { id: id(number), storage: voter(number).storage }
+}
+
+/// Returns the record of a replica with its latest and its released term.
+fn record((number, latest, released): (u64, u64, u64)) -> (Seat, Record) {
+    (seat(number), Record { released, ..Record::of_term(latest) })
 }
 
 fn list(records: impl IntoIterator<Item = (u64, u64, u64)>) -> Keepers {
-    let record = |(number, removed, released)| {
-        (seat(number), Record { removed, released, ..Record::default() })
-    };
     let mut keepers = Keepers::default();
     keepers.merge(records.into_iter().map(record).collect());
     keepers
 }
 
-fn open(keepers: &Keepers) -> Vec<u64> {
-    keepers.open().map(|(seat, _)| seat.id.get()).collect()
+/// Returns replica 1 as a founder of three, in term 2 since the time 10.
+fn founder() -> State {
+    let mut state = empty();
+    state.begin_term(Timestamp::from_raw(10));
+    state.handle_roster(&roster(7, ORIGIN, &[1, 2, 3]));
+    state
 }
 
-/// The voters before, the origin and the voters after, and the keepers that replica 1 notes.
 #[test]
-fn removed_voters_become_keepers() {
-    type Row<'a> = (&'a [u64], Lineage, &'a [u64], &'a [u64]);
-    let rows: [Row<'_>; 6] = [
-        (&[1, 2, 3], ORIGIN, &[1, 2], &[3]),
-        (&[1, 2, 3], ORIGIN, &[2], &[]),
-        (&[1, 2, 3], DRAWN, &[4, 5], &[1, 2, 3]),
-        (&[2, 3], DRAWN, &[4, 5], &[2, 3]),
-        (&[1, 2, 3], DRAWN, &[1, 2], &[]),
-        (&[2, 3, 4], DRAWN, &[2, 3], &[]),
-    ];
-    for (before, origin, after, expected) in rows {
-        let mut state = holding(before);
-        state.handle_roster(&roster(9, origin, after));
-        assert_eq!(open(state.keepers()), expected, "{before:?} {origin:?} {after:?}");
-    }
+fn voters_of_an_earlier_version_become_keepers() {
+    let open = |state: &State| Vec::from_iter(state.keepers().open().map(|it| it.0.id.get()));
+    assert_eq!(with(&founder(), &[], 1, |it| open(it.state)), [1], "its roster may be outdated");
+    assert_eq!(with(&founder(), &[Votes(2)], 1, |it| open(it.state)), [2, 3], "none waits for it");
+    let mut merged = founder();
+    merged.handle_roster(&roster(9, DRAWN, &[4, 5]));
+    assert_eq!(open(&merged), [1, 2, 3]);
 }
 
 #[test]
 fn a_released_keeper_is_not_intact_until_it_has_voted_again() {
-    let mut state = holding(&[1, 2, 3]);
+    let mut state = founder();
     state.handle_roster(&roster(8, ORIGIN, &[2, 3]));
-    let mut is_intact_after = |record| {
-        state.handle_keepers(&list([record]));
-        state.is_intact()
+    assert!(state.is_intact());
+    for known in [(1, 2, 2), (1, 2, 1), (1, 3, 1)] {
+        state.handle_keepers(vec![record(known)]);
+        assert!(!state.is_intact(), "{known:?}");
+    }
+}
+
+#[test]
+fn own_writes_are_unsettled_until_their_term_is_handed_over_or_released() {
+    let unsettled = |state: &State, writer| {
+        let version = |stamp| Version { stamp: Timestamp::from_raw(stamp), node: id(writer) };
+        [5, 15, 25].map(|stamp| state.keepers().is_unsettled(seat(1), version(stamp)))
     };
-    assert!(is_intact_after((1, 8, 0)));
-    assert!(!is_intact_after((1, 8, 8)));
-    assert!(!is_intact_after((1, 8, 0)), "that list is outdated");
-    assert!(!is_intact_after((1, 10, 0)), "it was removed again before it cleansed itself");
+    let mut state = founder();
+    state.begin_term(Timestamp::from_raw(20));
+    assert_eq!([unsettled(&state, 1), unsettled(&state, 2)], [[false, true, true], [false; 3]]);
+    state.handle_keepers(vec![record((1, 2, 2))]);
+    assert_eq!(unsettled(&state, 1), [false, false, true]);
+    state.note_hand_over(Timestamp::from_raw(30));
+    state.begin_term(Timestamp::from_raw(1));
+    assert_eq!(unsettled(&state, 1), [false; 3], "although the clock was set back");
 }
 
 #[test]
 fn the_floor_refuses_no_document_of_an_intact_keeper() {
-    let (mut state, floor) = (holding(&[1, 2, 3]), Timestamp::from_raw(9));
+    let (mut state, floor) = (founder(), Timestamp::from_raw(9));
+    state.handle_keepers(vec![record((3, 2, 1))]);
     assert!(state.handle_confirm(state.roster().id(), floor));
     state.handle_roster(&roster(8, ORIGIN, &[1, 2]));
     assert!(!state.handle_confirm(state.roster().id(), floor), "whichever release asks");
-    let suffix = Suffix { keepers: state.keepers().digest(), is_intact: true, may_found: true };
+    let keepers = state.keepers().digest();
+    let suffix = Suffix { keepers, term: 2, is_intact: true, may_found: true };
     let badge = Badge { phase: Phase::Joining, holder: None, suffix: Some(suffix) };
     assert_eq!(state.floor_for(id(3), &badge, 0), None);
-    state.handle_keepers(&list([(3, 8, 8)]));
+    state.handle_keepers(vec![record((3, 2, 2))]);
     assert_eq!(state.floor_for(id(3), &badge, 0), Some(floor));
     assert!(state.handle_confirm(state.roster().id(), floor));
 }
@@ -71,8 +84,7 @@ fn the_floor_refuses_no_document_of_an_intact_keeper() {
 #[test]
 fn the_mark_is_read_as_it_was_written() {
     let floor = Timestamp::from_raw(9);
-    let (keepers, last_vote) = (list([(2, 8, 8), (3, 9, 0)]), Some((ORIGIN, 7)));
-    let keeping = Keeping { keepers, last_vote, handed_over_at: floor };
+    let keeping = Keeping { handed_over_at: floor, ..founder().keeping };
     let mark = keeping.to_mark(floor);
     assert_eq!(Keeping::from_mark(mark.slice(..7)), None);
     assert_eq!(Keeping::from_mark(mark), Some((keeping, floor)));
@@ -89,7 +101,7 @@ fn a_list_beyond_the_limits_is_refused() {
     let fair = list([(1, 1, 0)]).to_claim().0.remove(0);
     for (field, records) in [
         ("the number of keepers", vec![fair.clone(); ROSTER_MAX + 1]),
-        ("the roster number of a keeper", vec![RecordClaim { removed: u64::MAX.into(), ..fair }]),
+        ("the term of a keeper", vec![RecordClaim { released: u64::MAX.into(), ..fair }]),
     ] {
         let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(&KeepersClaim(records)).expect("numbers");
         let view = View::<KeepersClaim>::new(bytes.to_vec().into()).expect("whole");
