@@ -144,8 +144,8 @@ impl Keepers {
         self.merge(ended.collect());
     }
 
-    /// Merges `records` into the list. Beyond `ROSTER_MAX`, drops the oldest records of former
-    /// keepers. Those that have handed over go first, because their own lists say so too.
+    /// Merges `records` into the list. Beyond `ROSTER_MAX`, drops the oldest records, beginning
+    /// with those of former keepers.
     pub(crate) fn merge(&mut self, records: Vec<(Seat, Record)>) {
         if records.is_empty() {
             return;
@@ -155,7 +155,7 @@ impl Keepers {
         }
         if self.records.len() > ROSTER_MAX {
             let mut all: Vec<_> = self.records().collect();
-            all.sort_by_key(|(_, it)| (it.is_open(), !it.has_handed_over(), it.latest.since));
+            all.sort_by_key(|(_, it)| (it.is_open(), it.latest.since));
             self.records = all.into_iter().rev().take(ROSTER_MAX).collect();
         }
         self.open = self.records().filter(|(_, it)| it.is_open()).map(|(seat, _)| seat).collect();

@@ -131,9 +131,11 @@ impl State {
         if self.is_voting() || self.is_intact() {
             self.keeping.handed_over_at = now;
         }
-        let own = self.keepers().open().filter(|(seat, _)| seat.shares_disk(self.own_seat()));
+        let (me, is_seated) = (self.own_seat(), self.is_seated());
+        let own = self.keepers().open().filter(|(seat, _)| seat.shares_disk(me));
         let ended = own.map(|(seat, it)| (seat, Record { handed_over: it.latest.number, ..it }));
         self.keeping.keepers.merge(ended.collect());
+        self.keeping.keepers.release(|seat, _| seat.shares_disk(me) && !is_seated);
     }
 }
 

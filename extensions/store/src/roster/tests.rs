@@ -335,7 +335,7 @@ fn a_badge_has_fixed_bytes() {
     let bytes = b"b\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0";
     let suffix = Some(Suffix { keepers: 5, term: 6, is_intact: true, may_found: false });
     let header = Badge { suffix, ..badge }.to_header();
-    assert_eq!(header[..], [&bytes[..], b"\x01\x05\0\0\0\0\0\0\0"].concat());
+    assert_eq!(header[..], [&bytes[..], b"\x01\x05\0\0\0\0\0\0\0\x06\0\0\0\0\0\0\0"].concat());
     assert_eq!(Badge::parse(&header), Some(Badge { suffix, ..badge }));
     assert_eq!(Badge::parse(&[&bytes[..], b"more"].concat()), Some(badge));
     assert!((0..bytes.len()).all(|len| Badge::parse(&bytes[..len]).is_none()));
