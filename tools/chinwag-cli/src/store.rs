@@ -1,6 +1,7 @@
 //! `chinwag store`: the replicas of `chinwag-store`, and removing one that is gone for good.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, IsTerminal as _, Write as _};
 
 use chinwag_admin::ForgetReplica;
 use chinwag_store::ReplicaState;
@@ -180,8 +181,12 @@ async fn forget(
         output::json(&names.annotate(line, &["id", "forgotten_by"]))?;
     } else if !done.is_empty() {
         output::line(&format!("replica {replica} is forgotten by {}", names.list(&done)))?;
+        let loss = "it had not finished its hand-over: writes that only it holds are lost";
         if pending.needs_note(reports, id) {
-            output::line("it had not finished its hand-over: writes that only it holds are lost")?;
+            output::line(loss)?;
+        } else if pending.contains(id) == Some(true) && io::stderr().is_terminal() {
+            // Scripts read the one line above, and take anything on stderr for a failure.
+            let _ = writeln!(io::stderr(), "{loss}");
         }
     }
     if failures.is_empty() { Ok(()) } else { Err(Failure::Refused(failures.join("; "))) }
