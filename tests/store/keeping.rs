@@ -12,7 +12,7 @@ use chinwag_tests::log::Log;
 use futures_lite::future::or;
 use futures_util::future::join_all;
 
-use crate::cluster::id;
+use crate::cluster::{contents, id};
 use crate::departures::{MINUTE, found, leave, narrow, seldom_comparing, two_sites, wait, write};
 use crate::deployment::{Deployment, End, Shape};
 
@@ -205,15 +205,14 @@ fn replicas_that_retire_at_once_do_not_vouch_for_each_others_writes() {
                 }
             };
             or(async { store.retire().await.expect("others stay") }, writer).await;
-            deployment.down([host], End::Crash).await;
-            acknowledged.lock().expect("whole").clone()
+            let held = [0, 1, 2].map(|voter| contents(&deployment.disks.of(id(voter))));
+            let keys = acknowledged.lock().expect("whole");
+            assert!(!keys.is_empty());
+            for key in keys.iter().map(|key| ("k".to_owned(), (*key).into())) {
+                assert!(held.iter().any(|it| it.contains_key(&key)), "no voter has {key:?}");
+            }
         };
-        let keys = join_all([3, 4].map(retires)).await.concat();
-        deployment.sees(0, 2).await;
-        assert!(!keys.is_empty());
-        for key in keys {
-            assert!(deployment.keyspace(0).get(key, All).await.expect("all").is_some(), "{key}");
-        }
+        join_all([3, 4].map(retires)).await;
     });
 }
 
@@ -361,7 +360,7 @@ async fn merged(world: &World) -> (Deployment, usize) {
 #[ignore = "slow"]
 fn a_merge_loses_no_write_and_undoes_no_later_delete() {
     let met = &Mutex::new(BTreeSet::new());
-    check(0..6, |world| async move {
+    check(0..8, |world| async move {
         let (log, forgets) = (Log::warnings(), world.seed() % 2 == 1);
         let (deployment, missed) = merged(&world).await;
         if !log.of(1, "without a majority of the last one").is_empty() {
