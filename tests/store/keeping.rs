@@ -152,14 +152,30 @@ fn a_replica_that_starts_cut_off_keeps_its_writes_although_the_voters_purge() {
             deployment.up([2]).await;
             world.run_for(secs(1)).await;
             deployment.keyspace(2).put("apart", "x", Local).await.expect("local");
-            if past != Past::Forgotten {
-                deployment.down([2], End::Crash).await;
-                deployment.up([2]).await;
-            }
+            deployment.down([2], End::Crash).await;
+            deployment.up([2]).await;
             assert!(purges(&deployment, 0).await);
             only_the_write_remains(&deployment, &[0, 1, 2, 3]).await;
         });
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_start_under_a_slow_clock_brings_no_deleted_key_back() {
+    check(0..1, |world| async move {
+        let shape = Shape { configure: purging_soon, ..Shape::new(3, 3) };
+        let deployment = Deployment::start(&world, shape).await;
+        deployment.keyspace(2).put_many([("apart", "x"), ("later", "x")], All).await.expect("all");
+        deployment.down([2], End::Crash).await;
+        deployment.sees(0, 1).await;
+        deployment.store(0).forget(id(2)).await.expect("it is dead");
+        assert!(purges(&deployment, 0).await);
+        world.now_goes_wrong().clock(2, chinwag_sim::step_back(60 * MINUTE));
+        world.run_for(millis(1)).await;
+        deployment.up([2]).await;
+        only_the_write_remains(&deployment, &[0, 1, 2]).await;
+    });
 }
 
 #[test]
@@ -360,8 +376,8 @@ async fn merged(world: &World) -> (Deployment, usize) {
 #[ignore = "slow"]
 fn a_merge_loses_no_write_and_undoes_no_later_delete() {
     let met = &Mutex::new(BTreeSet::new());
-    check(0..8, |world| async move {
-        let (log, forgets) = (Log::warnings(), world.seed() % 2 == 1);
+    let story = async |world: World, forgets: bool| {
+        let log = Log::warnings();
         let (deployment, missed) = merged(&world).await;
         if !log.of(1, "without a majority of the last one").is_empty() {
             met.lock().expect("whole").insert(forgets);
@@ -380,7 +396,10 @@ fn a_merge_loses_no_write_and_undoes_no_later_delete() {
             assert_eq!((held, missed), (vec![false, true, true], 0), "host {host}");
         }
         assert!(!is_purged && deployment.store(0).stats().tombstones == 0);
-    });
+    };
+    for forgets in [false, true] {
+        check(0..4, |world| story(world, forgets));
+    }
     assert_eq!(met.lock().expect("whole").len(), 2, "the empty store must win in both cases");
 }
 

@@ -20,6 +20,8 @@
 //! The operator does every task of the guide, and keeps to its limits:
 //!
 //! - It loses one disk or host at a time, while no voter is stopped for good.
+//! - It empties no store's only disk, and replaces a host only while the others are a majority.
+//! - It gives all disks new ids only while no link or host fails.
 //! - It loses a majority only when all replicas have all writes.
 //!
 //! An oracle excuses a failure in these cases, for which the guide promises nothing:
@@ -33,7 +35,7 @@
 //!   and even after a hand-over.
 //! - A second store, where `may_found` allows one: until all replicas are ready, each store may
 //!   write and may miss the other's writes. A delete from before the merge may be undone. A replica
-//!   must still read the writes that it has acknowledged, and no loss is excused.
+//!   must still read the writes that it has acknowledged to others, and no loss is excused.
 
 mod changes;
 mod excuses;

@@ -54,7 +54,7 @@ impl Operator {
         let sites: BTreeSet<_> = self.replicas.borrow().iter().copied().map(self.site).collect();
         let changes = [
             (Change::RestartAll, true),
-            (Change::EmptyDisk, count >= 3),
+            (Change::EmptyDisk, count >= 2),
             (Change::LongAbsence, count >= 3 && unused > 0),
             (Change::ReplaceHost, count >= 3 && unused >= 5),
             (Change::Rollout, unused >= count),
@@ -221,7 +221,7 @@ impl Operator {
         if end == End::Leave {
             self.note_departure(&replicas);
         }
-        for hosts in replicas.chunks(self.draw(&[1, 2, REPLICAS_MAX])) {
+        for hosts in replicas.chunks(self.draw(&[1, 2, usize::MAX])) {
             self.note(&format!("{end:?} {hosts:?}"));
             self.deployment.down(hosts.iter().copied(), end).await;
             self.pause(&[0, 700]).await;

@@ -15,7 +15,8 @@ use crate::keeping::FORGETS;
 
 #[derive(Default)]
 pub(super) struct Excuses {
-    /// The latest time at which each host ran, and all running replicas saw it.
+    /// The latest time at which each host ran, and all running replicas saw it. A host that is
+    /// given up has none until it runs again.
     seen_at: BTreeMap<u32, Duration>,
     /// The hosts that were given up, and have not voted since.
     given_up: BTreeSet<u32>,
@@ -44,10 +45,11 @@ struct Roster {
 }
 
 impl Operator {
-    /// Stops counting `host` as a holder until it votes again. Excuses the loss of the writes whose
-    /// last holder it was, and returns their number.
+    /// Stops counting `host` as a holder of the writes so far. Excuses the loss of those whose last
+    /// holder it was, and returns their number.
     pub(super) fn give_up(&self, host: u32) -> usize {
-        let given_up = &mut self.excuses.borrow_mut().given_up;
+        let Excuses { given_up, seen_at, .. } = &mut *self.excuses.borrow_mut();
+        seen_at.remove(&host);
         given_up.insert(host);
         let disk = |host: u32| self.deployment.disks.of(id_of(host));
         let mut keys = keys_on(&disk(host), self.site_users.remove_holder(host));
@@ -86,6 +88,9 @@ impl Operator {
         for host in 0..self.unused.get() {
             let runs = deployment.running(host).is_some();
             let mut excuses = self.excuses.borrow_mut();
+            if !runs && excuses.given_up.contains(&host) && !excuses.seen_at.contains_key(&host) {
+                continue;
+            }
             if runs && views.iter().all(|(at, live)| *at == host || live.contains(&id_of(host))) {
                 excuses.seen_at.insert(host, now);
             }
@@ -98,7 +103,7 @@ impl Operator {
                 && self.replicas.borrow().iter().all(counts_it)
             {
                 excuses.given_up.remove(&host);
-            } else if is_given_up && runs || !is_given_up && is_overdue {
+            } else if is_overdue {
                 drop(excuses);
                 self.give_up(host);
             }

@@ -7,7 +7,7 @@ use chinwag_sim::fault::{self, Quality};
 use chinwag_sim::{millis, secs};
 
 use super::changes::Change;
-use super::{HOSTS, Operator, REPLICAS_MAX};
+use super::{HOSTS, Operator};
 use crate::departures::narrow;
 use crate::deployment::End;
 
@@ -40,7 +40,7 @@ impl Operator {
     pub(super) async fn suffer(&self, fault: Fault, change: Change) {
         let (deployment, world) = (&self.deployment, &self.deployment.world);
         let few = self.some(self.draw(&[1, 2, 3]).min(self.count().div_ceil(2)));
-        let mut unpowered = self.some(self.draw(&[1, 2, REPLICAS_MAX]));
+        let mut unpowered = self.some(self.draw(&[1, 2, usize::MAX]));
         let old = self.replicas.borrow().clone();
         if fault != Fault::Backlog {
             self.pause(&[0, 20, 1_000, 1_030, 1_100, 1_300, 3_010, 3_050, 3_200, 5_000]).await;

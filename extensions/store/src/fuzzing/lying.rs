@@ -242,11 +242,15 @@ impl Lies {
         RecordClaim {
             id: self.node(),
             storage: self.number(),
-            first: (self.number().into(), self.stamp()),
-            latest: (self.number().into(), self.stamp()),
+            term: self.number().into(),
+            unsettled: self.number().into(),
+            since: self.stamp(),
             handed_over: self.number().into(),
             released: self.number().into(),
-            admission: (self.number().into(), self.number(), self.number(), self.number()),
+            admitted: self.number().into(),
+            roster: self.number(),
+            origin: self.number(),
+            site: self.number(),
         }
     }
 

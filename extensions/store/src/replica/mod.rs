@@ -20,7 +20,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use async_channel::Receiver;
-use chinwag::{Bytes, Clock, Code, Condition, Node, NodeId, NodeRuntime, Status, WeakNode};
+use chinwag::{
+    Bytes, Clock, Code, Condition, Node, NodeId, NodeRuntime, Status, Timestamp, WeakNode,
+};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -166,10 +168,13 @@ impl Replica {
             is_ready: AtomicBool::new(false),
             stir: Notify::new(),
         };
+        let mut written = Timestamp::default();
         for keyspace in keyspaces {
-            let index = replica.read_index(&keyspace).await.map_err(OpenError::Storage)?;
+            let (index, own) = replica.read_index(&keyspace).await.map_err(OpenError::Storage)?;
             lock(&replica.shelves).insert(keyspace, Shelf::of(index));
+            written = written.max(own);
         }
+        replica.begin_term(node, written).await.map_err(OpenError::Storage)?;
         Ok(replica)
     }
 
@@ -415,16 +420,19 @@ impl Replica {
         has_room
     }
 
-    async fn read_index(&self, keyspace: &str) -> Result<Index, StorageError> {
-        let mut index = Index::default();
+    /// Returns the index of `keyspace`, and the greatest stamp that this replica has written in it.
+    async fn read_index(&self, keyspace: &str) -> Result<(Index, Timestamp), StorageError> {
+        let (mut index, mut written) = (Index::default(), Timestamp::default());
         let mut after = None;
         loop {
             let entries = self.scan(keyspace, after, BATCH_MAX).await?;
             let is_last = entries.len() < BATCH_MAX;
             after = entries.last().map(|entry| entry.key.clone());
+            let own = entries.iter().filter(|entry| entry.version.node == self.me);
+            written = own.map(|entry| entry.version.stamp).fold(written, Timestamp::max);
             entries.into_iter().for_each(|entry| index.put(entry));
             if is_last {
-                return Ok(index);
+                return Ok((index, written));
             }
         }
     }

@@ -57,8 +57,6 @@ pub(super) async fn load(
             "an earlier version has purged on this storage, so pending hand-overs are given up",
         );
     }
-    state.begin_term(Timestamp::at(node.now().wall));
-    save(keeping::MARK, state.keeping.to_mark(state.ledger.floor)).await?;
     if stored != Some(state.join.to_mark()) {
         save(join::MARK, state.join.to_mark()).await?;
     }
@@ -89,6 +87,21 @@ async fn has_purged_up_to(
 }
 
 impl Replica {
+    /// Begins and saves the term of this start. `written` is the greatest stamp of the replica's
+    /// own documents, which belong to earlier terms even if the clock is behind now.
+    pub(super) async fn begin_term(
+        &self,
+        node: &Node,
+        written: Timestamp,
+    ) -> Result<(), StorageError> {
+        let after = Timestamp::from_raw(written.get().saturating_add(1));
+        let mut state = State::clone(&self.state());
+        state.begin_term(after.max(Timestamp::at(node.now().wall)));
+        self.storage()?.save_mark(keeping::MARK, state.keeping.to_mark(state.ledger.floor)).await?;
+        *lock(&self.state) = Arc::new(state);
+        Ok(())
+    }
+
     /// Returns the replica's cluster state as last saved.
     pub(crate) fn state(&self) -> Arc<State> {
         lock(&self.state).clone()

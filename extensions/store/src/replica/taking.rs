@@ -67,7 +67,7 @@ impl Replica {
     /// otherwise be deleted and purged without it (PROTOCOL.md §6.10.2).
     async fn enter_sender(&self, from: &Sender) -> Result<(), Failure> {
         if let Some((seat, term)) = from.badge.keeper(from.id)
-            && term > self.state().keepers().record(seat).latest.number
+            && term > self.state().keepers().record(seat).term
         {
             let entered = self.amend(|it| it.handle_keepers(vec![(seat, Record::of_term(term))]));
             // The future is boxed, because it is rare and would enlarge that of every write.
@@ -336,7 +336,7 @@ impl Replica {
         }
         let _gate = self.gate.write().await;
         if self.is_doubtful(keyspace) {
-            let index = self.read_index(keyspace).await?;
+            let (index, _) = self.read_index(keyspace).await?;
             self.watched(keyspace, |shelf, watching| {
                 watching.replace(&mut shelf.index, index);
                 shelf.is_doubtful = false;

@@ -253,6 +253,7 @@ impl<'a> Census<'a> {
         }
         if peer.heard.and_then(|heard| heard.badge.suffix).is_some_and(|it| it.is_intact) {
             // After a merge, replicas can return that have missed the purges of the peer's store.
+            // The lists need not be equal, because a higher floor costs a keeper nothing.
             state.raise_floor(statement.floor);
         }
         let is_upgrading = !self.roster().exists() && (peer.is_old || peer.has_store());
@@ -303,6 +304,7 @@ impl<'a> Census<'a> {
         if state.is_seated() {
             state.ledger.own.merge(self.own_absence());
             if !state.ledger.is_cleansed() && state.is_voting() {
+                // An earlier version has purged without this replica, so it is not intact.
                 state.keeping.keepers.release(|seat, _| seat.id == self.state.me);
                 state.start_joining();
             }

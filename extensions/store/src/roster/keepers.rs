@@ -35,9 +35,10 @@ pub(crate) struct Seat {
 /// The history of one [`Seat`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// The first term that was neither handed over nor released when `latest` began.
-    pub(crate) first: Term,
-    pub(crate) latest: Term,
+    /// The number of the latest term.
+    pub(crate) term: u64,
+    /// The first term that is neither handed over nor released, as far as the replica knows.
+    pub(crate) unsettled: Term,
     /// The number of the latest term that has ended with a hand-over.
     pub(crate) handed_over: u64,
     /// The number of the latest term for which purges no longer wait.
@@ -49,6 +50,7 @@ pub(crate) struct Record {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Term {
     pub(crate) number: u64,
+    /// A stamp above those of the replica's earlier writes.
     pub(crate) since: Timestamp,
 }
 
@@ -74,16 +76,16 @@ impl Seat {
 impl Record {
     /// Returns a record that says only that the term `number` has begun.
     pub(crate) fn of_term(number: u64) -> Self {
-        Self { latest: Term { number, ..Term::default() }, ..Self::default() }
+        Self { term: number, ..Self::default() }
     }
 
     /// Returns whether the replica is a keeper.
     pub(crate) const fn is_open(&self) -> bool {
-        self.latest.number > self.released
+        self.term > self.released
     }
 
     pub(crate) const fn has_handed_over(&self) -> bool {
-        self.handed_over > 0 && self.handed_over >= self.latest.number
+        self.handed_over > 0 && self.handed_over >= self.term
     }
 
     /// Returns whether the replica has voted, and every purge since then has waited for it.
@@ -91,15 +93,14 @@ impl Record {
         self.admission.term > self.released
     }
 
-    /// Returns the earliest known term whose writes were neither handed over nor given up.
-    pub(crate) fn unsettled(&self) -> Option<Term> {
-        let settled = self.released.max(self.handed_over);
-        [self.first, self.latest].into_iter().find(|term| term.number > settled)
+    /// Returns the number of the latest term whose writes were handed over or given up.
+    pub(crate) fn settled(&self) -> u64 {
+        self.released.max(self.handed_over)
     }
 
     fn merge(&mut self, other: Self) {
-        self.first = self.first.max(other.first);
-        self.latest = self.latest.max(other.latest);
+        self.term = self.term.max(other.term);
+        self.unsettled = self.unsettled.max(other.unsettled);
         self.handed_over = self.handed_over.max(other.handed_over);
         self.released = self.released.max(other.released);
         self.admission = self.admission.max(other.admission);
@@ -133,14 +134,16 @@ impl Keepers {
     /// given up. No floor applies to such a document (PROTOCOL.md §6.10.4).
     pub(crate) fn is_unsettled(&self, holder: Seat, version: Version) -> bool {
         let writer = Seat { id: version.node, ..holder };
+        let record = self.record(writer);
         writer.shares_disk(holder)
-            && self.record(writer).unsettled().is_some_and(|term| version.stamp >= term.since)
+            && record.unsettled.number > record.settled()
+            && version.stamp >= record.unsettled.since
     }
 
     /// Lets purges go on without the keepers that `is_released` selects.
     pub(crate) fn release(&mut self, is_released: impl Fn(Seat, Record) -> bool) {
         let selected = self.open().filter(|(seat, record)| is_released(*seat, *record));
-        let ended = selected.map(|(seat, it)| (seat, Record { released: it.latest.number, ..it }));
+        let ended = selected.map(|(seat, it)| (seat, Record { released: it.term, ..it }));
         self.merge(ended.collect());
     }
 
@@ -155,19 +158,18 @@ impl Keepers {
         }
         if self.records.len() > ROSTER_MAX {
             let mut all: Vec<_> = self.records().collect();
-            all.sort_by_key(|(_, it)| (it.is_open(), it.latest.since));
+            all.sort_by_key(|(_, it)| (it.is_open(), it.unsettled.since));
             self.records = all.into_iter().rev().take(ROSTER_MAX).collect();
         }
         self.open = self.records().filter(|(_, it)| it.is_open()).map(|(seat, _)| seat).collect();
         let numbers = self.records().flat_map(|(seat, it)| {
             let Admission { term, roster, origin, site } = it.admission;
-            [
-                [seat.id.get(), seat.storage.0, it.handed_over, it.released],
-                [it.first.number, it.first.since.get(), it.latest.number, it.latest.since.get()],
-                [term, roster, origin.0, site.0],
-            ]
+            let terms = [it.term, it.unsettled.number, it.handed_over, it.released, term];
+            let rest =
+                [seat.id.get(), seat.storage.0, it.unsettled.since.get(), roster, origin.0, site.0];
+            terms.into_iter().chain(rest)
         });
-        self.digest = numbers.flatten().fold(0, |digest, number| mix(digest ^ number));
+        self.digest = numbers.fold(0, |digest, number| mix(digest ^ number));
     }
 
     pub(crate) fn to_claim(&self) -> KeepersClaim {
@@ -176,11 +178,15 @@ impl Keepers {
             RecordClaim {
                 id: seat.id.get(),
                 storage: seat.storage.0,
-                first: (record.first.number.into(), record.first.since.get()),
-                latest: (record.latest.number.into(), record.latest.since.get()),
+                term: record.term.into(),
+                unsettled: record.unsettled.number.into(),
+                since: record.unsettled.since.get(),
                 handed_over: record.handed_over.into(),
                 released: record.released.into(),
-                admission: (term.into(), roster, origin.0, site.0),
+                admitted: term.into(),
+                roster,
+                origin: origin.0,
+                site: site.0,
             }
         };
         KeepersClaim(self.records().map(claim).collect())
@@ -197,11 +203,15 @@ pub(crate) struct KeepersClaim(pub(crate) Vec<RecordClaim>);
 pub(crate) struct RecordClaim {
     pub(crate) id: u64,
     pub(crate) storage: u64,
-    pub(crate) first: (GenerationClaim, u64),
-    pub(crate) latest: (GenerationClaim, u64),
+    pub(crate) term: GenerationClaim,
+    pub(crate) unsettled: GenerationClaim,
+    pub(crate) since: u64,
     pub(crate) handed_over: GenerationClaim,
     pub(crate) released: GenerationClaim,
-    pub(crate) admission: (GenerationClaim, u64, u64, u64),
+    pub(crate) admitted: GenerationClaim,
+    pub(crate) roster: u64,
+    pub(crate) origin: u64,
+    pub(crate) site: u64,
 }
 
 impl ArchivedKeepersClaim {
@@ -218,20 +228,17 @@ impl ArchivedKeepersClaim {
 impl ArchivedRecordClaim {
     fn check(&self) -> Result<(Seat, Record), Invalid> {
         const FIELD: &str = "the term of a keeper";
-        let term = |it: &rkyv::Archived<(GenerationClaim, u64)>| {
-            let since = Timestamp::from_raw(it.1.to_native());
-            it.0.check(FIELD).map(|number| Term { number, since })
-        };
+        let since = Timestamp::from_raw(self.since.to_native());
         let record = Record {
-            first: term(&self.first)?,
-            latest: term(&self.latest)?,
+            term: self.term.check(FIELD)?,
+            unsettled: Term { number: self.unsettled.check(FIELD)?, since },
             handed_over: self.handed_over.check(FIELD)?,
             released: self.released.check(FIELD)?,
             admission: Admission {
-                term: self.admission.0.check(FIELD)?,
-                roster: self.admission.1.to_native(),
-                origin: Lineage(self.admission.2.to_native()),
-                site: Site(self.admission.3.to_native()),
+                term: self.admitted.check(FIELD)?,
+                roster: self.roster.to_native(),
+                origin: Lineage(self.origin.to_native()),
+                site: Site(self.site.to_native()),
             },
         };
         let (id, storage) = (NodeId::new(self.id.to_native()), StorageId(self.storage.to_native()));

@@ -16,10 +16,15 @@ pub(crate) const MARK: &str = "v1.keepers";
 /// The term that stands for a storage's time under versions up to 0.1.4, which have no list.
 const BEFORE_UPGRADE: u64 = 1;
 
+/// The most terms whose starts a replica remembers.
+const TERMS_MAX: usize = 256;
+
 /// The list of keepers, and the local replica's own history as one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Keeping {
     pub(crate) keepers: Keepers,
+    /// The replica's latest terms, in order. A release of any of them may yet arrive.
+    pub(crate) terms: Vec<Term>,
     /// The time of the replica's latest finished hand-over.
     pub(crate) handed_over_at: Timestamp,
 }
@@ -59,14 +64,27 @@ impl State {
         self.note_own(record);
     }
 
-    /// Makes the replica a keeper of its writes from `now` on (PROTOCOL.md §6.10.1).
-    pub(crate) fn begin_term(&mut self, now: Timestamp) {
+    /// Makes the replica a keeper of its writes from `since` on (PROTOCOL.md §6.10.1).
+    pub(crate) fn begin_term(&mut self, since: Timestamp) {
         let own = self.own_record();
-        let number = own.latest.number.max(own.released).max(own.handed_over) + 1;
-        let latest = Term { number, since: now.max(self.keeping.handed_over_at) };
-        let first = own.unsettled().filter(|it| it.number > BEFORE_UPGRADE).unwrap_or(latest);
-        if number <= GENERATION_MAX {
-            self.note_own(Record { first, latest, ..own });
+        let (number, terms) = (own.term.max(own.settled()) + 1, &mut self.keeping.terms);
+        if number > GENERATION_MAX {
+            return;
+        }
+        // Under a new id, the numbers begin again.
+        terms.retain(|it| own.settled() < it.number && it.number < number);
+        terms.push(Term { number, since });
+        terms.drain(..terms.len().saturating_sub(TERMS_MAX));
+        self.note_own(Record::of_term(number));
+        self.advance_unsettled();
+    }
+
+    /// Once the own record's unsettled term is handed over or released, names the next one.
+    fn advance_unsettled(&mut self) {
+        let own = self.own_record();
+        let next = self.keeping.terms.iter().find(|it| it.number > own.settled());
+        if let Some(&unsettled) = next.filter(|_| own.unsettled.number <= own.settled()) {
+            self.note_own(Record { unsettled, ..own });
         }
     }
 
@@ -74,7 +92,7 @@ impl State {
     /// under which its disk has run before.
     pub(super) fn note_admission(&mut self) {
         let (me, own) = (self.own_seat(), self.own_record());
-        self.note_own(Record { admission: self.admission(self.me, own.latest.number), ..own });
+        self.note_own(Record { admission: self.admission(self.me, own.term), ..own });
         self.keeping.keepers.release(|seat, _| seat != me && seat.shares_disk(me));
     }
 
@@ -117,12 +135,12 @@ impl State {
     pub(crate) fn handle_keepers(&mut self, records: Vec<(Seat, Record)>) {
         for (seat, record) in &records {
             // The keeper may have run again since this replica saw it go.
-            if record.latest.number > self.keepers().record(*seat).latest.number.max(BEFORE_UPGRADE)
-            {
+            if record.term > self.keepers().record(*seat).term.max(BEFORE_UPGRADE) {
                 self.agreement.away.remove(&seat.id);
             }
         }
         self.keeping.keepers.merge(records);
+        self.advance_unsettled();
     }
 
     /// Records that the replica has handed over its documents at `now` (PROTOCOL.md §6.10.3).
@@ -133,7 +151,7 @@ impl State {
         }
         let (me, is_seated) = (self.own_seat(), self.is_seated());
         let own = self.keepers().open().filter(|(seat, _)| seat.shares_disk(me));
-        let ended = own.map(|(seat, it)| (seat, Record { handed_over: it.latest.number, ..it }));
+        let ended = own.map(|(seat, it)| (seat, Record { handed_over: it.term, ..it }));
         self.keeping.keepers.merge(ended.collect());
         self.keeping.keepers.release(|seat, _| seat.shares_disk(me) && !is_seated);
     }
@@ -143,6 +161,8 @@ impl State {
 #[derive(rkyv::Archive, rkyv::Serialize)]
 struct Written {
     keepers: KeepersClaim,
+    /// The number and the start of each term.
+    terms: Vec<(u64, u64)>,
     handed_over_at: u64,
     /// The ledger's floor when the mark was saved.
     floor: u64,
@@ -153,6 +173,7 @@ impl Keeping {
     pub(crate) fn to_mark(&self, floor: Timestamp) -> Bytes {
         let written = Written {
             keepers: self.keepers.to_claim(),
+            terms: self.terms.iter().map(|it| (it.number, it.since.get())).collect(),
             handed_over_at: self.handed_over_at.get(),
             floor: floor.get(),
         };
@@ -163,8 +184,13 @@ impl Keeping {
     /// Decodes the mark and the floor in it, or returns `None` if the bytes are invalid.
     pub(crate) fn from_mark(mark: Bytes) -> Option<(Self, Timestamp)> {
         let written = View::<Written>::new(mark).ok()?;
+        let term = |it: &rkyv::Archived<(u64, u64)>| Term {
+            number: it.0.to_native(),
+            since: Timestamp::from_raw(it.1.to_native()),
+        };
         let keeping = Self {
             keepers: written.keepers.check().ok()?,
+            terms: written.terms.iter().map(term).collect(),
             handed_over_at: Timestamp::from_raw(written.handed_over_at.to_native()),
         };
         Some((keeping, Timestamp::from_raw(written.floor.to_native())))

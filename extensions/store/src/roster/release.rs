@@ -51,7 +51,7 @@ impl Census<'_> {
     /// Returns whether the local voter was upgraded, released or moved since it began to vote.
     fn lacks_admission(&self) -> bool {
         let own = self.state.own_record();
-        let due = self.state.admission(self.state.me, own.latest.number);
+        let due = self.state.admission(self.state.me, own.term);
         !own.is_intact() || (own.admission.origin, own.admission.site) != (due.origin, due.site)
     }
 

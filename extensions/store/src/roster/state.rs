@@ -93,7 +93,7 @@ impl State {
         };
         let holder = Holder { storage: self.agreement.storage, roster: self.roster().id() };
         let (keepers, is_intact) = (self.keepers().digest(), self.is_intact());
-        let term = self.own_record().latest.number;
+        let term = self.own_record().term;
         let suffix = Suffix { keepers, term, is_intact, may_found: config.may_found };
         Badge { phase, holder: Some(holder), suffix: Some(suffix) }
     }

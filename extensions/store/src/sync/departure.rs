@@ -184,7 +184,7 @@ impl Drop for Retiring<'_> {
     }
 }
 
-/// Sends the local documents to a voter and removes this replica from the roster, with no time
+/// Sends the local documents to the voters and removes this replica from the roster, with no time
 /// limit. The replica rejoins when the returned guard is dropped, unless it is closed by then.
 pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError> {
     let retiring = Retiring(shared);

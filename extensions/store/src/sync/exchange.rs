@@ -238,7 +238,9 @@ impl<'a> Exchange<'a> {
     /// `roots` has the peer's root hashes. A refused keyspace is skipped, and its error returned
     /// last. Otherwise returns the start of the walk.
     async fn keyspaces(&self, roots: &BTreeMap<String, u64>) -> Result<Tick, Status> {
-        let (own, terms) = (self.replica.keyspaces(), self.terms);
+        let (own, mut terms) = (self.replica.keyspaces(), self.terms);
+        // The list of keepers changes whenever any replica starts, which voids no comparison.
+        terms.badge.suffix = None;
         let stopped = lock(&self.shared.walks).remove(&self.peer).filter(|it| it.terms == terms);
         let mut walk = stopped.unwrap_or(Walk {
             terms,
