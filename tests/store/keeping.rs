@@ -398,7 +398,7 @@ fn a_merge_loses_no_write_and_undoes_no_later_delete() {
         assert!(!is_purged && deployment.store(0).stats().tombstones == 0);
     };
     for forgets in [false, true] {
-        check(0..4, |world| story(world, forgets));
+        check(0..5, |world| story(world, forgets));
     }
     assert_eq!(met.lock().expect("whole").len(), 2, "the empty store must win in both cases");
 }
