@@ -34,6 +34,8 @@ pub enum Phase {
     Announced,
     /// Let the guards act that have waited for the handlers.
     HandlersEnded,
+    /// Let the guards act that have waited for all other guards.
+    GuardsEnded,
     /// Stop waiting for guards. The node can still call, until [`Drain::finish`].
     WorkEnded,
     /// Hold back the node's own new calls and messages.
@@ -55,7 +57,9 @@ pub struct Guards {
     pub with_handlers: bool,
     /// Whether a guard acts after the handlers.
     pub after_handlers: bool,
-    /// Whether a guard acts after all other guards. No time is reserved for it.
+    /// Whether a guard acts after those. No time is reserved for it.
+    pub late: bool,
+    /// Whether a guard acts after all others.
     pub last: bool,
 }
 
@@ -197,15 +201,17 @@ impl Drain {
     /// Returns the next phase, and the time until which `work` delays it. Returns `None` if time
     /// alone cannot end the present phase.
     fn next_phase(&self, work: &OpenWork, deadline: Instant) -> Option<(Phase, Option<Instant>)> {
-        let Guards { before_announcement, with_handlers, after_handlers, last } = work.guards;
+        let Guards { before_announcement, with_handlers, after_handlers, late, last } = work.guards;
+        let has_earlier = with_handlers || after_handlers || late;
         Some(match self.phase {
             Phase::Begun => {
                 (Phase::Announced, before_announcement.then(|| self.begun_at + GUARD_WAIT_MAX))
             }
             Phase::Announced => (Phase::HandlersEnded, self.awaits_handlers_until(work, deadline)),
             Phase::HandlersEnded => {
-                (Phase::WorkEnded, (with_handlers || after_handlers || last).then_some(deadline))
+                (Phase::GuardsEnded, has_earlier.then(|| deadline - self.reserved()))
             }
+            Phase::GuardsEnded => (Phase::WorkEnded, (has_earlier || last).then_some(deadline)),
             Phase::WorkEnded if self.may_finish => (Phase::Drained, None),
             Phase::Drained => (Phase::Closing, work.has_calls.then_some(deadline)),
             Phase::Closing if self.is_acknowledged => {
@@ -215,9 +221,13 @@ impl Drain {
         })
     }
 
+    fn reserved(&self) -> Duration {
+        AFTER_HANDLERS_TIME.min(self.timeout / 4)
+    }
+
     fn awaits_handlers_until(&self, work: &OpenWork, deadline: Instant) -> Option<Instant> {
-        let reserved = AFTER_HANDLERS_TIME.min(self.timeout / 4);
-        let latest = if work.guards.after_handlers { deadline - reserved } else { deadline };
+        let needs_reserve = work.guards.after_handlers || work.guards.last;
+        let latest = if needs_reserve { deadline - self.reserved() } else { deadline };
         if work.has_handlers || work.guards.with_handlers || !self.is_acknowledged {
             return Some(latest);
         }

@@ -74,7 +74,7 @@ impl Leaver {
     fn step(&mut self, input: &mut Input<'_>) {
         use Connections::{AwaitingPeers, Busy, Finished};
         let (work, now) = (&mut self.work, self.now);
-        match input.below(17) {
+        match input.below(18) {
             0 => self.leave(),
             1 => self.acknowledge(),
             2 => {
@@ -95,6 +95,7 @@ impl Leaver {
             13 => work.round_trip_max = Duration::from_nanos(input.uneven()),
             14 => work.guards.last ^= true,
             15 => self.finish(),
+            16 => work.guards.late ^= true,
             _ => work.is_cut_off ^= true,
         }
     }
@@ -138,25 +139,24 @@ impl Leaver {
         let awaits_work = has_time && !self.is_evicted;
         let heard_at = work.awaited_peers_heard_at.max(self.announced_at);
         let awaits_peers = !work.is_cut_off && is_within(config.keepalive_calls, heard_at);
+        let unreserved = config.drain_timeout - secs(2).min(config.drain_timeout / 4);
+        let (is_late, guards) = (!is_within(unreserved, self.begun_at), work.guards);
+        let has_guards = guards.with_handlers || guards.after_handlers || guards.late;
         match self.drain.phase() {
             Phase::Serving => self.begun_at.is_none(),
             Phase::Begun => {
                 awaits_work && work.guards.before_announcement && is_within(secs(5), self.begun_at)
             }
             Phase::Announced => {
-                let of_handlers = config.drain_timeout - secs(2).min(config.drain_timeout / 4);
-                let is_reserved =
-                    work.guards.after_handlers && !is_within(of_handlers, self.begun_at);
+                let is_reserved = is_late && (guards.after_handlers || guards.last);
                 let has_work = work.has_handlers
                     || work.guards.with_handlers
                     || !self.is_acknowledged
                     || awaits_peers && work.awaited_peers_heard_at.is_some();
                 awaits_work && has_work && !is_reserved
             }
-            Phase::HandlersEnded => {
-                awaits_work
-                    && (work.guards.with_handlers || work.guards.after_handlers || work.guards.last)
-            }
+            Phase::HandlersEnded => awaits_work && has_guards && !is_late,
+            Phase::GuardsEnded => awaits_work && (has_guards || guards.last),
             Phase::WorkEnded => !self.may_finish,
             Phase::Drained => has_time && work.has_calls,
             Phase::Closing => {

@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use chinwag::protocol::rpc;
-use chinwag::{Config, Node, NodeRuntime, Raw, service};
+use chinwag::{Config, Consistency, Node, NodeRuntime, Raw, service};
 use chinwag_leases::Leases;
+use chinwag_share::Item;
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{check, secs};
 use chinwag_tests::life::Error;
+use futures_util::future::join;
 
 use crate::cluster::{time_of_leave, with_extensions};
 
@@ -26,6 +28,30 @@ fn a_hand_over_gets_the_eight_seconds_that_it_needs() {
         for key in 0..24 {
             assert_eq!(stayer.add(key, 0).await, Ok(7), "the state of key {key}");
         }
+    });
+}
+
+/// The program has no guard. With seed 1 it never gives up its lease.
+#[test]
+#[ignore = "slow"]
+fn the_last_work_under_a_lease_still_publishes_and_writes() {
+    check(0..2, |world| async move {
+        let (nodes, parts) = with_extensions(&world, 4, secs(0)).await;
+        let [stayer, leaver] = [0, 3].map(|host| parts.get(host).expect("it runs"));
+        let mut news = stayer.topics.subscribe::<u64>("last").await.expect("subscribed");
+        let lease = leaver.leases.elect("writer").expect("added").next().await.expect("it is won");
+        let work = async {
+            lease.ending().await;
+            world.run_for(secs(8)).await;
+            leaver.topics.publish("last", &7_u64).await.expect("the topics still work");
+            leaver.documents.put("last", "1", Consistency::None).await.expect("kept");
+            (world.seed() == 1).then_some(lease)
+        };
+        join(work, time_of_leave(&world, &nodes[3])).await;
+        world.shut_down(3).await;
+        assert!(matches!(news.try_next(), Some(Item::Message { body, .. }) if *body == 7));
+        let read = stayer.documents.get("last", Consistency::Quorum).await.expect("read");
+        assert_eq!(read, Some("1".into()));
     });
 }
 

@@ -73,7 +73,6 @@ impl Lease {
     /// default, and after a pause it may be over already. Otherwise it is renewed for at most 5 s
     /// more, or for 1.25 terms if that is longer. Within the `drain_timeout` of a leave, it is
     /// renewed while handlers or work guards run, and until you give it up if this has returned.
-    /// Hold a work guard to use other extensions for that long.
     pub fn ending(&self) -> impl Future<Output = Option<NodeId>> + Send + use<> {
         let signal = self.signal.clone();
         async move {

@@ -9,7 +9,7 @@ use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
 use crate::shared::{Shared, lock};
 
 /// Stops competing when the node leaves, and delays the end of the leave until all leases are given
-/// up. The guard acts last, because the holder of any other guard may need its lease to the end.
+/// up. The guard acts late, because the holder of another guard may need its lease to the end.
 pub(crate) async fn run(shared: Arc<Shared>, guard: WorkGuard) {
     guard.leaving().await;
     let sets = lock(&shared.sets).clone();
@@ -20,8 +20,9 @@ pub(crate) async fn run(shared: Arc<Shared>, guard: WorkGuard) {
         }
     };
     // Until the announcement, the node still takes calls for the slots that it holds.
-    _ = shared.runtime.timeout(LEAVE_GUARD_WAIT_MAX, settled()).await;
-    guard.drained_last().await;
+    let half = shared.node.upgrade().map(|node| node.drain_timeout() / 2).unwrap_or_default();
+    _ = shared.runtime.timeout(LEAVE_GUARD_WAIT_MAX.min(half), settled()).await;
+    guard.drained_late().await;
     shared.is_drained.store(true, Relaxed);
     settled().await;
 }

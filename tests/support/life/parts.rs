@@ -22,7 +22,8 @@ type Shard = BTreeMap<u64, u64>;
 #[derive(Clone)]
 pub struct Parts {
     store: Store,
-    leases: Leases,
+    /// The leases.
+    pub leases: Leases,
     /// The keyspace that handlers write to.
     pub documents: Keyspace,
     /// The registry, with an entry for each node.

@@ -87,13 +87,25 @@ impl WorkGuard {
         self.await_turn(kind, |guards| guards.latest(kind) <= Some(key)).await;
     }
 
-    /// Waits like [`WorkGuard::drained`], but until all other work guards are dropped or wait here,
+    /// Waits like [`WorkGuard::drained`], and then until all guards that wait there are dropped,
     /// whatever the order of their creation. It is for a resource that any of their holders may
     /// use, such as a lease. No part of `drain_timeout` is reserved for it.
-    pub async fn drained_last(&self) {
+    pub async fn drained_late(&self) {
         let is_turn = |guards: &GuardTable| {
             let others = guards.summary();
             !others.with_handlers && !others.after_handlers
+        };
+        self.await_turn(GuardKind::Late, is_turn).await;
+    }
+
+    /// Waits like [`WorkGuard::drained`], and also for earlier and [late](Self::drained_late)
+    /// guards, except in the reserved end of `drain_timeout`. It is for an extension that sends
+    /// what the others have written, such as the store.
+    pub async fn drained_last(&self) {
+        let is_turn = |guards: &GuardTable| {
+            let latest =
+                guards.latest(GuardKind::AfterHandlers).max(guards.latest(GuardKind::Last));
+            self.0.life.leave.has_reached(Phase::GuardsEnded) && latest <= Some(self.0.key)
         };
         self.await_turn(GuardKind::Last, is_turn).await;
     }

@@ -130,7 +130,9 @@ pub(crate) enum GuardKind {
     OfHandler,
     /// A work guard that waits for the handlers delays only the end of the leave.
     AfterHandlers,
-    /// The same for one that also waits for the guards of all other kinds.
+    /// The same for one that also waits for the guards of the kinds above.
+    Late,
+    /// The same for one that also waits for the late guards.
     Last,
 }
 
@@ -171,6 +173,7 @@ impl GuardTable {
         guards.before_announcement = has(GuardKind::Leave) || has(GuardKind::Work);
         guards.with_handlers = has(GuardKind::Work) || has(GuardKind::OfHandler);
         guards.after_handlers = has(GuardKind::AfterHandlers);
+        guards.late = has(GuardKind::Late);
         guards.last = has(GuardKind::Last);
         guards
     }

@@ -86,6 +86,7 @@ fn advance(shared: &Shared, goal: Phase) -> Option<Instant> {
             let guards = state.guards.summary();
             work.guards.with_handlers |= guards.with_handlers;
             work.guards.after_handlers |= guards.after_handlers;
+            work.guards.late |= guards.late;
             work.guards.last |= guards.last;
             (state.drain.poll_phase(now.mono, &work), state.drain.poll_timeout())
         });
@@ -105,7 +106,13 @@ fn enter(shared: &Shared, now: Now, phase: Phase) {
             warn_of_guards(shared, &[GuardKind::Leave], warning);
         }
         Phase::WorkEnded => {
-            let kinds = [GuardKind::Work, GuardKind::OfHandler, GuardKind::AfterHandlers];
+            let kinds = [
+                GuardKind::Work,
+                GuardKind::OfHandler,
+                GuardKind::AfterHandlers,
+                GuardKind::Late,
+                GuardKind::Last,
+            ];
             let warning = "`drain_timeout` has passed, and work guards are still held";
             warn_of_guards(shared, &kinds, warning);
         }

@@ -34,7 +34,7 @@ pub(super) fn follow_view<P: Protocol>(
             roster.close();
             // Handlers still read the registry, whereas messages have no subscription left.
             if let Some(guard) = guard.as_ref().filter(|_| !P::READS_LEAVERS) {
-                or(guard.drained(), roster.follow(&mut watch)).await;
+                or(guard.drained_last(), roster.follow(&mut watch)).await;
             }
             roster.0.with(|state, effects| state.feeds.cancel_all(effects));
         };
@@ -44,7 +44,7 @@ pub(super) fn follow_view<P: Protocol>(
                 guard.leaving().await;
                 roster.settle_streams().await;
             }
-            guard.drained().await;
+            guard.drained_last().await;
         };
         zip(read, serve).await;
         roster.finish();

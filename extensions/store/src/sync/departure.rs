@@ -48,7 +48,7 @@ pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Fa
             with_retries(shared, || hand_over(shared, asked, 1)).await.unwrap_or(false)
         }
     };
-    let (is_reachable, ()) = zip(rest, or(guard.drained(), replica.closed())).await;
+    let (is_reachable, ()) = zip(rest, or(guard.drained_last(), replica.closed())).await;
     if is_reachable || replica.roots() != roots {
         let sealed = seal(shared);
         let has_handed_over = with_retries(shared, || hand_over_finally(shared, sealed)).await?;
