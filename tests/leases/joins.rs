@@ -63,7 +63,11 @@ fn no_join_ends_the_lease_of_an_elected_leader() {
         let (all, leader, lease) = led(&world, |it| it.elect(NAME).expect("added")).await;
         for seconds in [2, 6, 10] {
             world.restart(JOINER).await;
-            world.run_for(secs(seconds)).await;
+            world.run_for(millis(100)).await;
+            // The joiner competes only while its program waits for a lease.
+            let joiner = all.get(JOINER).expect("it runs");
+            let wait = async { drop(joiner.next().await) };
+            futures_lite::future::or(wait, world.run_for(secs(seconds))).await;
             assert!(!has_ended(&world, &lease).await, "the lease has ended without need");
         }
         let named = |by| all.get(by).expect("it runs").holder(0).map(host);
