@@ -73,7 +73,7 @@ fn whatever_queues_bytes_wakes_the_task_of_the_link() {
     type Verb = fn(&Arc<Link>, &RemoteEnd, Now);
     let verbs: [(&str, Verb); 5] = [
         ("call", |link, _, now| {
-            _ = link.begin(now, |it| it.request(now, request(b"", Shape::UNARY)), None, None)
+            _ = link.begin(now, |it| it.request(now, request(b"", Shape::UNARY)), None, None);
         }),
         ("gossip", |link, _, now| _ = link.gossip(now, b"news")),
         ("finish", |_, end, _| end.finish()),
