@@ -43,6 +43,18 @@ impl Drop for Folder {
 }
 
 #[test]
+fn closed_output_leaves_the_exit_code_as_it_is() {
+    let search = ["explore", "--seeds", "0..1", "--nodes", "3", "--for", "1s"];
+    for (args, code) in [(&search[..], 0), (&["replay", "no-such-tape"], 2)] {
+        let (reader, writer) = std::io::pipe().expect("a pipe");
+        drop(reader);
+        let mut sim = Command::new(env!("CARGO_BIN_EXE_chinwag-sim"));
+        sim.args(args).stdout(writer.try_clone().expect("a descriptor")).stderr(writer);
+        assert_eq!(sim.status().expect("it starts").code(), Some(code), "{args:?}");
+    }
+}
+
+#[test]
 fn two_processes_run_one_seed_alike_and_leave_what_happened() {
     let folder = Folder::new("run");
     let (trace, timeline) = (folder.file("trace.jsonl"), folder.file("timeline.html"));

@@ -3,6 +3,7 @@
 
 #[cfg(feature = "cli")]
 use std::io::IsTerminal as _;
+use std::io::Write as _;
 
 #[cfg(feature = "cli")]
 use indicatif::{ProgressBar, ProgressStyle};
@@ -38,10 +39,8 @@ impl Progress {
             return;
         }
         if self.is_line_due(done) {
-            #[expect(clippy::print_stderr, reason = "whoever waits for a search wants to know")]
-            {
-                eprintln!("{done} seeds");
-            }
+            // The search goes on if the reader has closed the pipe.
+            let _ = writeln!(std::io::stderr(), "{done} seeds");
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::process::Command;
 
+use anstream::{eprintln, println};
 pub(super) use chinwag_sim::exhaustive::connections::Defect;
 use chinwag_sim::exhaustive::connections::{ConnectionFindings, Search, Story, search, stories};
 use serde_json::{Value, json};

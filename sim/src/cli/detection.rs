@@ -1,5 +1,6 @@
 //! The command `detection`: measures how quickly each preset detects a failed member.
 
+use anstream::println;
 use chinwag_sim::detection;
 use chinwag_sim::detection::Ends;
 use clap::Args;

@@ -1,5 +1,6 @@
 //! The command `exhaustive`: searches every order of events in a small cluster.
 
+use anstream::{eprintln, println};
 use chinwag_sim::exhaustive::{ClusterFindings, INVARIANTS, Search, replay, search};
 use clap::Args;
 use serde_json::json;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use anstream::{eprintln, println};
 use chinwag_sim::explore::{Search, search};
 use chinwag_sim::fault::{FAMILIES, ODD_FAMILIES, watched_by};
 use chinwag_sim::progress::Progress;

@@ -1,6 +1,7 @@
 //! The command `lifeguard`: compares failure detectors in the Lifeguard paper's experiment with
 //! slow members.
 
+use anstream::println;
 use chinwag_sim::lifeguard::{self, Grid, Slowness};
 use clap::Args;
 use serde_json::json;

@@ -1,6 +1,5 @@
 //! `chinwag-sim`: runs simulated clusters from the command line. `sim/REFERENCE.md` has examples.
 #![forbid(unsafe_code)]
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line speaks to its user")]
 
 mod connections;
 mod detection;
@@ -15,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anstream::{eprintln, println};
 use chinwag_sim::args;
 use chinwag_sim::case::{self, Case};
 use chinwag_sim::checker::deaths::seconds;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use anstream::println;
 use chinwag_core::membership::Config;
 use chinwag_sim::{args, quarantine};
 use clap::Args;

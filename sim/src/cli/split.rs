@@ -1,6 +1,7 @@
 //! The command `split`: measures how quickly each side of a partition drops the other from its
 //! views.
 
+use anstream::println;
 use chinwag_sim::args::preset;
 use chinwag_sim::split::{Split, measure};
 use clap::Args;
