@@ -10,6 +10,7 @@ mod leases;
 mod pods;
 mod serve;
 mod store;
+mod terminal;
 mod top;
 
 use std::process::Stdio;

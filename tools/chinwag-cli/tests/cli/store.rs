@@ -7,6 +7,7 @@ use chinwag_store::{Consistency, MemoryStorage, ReplicaState, Store, StoreExtens
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{Cluster, GENEROUS};
+use crate::terminal::Terminal;
 
 /// Opens a store on each node, writes one document, and closes the third store.
 async fn two_of_three(cluster: &Cluster) -> Vec<Store> {
@@ -54,6 +55,15 @@ async fn a_replica_that_is_away_is_listed_and_forgotten() {
     assert_eq!(cluster.json(&["store", "replicas"]).await[2]["state"], "removed");
     let keyspace = stores[1].keyspace("k").expect("a name");
     keyspace.put(2, "x", Consistency::All).await.expect("two of two");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn forgetting_a_replica_that_is_away_names_the_loss_in_a_terminal() {
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let _stores = two_of_three(&cluster).await;
+    let Some(terminal) = Terminal::run(&cluster, &["store", "forget", "3"]).await else { return };
+    terminal.shows(&["is forgotten by", "only it holds are lost", "ended with 0"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
