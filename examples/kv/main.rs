@@ -17,7 +17,10 @@
 //! | `delete KEY` | as `put` |
 //! | `fill COUNT` | writes so many documents, `fill-0` and on; `replicas` of the last batch |
 //! | `at LEVEL` | `level` for what follows: at first `quorum`. `none` is this replica alone |
-//! | `contents` | `documents`, `tombstones`, `digest`: the same on two replicas if they hold the same; `replicas`: ids of the other live ones; `ready`: how many have caught up |
+//! | `contents` | `documents`, `tombstones`, `digest`, `replicas`, `ready` |
+//!
+//! In `contents`, two replicas with the same documents have the same `digest`. `replicas` has the
+//! ids of the other live ones, and `ready` says how many have caught up.
 //!
 //! The reply to a failed command has `error`. A failed write also has `kept`: `no`, `yes` or
 //! `maybe`.

@@ -22,6 +22,12 @@ use crate::shared::LOG;
 /// After a failed move, a slot stays for this multiple of the time that the move has wasted.
 const STAY_FACTOR: u32 = 20;
 
+/// The rate in kB/s below which the move of a state to one heir is abandoned.
+const RATE_MIN: u64 = 100;
+
+/// The same for a leaver's first heir, if there is a second. A leaver has little time.
+const RATE_MIN_HURRIED: u64 = 500;
+
 /// A lease that is being handed over. It is no longer held, and is released when this value is
 /// dropped.
 pub(crate) struct Passing {
@@ -246,13 +252,12 @@ impl Passing {
         if waited > shared.term.window() && !set.state().others.candidates.contains(&heir) {
             return Ok(None);
         }
-        // A leaver has little time, so it soon gives up its first heir if there is a second.
         let is_hurried = shared.is_leaving() && set.state().others.candidates.len() > 1;
-        let bytes_per_ms = if is_hurried && self.failure.is_none() { 500 } else { 100 };
+        let rate = if is_hurried && self.failure.is_none() { RATE_MIN_HURRIED } else { RATE_MIN };
         let timeout = async {
             shared.runtime.sleep(self.reply_time()).await;
             let under_way = u64::from(OFFERS_LEN_MAX) - lane.available_permits() as u64;
-            shared.runtime.sleep(Duration::from_millis(under_way.max(len) / bytes_per_ms)).await;
+            shared.runtime.sleep(Duration::from_millis(under_way.max(len) / rate)).await;
             lane.close(); // the waiting offers go to other heirs
             Err(late().having_run())
         };

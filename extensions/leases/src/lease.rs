@@ -80,7 +80,7 @@ impl Lease {
             if signal.next.get().is_none() {
                 raised.await;
             }
-            signal.is_told.store(true, Relaxed);
+            signal.is_seen.store(true, Relaxed);
             signal.next.get().copied().flatten()
         }
     }
@@ -140,8 +140,8 @@ impl Drop for Lease {
             tracing::warn!(target: LOG, %local, name, slot, "inherited state was never taken");
         }
         if !self.is_handed_over {
-            let told = self.signal.next.get().filter(|_| self.signal.is_told.load(Relaxed));
-            let next = told.copied().flatten();
+            let seen = self.signal.next.get().filter(|_| self.signal.is_seen.load(Relaxed));
+            let next = seen.copied().flatten();
             self.pass(if next.is_some() { Cargo::Pushed } else { Cargo::Nothing }).finish(next);
         }
     }

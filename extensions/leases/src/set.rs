@@ -81,7 +81,7 @@ pub(crate) struct Signal {
     pub(crate) next: OnceLock<Option<NodeId>>,
     pub(crate) notify: Notify,
     /// Whether `Lease::ending` has returned, so that the application knows the next holder.
-    pub(crate) is_told: AtomicBool,
+    pub(crate) is_seen: AtomicBool,
 }
 
 impl Signal {

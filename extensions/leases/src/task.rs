@@ -93,8 +93,8 @@ impl Task {
         if is_leaving {
             // A program that has seen its lease ending may prepare a hand-over without a guard.
             let State { holder, signals, .. } = &mut *state;
-            let is_told = |ticket| signals.get(&ticket).is_some_and(|it| it.is_told.load(Relaxed));
-            holder.extend(now.mono, |it| !shared.is_drained.load(Relaxed) || is_told(it));
+            let is_seen = |ticket| signals.get(&ticket).is_some_and(|it| it.is_seen.load(Relaxed));
+            holder.extend(now.mono, |it| !shared.is_drained.load(Relaxed) || is_seen(it));
         }
         state.update_activity(now.mono, shared.term);
         let is_unused = state.active_until.is_none() && !state.untaken.is_empty();
