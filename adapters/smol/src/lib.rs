@@ -8,6 +8,11 @@
 //! the events. [`chinwag`] has the whole map.
 #![forbid(unsafe_code)]
 
+/// The program of the guide to runtimes, compiled and run.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/runtimes.md")]
+struct RuntimesGuide;
+
 mod adapter;
 
 pub use adapter::Smol;

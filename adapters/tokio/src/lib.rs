@@ -24,6 +24,11 @@ struct MembershipGuide;
 #[doc = include_str!("../../../docs/data-centres.md")]
 struct DataCentres;
 
+/// The program of the guide to porting, compiled.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/porting.md")]
+struct Porting;
+
 /// The program that joins the quickstart, compiled.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/examples.md")]
