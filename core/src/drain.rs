@@ -34,7 +34,7 @@ pub enum Phase {
     Announced,
     /// Let the guards act that have waited for the handlers.
     HandlersEnded,
-    /// Let the guards act that have waited for all other guards.
+    /// Let the last guards act, even if a late one is still held.
     GuardsEnded,
     /// Stop waiting for guards. The node can still call, until [`Drain::finish`].
     WorkEnded,

@@ -10,9 +10,10 @@ use chinwag_share::Item;
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{check, secs};
 use chinwag_tests::life::Error;
-use futures_util::future::join;
+use chinwag_tests::life::parts::Parts;
+use futures_util::future::{join, try_join_all};
 
-use crate::cluster::{time_of_leave, with_extensions};
+use crate::cluster::{bare, time_of_leave, with_extensions};
 
 #[test]
 #[ignore = "slow"]
@@ -52,6 +53,30 @@ fn the_last_work_under_a_lease_still_publishes_and_writes() {
         assert!(matches!(news.try_next(), Some(Item::Message { body, .. }) if *body == 7));
         let read = stayer.documents.get("last", Consistency::Quorum).await.expect("read");
         assert_eq!(read, Some("1".into()));
+    });
+}
+
+/// Such a guard may close what the store's storage needs. With seed 1 the node has had a lease.
+#[test]
+fn a_guard_from_before_the_extensions_acts_after_them() {
+    check(0..2, |world| async move {
+        let nodes = bare(&world, 4).await;
+        let guard = nodes[3].work_guard("pool").expect("in time");
+        let parts = try_join_all(nodes.iter().map(Parts::add_to)).await.expect("added");
+        try_join_all(nodes.iter().map(|node| node.ready(secs(30)))).await.expect("ready");
+        let mut lease = None;
+        if world.seed() == 1 {
+            lease = parts[3].leases.elect("writer").expect("added").next().await;
+        }
+        let close = async {
+            guard.leaving().await;
+            drop(lease);
+            guard.drained().await;
+            parts[3].topics.publish("late", &7_u64).await.expect_err("the topics have ended");
+            drop(guard);
+        };
+        let ((), took) = join(close, time_of_leave(&world, &nodes[3])).await;
+        assert!(took < secs(10), "{took:?}");
     });
 }
 

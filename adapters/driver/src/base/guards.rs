@@ -75,21 +75,26 @@ impl WorkGuard {
     /// Waits until the node's handlers have ended, so that the holder can act after them, for
     /// example to flush what they have written. It can still use the cluster.
     ///
-    /// It also waits for the work guards that do not wait here. The guards that do wait here act in
+    /// It also waits for the work guards that await no drain. The guards that do wait here act in
     /// reverse order of their creation, each after the later ones are dropped. So take the guard
     /// after adding the extensions that its holder uses, and do not await two guards in one task.
+    /// While the node still holds a lease, an earlier guard does not wait for the store or topics.
     ///
     /// From the first poll on, this guard no longer delays the announcement of the leave. Work that
     /// is stuck is not waited for in the last 2 s of `drain_timeout`, or in its last quarter if
     /// that is shorter. The wait also ends with an eviction, and with the node.
     pub async fn drained(&self) {
-        let (kind, key) = (GuardKind::AfterHandlers, self.0.key);
-        self.await_turn(kind, |guards| guards.latest(kind) <= Some(key)).await;
+        let is_turn = |guards: &GuardTable| {
+            let is_latest = |kind| guards.latest(kind) <= Some(self.0.key);
+            is_latest(GuardKind::AfterHandlers)
+                && (is_latest(GuardKind::Last) || self.awaits_late_guard(guards))
+        };
+        self.await_turn(GuardKind::AfterHandlers, is_turn).await;
     }
 
-    /// Waits like [`WorkGuard::drained`], and then until all guards that wait there are dropped,
-    /// whatever the order of their creation. It is for a resource that any of their holders may
-    /// use, such as a lease. No part of `drain_timeout` is reserved for it.
+    /// Waits until the handlers have ended and every guard that awaits [`WorkGuard::drained`] is
+    /// dropped, even an earlier one. It is for a resource that their holders may use, such as a
+    /// lease. No part of `drain_timeout` is reserved for it.
     pub async fn drained_late(&self) {
         let is_turn = |guards: &GuardTable| {
             let others = guards.summary();
@@ -98,16 +103,21 @@ impl WorkGuard {
         self.await_turn(GuardKind::Late, is_turn).await;
     }
 
-    /// Waits like [`WorkGuard::drained`], and also for earlier and [late](Self::drained_late)
-    /// guards, except in the reserved end of `drain_timeout`. It is for an extension that sends
-    /// what the others have written, such as the store.
+    /// Waits like [`WorkGuard::drained`], and also until no [late](Self::drained_late) guard is
+    /// held, or the reserved end of `drain_timeout` begins. Earlier guards do not wait for this one
+    /// meanwhile. It is for an extension that sends what others have written, such as the store.
     pub async fn drained_last(&self) {
         let is_turn = |guards: &GuardTable| {
             let latest =
                 guards.latest(GuardKind::AfterHandlers).max(guards.latest(GuardKind::Last));
-            self.0.life.leave.has_reached(Phase::GuardsEnded) && latest <= Some(self.0.key)
+            latest <= Some(self.0.key) && !self.awaits_late_guard(guards)
         };
         self.await_turn(GuardKind::Last, is_turn).await;
+    }
+
+    /// Returns whether a late guard keeps the last guards from acting.
+    fn awaits_late_guard(&self, guards: &GuardTable) -> bool {
+        guards.summary().late && !self.0.life.leave.has_reached(Phase::GuardsEnded)
     }
 
     async fn await_turn(&self, kind: GuardKind, is_turn: impl Fn(&GuardTable) -> bool) {

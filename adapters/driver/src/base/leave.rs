@@ -132,7 +132,7 @@ pub(crate) enum GuardKind {
     AfterHandlers,
     /// The same for one that also waits for the guards of the kinds above.
     Late,
-    /// The same for one that also waits for the late guards.
+    /// Like `AfterHandlers`, but it also waits for the late guards.
     Last,
 }
 
