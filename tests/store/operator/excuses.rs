@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chinwag::View;
 use chinwag_sim::secs;
-use chinwag_store::ReplicaState::Ready;
+use chinwag_store::ReplicaState::{Ready, Removed};
 
 use super::sites::keys_on;
 use super::{HOSTS, LONG, Operator};
@@ -80,7 +80,14 @@ impl Operator {
         (0..HOSTS).filter(|host| ids.contains(&id_of(*host))).collect()
     }
 
-    /// Gives up the hosts that a replica may have missed for `forget_after`.
+    /// Returns whether the store says that the disk of `host` can be deleted.
+    fn has_handed_over(&self, host: u32) -> bool {
+        let is_removed = |at| self.deployment.state(at, host) == Some(Removed);
+        (0..HOSTS).any(is_removed) && !self.pending().contains(&host)
+    }
+
+    /// Gives up the hosts that a replica may have missed for `forget_after`. One that has handed
+    /// over stays a holder, so that a wrong hand-over is not excused.
     pub(super) fn watch_absences(&self) {
         let (deployment, now) = (&self.deployment, self.deployment.world.now());
         let view = |host: &u32| Some((*host, deployment.running(*host)?.replicas()));
@@ -103,7 +110,7 @@ impl Operator {
                 && self.replicas.borrow().iter().all(counts_it)
             {
                 excuses.given_up.remove(&host);
-            } else if is_overdue {
+            } else if is_overdue && (runs || !self.has_handed_over(host)) {
                 drop(excuses);
                 self.give_up(host);
             }
