@@ -262,7 +262,7 @@ impl<R> Builder<R> {
     /// | a wait that may never end (`room_wait_max`) | 2 s | `Overloaded` |
     /// | waiting calls of one client (`waiting_calls_max`) | half a million | `Overloaded` |
     /// | waiting calls to one peer that nobody awaits | 16,384, or 128 MiB | `Overloaded` |
-    /// | one-way messages in flight to one mailbox | 1 MiB | `send` waits |
+    /// | one-way messages in flight to one mailbox | 1 to 4 MiB, by distance | `send` waits |
     /// | their bodies over 8 KiB | 8 MiB | `send` waits |
     /// | their running handlers | 1,024 | `send` waits |
     /// | messages that `one_way` has queued (`request_budget`) | 64 MiB | `Overloaded` |

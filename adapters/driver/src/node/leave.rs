@@ -80,7 +80,8 @@ impl Node {
     ///
     /// # Errors
     /// [`LeaveGuardError`] once a leave has begun, or the node has ended. But a handler that the
-    /// leave waits for still gets a guard, which it can pass to a task that outlives it.
+    /// leave waits for still gets a guard, which it can pass to a task that outlives it. That
+    /// task can use other members, but cannot count on sending one-way messages to its own node.
     pub fn work_guard(&self, name: impl Into<String>) -> Result<WorkGuard, LeaveGuardError> {
         let (shared, name) = (self.shared(), name.into());
         let life = &shared.node.life;
