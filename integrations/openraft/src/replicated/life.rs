@@ -190,7 +190,8 @@ impl<S: StateMachine> Life<S> {
         let member = MemberOf::start(node, config, log, machine, floor, Some(shared.clone()));
         let member = member.await.map_err(io::Error::other)?;
         // The handlers read openraft's metrics, which show an empty log until it has answered this.
-        member.with_state(|_| ()).await.map_err(io::Error::other)?;
+        let answer = member.with_state(|_| ()).await.map_err(io::Error::other)?;
+        answer.ok_or_else(|| io::Error::other("openraft has stopped during its start"))?;
         Ok(self.replica.member.get_or_init(|| member).clone())
     }
 
