@@ -57,6 +57,15 @@ async fn nodes_with_the_programs_provider_call_each_other_and_one_with_ring()
     Ok(())
 }
 
+#[tokio::test]
+async fn a_provider_without_ciphers_is_refused() -> Result<(), Box<dyn Error>> {
+    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+    provider.cipher_suites.clear();
+    let builder = Node::builder(1, "127.0.0.1:0".parse()?).secret(Secret::from_bytes([1; 32]));
+    assert!(builder.crypto_provider(Arc::new(provider)).start().await.is_err());
+    Ok(())
+}
+
 #[test]
 fn the_pinned_versions_are_the_oldest_that_the_libraries_allow() {
     let version = |manifest: &'static str, name: &str| {

@@ -220,10 +220,11 @@ fn a_voter_that_lists_strangers_hurts_only_itself() {
 #[test]
 #[ignore = "slow"]
 fn an_eviction_ends_the_outage_after_a_voter_that_its_wrong_list_needs() {
-    check(0..4, |world| async move {
+    check(0..12, |world| async move {
         let caller = Caller::new(&world, 4).await;
         let lists = [vec![3], vec![3, 4, 9], vec![2, 3, 9]];
-        caller.configure(Leases::voters(lists[world.choose(3) as usize].clone()));
+        let list = &lists[usize::try_from(world.seed() / 4 % 3).expect("small")];
+        caller.configure(Leases::voters(list.clone()));
         caller.stop(2).await;
         caller.start(2).await;
         world.run_for(secs(6)).await;
@@ -234,6 +235,9 @@ fn an_eviction_ends_the_outage_after_a_voter_that_its_wrong_list_needs() {
             _ => {}
         }
         world.run_for(secs(15)).await;
+        if world.seed() % 4 != 3 {
+            assert_ne!(readiness(&world, 0), "ready", "the stopped voter causes an outage");
+        }
         world.node(0).expect("it runs").evict(3).expect("it is known");
         world.run_for(secs(25)).await;
         assert_eq!([0, 1, 3].map(|host| readiness(&world, host)), ["ready"; 3]);

@@ -1,9 +1,10 @@
 //! A guest leaves a source that is joining or cut off (`docs/protocol.md` §5.15.6).
 
 use chinwag::{Config, Guest, Health, Node};
-use chinwag_sim::{World, check, secs};
+use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::keys::secret;
 use chinwag_tests::life::desk::PeerClient;
+use futures_util::future::join;
 
 use crate::cluster::bare;
 
@@ -67,6 +68,25 @@ fn a_guest_takes_a_seed_that_is_joining_until_another_one_answers() {
         let guest = guest(&world, 3, seeds.to_vec()).await;
         assert!(guest.members().get(lost.id()).is_some());
         guest.wait_for(|view| view.live() == 3, secs(30)).await.expect("it finds the cluster");
+    });
+}
+
+#[test]
+fn silent_seeds_do_not_prolong_the_search_for_one_that_has_joined() {
+    check(0..4, |world| async move {
+        let nodes = bare(&world, 3).await;
+        let lost = outsider(&world, &nodes[0], Some("nowhere:1")).await;
+        world.now_goes_wrong().partition([0], [1]);
+        let silent = (9_000..9_020).map(|port| format!("{}:{port}", nodes[1].local_addr().ip()));
+        let seeds = silent.chain([lost.advertised_addr().to_string()]).collect();
+        let first_answer = async {
+            while lost.stats().connections == 0 {
+                world.run_for(millis(100)).await;
+            }
+            world.now()
+        };
+        let (_guest, answered_at) = join(guest(&world, 0, seeds), first_answer).await;
+        assert!(world.now() - answered_at < secs(8), "{:?}", world.now() - answered_at);
     });
 }
 

@@ -13,7 +13,7 @@ use chinwag_tests::life::Error;
 use chinwag_tests::life::parts::Parts;
 use futures_util::future::{join, try_join_all};
 
-use crate::cluster::{bare, time_of_leave, with_extensions};
+use crate::cluster::{bare, in_last_handler, time_of_leave, with_extensions};
 
 #[test]
 #[ignore = "slow"]
@@ -53,6 +53,23 @@ fn the_last_work_under_a_lease_still_publishes_and_writes() {
         assert!(matches!(news.try_next(), Some(Item::Message { body, .. }) if *body == 7));
         let read = stayer.documents.get("last", Consistency::Quorum).await.expect("read");
         assert_eq!(read, Some("1".into()));
+    });
+}
+
+#[test]
+fn the_last_handler_can_take_a_guard_and_observe() {
+    check(0..1, |world| async move {
+        let (nodes, parts) = with_extensions(&world, 4, secs(0)).await;
+        let [stayer, leaver] = [0, 3].map(|host| parts.get(host).expect("it runs"));
+        let _lease = stayer.leases.elect("boss").expect("added").next().await.expect("it is won");
+        let node = nodes[3].clone();
+        in_last_handler(&world, &nodes[3], async move {
+            let _guard = node.work_guard("job").expect("the handler was accepted");
+            let slots = leaver.leases.observe("boss", 1).expect("the handler was accepted");
+            assert_eq!(slots.holder(0), Some(1.into()));
+            Ok(())
+        })
+        .await;
     });
 }
 

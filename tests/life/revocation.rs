@@ -2,7 +2,7 @@
 
 use chinwag::{Config, Health, Node};
 use chinwag_sim::{World, check, secs};
-use chinwag_tests::authority::{Authority, reload};
+use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 use chinwag_tests::keys::secret;
 
 use crate::cluster::bare;
@@ -44,4 +44,20 @@ fn an_evicted_node_that_only_the_others_know_as_revoked_is_not_ready() {
             }
         });
     }
+}
+
+#[test]
+fn a_new_certificate_ends_the_revocation_at_once() {
+    check(0..1, |world| async move {
+        let authority = Authority::new("demo", 1..=4);
+        let nodes = cluster(&world, &authority, &Config::lan()).await;
+        world.run_for(secs(3)).await;
+        authority.revoke(&[4]);
+        reload(&nodes[..3]);
+        world.run_for(secs(1)).await;
+        assert_eq!(nodes[3].health(), Health::CertificateRevoked);
+        authority.issue(4, 14, FOR_EVER);
+        reload(&nodes[3..]);
+        assert_ne!(nodes[3].health(), Health::CertificateRevoked);
+    });
 }

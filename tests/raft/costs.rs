@@ -30,7 +30,7 @@ fn a_write_among_64_takes_little_more_than_one_round_trip() {
 fn large_writes_to_one_key_leave_a_small_file_and_snapshots_to_compare() {
     check(0..1, |world| async move {
         let (group, [leader, odd, _]) = Group::formed(&world).await;
-        for number in 0..101 {
+        for number in 0..301 {
             if number == 30 {
                 world.restart(odd).await;
                 world.run_for(secs(1)).await;
@@ -42,7 +42,7 @@ fn large_writes_to_one_key_leave_a_small_file_and_snapshots_to_compare() {
         world.run_for(secs(1)).await;
         let len = world.disk(leader).open(FILE).and_then(|it| it.size()).expect("a file");
         assert!(len < 20_000_000, "{len}");
-        assert_eq!(metric(&world, leader, "snapshots_total"), 4);
+        assert_eq!(metric(&world, leader, "snapshots_total"), 12);
         assert_eq!(metric(&world, odd, "replicas_differing"), 1, "no snapshots were compared");
     });
 }

@@ -137,7 +137,8 @@ fn headers_are_written_alike() {
 
 /// Starts three replicas on the files `1.redb` to `3.redb` in `folder`.
 async fn start_group(folder: &Path) -> Vec<(Node, Replicated<History>)> {
-    let settings = Settings::default().may_found(false);
+    // An election after a slow sync could fail the write.
+    let settings = Settings::default().may_found(false).election_timeout(Duration::from_secs(3));
     let mut replicas: Vec<(Node, _)> = Vec::new();
     for id in 1..=3 {
         let seed = replicas.first().map(|(node, _)| node.local_addr().to_string());
