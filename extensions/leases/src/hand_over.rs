@@ -19,7 +19,8 @@ use crate::service::{Candidacy, Cargo, Inheritance, Outcome, Transfer, Voting};
 use crate::set::{Set, State};
 use crate::shared::LOG;
 
-/// After a failed move, a slot stays for this multiple of the time that the move has wasted.
+/// After a failed move, a slot stays for this multiple of the time that its state has travelled.
+/// The first `reply_time` of an offer does not count, because an heir that is down takes it too.
 const STAY_FACTOR: u32 = 20;
 
 /// The rate in kB/s below which the move of a state to one heir is abandoned.
@@ -44,8 +45,9 @@ pub(crate) struct Passing {
     stay: Duration,
     /// The last heir that has failed, and the reason.
     failure: Option<(NodeId, Status)>,
-    /// The last offer that may have been taken although its call has failed, or was too large.
-    final_failure: Option<(NodeId, Status)>,
+    /// The failure that is reported in place of `Lapsed` or `NoSuccessor`. Either its offer was too
+    /// large, or the heir may have taken it.
+    reported_failure: Option<(NodeId, Status)>,
 }
 
 /// The end of a hand-over: the node that holds the slot now, or the reason why none will.
@@ -66,8 +68,8 @@ impl Passing {
         signal.inspect(|signal| signal.raise(None));
         let transfer = Transfer { name: set.name.clone(), count: set.count, ticket, inheritance };
         let deadline = now + set.shared.term.ending_max();
-        let (first, failure, final_failure, stay) = (None, None, None, Duration::ZERO);
-        Self { set, transfer, deadline, first, resigns, stay, failure, final_failure }
+        let (first, failure, reported_failure, stay) = (None, None, None, Duration::ZERO);
+        Self { set, transfer, deadline, first, resigns, stay, failure, reported_failure }
     }
 
     /// Hands the slot over in a background task. Without state, the slot is only released unless
@@ -170,7 +172,7 @@ impl Passing {
                 Ok(None) => {}
                 Err(status) if status.code == Code::TooLarge => {
                     self.stay += self.reply_time() * STAY_FACTOR;
-                    self.failure = Some(self.final_failure.insert((heir, status)).clone());
+                    self.failure = Some(self.reported_failure.insert((heir, status)).clone());
                     continue;
                 }
                 Err(status) => self.failure = Some((heir, status)),
@@ -183,7 +185,10 @@ impl Passing {
 
     /// Ends the hand-over with `error`, unless the failure of an offer says more.
     fn fail(&mut self, error: HandOverError) -> End {
-        Err(self.final_failure.take().map_or(error, |(heir, why)| HandOverError::Failed(heir, why)))
+        Err(self
+            .reported_failure
+            .take()
+            .map_or(error, |(heir, why)| HandOverError::Failed(heir, why)))
     }
 
     /// Returns the nodes that may take the slot and are not in `tried`, the highest-ranked first.
@@ -263,7 +268,7 @@ impl Passing {
         };
         or(self.send(heir, is_legacy), timeout).await.map(Some).inspect_err(|status| {
             if status.code != Code::AppError && status.may_have_run() {
-                self.final_failure = Some((heir, status.clone()));
+                self.reported_failure = Some((heir, status.clone()));
             }
         })
     }

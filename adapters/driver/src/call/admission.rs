@@ -23,12 +23,14 @@ impl Target {
     #[inline(always)]
     pub(super) fn holds_back_messages(&self) -> bool {
         let node = &self.shared.node;
+        // Guards from the handlers of these messages do not count: they would admit ever more.
+        let has_work_guard =
+            || node.life.leave.with(|state| state.guards.latest(GuardKind::Work)).is_some();
         let prolongs_the_drain = || {
             node.is_at(self.peer)
                 && !node.life.leave.has_reached(Phase::HandlersEnded)
                 && !node.is_handling_calls()
-                // Guards from the handlers of these messages would admit ever more of them.
-&& node.life.leave.with(|state| state.guards.latest(GuardKind::Work)).is_none()
+                && !has_work_guard()
         };
         node.life.leave.has_reached(Phase::Announced)
             && (node.life.leave.has_reached(Phase::Drained) || prolongs_the_drain())

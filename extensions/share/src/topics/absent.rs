@@ -57,11 +57,18 @@ impl Absent {
         Self { started_at, drain_time: drain_timeout.max(DRAIN_TIME_MIN), ..Self::default() }
     }
 
-    /// Returns the dead and left members that may still publish, with or without old deaths.
-    pub(super) fn members(&self, with_old: bool) -> impl Iterator<Item = &Member> {
-        self.runs.values().filter_map(move |absence| match absence {
-            Absence::Dead { member, is_old } if with_old || !is_old => Some(member),
-            Absence::Ending(member, _) => Some(member),
+    /// Returns the dead and left members that may still publish.
+    pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
+        self.runs.values().filter_map(|absence| match absence {
+            Absence::Dead { member, .. } | Absence::Ending(member, _) => Some(member),
+            _ => None,
+        })
+    }
+
+    /// Returns the same without those that died before this node added the extension.
+    pub(super) fn recent_members(&self) -> impl Iterator<Item = &Member> {
+        self.runs.values().filter_map(|absence| match absence {
+            Absence::Dead { member, is_old: false } | Absence::Ending(member, _) => Some(member),
             _ => None,
         })
     }

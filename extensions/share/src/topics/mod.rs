@@ -216,7 +216,7 @@ impl Topics {
         let Some(view) = monitor::review(&self.mesh) else { return Vec::new() };
         self.mesh.with(|State { feeds, .. }, _| {
             let live = view.members().iter().filter(|member| announces::<Messages>(member));
-            let missing = live.chain(feeds.sink.absent.members(false)).filter(|member| {
+            let missing = live.chain(feeds.sink.absent.recent_members()).filter(|member| {
                 !feeds.has_finished(Run::of(member)) && !feeds.sink.hears(Run::of(member))
             });
             let mut missing: Vec<_> = missing.cloned().collect();

@@ -104,7 +104,7 @@ async fn ask(mesh: &Mesh<Messages>, is_wanted: impl Fn(&Member) -> bool) -> Opti
     let view = review(mesh)?;
     let (absent, asked) = mesh.with(|state, _| {
         let sink = &state.feeds.sink;
-        let absent = sink.absent.members(true).filter(|it| is_wanted(it)).map(Run::of);
+        let absent = sink.absent.members().filter(|it| is_wanted(it)).map(Run::of);
         let absent = Vec::from_iter(absent.filter(|run| !sink.hears(*run)));
         let heard = view.members().iter().map(Run::of).filter(|run| sink.hears(*run));
         let asked =
