@@ -27,7 +27,7 @@ pub(crate) async fn run(shared: Arc<Shared>, guard: WorkGuard) {
     let end_leases = async {
         guard.drained_late().await;
         shared.is_drained.store(true, Relaxed);
-        pending().await
+        pending::<()>().await;
     };
     or(settled(), end_leases).await;
     // Without a lease, this guard leaves the order of the others as it is.
