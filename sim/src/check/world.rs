@@ -329,6 +329,9 @@ impl World {
     }
 
     /// Returns a random number in `0..count` that the seed determines, or 0 if `count` is 0.
+    ///
+    /// # Panics
+    /// If the world has no cluster yet.
     pub fn choose(&self, count: u32) -> u32 {
         let odds = Odds::up_to(count.saturating_sub(1));
         if count < 2 { 0 } else { self.engine().state().choose(Site::Call, STORY, 0, odds) }
