@@ -59,7 +59,7 @@ pub struct Guards {
     pub after_handlers: bool,
     /// Whether a guard acts after those. No time is reserved for it.
     pub late: bool,
-    /// Whether a guard acts after all others.
+    /// Whether a guard acts after the handlers, and also waits for the late guards.
     pub last: bool,
 }
 

@@ -5,6 +5,7 @@ use std::panic::catch_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_tokio::error::StartError;
 use chinwag_tokio::{Node, Secret, service};
 
 const GUIDE: &str = include_str!("../../docs/troubleshooting.md");
@@ -62,7 +63,8 @@ async fn a_provider_without_ciphers_is_refused() -> Result<(), Box<dyn Error>> {
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();
     provider.cipher_suites.clear();
     let builder = Node::builder(1, "127.0.0.1:0".parse()?).secret(Secret::from_bytes([1; 32]));
-    assert!(builder.crypto_provider(Arc::new(provider)).start().await.is_err());
+    let started = builder.crypto_provider(Arc::new(provider)).start().await;
+    assert!(matches!(started, Err(StartError::Security(_))));
     Ok(())
 }
 

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use chinwag::protocol::rpc;
-use chinwag::{Config, Consistency, Node, NodeRuntime, Raw, service};
+use chinwag::{Config, Consistency, Node, NodeRuntime, Raw, WorkGuard, service};
 use chinwag_leases::Leases;
 use chinwag_share::Item;
 use chinwag_sim::fault::Quality;
-use chinwag_sim::{check, secs};
+use chinwag_sim::{World, check, secs};
 use chinwag_tests::life::Error;
 use chinwag_tests::life::parts::Parts;
 use futures_util::future::{join, try_join_all};
@@ -73,26 +73,49 @@ fn the_last_handler_can_take_a_guard_and_observe() {
     });
 }
 
-/// Such a guard may close what the store's storage needs. With seed 1 the node has had a lease.
+/// Starts four nodes with all extensions. Returns a guard that the fourth has taken before them.
+async fn with_early_guard(world: &World) -> (Vec<Node>, Vec<Parts>, WorkGuard) {
+    let nodes = bare(world, 4).await;
+    let guard = nodes[3].work_guard("early").expect("in time");
+    let parts = try_join_all(nodes.iter().map(Parts::add_to)).await.expect("added");
+    try_join_all(nodes.iter().map(|node| node.ready(secs(30)))).await.expect("ready");
+    (nodes, parts, guard)
+}
+
+/// Such a guard may close what the store's storage needs.
 #[test]
 fn a_guard_from_before_the_extensions_acts_after_them() {
     check(0..2, |world| async move {
-        let nodes = bare(&world, 4).await;
-        let guard = nodes[3].work_guard("pool").expect("in time");
-        let parts = try_join_all(nodes.iter().map(Parts::add_to)).await.expect("added");
-        try_join_all(nodes.iter().map(|node| node.ready(secs(30)))).await.expect("ready");
-        let mut lease = None;
-        if world.seed() == 1 {
-            lease = parts[3].leases.elect("writer").expect("added").next().await;
-        }
+        let (nodes, parts, guard) = with_early_guard(&world).await;
+        let lease = parts[3].leases.elect("writer").expect("added").next().await.expect("won");
         let close = async {
-            guard.leaving().await;
+            lease.ending().await;
             drop(lease);
             guard.drained().await;
             parts[3].topics.publish("late", &7_u64).await.expect_err("the topics have ended");
+            assert_eq!(parts[0].store.pending_hand_overs(), []);
             drop(guard);
         };
         let ((), took) = join(close, time_of_leave(&world, &nodes[3])).await;
+        assert!(took < secs(5), "{took:?}");
+    });
+}
+
+#[test]
+fn an_early_guard_that_keeps_a_lease_acts_before_the_extensions_end() {
+    check(0..2, |world| async move {
+        let (nodes, parts, guard) = with_early_guard(&world).await;
+        let lease = parts[3].leases.elect("writer").expect("added").next().await.expect("won");
+        let flush = async {
+            lease.ending().await;
+            guard.drained().await;
+            drop(lease);
+            world.run_for(secs(1)).await;
+            parts[3].topics.publish("late", &7_u64).await.expect("the topics still work");
+            assert_eq!(parts[0].store.pending_hand_overs(), [nodes[3].id()]);
+            drop(guard);
+        };
+        let ((), took) = join(flush, time_of_leave(&world, &nodes[3])).await;
         assert!(took < secs(10), "{took:?}");
     });
 }

@@ -39,7 +39,8 @@ pub enum LeasesError {
     /// The node cannot announce the lease name in its metadata, for example because that is full.
     #[error("the name cannot be announced: {0}")]
     Metadata(#[from] MetadataError),
-    /// The node is leaving, or has ended. `observe` works until the leaver has no work left.
+    /// The node is leaving, or has ended. `observe` still works in the leaver's handlers, and under
+    /// work guards from after the extension was added.
     #[error("it is too late for leases: the node is leaving, or has ended")]
     Leaving,
 }

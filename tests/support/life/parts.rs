@@ -21,7 +21,8 @@ type Shard = BTreeMap<u64, u64>;
 /// The extensions of one node.
 #[derive(Clone)]
 pub struct Parts {
-    store: Store,
+    /// The store.
+    pub store: Store,
     /// The leases.
     pub leases: Leases,
     /// The keyspace that handlers write to.

@@ -75,10 +75,11 @@ impl WorkGuard {
     /// Waits until the node's handlers have ended, so that the holder can act after them, for
     /// example to flush what they have written. It can still use the cluster.
     ///
-    /// It also waits for the work guards that await no drain. The guards that do wait here act in
+    /// It also waits for the work guards that are still at work. The guards that wait here act in
     /// reverse order of their creation, each after the later ones are dropped. So take the guard
     /// after adding the extensions that its holder uses, and do not await two guards in one task.
-    /// While the node still holds a lease, an earlier guard does not wait for the store or topics.
+    /// If a lease outlasts the first 5 s of the leave, all these guards act before the extensions
+    /// end, except in the reserved time below.
     ///
     /// From the first poll on, this guard no longer delays the announcement of the leave. Work that
     /// is stuck is not waited for in the last 2 s of `drain_timeout`, or in its last quarter if
@@ -104,8 +105,9 @@ impl WorkGuard {
     }
 
     /// Waits like [`WorkGuard::drained`], and also until no [late](Self::drained_late) guard is
-    /// held, or the reserved end of `drain_timeout` begins. Earlier guards do not wait for this one
-    /// meanwhile. It is for an extension that sends what others have written, such as the store.
+    /// held, or the reserved end of `drain_timeout` begins. While a late guard is held, earlier
+    /// guards act first. It is for an extension that sends what others have written, such as the
+    /// store. Its holder must not keep a lease meanwhile, because this waits for the lease's end.
     pub async fn drained_last(&self) {
         let is_turn = |guards: &GuardTable| {
             let latest =

@@ -65,7 +65,8 @@ impl Absent {
         })
     }
 
-    /// Returns the same without those that died before this node added the extension.
+    /// Returns the dead and left members that may still publish, except those that died before
+    /// this node added the extension.
     pub(super) fn recent_members(&self) -> impl Iterator<Item = &Member> {
         self.runs.values().filter_map(|absence| match absence {
             Absence::Dead { member, is_old: false } | Absence::Ending(member, _) => Some(member),
