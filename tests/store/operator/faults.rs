@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chinwag::Consistency::{LocalQuorum, Quorum};
+use chinwag::Consistency::{self, LocalQuorum, Quorum};
 use chinwag_sim::fault::{self, Quality};
 use chinwag_sim::{millis, secs};
 
@@ -75,11 +75,14 @@ impl Operator {
         }
     }
 
-    /// Narrows the links out of one site, or those to the hosts `few`, and fills them.
+    /// Narrows the links out of one host or site, or those to the hosts `few`, and fills them.
     async fn build_backlog(&self, few: &[u32], time: Duration) {
         let (world, writer) = (&self.deployment.world, self.some(1)[0]);
         let level = if self.has_sites() { self.draw(&[LocalQuorum, Quorum]) } else { Quorum };
+        // The writer alone then has the backlog, which only its hand-over can save.
+        let level = self.draw(&[level, level, Consistency::None]);
         let is_behind = |host: &u32| match level {
+            Consistency::None => *host != writer,
             LocalQuorum => (self.site)(*host) != (self.site)(writer),
             _ => few.contains(host),
         };
