@@ -215,10 +215,15 @@ impl Users {
     }
 
     /// Stops judging the keys that were deleted in this episode, until they are written again. One
-    /// of two stores may have purged the tombstone while the other held the key.
+    /// of two stores may have purged the tombstone while the other held the key. A delete that
+    /// has failed counts too, if it is later than the key's last acknowledged write.
     pub(super) fn excuse_deletes(&self) {
         let record = &mut *self.record();
-        record.acknowledged.retain(|key, it| !it.is_delete || !record.deleted_lately.contains(key));
+        let mut judged = std::mem::take(&mut record.acknowledged);
+        judged.retain(|key, it| {
+            !record.deleted_lately.contains(key) || !record.may_be_deleted(*key, it.version)
+        });
+        record.acknowledged = judged;
     }
 
     /// Drops the findings that a second store explains. All keys are read again afterwards.
