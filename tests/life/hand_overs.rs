@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use chinwag::protocol::rpc;
 use chinwag::{Config, Consistency, Node, NodeRuntime, Raw, WorkGuard, service};
 use chinwag_leases::Leases;
-use chinwag_share::Item;
+use chinwag_share::{Item, TopicsExtension};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::life::Error;
 use chinwag_tests::life::parts::Parts;
-use futures_util::future::{join, try_join_all};
+use futures_util::future::{join, try_join, try_join_all};
 
 use crate::cluster::{bare, in_last_handler, time_of_leave, with_extensions};
 
@@ -98,6 +98,28 @@ fn a_guard_from_before_the_extensions_acts_after_them() {
         };
         let ((), took) = join(close, time_of_leave(&world, &nodes[3])).await;
         assert!(took < secs(5), "{took:?}");
+    });
+}
+
+/// The node holds no lease, but its request waits for a silent voter for longer than 5 s.
+#[test]
+fn an_unanswered_request_for_a_lease_keeps_the_order_of_guards() {
+    check(0..2, |world| async move {
+        let nodes = bare(&world, 3).await;
+        let guard = nodes[2].work_guard("early").expect("in time");
+        let topics = nodes[2].add_extension(TopicsExtension::new()).await.expect("added");
+        let add = |host: usize| nodes[host].add_extension(Leases::voters([1]).term(secs(30)));
+        let (_voter, leases) = try_join(add(0), add(2)).await.expect("added");
+        nodes[2].ready(secs(60)).await.expect("ready");
+        world.now_goes_wrong().lasting(secs(7)).pause(0);
+        let _candidate = leases.elect("writer").expect("added");
+        world.run_for(secs(1)).await;
+        let close = async {
+            guard.drained().await;
+            topics.publish("late", &7_u64).await.expect_err("the topics have ended");
+            drop(guard);
+        };
+        join(close, time_of_leave(&world, &nodes[2])).await;
     });
 }
 

@@ -21,11 +21,13 @@ pub(crate) async fn run(shared: Arc<Shared>, guard: WorkGuard) {
     };
     // Until the announcement, the node still takes calls for the slots that it holds.
     let half = shared.node.upgrade().map(|node| node.drain_timeout() / 2).unwrap_or_default();
-    if shared.runtime.timeout(LEAVE_GUARD_WAIT_MAX.min(half), settled()).await.is_ok() {
-        guard.drained_last().await;
-    } else {
-        // The holder of any other guard may need one of the remaining leases.
+    _ = shared.runtime.timeout(LEAVE_GUARD_WAIT_MAX.min(half), settled()).await;
+    if sets.values().any(|set| set.state().holder.has_leases()) {
+        // The holder of any other guard may need one of these leases.
         guard.drained_late().await;
+    } else {
+        // Handlers can still observe slots, and the other guards keep their order.
+        guard.drained_last().await;
     }
     shared.is_drained.store(true, Relaxed);
     settled().await;

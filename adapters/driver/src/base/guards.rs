@@ -78,8 +78,8 @@ impl WorkGuard {
     /// It also waits for the work guards that are still at work. The guards that wait here act in
     /// reverse order of their creation, each after the later ones are dropped. So take the guard
     /// after adding the extensions that its holder uses, and do not await two guards in one task.
-    /// If a lease outlasts the first 5 s of the leave, all these guards act before the extensions
-    /// end, except in the reserved time below.
+    /// If a lease outlasts the first 5 s of the leave, or half of `drain_timeout` if that is less,
+    /// all these guards act before the extensions end, except in the reserved time below.
     ///
     /// From the first poll on, this guard no longer delays the announcement of the leave. Work that
     /// is stuck is not waited for in the last 2 s of `drain_timeout`, or in its last quarter if

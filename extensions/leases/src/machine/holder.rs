@@ -294,11 +294,16 @@ impl Holder {
         (leases.filter(|lease| !lease.is_passed() && !lease.has_lapsed).count(), asking.count())
     }
 
+    /// Returns whether this node has a lease that it has not given up.
+    pub fn has_leases(&self) -> bool {
+        self.slots.iter().any(|slot| !slot.leases.is_empty())
+    }
+
     /// Returns whether this node has finished giving up its slots: it neither has nor requests a
     /// lease, and it waits for no quorum to answer a request, such as a release.
     pub fn is_settled(&self, quorum: &Quorum) -> bool {
-        let is_free = |slot: &Slot| slot.leases.is_empty() && !slot.is_asking();
-        self.slots.iter().all(is_free)
+        !self.has_leases()
+            && !self.slots.iter().any(Slot::is_asking)
             && quorum.agreed(|id| self.common.lines.get(&id).is_none_or(Line::is_done))
     }
 
