@@ -30,12 +30,13 @@
 //!   voters. It must end when they start again.
 //! - A site's read: a site has changed by several voters at once, or during a partition or power
 //!   cut, and the write has not reached every replica since.
-//! - A lost write below `Quorum`: each holder was destroyed, forgotten or away for `forget_after`
-//!   without a hand-over. A holder is any replica that has acknowledged the write or has it on its
-//!   disk, voter or not.
+//! - A lost write below `Quorum`: each holder was forgotten, or had not handed over when it was
+//!   destroyed or `forget_after` passed. A holder is any replica that has acknowledged the write or
+//!   has it on its disk, voter or not.
 //! - A second store, where `may_found` allows one: until all replicas are ready, each store may
-//!   write and may miss the other's writes. A delete from before the merge may be undone. A replica
-//!   must still read the writes that it has acknowledged to others, and no loss is excused.
+//!   write and may miss the other's writes. A key that was deleted before the merge may have any
+//!   value. A replica must still read the writes that it has acknowledged to others, and no other
+//!   loss is excused.
 
 mod changes;
 mod excuses;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chinwag::View;
 use chinwag_sim::secs;
-use chinwag_store::ReplicaState::{Ready, Removed};
+use chinwag_store::ReplicaState::{Left, Ready, Removed};
 
 use super::sites::keys_on;
 use super::{HOSTS, LONG, Operator};
@@ -60,9 +60,14 @@ impl Operator {
         keys.len()
     }
 
-    /// Replaces the disk of `host` by an empty one, which is a holder from its first write.
+    /// Replaces the disk of `host` by an empty one, which is a holder from its first write. After a
+    /// hand-over, this excuses no loss.
     pub(super) fn destroy(&self, host: u32) {
-        self.give_up(host);
+        if self.has_handed_over(host) {
+            self.site_users.remove_holder(host);
+        } else {
+            self.give_up(host);
+        }
         self.deployment.disks.lose(id_of(host));
         self.excuses.borrow_mut().given_up.remove(&host);
     }
@@ -82,8 +87,8 @@ impl Operator {
 
     /// Returns whether the store says that the disk of `host` can be deleted.
     fn has_handed_over(&self, host: u32) -> bool {
-        let is_removed = |at| self.deployment.state(at, host) == Some(Removed);
-        (0..HOSTS).any(is_removed) && !self.pending().contains(&host)
+        let has_left = |at| matches!(self.deployment.state(at, host), Some(Left | Removed));
+        (0..HOSTS).any(has_left) && !self.pending().contains(&host)
     }
 
     /// Gives up the hosts that a replica may have missed for `forget_after`. One that has handed

@@ -79,7 +79,7 @@ impl Operator {
     async fn build_backlog(&self, few: &[u32], time: Duration) {
         let (world, writer) = (&self.deployment.world, self.some(1)[0]);
         let level = if self.has_sites() { self.draw(&[LocalQuorum, Quorum]) } else { Quorum };
-        // The writer alone then has the backlog, which only its hand-over can save.
+        // At `None`, only the writer has the backlog, so a leave must hand it over.
         let level = self.draw(&[level, level, Consistency::None]);
         let is_behind = |host: &u32| match level {
             Consistency::None => *host != writer,

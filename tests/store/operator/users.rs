@@ -31,8 +31,8 @@ struct Record {
     /// The writes that were acknowledged before a host started with an empty disk, until that host
     /// is ready.
     due_at_ready: BTreeMap<u32, BTreeMap<u64, Acknowledged>>,
-    /// The keys of which a delete may have happened in this episode.
-    deleted_lately: BTreeSet<u64>,
+    /// The deletes that have begun in this episode.
+    deleted_lately: BTreeSet<(u64, u32, u32)>,
     split: Option<Split>,
     splits: u32,
     /// The number of keys that a read had to find in their acknowledged state.
@@ -148,7 +148,7 @@ impl Users {
         let split = self.record().split.as_ref().map(|split| split.number);
         let result = if is_delete {
             self.record().deletes.insert(write, None);
-            self.record().deleted_lately.insert(key);
+            self.record().deleted_lately.insert(write);
             keyspace.delete(key, Quorum).await
         } else {
             keyspace.put(key, format!("{round} by {host}"), Quorum).await
@@ -216,14 +216,12 @@ impl Users {
 
     /// Stops judging the keys that were deleted in this episode, until they are written again. One
     /// of two stores may have purged the tombstone while the other held the key. A delete that
-    /// has failed counts too, if it is later than the key's last acknowledged write.
+    /// has failed counts too, unless its version is known to precede the last acknowledged write.
     pub(super) fn excuse_deletes(&self) {
-        let record = &mut *self.record();
-        let mut judged = std::mem::take(&mut record.acknowledged);
-        judged.retain(|key, it| {
-            !record.deleted_lately.contains(key) || !record.may_be_deleted(*key, it.version)
-        });
-        record.acknowledged = judged;
+        let Record { acknowledged, deletes, deleted_lately, .. } = &mut *self.record();
+        for (&(key, ..), version) in deletes.iter().filter(|(it, _)| deleted_lately.contains(it)) {
+            acknowledged.retain(|at, it| *at != key || version.is_some_and(|own| own < it.version));
+        }
     }
 
     /// Drops the findings that a second store explains. All keys are read again afterwards.
