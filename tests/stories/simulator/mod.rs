@@ -13,3 +13,4 @@ mod register;
 mod suite;
 mod swarms;
 mod with_tokio;
+mod without_tokio;
