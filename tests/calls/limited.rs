@@ -144,6 +144,48 @@ fn s5_12_13_any_overload_leaves_nine_tenths_of_the_rate_of_any_pool() {
     });
 }
 
+/// Makes 500 calls a second for 15 s, each through a drawn one of `clients`, and checks that all
+/// clients have about as many successes.
+async fn assert_equal_shares(world: &World, clients: &[(&Node, Client<Pool>)]) {
+    let (mut calls, mut rng) = (Vec::new(), Rng::new(world.seed()));
+    for _ in 0..7_500 {
+        let at = rng.below(clients.len().try_into().expect("few")) as usize;
+        let (node, client) = (clients[at].0, PoolClient(clients[at].1.clone()));
+        calls.push(node.runtime().spawn(async move { client.query(100).await.map(|_| at) }));
+        world.run_for(millis(2)).await;
+    }
+    let mut shares = vec![0; clients.len()];
+    join_all(calls).await.into_iter().flatten().flatten().for_each(|at| shares[at] += 1);
+    let total: usize = shares.iter().sum();
+    assert!(total < 2_500, "{shares:?} are no overload");
+    assert!(shares.iter().all(|share| 10 * share * shares.len() > 9 * total), "{shares:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn s5_12_13_a_refusal_does_not_cost_a_node_its_turn() {
+    check(0..2, |world| async move {
+        let (nodes, _) = cluster(&world, 6).await;
+        nodes[0].add_service(pool(10)).expect("added");
+        let clients = Vec::from_iter(nodes[1..].iter().map(|node| (node, node.client(1))));
+        assert_equal_shares(&world, &clients).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn s5_12_12_a_refusal_does_not_cost_a_client_its_turn() {
+    check(0..2, |world| async move {
+        let (nodes, _) = cluster_with(&world, 2, |builder| {
+            builder.rpc(rpc::Config { in_flight_max: 16, ..rpc::Config::default() })
+        })
+        .await;
+        nodes[0].add_service(Unlimited(Semaphore::new(16))).expect("added");
+        let clients = Vec::from_iter((0..5).map(|_| (&nodes[1], nodes[1].client(1))));
+        assert_equal_shares(&world, &clients).await;
+    });
+}
+
 #[test]
 #[ignore = "slow"]
 fn s5_12_13_a_service_that_hangs_delays_no_other() {

@@ -311,7 +311,6 @@ impl PendingCalls {
                 queue.stalled_since = may_stall.then(|| stalled_since.unwrap_or(now));
                 continue;
             }
-            queue.waiters.begin(waiter);
             // A call that waits alone delays no other, and there is nothing to learn from it.
             let verdict = match self.count {
                 1 => Verdict::Begin,
@@ -322,15 +321,20 @@ impl PendingCalls {
             };
             match verdict {
                 Verdict::Begin => {
+                    queue.waiters.begin(waiter);
                     let (number, waited) = calls.begin(waiter.call, limits)?;
                     self.leave(&waited);
                     return Some(Dequeued::Begun(waiter.call, number, waited));
                 }
                 Verdict::Refuse => {
+                    queue.waiters.skip(waiter);
                     let blocked_by = queue.last_blocked_by.unwrap_or(BlockedBy::Slot);
                     return Some(Dequeued::TooLate(waiter.call, blocked_by));
                 }
-                Verdict::PassOver => queues_left = queue_count,
+                Verdict::PassOver => {
+                    queue.waiters.skip(waiter);
+                    queues_left = queue_count;
+                }
             }
         }
         None

@@ -131,11 +131,14 @@ impl HandlerQueue {
                 core::iter::from_fn(|| self.overload.pop_passed_over(Instant::FAR_FUTURE));
             return Some((passed_over.find(|call| is_waiting(*call))?, Verdict::Begin));
         };
-        self.waiters.begin(waiter);
         let verdict = match self.waiting {
             1 => Verdict::Begin,
             _ => self.overload.judge(now, waiter.call, find(&self.entries, waiter.call)?.wait),
         };
+        match verdict {
+            Verdict::Begin => self.waiters.begin(waiter),
+            Verdict::Refuse | Verdict::PassOver => self.waiters.skip(waiter),
+        }
         Some((waiter.call, verdict))
     }
 

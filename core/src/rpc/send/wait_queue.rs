@@ -91,6 +91,12 @@ impl WaitQueue {
         }
     }
 
+    /// Dequeues `waiter`, which must be its caller's oldest call. That caller keeps its turn, or it
+    /// would get no call through once all of its oldest ones are too late.
+    pub(crate) fn skip(&mut self, waiter: Waiter) {
+        self.pop_of(waiter.caller);
+    }
+
     /// Removes and returns the oldest entry, whose call may no longer be waiting.
     pub(crate) fn pop_oldest(&mut self) -> Option<Waiter> {
         let oldest = self.by_age.pop_front()?;
