@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use chinwag::protocol::rng::Rng;
 use chinwag::{Balanced, Context, Nearest, PowerOfTwo, Rendezvous, service};
 use chinwag_tests::life::lock;
 use chinwag_tests::log::Log;
@@ -86,7 +87,7 @@ impl Cluster {
         &self,
         seconds: u64,
         configure: impl Fn(Balanced<Server>) -> Balanced<Server>,
-        time_ms: impl Fn() -> u64,
+        mut time_ms: impl FnMut() -> u64,
     ) -> Outcome {
         let mut calls = Vec::new();
         for _ in 0..200 * seconds {
@@ -161,6 +162,38 @@ fn slow_requests_on_the_others_do_not_hide_a_slow_member() {
         let time_ms = || if world.choose(10) == 0 { 300 } else { 20 };
         let outcome = cluster.load_with(10, |client| client, time_ms).await;
         assert!(outcome.bad < 60, "{outcome:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rare_request_that_is_as_slow_does_not_end_an_ejection() {
+    check(0..4, |world| async move {
+        let cluster = Cluster::in_one_data_center(&world, 5).await;
+        cluster.set_sick([(3, Sickness::Takes(secs(1)))]);
+        let mut rng = Rng::new(world.seed());
+        let time_ms = || if rng.below(100) == 0 { 1_000 } else { 20 };
+        let outcome = cluster.load_with(20, |client| client, time_ms).await;
+        assert!(outcome.bad < 120, "{outcome:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn calls_go_around_a_hanging_member_under_a_short_timeout_around_them() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::in_one_data_center(&world, 5).await;
+        cluster.set_sick([(3, Sickness::Hangs)]);
+        let mut calls = Vec::new();
+        for _ in 0..2_000 {
+            let (runtime, client) = (cluster.caller.runtime(), cluster.caller.balanced());
+            calls.push(cluster.caller.runtime().spawn(async move {
+                runtime.timeout(millis(40), ServerClient(client).lookup(20)).await.is_err()
+            }));
+            world.run_for(millis(5)).await;
+        }
+        let bad = join_all(calls).await.into_iter().filter(|it| !matches!(it, Ok(false))).count();
+        assert!(bad < 60, "{bad}");
     });
 }
 

@@ -63,7 +63,8 @@ struct Record {
     peak: Option<Duration>,
     /// Whether the last call was refused, as by a member without the service.
     has_refused: bool,
-    is_ejected: bool,
+    /// The time by which the member is judged to be slow, while it is ejected.
+    ejected_beyond: Option<Duration>,
     /// The next trial of a member that is ejected, or recently was.
     trial: Option<Trial>,
 }
@@ -99,7 +100,8 @@ pub(crate) enum Outcome {
     Failure,
     /// The member does not take such calls: it lacks the method, is leaving, or is gone.
     Refusal,
-    /// The caller stopped waiting, or never sent the call. Only the time of its wait counts.
+    /// The caller stopped waiting, or never sent the call. Such waits add up, so that a silent
+    /// member shows however soon its callers give up.
     Abandoned,
 }
 
@@ -132,8 +134,9 @@ impl Outliers {
         let symptom =
             self.symptom(now, member, among).filter(|_| self.can_spare(now, member, among));
         let Some(record) = self.members.get_mut(&member) else { return Verdict::Admit };
-        let was_ejected = std::mem::replace(&mut record.is_ejected, symptom.is_some());
-        let Some(symptom) = symptom else { return Verdict::Admit };
+        let limit = symptom.map(|(_, limit)| limit);
+        let was_ejected = std::mem::replace(&mut record.ejected_beyond, limit).is_some();
+        let Some((symptom, _)) = symptom else { return Verdict::Admit };
         record.trial.take_if(|trial| !was_ejected && trial.at + FORGOTTEN_AFTER <= now);
         match record.trial {
             None => {
@@ -178,7 +181,7 @@ impl Outliers {
         sample.took = match outcome {
             Outcome::Success | Outcome::RequestError | Outcome::Refusal => took,
             Outcome::Failure => FAILED,
-            Outcome::Abandoned => sample.took.max(took),
+            Outcome::Abandoned => sample.took.saturating_add(took),
         };
         record.has_refused = outcome == Outcome::Refusal;
         if outcome == Outcome::Success {
@@ -186,16 +189,26 @@ impl Outliers {
         }
     }
 
-    /// Returns the way in which `member` is worse than at least half of the others, if it is.
-    fn symptom(&self, now: Instant, member: NodeId, among: &Topology) -> Option<Symptom> {
+    /// Returns the way in which `member` is worse than at least half of the others, if it is, and
+    /// the time beyond which they make it slow.
+    fn symptom(
+        &self,
+        now: Instant,
+        member: NodeId,
+        among: &Topology,
+    ) -> Option<(Symptom, Duration)> {
         let record = self.members.get(&member).filter(|it| it.is_recent(now))?;
         let best = record.times(now).min().filter(|best| *best > SLOW_MIN)?;
         let others = self.others(now, member, among).filter(|it| !it.has_refused);
         if best == FAILED {
             let failing = others.filter(|it| it.often_fails()).count();
-            return (2 * failing < self.serving(now, member, among)).then_some(Symptom::Failing);
+            let is_worse = 2 * failing < self.serving(now, member, among);
+            return is_worse.then_some((Symptom::Failing, Duration::MAX));
         }
-        let mut limits = Vec::from_iter(others.filter_map(|it| it.limit(now)).take(COMPARED_MAX));
+        // A few slow requests on the others do not end an ejection.
+        let tail_max = record.ejected_beyond.unwrap_or(Duration::MAX);
+        let limits = others.filter_map(|it| it.limit(now, tail_max));
+        let mut limits = Vec::from_iter(limits.take(COMPARED_MAX));
         limits.sort_unstable();
         let typical = limits.get(limits.len().saturating_sub(1) / 2).copied();
         // A selector may never call some members, such as far ones. They are taken to be as quick
@@ -205,12 +218,12 @@ impl Outliers {
         let limit = typical.into_iter().chain(own).min()?;
         let rtt = among.rtt(member).or_else(|| among.data_center_rtt(among.data_center(member)?));
         let distance = SLOW_FACTOR * rtt.unwrap_or(RTT_ASSUMED);
-        (best > limit.saturating_add(distance)).then_some(Symptom::Slow)
+        (best > limit.saturating_add(distance)).then_some((Symptom::Slow, limit))
     }
 
     /// Returns whether half of the members would remain if `member` were passed over too.
     fn can_spare(&self, now: Instant, member: NodeId, among: &Topology) -> bool {
-        let ejected = self.others(now, member, among).filter(|it| it.is_ejected).count();
+        let ejected = self.others(now, member, among).filter_map(|it| it.ejected_beyond).count();
         2 * (ejected + 1) <= self.serving(now, member, among)
     }
 
@@ -245,11 +258,12 @@ impl Record {
     }
 
     /// Returns the time beyond which another member is slow beside this one, or `None` before the
-    /// first success.
-    fn limit(&self, now: Instant) -> Option<Duration> {
-        let times = self.times(now).filter(|time| *time != FAILED || self.often_fails());
+    /// first success. This member's slowest calls raise it to at most `tail_max`.
+    fn limit(&self, now: Instant, tail_max: Duration) -> Option<Duration> {
+        let times = self.times(now).filter(|time| *time != FAILED);
         let (best, worst) = (self.times(now).min()?, times.fold(self.peak?, Duration::max));
-        Some(best.saturating_mul(SLOW_FACTOR).max(worst.saturating_add(worst / 2)))
+        let tail = worst.saturating_add(worst / 2).min(tail_max);
+        Some(if self.often_fails() { FAILED } else { best.saturating_mul(SLOW_FACTOR).max(tail) })
     }
 
     /// Returns whether more than one sample has failed. A single failure can happen anywhere.
