@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use chinwag::{Epoch, Node};
+use chinwag::{Node, WeakNode};
 
 use super::world::World;
 use crate::base::pool::lock;
@@ -14,7 +14,7 @@ use crate::node::Hook;
 /// the next process. Clones are cheap, and share the values.
 pub struct Handles<T> {
     world: World,
-    by_host: Arc<Mutex<BTreeMap<u32, (Epoch, T)>>>,
+    by_host: Arc<Mutex<BTreeMap<u32, (WeakNode, T)>>>,
 }
 
 impl<T> Clone for Handles<T> {
@@ -29,7 +29,7 @@ impl<T> Handles<T> {
     }
 
     pub(super) fn put(&self, host: u32, node: &Node, handle: T) {
-        let old = lock(&self.by_host).insert(host, (node.epoch(), handle));
+        let old = lock(&self.by_host).insert(host, (node.downgrade(), handle));
         // Dropping the old value runs user code, so do it after releasing the lock.
         drop(old);
     }
@@ -41,9 +41,9 @@ impl<T> Handles<T> {
     /// Removes and returns the handle of `host`, so that the caller can drop it. Returns `None` in
     /// the same cases as [`Handles::get`].
     pub fn take(&self, host: u32) -> Option<T> {
-        let epoch = self.world.node(host)?.epoch();
+        let node = self.world.node(host)?;
         let mut handles = lock(&self.by_host);
-        handles.get(&host).filter(|(of, _)| *of == epoch)?;
+        handles.get(&host).filter(|(of, _)| is_same(of, &node))?;
         handles.remove(&host).map(|(_, handle)| handle)
     }
 }
@@ -63,8 +63,14 @@ impl<T: Clone> Handles<T> {
     /// Returns a clone of the handle of the node on `host`. Returns `None` if no node runs there,
     /// its `boot` has not finished, or its handle was taken.
     pub fn get(&self, host: u32) -> Option<T> {
-        let epoch = self.world.node(host)?.epoch();
+        let node = self.world.node(host)?;
         let handles = lock(&self.by_host);
-        handles.get(&host).filter(|(of, _)| *of == epoch).map(|(_, handle)| handle.clone())
+        handles.get(&host).filter(|(of, _)| is_same(of, &node)).map(|(_, handle)| handle.clone())
     }
+}
+
+/// Returns whether both are the same process. Its epoch can change, as after a start on a clock that
+/// is behind.
+fn is_same(one: &WeakNode, other: &Node) -> bool {
+    one.upgrade().is_some_and(|one| one.epoch() == other.epoch())
 }

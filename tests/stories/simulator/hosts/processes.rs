@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use chinwag::{Cause, Event, LeaveError, Node, NodeRuntime, WaitError, Watch};
 use chinwag_conformance::probe::{Hang, Probe, echo};
-use chinwag_sim::{World, check, millis, secs};
+use chinwag_sim::{World, check, millis, secs, step_back};
 
 use super::{assert_says, nothing, report};
 
@@ -234,5 +234,18 @@ fn a_story_may_broadcast_and_evict() {
         world.restart(3).await;
         world.calm().converges_within(secs(30)).await;
         assert_eq!(nodes[0].view().live(), 4);
+    });
+}
+
+#[test]
+fn a_handle_outlasts_a_new_epoch_of_its_process() {
+    check(0..1, |world| async move {
+        let (_, handles) =
+            world.cluster_of(3, async |node: Node| Ok::<_, String>(node.epoch())).await;
+        world.now_goes_wrong().clock(2, step_back(secs(60)));
+        world.run_for(secs(1)).await;
+        let node = world.restart(2).await;
+        world.run_for(secs(10)).await;
+        assert!(handles.get(2).expect("it has booted") < node.epoch());
     });
 }
