@@ -129,6 +129,26 @@ fn subscribing_while_a_publisher_drains_is_prompt_and_gives_no_gap() {
     });
 }
 
+/// The two nodes dial each other at once, so the stream begins on a connection that is replaced.
+#[test]
+fn a_node_that_joins_as_a_leave_begins_hears_the_leaver() {
+    check(0..4, |world| async move {
+        world.spare_hosts(1);
+        let cluster = Cluster::start(&world, 4).await;
+        let leaver = cluster.at(3).topics;
+        let subscribe = async {
+            join(&world, 4).await;
+            world.run_for(secs(1)).await;
+            cluster.at(4).topics.subscribe("t").await.expect("subscribed")
+        };
+        let publish = in_drain(&world, 3, leaver.publish("t", &1_u64));
+        let (mut numbers, published) = zip(subscribe, publish).await;
+        published.expect("published");
+        world.run_for(secs(1)).await;
+        assert_eq!(due(&mut numbers), [Ok(1)]);
+    });
+}
+
 #[test]
 fn the_registry_of_a_leaver_stays_current_until_it_is_drained() {
     check(0..2, |world| async move {
