@@ -76,6 +76,26 @@ fn a_removed_voter_gives_no_backup() {
     });
 }
 
+/// With the second seed, the replica was removed while it was down.
+#[test]
+fn a_backup_right_after_a_start_waits_for_the_other_replicas() {
+    check(0..2, |world| async move {
+        let (group, [leader, away, other]) = Group::formed(&world).await;
+        world.now_goes_wrong().kill(away);
+        group.on(leader).write(put("a", "1")).await.expect("two of three");
+        if world.seed() == 1 {
+            group.on(leader).set_voters([id(leader), id(other)]).await.expect("changed");
+        }
+        world.now_goes_wrong().delay(millis(40), millis(0));
+        world.start(away).await;
+        world.run_for(millis(20)).await;
+        match (world.seed(), group.on(away).backup("data/backup").await) {
+            (0, Ok(2)) | (1, Err(BackupError::NotAVoter { .. })) => {}
+            (_, result) => panic!("{result:?}"),
+        }
+    });
+}
+
 #[test]
 fn a_backup_during_a_change_of_the_leader_has_the_latest_write() {
     check(0..2, |world| async move {

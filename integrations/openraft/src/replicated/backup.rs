@@ -28,7 +28,7 @@ impl<S: StateMachine> Replicated<S> {
     /// may be less, and a warning is logged. So it needs no majority.
     ///
     /// # Errors
-    /// See [`BackupError`]. It waits about two election timeouts for an election, and as long for a
+    /// See [`BackupError`]. It waits about two election timeouts for a leader, and as long for a
     /// replica that is behind.
     pub async fn backup(&self, path: impl Into<PathBuf>) -> Result<u64, BackupError> {
         let replica = self.router.local().ok_or(BackupError::NoReplica)?;
@@ -68,15 +68,15 @@ struct Survey {
 }
 
 impl Survey {
-    /// Repeats the survey for a while if enough voters answer to elect a leader, and none leads.
+    /// Repeats the survey for a while if none leads. An election may be under way, or this node may
+    /// not have joined yet.
     async fn after_election<S: StateMachine>(replica: &Replica<S>, member: &MemberOf<S>) -> Self {
         let runtime = member.node.runtime();
         let deadline = runtime.now().mono + replica.shared.silence_max;
         loop {
             let is_last = runtime.now().mono >= deadline;
             let survey = Self::take(replica, member).await;
-            let may_elect = |it: &Standing| it.is_majority(|id| survey.answers.contains_key(id));
-            if is_last || survey.has_leader() || !survey.answers.values().any(may_elect) {
+            if is_last || survey.has_leader() {
                 return survey;
             }
             runtime.sleep(replica.shared.silence_max / 20).await;
