@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chinwag_sim::{check, millis, secs};
 
-use crate::group::{FILE, Group};
+use crate::group::{FILE, Group, throttle};
 use crate::machine::{Command, put};
 use crate::watching::metric;
 
@@ -44,5 +44,24 @@ fn large_writes_to_one_key_leave_a_small_file_and_snapshots_to_compare() {
         assert!(len < 20_000_000, "{len}");
         assert_eq!(metric(&world, leader, "snapshots_total"), 12);
         assert_eq!(metric(&world, odd, "replicas_differing"), 1, "no snapshots were compared");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_follower_that_cannot_keep_up_does_not_fill_the_leaders_disk() {
+    check(0..1, |world| async move {
+        let (group, [leader, slow, _]) = Group::formed(&world).await;
+        throttle(&world, leader, slow, 100_000);
+        for _ in 0..300 {
+            group.on(leader).write(put("a", &"x".repeat(200_000))).await.expect("written");
+            world.run_for(millis(100)).await;
+        }
+        let len = world.disk(leader).open(FILE).and_then(|it| it.size()).expect("a file");
+        assert!(len < 60_000_000, "{len}");
+
+        group.on(leader).write(put("b", "1")).await.expect("written");
+        world.calm().lasts(secs(10)).await;
+        assert!(group.map(slow).get("b").is_some(), "it has not caught up");
     });
 }

@@ -67,6 +67,9 @@ pub(crate) trait Sender: Send + Sync {
 
     /// Waits until the log reaches the entry with this index.
     fn appended(&self, index: u64) -> BoxFuture<'_, ()>;
+
+    /// Returns whether the entry with this index should have been purged long ago.
+    fn is_overdue(&self, index: u64) -> bool;
 }
 
 /// openraft's factory of connections to other members. It holds the node weakly, because the node's
@@ -276,7 +279,12 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         len_ahead: usize,
     ) -> Result<AppendEntriesResponse<C>, Status> {
         let len = encoded.iter().map(Bytes::len).sum();
-        if self.sender.is_some() && !encoded.is_empty() {
+        if let Some((sender, first)) = self.sender.as_ref().zip(batch.entries.first()) {
+            // openraft purges nothing that a follower lacks, until a call to that follower fails.
+            if sender.is_overdue(first.index()) {
+                let why = "the follower cannot keep up with the writes, and gets a snapshot";
+                return Err(Status::unsent(Code::Overloaded, why));
+            }
             let body = Raw(verbatim::pack(&batch, encoded).map_err(unsent)?);
             let bytes = || Ok(body.0.clone());
             let sent = self

@@ -86,4 +86,8 @@ impl<S: StateMachine> Sender for Shared<S> {
     fn appended(&self, index: u64) -> BoxFuture<'_, ()> {
         Box::pin(self.log.appended(index))
     }
+
+    fn is_overdue(&self, index: u64) -> bool {
+        self.snapshots.is_overdue(index)
+    }
 }

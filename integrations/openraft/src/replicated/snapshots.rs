@@ -61,12 +61,14 @@ struct State {
     latest: Option<(u64, Summary)>,
     /// Whether the last comparison with a leader's snapshot has shown a difference.
     differs: bool,
+    /// The last index that was to be purged after the snapshot before the latest one.
+    overdue: Option<u64>,
 }
 
 impl Snapshots {
     pub(super) fn new(every: Option<u64>) -> Self {
-        let state =
-            State { schedule: Schedule::new(every), copied: 0, latest: None, differs: false };
+        let schedule = Schedule::new(every);
+        let state = State { schedule, copied: 0, latest: None, differs: false, overdue: None };
         Self { state: Mutex::new(state), has_copy: Notify::new() }
     }
 
@@ -134,6 +136,11 @@ impl Snapshots {
         self.state().differs
     }
 
+    /// Returns whether the entry at `index` should have been purged a whole snapshot ago.
+    pub(super) fn is_overdue(&self, index: u64) -> bool {
+        Some(index) <= self.state().overdue
+    }
+
     /// Asks openraft to save each copy of the state, and then purges old entries. Returns only
     /// when openraft or the log has failed.
     pub(super) async fn compact<S: StateMachine>(
@@ -142,6 +149,7 @@ impl Snapshots {
         log: &RedbLog,
     ) -> io::Result<Infallible> {
         let (raft, runtime) = (&member.raft, member.node.runtime());
+        let mut purged_before = None;
         loop {
             self.has_copy.notified().await;
             let (copied, mut metrics) = (self.state().copied, raft.data_metrics());
@@ -156,6 +164,7 @@ impl Snapshots {
             let kept = self.state().schedule.kept(summary.len);
             let by_len = log.last_outweighing(index, kept.len).await?;
             let Some(last) = by_len.min(index.checked_sub(kept.entries)) else { continue };
+            self.state().overdue = purged_before.replace(last);
             let mut next = metrics.borrow_watched().purged.next_index();
             while next <= last {
                 next = (next + PURGE_STEP).min(last + 1);
