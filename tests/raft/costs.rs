@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chinwag_openraft::Settings;
 use chinwag_sim::{check, millis, secs};
 
 use crate::group::{FILE, Group, throttle};
@@ -47,21 +48,27 @@ fn large_writes_to_one_key_leave_a_small_file_and_snapshots_to_compare() {
     });
 }
 
+/// Two of five voters take a twentieth of the writes' rate. With the second seed, one takes nothing.
 #[test]
 #[ignore = "slow"]
-fn a_follower_that_cannot_keep_up_does_not_fill_the_leaders_disk() {
-    check(0..1, |world| async move {
-        let (group, [leader, slow, _]) = Group::formed(&world).await;
-        throttle(&world, leader, slow, 100_000);
-        for _ in 0..300 {
+fn followers_that_cannot_keep_up_do_not_fill_the_leaders_disk() {
+    check(0..2, |world| async move {
+        let group = Group::start(&world, 5, Settings::default()).await;
+        let [leader, one, _] = group.hosts().await;
+        group.on(leader).set_voters(1..=5).await.expect("changed");
+        throttle(&world, leader, one, if world.seed() % 2 == 0 { 100_000 } else { 1_000 });
+        for number in 0..250 {
+            if number == 25 {
+                throttle(&world, leader, 4, 100_000);
+            }
             group.on(leader).write(put("a", &"x".repeat(200_000))).await.expect("written");
             world.run_for(millis(100)).await;
         }
         let len = world.disk(leader).open(FILE).and_then(|it| it.size()).expect("a file");
-        assert!(len < 60_000_000, "{len}");
+        assert!(len < 40_000_000, "{len}");
 
         group.on(leader).write(put("b", "1")).await.expect("written");
         world.calm().lasts(secs(10)).await;
-        assert!(group.map(slow).get("b").is_some(), "it has not caught up");
+        assert!([one, 4].iter().all(|host| group.map(*host).get("b").is_some()), "they lag");
     });
 }

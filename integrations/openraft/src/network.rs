@@ -4,7 +4,7 @@ mod confirmed;
 mod pipeline;
 
 use std::collections::BTreeMap;
-use std::future::{Future, ready};
+use std::future::{Future, pending, ready};
 use std::io;
 use std::marker::PhantomData;
 use std::ops::Range;
@@ -17,6 +17,7 @@ use chinwag::{
     Bytes, Cbor, Client, Code, Codec, Handler, Method, NodeRuntime, Raw, Status, StreamHandler,
     Streaming, WeakNode,
 };
+use futures_lite::future::or;
 use futures_lite::{Stream, StreamExt};
 use openraft::base::BoxStream;
 use openraft::entry::RaftEntry;
@@ -68,8 +69,8 @@ pub(crate) trait Sender: Send + Sync {
     /// Waits until the log reaches the entry with this index.
     fn appended(&self, index: u64) -> BoxFuture<'_, ()>;
 
-    /// Returns whether the entry with this index should have been purged long ago.
-    fn is_overdue(&self, index: u64) -> bool;
+    /// Waits until the entry with this index must be purged, although a follower lacks it.
+    fn overdue(&self, index: u64) -> BoxFuture<'_, ()>;
 }
 
 /// openraft's factory of connections to other members. It holds the node weakly, because the node's
@@ -169,7 +170,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         let (session, last) = (self.confirmed.begin(), snapshot.meta.last_log_id.index());
         let request = Cbor::new((vote, snapshot.meta));
         let sent = self.stream::<Install<C>, _>(&request, snapshot.snapshot);
-        futures_lite::future::or(async { Err(cancel.await.into()) }, async {
+        or(async { Err(cancel.await.into()) }, async {
             let reply = sent.await.map_err(unreachable)?;
             session.confirm(last).map_err(unreachable)?;
             Ok(reply)
@@ -224,7 +225,8 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
                 entries,
                 leader_commit: leader_commit.clone(),
             };
-            match self.append(batch, &encoded[..count], len_ahead).await {
+            let too_late = self.fail_when_overdue(batch.entries.first().map(RaftEntry::index));
+            match or(too_late, self.append(batch, &encoded[..count], len_ahead)).await {
                 Ok(AppendEntriesResponse::Success) if !rest.is_empty() => {}
                 // Earlier batches have succeeded, and openraft would take this answer for that of
                 // the whole request.
@@ -235,6 +237,14 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             }
             (prev_log_id, entries, encoded, is_first) = (last, rest, &encoded[count..], false);
         }
+    }
+
+    /// Fails once the entry at `index` must be purged. openraft purges nothing that a follower
+    /// lacks until a call to that follower fails, and then sends it a snapshot.
+    async fn fail_when_overdue<T>(&self, index: Option<u64>) -> Result<T, Status> {
+        let Some((sender, index)) = self.sender.as_ref().zip(index) else { return pending().await };
+        sender.overdue(index).await;
+        Err(Status::new(Code::Overloaded, "the follower cannot keep up, and gets a snapshot"))
     }
 
     /// Returns a client with the headers for one call.
@@ -279,12 +289,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         len_ahead: usize,
     ) -> Result<AppendEntriesResponse<C>, Status> {
         let len = encoded.iter().map(Bytes::len).sum();
-        if let Some((sender, first)) = self.sender.as_ref().zip(batch.entries.first()) {
-            // openraft purges nothing that a follower lacks, until a call to that follower fails.
-            if sender.is_overdue(first.index()) {
-                let why = "the follower cannot keep up with the writes, and gets a snapshot";
-                return Err(Status::unsent(Code::Overloaded, why));
-            }
+        if self.sender.is_some() && !encoded.is_empty() {
             let body = Raw(verbatim::pack(&batch, encoded).map_err(unsent)?);
             let bytes = || Ok(body.0.clone());
             let sent = self

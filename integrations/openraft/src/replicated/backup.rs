@@ -28,13 +28,13 @@ impl<S: StateMachine> Replicated<S> {
     /// may be less, and a warning is logged. So it needs no majority.
     ///
     /// # Errors
-    /// See [`BackupError`]. It waits about two election timeouts for a leader, and as long for a
-    /// replica that is behind.
+    /// See [`BackupError`]. It looks for a leader for two election timeouts, or up to eight if
+    /// members are silent. It waits two more for a replica that is behind.
     pub async fn backup(&self, path: impl Into<PathBuf>) -> Result<u64, BackupError> {
         let replica = self.router.local().ok_or(BackupError::NoReplica)?;
         let member = replica.member.get().ok_or(BackupError::NoReplica)?;
         let (log, runtime) = (&replica.shared.log, member.node.runtime());
-        let survey = Survey::after_election(&replica, member).await;
+        let survey = Survey::until_leader(&replica, member).await;
         if let Some(leader) = survey.foreign_leader.filter(|_| !survey.has_leader()) {
             return Err(BackupError::OtherGroup { leader });
         }
@@ -68,9 +68,9 @@ struct Survey {
 }
 
 impl Survey {
-    /// Repeats the survey for a while if none leads. An election may be under way, or this node may
-    /// not have joined yet.
-    async fn after_election<S: StateMachine>(replica: &Replica<S>, member: &MemberOf<S>) -> Self {
+    /// Repeats the survey for a while if it finds no leader. An election may be under way, or this
+    /// node may not have joined yet.
+    async fn until_leader<S: StateMachine>(replica: &Replica<S>, member: &MemberOf<S>) -> Self {
         let runtime = member.node.runtime();
         let deadline = runtime.now().mono + replica.shared.silence_max;
         loop {

@@ -87,7 +87,7 @@ impl<S: StateMachine> Sender for Shared<S> {
         Box::pin(self.log.appended(index))
     }
 
-    fn is_overdue(&self, index: u64) -> bool {
-        self.snapshots.is_overdue(index)
+    fn overdue(&self, index: u64) -> BoxFuture<'_, ()> {
+        Box::pin(self.snapshots.overdue(index))
     }
 }

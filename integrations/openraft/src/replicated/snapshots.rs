@@ -51,6 +51,8 @@ pub(super) struct Snapshots {
     state: Mutex<State>,
     /// Notified when `State::copied` has changed.
     has_copy: Notify,
+    /// Notified when `State::overdue` has changed.
+    has_overdue: Notify,
 }
 
 struct State {
@@ -61,7 +63,7 @@ struct State {
     latest: Option<(u64, Summary)>,
     /// Whether the last comparison with a leader's snapshot has shown a difference.
     differs: bool,
-    /// The last index that was to be purged after the snapshot before the latest one.
+    /// The index up to which entries must go, even if a follower lacks them.
     overdue: Option<u64>,
 }
 
@@ -69,7 +71,7 @@ impl Snapshots {
     pub(super) fn new(every: Option<u64>) -> Self {
         let schedule = Schedule::new(every);
         let state = State { schedule, copied: 0, latest: None, differs: false, overdue: None };
-        Self { state: Mutex::new(state), has_copy: Notify::new() }
+        Self { state: Mutex::new(state), has_copy: Notify::new(), has_overdue: Notify::new() }
     }
 
     /// Counts the applied entry at `index`, which has `len` bytes. Returns whether the state
@@ -136,9 +138,16 @@ impl Snapshots {
         self.state().differs
     }
 
-    /// Returns whether the entry at `index` should have been purged a whole snapshot ago.
-    pub(super) fn is_overdue(&self, index: u64) -> bool {
-        Some(index) <= self.state().overdue
+    /// Waits until the entry at `index` must be purged, although a follower lacks it. That is so
+    /// once followers have delayed a purge until the next snapshot.
+    pub(super) async fn overdue(&self, index: u64) {
+        loop {
+            let changed = self.has_overdue.notified();
+            if Some(index) <= self.state().overdue {
+                return;
+            }
+            changed.await;
+        }
     }
 
     /// Asks openraft to save each copy of the state, and then purges old entries. Returns only
@@ -149,7 +158,7 @@ impl Snapshots {
         log: &RedbLog,
     ) -> io::Result<Infallible> {
         let (raft, runtime) = (&member.raft, member.node.runtime());
-        let mut purged_before = None;
+        let mut requested = None;
         loop {
             self.has_copy.notified().await;
             let (copied, mut metrics) = (self.state().copied, raft.data_metrics());
@@ -164,14 +173,18 @@ impl Snapshots {
             let kept = self.state().schedule.kept(summary.len);
             let by_len = log.last_outweighing(index, kept.len).await?;
             let Some(last) = by_len.min(index.checked_sub(kept.entries)) else { continue };
-            self.state().overdue = purged_before.replace(last);
             let mut next = metrics.borrow_watched().purged.next_index();
+            let is_delayed = Some(next) <= requested.replace(last);
             while next <= last {
                 next = (next + PURGE_STEP).min(last + 1);
                 raft.trigger().purge_log(next - 1).await.map_err(io::Error::other)?;
                 // openraft has queued the purge when it answers this.
                 member.with_state(|_| ()).await.map_err(io::Error::other)?;
                 log.flush().await?;
+            }
+            if is_delayed {
+                self.state().overdue = Some(last);
+                self.has_overdue.notify_waiters();
             }
         }
     }
