@@ -8,6 +8,7 @@ use chinwag::{Balanced, Context, Nearest, PowerOfTwo, Rendezvous, service};
 use chinwag_tests::life::lock;
 use chinwag_tests::log::Log;
 use chinwag_tests::seeds;
+use futures_lite::future::or;
 
 use super::*;
 
@@ -194,6 +195,20 @@ fn calls_go_around_a_hanging_member_under_a_short_timeout_around_them() {
         }
         let bad = join_all(calls).await.into_iter().filter(|it| !matches!(it, Ok(false))).count();
         assert!(bad < 60, "{bad}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_member_that_loses_every_race_of_two_calls_is_not_sick() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::in_one_data_center(&world, 3).await;
+        cluster.set_sick([(3, Sickness::Takes(millis(22)))]);
+        let client = ServerClient(cluster.caller.balanced());
+        for _ in 0..200 {
+            or(client.lookup(20), client.lookup(20)).await.expect("answered");
+        }
+        assert_eq!(cluster.caller.stats().ejections, 0);
     });
 }
 

@@ -63,7 +63,8 @@ struct Record {
     peak: Option<Duration>,
     /// Whether the last call was refused, as by a member without the service.
     has_refused: bool,
-    /// The time by which the member is judged to be slow, while it is ejected.
+    /// `Some` while the member is ejected: the duration that its calls exceed, or `MAX` if they
+    /// fail.
     ejected_beyond: Option<Duration>,
     /// The next trial of a member that is ejected, or recently was.
     trial: Option<Trial>,
@@ -100,8 +101,7 @@ pub(crate) enum Outcome {
     Failure,
     /// The member does not take such calls: it lacks the method, is leaving, or is gone.
     Refusal,
-    /// The caller stopped waiting, or never sent the call. Such waits add up, so that a silent
-    /// member shows however soon its callers give up.
+    /// The caller stopped waiting, or never sent the call. Only the time of its wait counts.
     Abandoned,
 }
 
@@ -172,16 +172,21 @@ impl Outliers {
 
     /// Records the end of a call, unless a trial has taken over its sample.
     pub(crate) fn end(&mut self, now: Instant, call: Sampled, outcome: Outcome) {
+        let took = now.since(call.since);
+        // A caller may give up before `SLOW_MIN`. Such waits add up if every member would have
+        // answered by then, which is not so for the loser of a race.
+        let peak = || self.members.values().filter_map(|it| it.peak).max();
+        let adds_up = outcome == Outcome::Abandoned && peak().is_some_and(|it| took > it + it / 2);
         let Some(record) = self.members.get_mut(&call.member) else { return };
         let sample = &mut record.samples[call.index];
         if sample.open_since.take_if(|since| *since == call.since).is_none() {
             return;
         }
-        let took = now.since(call.since);
         sample.took = match outcome {
             Outcome::Success | Outcome::RequestError | Outcome::Refusal => took,
             Outcome::Failure => FAILED,
-            Outcome::Abandoned => sample.took.saturating_add(took),
+            Outcome::Abandoned if adds_up => sample.took.saturating_add(took),
+            Outcome::Abandoned => sample.took.max(took),
         };
         record.has_refused = outcome == Outcome::Refusal;
         if outcome == Outcome::Success {

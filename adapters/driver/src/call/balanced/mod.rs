@@ -45,10 +45,11 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// member is sick for one unary method if five of its recent calls have all failed or are all slow,
 /// and at least half of the other members do better. An `AppError` is no failure. A call is slow
 /// once it has taken over 100 ms, four times the others' shortest recent time, and 1.5 times their
-/// longest, with four round trips allowed for distance. The waits of dropped calls add up. A sick
-/// member gets a trial call after 1 s, and then after twice as long each time, up to 16 s. One good
-/// call ends its ejection, but a few slow calls to the others do not. At most half of the members
-/// are passed over. All clients of a node share these observations.
+/// longest, with four round trips allowed for distance. Calls that are dropped after 1.5 times the
+/// longest count together as one longer call. A sick member gets a trial call after 1 s, and then
+/// after twice as long each time, up to 16 s. Its ejection ends with one good call, or when the
+/// others are slow too. At most half of the members are passed over. All clients of a node share
+/// these observations.
 ///
 /// If the chosen member has no capacity, the call waits until its deadline. Each time it has waited
 /// for `room_wait_max` or half of its remaining time, it moves to a member for which no call is
