@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use chinwag::{Node, WeakNode};
+use chinwag::{Epoch, Node, WeakNode};
 
 use super::world::World;
 use crate::base::pool::lock;
@@ -14,7 +14,20 @@ use crate::node::Hook;
 /// the next process. Clones are cheap, and share the values.
 pub struct Handles<T> {
     world: World,
-    by_host: Arc<Mutex<BTreeMap<u32, (WeakNode, T)>>>,
+    by_host: Arc<Mutex<BTreeMap<u32, (Process, T)>>>,
+}
+
+/// The process to which a value belongs.
+struct Process {
+    node: WeakNode,
+    /// The epoch when `boot` returned. It rises later if the process has started on a late clock.
+    epoch: Epoch,
+}
+
+impl Process {
+    fn is(&self, other: &Node) -> bool {
+        self.node.upgrade().map_or(self.epoch, |node| node.epoch()) == other.epoch()
+    }
 }
 
 impl<T> Clone for Handles<T> {
@@ -29,7 +42,8 @@ impl<T> Handles<T> {
     }
 
     pub(super) fn put(&self, host: u32, node: &Node, handle: T) {
-        let old = lock(&self.by_host).insert(host, (node.downgrade(), handle));
+        let process = Process { node: node.downgrade(), epoch: node.epoch() };
+        let old = lock(&self.by_host).insert(host, (process, handle));
         // Dropping the old value runs user code, so do it after releasing the lock.
         drop(old);
     }
@@ -43,7 +57,7 @@ impl<T> Handles<T> {
     pub fn take(&self, host: u32) -> Option<T> {
         let node = self.world.node(host)?;
         let mut handles = lock(&self.by_host);
-        handles.get(&host).filter(|(of, _)| is_same(of, &node))?;
+        handles.get(&host).filter(|(of, _)| of.is(&node))?;
         handles.remove(&host).map(|(_, handle)| handle)
     }
 }
@@ -65,12 +79,6 @@ impl<T: Clone> Handles<T> {
     pub fn get(&self, host: u32) -> Option<T> {
         let node = self.world.node(host)?;
         let handles = lock(&self.by_host);
-        handles.get(&host).filter(|(of, _)| is_same(of, &node)).map(|(_, handle)| handle.clone())
+        handles.get(&host).filter(|(of, _)| of.is(&node)).map(|(_, handle)| handle.clone())
     }
-}
-
-/// Returns whether both are the same process. Its epoch can change, as after a start on a clock that
-/// is behind.
-fn is_same(one: &WeakNode, other: &Node) -> bool {
-    one.upgrade().is_some_and(|one| one.epoch() == other.epoch())
 }

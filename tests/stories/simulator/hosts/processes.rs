@@ -238,7 +238,7 @@ fn a_story_may_broadcast_and_evict() {
 }
 
 #[test]
-fn a_handle_outlasts_a_new_epoch_of_its_process() {
+fn a_handle_outlasts_a_new_epoch_and_the_end_of_its_node() {
     check(0..1, |world| async move {
         let (_, handles) =
             world.cluster_of(3, async |node: Node| Ok::<_, String>(node.epoch())).await;
@@ -247,5 +247,7 @@ fn a_handle_outlasts_a_new_epoch_of_its_process() {
         let node = world.restart(2).await;
         world.run_for(secs(10)).await;
         assert!(handles.get(2).expect("it has booted") < node.epoch());
+        world.node(1).expect("it runs").abort();
+        assert!(handles.take(1).is_some());
     });
 }
