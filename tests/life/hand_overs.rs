@@ -101,25 +101,28 @@ fn a_guard_from_before_the_extensions_acts_after_them() {
     });
 }
 
-/// The node holds no lease, but its request waits for a silent voter for longer than 5 s.
+/// The node holds no lease, but its request waits for a silent voter for longer than the leave.
 #[test]
 fn an_unanswered_request_for_a_lease_keeps_the_order_of_guards() {
     check(0..2, |world| async move {
         let nodes = bare(&world, 3).await;
         let guard = nodes[2].work_guard("early").expect("in time");
         let topics = nodes[2].add_extension(TopicsExtension::new()).await.expect("added");
-        let add = |host: usize| nodes[host].add_extension(Leases::voters([1]).term(secs(30)));
+        let add = |host: usize| nodes[host].add_extension(Leases::voters([1]).term(secs(100)));
         let (_voter, leases) = try_join(add(0), add(2)).await.expect("added");
-        nodes[2].ready(secs(60)).await.expect("ready");
-        world.now_goes_wrong().lasting(secs(7)).pause(0);
+        nodes[2].ready(secs(200)).await.expect("ready");
+        world.now_goes_wrong().partition([0], [2]);
         let _candidate = leases.elect("writer").expect("added");
         world.run_for(secs(1)).await;
         let close = async {
             guard.drained().await;
             topics.publish("late", &7_u64).await.expect_err("the topics have ended");
             drop(guard);
+            world.now()
         };
-        join(close, time_of_leave(&world, &nodes[2])).await;
+        let began = world.now();
+        let (closed_at, _) = join(close, nodes[2].leave()).await;
+        assert!(closed_at - began < secs(20), "{:?}", closed_at - began);
     });
 }
 

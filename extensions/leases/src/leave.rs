@@ -25,10 +25,11 @@ pub(crate) async fn run(shared: Arc<Shared>, guard: WorkGuard) {
     if sets.values().any(|set| set.state().holder.has_leases()) {
         // The holder of any other guard may need one of these leases.
         guard.drained_late().await;
+        shared.is_drained.store(true, Relaxed);
+        settled().await;
     } else {
         // Handlers can still observe slots, and the other guards keep their order.
         guard.drained_last().await;
+        shared.is_drained.store(true, Relaxed);
     }
-    shared.is_drained.store(true, Relaxed);
-    settled().await;
 }
