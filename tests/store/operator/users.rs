@@ -31,7 +31,7 @@ struct Record {
     /// The writes that were acknowledged before a host started with an empty disk, until that host
     /// is ready.
     due_at_ready: BTreeMap<u32, BTreeMap<u64, Acknowledged>>,
-    /// The deletes that have begun in this episode.
+    /// The deletes that have begun in this episode, each by its key, host and round.
     deleted_lately: BTreeSet<(u64, u32, u32)>,
     split: Option<Split>,
     splits: u32,

@@ -47,6 +47,6 @@ pub(super) enum Ending {
 }
 
 /// A request that checks whether a member runs the extension, because the metadata that announces
-/// it may not have arrived yet.
+/// it may not have arrived yet. A reader also checks by it whether its stream can move.
 #[message(name = "probe", idempotent)]
 pub(super) struct Probe;
