@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::mem;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use chinwag_core::rpc::{Code, Status};
@@ -246,12 +246,16 @@ enum Peer {
 
 impl Pending {
     async fn end(&mut self) -> Response {
-        let (at, response) = match &mut self.call {
-            Peer::Remote(call) => call.await,
-            Peer::Local(call) => poll_fn(|cx| call.poll_ended(cx)).await,
-        };
+        poll_fn(|cx| self.poll_end(cx)).await
+    }
+
+    fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<Response> {
+        let (at, response) = ready!(match &mut self.call {
+            Peer::Remote(call) => Pin::new(call).poll(cx),
+            Peer::Local(call) => call.poll_ended(cx),
+        });
         self.ended(at, &response);
-        response
+        Poll::Ready(response)
     }
 
     fn ended(&mut self, at: Instant, response: &Response) {
@@ -264,14 +268,16 @@ impl Pending {
     }
 }
 
-/// Cancels a call to this node, and records an unfinished call as `Cancelled`. A remote call is
+/// Cancels a call to this node, and records an unread answer, or else `Cancelled`. A remote call is
 /// cancelled by the drop of its [`Call`].
 impl Drop for Pending {
     fn drop(&mut self) {
+        let cx = &mut Context::from_waker(Waker::noop());
+        let is_open = !self.has_ended && self.poll_end(cx).is_pending();
         if let Peer::Local(call) = &self.call {
             call.give_up();
         }
-        if !self.has_ended {
+        if is_open {
             let at = self.shared.node.runtime.now().mono;
             self.ended(at, &Status::new(Code::Cancelled, "").into());
         }

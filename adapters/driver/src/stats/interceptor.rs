@@ -274,7 +274,7 @@ impl fmt::Debug for Chain {
 }
 
 /// A guard for a call that has passed its interceptors, which reports the call's end to them.
-/// Dropping it before [`Entered::finish`] reports `Cancelled`.
+/// Dropping it before [`Entered::finish`] reports `Cancelled`, or `Internal` in a handler's panic.
 pub(crate) struct Entered {
     runtime: Arc<dyn Runtime>,
     begun: Instant,
@@ -312,7 +312,9 @@ impl Entered {
 impl Drop for Entered {
     fn drop(&mut self) {
         if self.list.is_some() {
-            let status = Status::new(Code::Cancelled, "");
+            let has_panicked = self.call.role == Role::Inbound && std::thread::panicking();
+            let code = if has_panicked { Code::Internal } else { Code::Cancelled };
+            let status = Status::new(code, "");
             let at = self.runtime.now().mono;
             // A handler's panic may be unwinding now, and a second panic would abort the process.
             if catch_unwind(AssertUnwindSafe(|| self.finish(Err(&status), at))).is_err() {
