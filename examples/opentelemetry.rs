@@ -7,39 +7,44 @@
 use std::error::Error;
 use std::time::Duration;
 
-use chinwag_tokio::{CallInfo, Context, Interceptor, Node, Outgoing, Role, Status, service};
+use chinwag_tokio::{CallInfo, Code, Context, Interceptor, Node, Outgoing, Role, Status, service};
 use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator as _};
-use opentelemetry::trace::TracerProvider as _;
+use opentelemetry::trace::{Status as SpanStatus, TracerProvider as _};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider, SpanData};
-use tracing::{Instrument as _, Span, field, info_span};
+use tracing::{Instrument as _, Span, debug_span, field, info_span};
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
-use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::{Identity, Layer as _, SubscriberExt as _};
 
 /// Gives each call and each handler a span, and links the two through the call's headers.
 struct Tracing;
 
 impl Interceptor for Tracing {
     fn span(&self, call: &mut CallInfo) -> Option<Span> {
-        let (parent, kind) = match call.role() {
-            Role::Outbound => (Span::current().id(), "client"),
-            Role::Inbound => (None, "server"),
-        };
         let span = info_span!(
-            parent: parent,
             "rpc",
             otel.name = format!("{}/{}", call.service(), call.method()),
-            otel.kind = kind,
+            otel.kind = if call.role() == Role::Outbound { "client" } else { "server" },
             peer = call.peer().get(),
             status = field::Empty, // chinwag records a failure's code here
         );
         let propagator = TraceContextPropagator::new();
         match call.role() {
             Role::Outbound => propagator.inject_context(&span.context(), &mut Carrier(call)),
-            // This fails only if no subscriber exports the span.
-            Role::Inbound => _ = span.set_parent(propagator.extract(&Carrier(call))),
+            Role::Inbound => {
+                let no_trace = opentelemetry::Context::new();
+                // This fails only if no subscriber exports the span.
+                _ = span.set_parent(propagator.extract_with_context(&no_trace, &Carrier(call)));
+            }
         }
         Some(span)
+    }
+
+    fn after(&self, _: &CallInfo, result: Result<(), &Status>, _: Duration) {
+        if let Err(status) = result {
+            Span::current().set_status(SpanStatus::error(status.to_string()));
+        }
     }
 }
 
@@ -67,12 +72,15 @@ struct Shop;
 
 #[service(name = "shop")]
 impl Shop {
-    /// Makes a call, a streaming call and a one-way call to node 3.
+    /// Makes a call, a streaming call, a failing call and a one-way call to node 3.
     #[method(name = "order")]
     async fn order(&self, cx: &Context) -> Result<(), Status> {
         let warehouse = ShopClient(cx.client(3));
         warehouse.reserve().await?;
-        warehouse.list().await?.reply().await?;
+        let mut items = warehouse.list().await?;
+        while items.next().await.is_some() {}
+        drop(items);
+        let _sold_out = warehouse.gift().await;
         warehouse.notify().await?;
         warehouse.0.flush().await
     }
@@ -85,6 +93,11 @@ impl Shop {
         items.send(&7).await
     }
 
+    #[method(name = "gift")]
+    async fn gift(&self) -> Result<(), Status> {
+        Err(Status::new(Code::AppError, "sold out"))
+    }
+
     #[method(name = "notify", one_way)]
     async fn notify(&self) {}
 }
@@ -94,7 +107,10 @@ async fn trace_an_order(set_up: fn(&Node)) -> Result<Vec<SpanData>, Box<dyn Erro
     let exporter = InMemorySpanExporter::default();
     let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
     let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("shop"));
-    let _subscriber = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
+    let logs = Identity::new(); // stands for a log that has all levels
+    let layers =
+        tracing_subscriber::registry().with(layer.with_filter(LevelFilter::INFO)).with(logs);
+    let _subscriber = tracing::subscriber::set_default(layers);
 
     let mut nodes: Vec<Node> = Vec::new();
     for id in 1..=3 {
@@ -108,7 +124,9 @@ async fn trace_an_order(set_up: fn(&Node)) -> Result<Vec<SpanData>, Box<dyn Erro
         node.wait_for(|view| view.live() == 3, Duration::from_secs(60)).await?;
     }
     let shop = ShopClient(nodes[0].client(2).timeout(Duration::from_secs(60)));
-    shop.order().instrument(info_span!("checkout")).await?;
+    // The inner span is not exported, and must not split the trace.
+    let order = async { shop.order().instrument(debug_span!("details")).await };
+    order.instrument(info_span!("checkout")).await?;
     Ok(exporter.get_finished_spans()?)
 }
 
@@ -124,7 +142,8 @@ fn render(spans: &[SpanData]) -> String {
         let children =
             spans.iter().filter(|it| (it.span_context.trace_id(), it.parent_span_id) == id);
         let children = String::from_iter(children.map(|child| below(child, spans, indent + 2)));
-        format!("{:indent$}{} ({:?})\n{children}", "", span.name, span.span_kind)
+        let failed = if span.status == SpanStatus::Unset { "" } else { " failed" };
+        format!("{:indent$}{} ({:?}){failed}\n{children}", "", span.name, span.span_kind)
     }
     spans.iter().filter(|span| span.name == "checkout").map(|root| below(root, spans, 0)).collect()
 }
@@ -139,7 +158,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 #[tokio::test]
 async fn calls_streams_and_messages_over_three_nodes_are_one_trace() {
     let without = render(&trace_an_order(|_| {}).await.unwrap());
-    assert_eq!(without, "checkout (Internal)\n  call (Internal)\n");
+    assert_eq!(without, "checkout (Internal)\n");
     let expected = "\
 checkout (Internal)
   shop/order (Client)
@@ -148,6 +167,8 @@ checkout (Internal)
         shop/reserve (Server)
       shop/list (Client)
         shop/list (Server)
+      shop/gift (Client) failed
+        shop/gift (Server) failed
       shop/notify (Client)
         shop/notify (Server)
 ";
