@@ -136,7 +136,8 @@ impl<R> Builder<R> {
     }
 
     /// Sets the crypto provider of encrypted connections in place of `ring`, for example a
-    /// validated module. It must support TLS 1.3 and Ed25519, or [`Builder::start`] fails. The
+    /// validated module. It must support TLS 1.3 and Ed25519, or [`Builder::start`] fails. Nodes
+    /// with the default provider also need X25519, and AES-128-GCM or ChaCha20-Poly1305. The
     /// process's default provider is never used. Datagrams are always encrypted with `ring`.
     #[cfg(feature = "secure")]
     #[must_use]
