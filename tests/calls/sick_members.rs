@@ -184,6 +184,8 @@ fn a_rare_request_that_is_as_slow_does_not_end_an_ejection() {
 fn calls_go_around_a_hanging_member_under_a_short_timeout_around_them() {
     check(0..1, |world| async move {
         let cluster = Cluster::in_one_data_center(&world, 5).await;
+        cluster.set_sick([(3, Sickness::Takes(millis(30)))]);
+        cluster.load(1).await;
         cluster.set_sick([(3, Sickness::Hangs)]);
         let mut calls = Vec::new();
         for _ in 0..2_000 {

@@ -173,9 +173,11 @@ impl Outliers {
     /// Records the end of a call, unless a trial has taken over its sample.
     pub(crate) fn end(&mut self, now: Instant, call: Sampled, outcome: Outcome) {
         let took = now.since(call.since);
-        // A caller may give up before `SLOW_MIN`. Such waits add up if every member would have
-        // answered by then, which is not so for the loser of a race.
-        let peak = || self.members.values().filter_map(|it| it.peak).max();
+        // A caller may give up before `SLOW_MIN`. Such waits add up if every other member would
+        // have answered by then, which is not so for the loser of a race.
+        let others =
+            self.members.iter().filter(|(id, it)| **id != call.member && it.is_recent(now));
+        let peak = || others.filter_map(|(_, it)| it.peak).max();
         let adds_up = outcome == Outcome::Abandoned && peak().is_some_and(|it| took > it + it / 2);
         let Some(record) = self.members.get_mut(&call.member) else { return };
         let sample = &mut record.samples[call.index];

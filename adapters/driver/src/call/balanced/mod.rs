@@ -45,7 +45,7 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// member is sick for one unary method if five of its recent calls have all failed or are all slow,
 /// and at least half of the other members do better. An `AppError` is no failure. A call is slow
 /// once it has taken over 100 ms, four times the others' shortest recent time, and 1.5 times their
-/// longest, with four round trips allowed for distance. Calls that are dropped after 1.5 times the
+/// longest, with four round trips allowed for distance. Calls that are dropped after 1.5 times that
 /// longest count together as one longer call. A sick member gets a trial call after 1 s, and then
 /// after twice as long each time, up to 16 s. Its ejection ends with one good call, or when the
 /// others are slow too. At most half of the members are passed over. All clients of a node share
