@@ -122,6 +122,11 @@ impl Hops {
         }
         cx.client::<Hops>(to).call(&last).await.map(drop)
     }
+
+    #[method(name = "crash")]
+    async fn crash(&self) {
+        panic!("planted");
+    }
 }
 
 async fn start(id: u64, seed: Option<&Node>) -> Node {
@@ -149,6 +154,11 @@ async fn spans_join_across_nodes() {
         one.client::<Hops>(2).call(&hop).await.expect_err("as the last one says");
         assert_joined();
     }
+
+    lock(&LISTENER.spans).clear();
+    HopsClient(one.client(2)).crash().await.expect_err("it panics");
+    let spans = lock(&LISTENER.spans).clone();
+    assert_eq!(Vec::from_iter(spans.iter().map(|it| it.get("status"))), [Some("Internal"); 2]);
 }
 
 fn assert_joined() {

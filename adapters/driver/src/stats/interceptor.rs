@@ -311,8 +311,8 @@ impl Entered {
 
 impl Drop for Entered {
     fn drop(&mut self) {
-        if self.list.is_some() {
-            let has_panicked = self.call.role == Role::Inbound && std::thread::panicking();
+        let has_panicked = self.call.role == Role::Inbound && std::thread::panicking();
+        if self.list.is_some() || has_panicked {
             let code = if has_panicked { Code::Internal } else { Code::Cancelled };
             let status = Status::new(code, "");
             let at = self.runtime.now().mono;
