@@ -42,8 +42,10 @@ impl Interceptor for Tracing {
     }
 
     fn after(&self, _: &CallInfo, result: Result<(), &Status>, _: Duration) {
-        if let Err(status) = result {
-            Span::current().set_status(SpanStatus::error(status.to_string()));
+        // If a filter has disabled the call's span, the current one is the program's own.
+        let span = Span::current();
+        if let (Err(status), Some("rpc")) = (result, span.metadata().map(|it| it.name())) {
+            span.set_status(SpanStatus::error(status.to_string()));
         }
     }
 }
