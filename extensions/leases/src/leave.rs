@@ -28,7 +28,8 @@ pub(crate) async fn run(shared: Arc<Shared>, guard: WorkGuard) {
         shared.is_drained.store(true, Relaxed);
         settled().await;
     } else {
-        // Handlers can still observe slots, and the other guards keep their order.
+        // Handlers can still observe slots, and the other guards keep their order. Voters that have
+        // not answered a release by now are not waited for, because their grants expire.
         guard.drained_last().await;
         shared.is_drained.store(true, Relaxed);
     }

@@ -45,8 +45,8 @@ use crate::verbatim;
 
 /// The size in bytes up to which a batch of entries is sent with the node's default call timeout.
 const SHORT_LEN_MAX: usize = 64 << 10;
-/// The timeout per byte of a larger batch, which suits a link of 80 kbit/s. A batch needs a
-/// timeout, because openraft purges no entry while it is being sent.
+/// The timeout per byte of a larger batch, which suits a link of 80 kbit/s. Without one, a
+/// member of [`start`](crate::start) could never purge the entries of a batch that hangs.
 const TIME_PER_BYTE: Duration = Duration::from_micros(100);
 
 pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

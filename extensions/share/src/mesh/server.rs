@@ -30,8 +30,8 @@ impl<P: Protocol> Service for Server<P> {
 
 impl<P: Protocol> Handler<Probe> for Server<P> {
     async fn handle(&self, cx: &Context, _: View<Probe>) -> Result<(), Status> {
-        // A member that reads already asks before it moves its stream. A leaver moves none, and the
-        // reader could then send no more requests.
+        // A reader takes `Ok` as the sign to move its stream, and ends its requests. A leaver moves
+        // no stream, so it refuses. Members without a stream only ask whether the extension runs.
         let reader = Run { id: cx.caller().id, epoch: cx.caller().epoch };
         if self.0.is_leaving() && self.0.with(|state, _| state.sessions.source.has_begun(reader)) {
             return Err(Status::new(Code::Unavailable, "the member is leaving"));

@@ -238,7 +238,7 @@ fn a_story_may_broadcast_and_evict() {
 }
 
 #[test]
-fn a_handle_outlasts_a_new_epoch_and_the_end_of_its_node() {
+fn a_handle_outlasts_a_new_epoch_or_the_end_of_its_node() {
     check(0..1, |world| async move {
         let (_, handles) =
             world.cluster_of(3, async |node: Node| Ok::<_, String>(node.epoch())).await;
