@@ -75,6 +75,34 @@ fn a_node_that_joins_after_a_drain_gets_no_gap() {
     });
 }
 
+/// The seeds form a cluster of their own, in which nobody has heard of the leaver.
+#[test]
+fn seeds_that_restart_together_during_a_drain_get_a_gap_after_the_last_message() {
+    check(0..4, |world| async move {
+        let cluster = Cluster::start(&world, 5).await;
+        let mut subscriptions = in_drain(&world, 3, async {
+            world.run_for(secs(3)).await;
+            world.now_goes_wrong().lasting(secs(5)).partition(0..3, 3..5);
+            for host in 0..3 {
+                world.restart(host).await;
+            }
+            world.run_for(secs(1)).await;
+            let mut all = Vec::new();
+            for host in 0..3 {
+                all.push(cluster.at(host).topics.subscribe("t").await.expect("subscribed"));
+            }
+            world.run_for(secs(15)).await;
+            all.iter_mut().for_each(|numbers| _ = due(numbers));
+            cluster.at(3).topics.publish("t", &1_u64).await.expect("published");
+            all
+        })
+        .await;
+        // The last gap comes at the latest when the leaver's `drain_timeout` has passed.
+        world.run_for(secs(15)).await;
+        assert_eq!(Vec::from_iter(subscriptions.iter_mut().map(due)), [[Err(Disconnected)]; 3]);
+    });
+}
+
 /// With the second timeout, the subscriber itself closes the connection after 30 s.
 #[test]
 fn a_reset_in_a_long_drain_gives_a_gap_after_the_last_message() {

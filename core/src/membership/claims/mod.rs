@@ -96,6 +96,9 @@ pub(crate) enum Effect {
     EndSolitude,
     /// Exchange tables with this member soon. It has returned, so both sides have missed much.
     SyncSoon(NodeId),
+    /// This member started before the local node, but was not in the table that the node got on
+    /// joining. So the node may lack tombstones too (§4.7.2).
+    MetOlder(NodeId),
     /// The last other live member is gone: report the isolation, and try the seeds again.
     Isolate,
     /// Arm the gossip timer, because a rumour was queued.
@@ -315,6 +318,9 @@ impl Claims {
         if is_live {
             changed.event = Some(Event::Joined(self.table.member(slot)));
             changed.effects.push(Effect::EndSolitude);
+            if update.epoch < self.table.local().epoch && via != Via::FirstTransfer {
+                changed.effects.push(Effect::MetOlder(update.id));
+            }
             self.spread_via(slot, via, changed);
         } else if update.state == State::Dead {
             changed.effects.push(Effect::Reconnect);

@@ -18,6 +18,7 @@
 pub(super) mod parts;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -30,6 +31,7 @@ use crate::membership::shared::context::Context;
 use crate::membership::shared::outbox::{Body, Destination, Plane};
 use crate::membership::shared::speaker::Speaker;
 use crate::membership::sync::parts::{Parts, finer_digest, is_large};
+use crate::membership::sync::tombstones::TombstoneSync;
 use crate::membership::table::ring::Slot;
 use crate::membership::table::{LOCAL, Table};
 use crate::membership::types::config::{Config, STREAM_LEN_MAX};
@@ -37,11 +39,6 @@ use crate::membership::types::since::jitter;
 use crate::membership::{EXCHANGES_MAX, TRANSFERS_MAX};
 use crate::time::{Instant, nanos};
 use crate::wire::datagram::{BUCKETS, encode};
-
-/// The number of initial table exchanges in which a new node asks for the whole member table
-/// (§4.7.2). One is not enough: the first peer may be new itself, or of a release that gives
-/// joiners no dead or left members.
-const WHOLE_EXCHANGES: u8 = 2;
 
 /// How much earlier than the local node an unknown member must have started, to have to answer a
 /// ping before it is admitted (§4.9.13). Nodes that start together do not check each other.
@@ -59,12 +56,9 @@ pub(crate) struct AntiEntropy {
     transfers: VecDeque<Transfer>,
     /// The sequence number of the last member table exchange that this node began.
     last_number: u32,
-    /// The count of applied claims when the table exchange that is now ending began, to tell
-    /// whether it changed the table. `Some` only while the payload with its last chunk is read.
-    ending: Option<u64>,
-    /// The number of this node's table exchanges that were answered completely, capped at
-    /// [`WHOLE_EXCHANGES`]. Below that, the node still asks for the whole table.
-    completed: u8,
+    /// The exchange that is ending. `Some` only while the payload with its last chunk is read.
+    ending: Option<Ending>,
+    tombstones: TombstoneSync,
     /// The backoff delay before the next member table exchange if one fails.
     retry: Duration,
     /// The token bucket for table transfers: the bytes that may be sent now. Negative after an
@@ -134,6 +128,14 @@ impl AntiEntropy {
         }
     }
 
+    /// Begins to ask for whole tables if the member `id`, which was unknown, shows that
+    /// this node may lack tombstones (§4.7.2).
+    pub(crate) fn handle_older_member(&mut self, cx: &Context<'_>, id: NodeId) {
+        if self.tombstones.handle_member(cx.table, id) && self.tombstones.has_completed() {
+            (self.due, self.interval) = (Some(cx.now), cx.config.sync_interval_min);
+        }
+    }
+
     /// Fails the exchanges that have timed out, and begins the next regular one if it is due.
     /// Returns whether an exchange with a seed timed out unanswered.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) -> bool {
@@ -150,6 +152,7 @@ impl AntiEntropy {
         self.due = None;
         let hinted = self.hint.take().and_then(|id| table.find(id));
         let hinted = hinted.filter(|&slot| table.get(slot).state.is_live());
+        let hinted = hinted.or_else(|| self.tombstones.next_peer(table));
         if let Some(slot) = hinted.or_else(|| table.random_live(cx.rng)) {
             self.schedule(cx, self.interval);
             let is_short = hinted.is_none() && self.is_at_rest(cx);
@@ -163,7 +166,7 @@ impl AntiEntropy {
     fn is_at_rest(&self, cx: &Context<'_>) -> bool {
         self.interval == interval_max(cx)
             && self.retry == cx.config.sync_interval_min
-            && self.completed == WHOLE_EXCHANGES
+            && !self.tombstones.wants_all(cx.table)
             && !is_large(cx.table)
     }
 
@@ -280,7 +283,11 @@ impl AntiEntropy {
             let ends = cx.now + cx.config.sync_timeout;
             return self.exchanges.push(Exchange { to, ends, is_short: false, ..ours });
         }
-        self.ending = Some(ours.updates_at_start);
+        self.ending = Some(Ending {
+            updates_at_start: ours.updates_at_start,
+            peer: speaker.run.id,
+            is_whole: parts.is_all(),
+        });
         // The local records are sent once, when the answer is complete.
         if !parts.is_empty() && !ours.is_joining {
             let to = Asker { to: speaker.reply, exchange: ours.number };
@@ -297,8 +304,8 @@ impl AntiEntropy {
     /// settles, such as a rival or a member that only one side reaches.
     #[inline]
     pub(crate) fn end(&mut self, cx: &mut Context<'_>) {
-        let Some(updates_at_start) = self.ending.take() else { return };
-        self.completed = WHOLE_EXCHANGES.min(self.completed + 1);
+        let Some(Ending { updates_at_start, peer, is_whole }) = self.ending.take() else { return };
+        self.tombstones.handle_answer(cx.table, peer, is_whole);
         self.retry = cx.config.sync_interval_min;
         if cx.out.stats.updates_applied > updates_at_start {
             self.interval = cx.config.sync_interval_min;
@@ -310,11 +317,10 @@ impl AntiEntropy {
     }
 
     /// Returns the hash of each bucket of the member table, for a peer to compare. Hashes cover
-    /// only live members, so a new node inverts them to receive every bucket with its dead and left
-    /// members (§4.7.2). A joiner gets all buckets anyway, and every bucket of a large table has
-    /// live members.
+    /// only live members, so a node inverts them to receive every bucket with its dead and left
+    /// members (§4.7.2). A joiner gets all buckets anyway.
     pub(crate) fn digest(&self, table: &Table, is_joining: bool) -> [u64; BUCKETS] {
-        let wants_all = self.completed < WHOLE_EXCHANGES && !is_joining && !is_large(table);
+        let wants_all = !is_joining && self.tombstones.wants_all(table);
         table.digest().map(|bucket| if wants_all { !bucket } else { bucket })
     }
 
@@ -323,14 +329,15 @@ impl AntiEntropy {
     /// long after that member ended (§4.9.13).
     pub(crate) fn should_know(&self, table: &Table, epoch: Epoch) -> bool {
         let age = table.local().epoch.get().saturating_sub(epoch.get());
-        self.completed > 0 && Duration::from_millis(age) > STALE_AFTER
+        self.tombstones.has_completed() && Duration::from_millis(age) > STALE_AFTER
     }
 
     /// Returns hashes of parts of the member table that are smaller than buckets, to send with the
-    /// next request so that fewer records come back. Returns `None` if the table is small, or if
-    /// the last exchange found no differences.
+    /// next request so that fewer records come back. Returns `None` if the table is small, if the
+    /// last exchange found no differences, or if the node wants the whole table.
     pub(crate) fn finer_digest(&self, config: &Config, table: &Table) -> Option<Vec<u8>> {
-        let is_wanted = self.interval == config.sync_interval_min;
+        let is_wanted =
+            self.interval == config.sync_interval_min && !self.tombstones.wants_all(table);
         is_wanted.then(|| finer_digest(table)).flatten()
     }
 
@@ -412,6 +419,16 @@ impl AntiEntropy {
             self.refilled = now;
         }
     }
+}
+
+/// An exchange whose last chunk is being read.
+#[derive(Clone, Copy, Debug)]
+struct Ending {
+    /// `Stats::updates_applied` when the exchange began. A rise means that the table has changed.
+    updates_at_start: u64,
+    peer: NodeId,
+    /// Whether the answer had every bucket.
+    is_whole: bool,
 }
 
 /// An open table exchange that this node began.

@@ -77,6 +77,11 @@ impl Parts {
         self.buckets == 0
     }
 
+    /// Returns whether the whole table is selected.
+    pub(crate) const fn is_all(&self) -> bool {
+        self.buckets == u64::MAX && self.finer.is_none()
+    }
+
     /// Returns whether the member `id` falls into the selected buckets and parts.
     pub(crate) fn has(&self, id: NodeId) -> bool {
         let is_in = |finer: &Arc<[u8]>| has_bit(finer, part_of(id, finer.len() * 8));

@@ -7,6 +7,7 @@ use crate::membership::tests::claims::ask_for_table;
 use crate::membership::tests::forge::{Forge, messages};
 use crate::membership::tests::net::{Net, addr, id, millis, secs};
 use crate::membership::{Config, Metadata, Plane, StreamPeer};
+use crate::rng::Rng;
 use crate::wire::datagram::{HEADER_LEN, Message, encode};
 
 /// §4.7: a node that was found, and has never asked anybody, exchanges tables too.
@@ -64,6 +65,78 @@ fn a_node_without_seeds_gets_the_tombstones_after_a_restart() {
     net.run_for(secs(20));
     assert!(net.is_converged());
     assert_eq!(net.hosts[0].machine.sizes().tombstones, 3);
+}
+
+/// §4.7.2: nodes that restart together form a cluster of their own, until the others find them.
+#[test]
+#[ignore = "slow"]
+fn nodes_that_restart_together_get_the_tombstones() {
+    for seed in 0..200 {
+        let mut rng = Rng::new(seed);
+        let (restarted, leaver) = (2 + rng.index(3), 5 + rng.index(2));
+        let (hosts, seeds) = (Vec::from_iter(0..leaver), Vec::from_iter(0..=rng.index(leaver)));
+        let mut net = Net::converged(seed, Config::lan(), leaver + 1);
+        net.with(leaver, |machine, now| machine.leave(now));
+        net.run_for(secs(10));
+        net.crash(leaver);
+        net.partition(&hosts[..restarted], &hosts[restarted..]);
+        (0..restarted).for_each(|host| net.crash(host));
+        for host in (0..restarted).rev() {
+            net.run_for(millis(rng.below_u64(300)));
+            net.start(host, &seeds);
+        }
+        let apart_max = [1_000, 3_000, 40_000][rng.index(3)];
+        net.run_for(millis(rng.below_u64(apart_max)));
+        net.cut.clear();
+        net.loss_percent = 5 * rng.below(2);
+        let knows = |net: &Net, host: usize| net.hosts[host].machine.get(id(leaver)).is_some();
+        let is_known = |net: &Net| hosts.iter().all(|&host| knows(net, host));
+        assert!(net.run_until(secs(120), is_known), "seed {seed}");
+    }
+}
+
+/// Lets the last of `count` nodes leave, and restarts the first two behind a partition.
+fn two_restarted_apart(seed: u64, count: usize) -> Net {
+    let mut net = Net::converged(seed, Config::lan(), count);
+    net.checks_folds = false;
+    net.with(count - 1, |machine, now| machine.leave(now));
+    net.run_for(secs(10));
+    net.crash(count - 1);
+    net.partition(&[0, 1], &Vec::from_iter(2..count));
+    (0..2).for_each(|host| net.crash(host));
+    (0..2).for_each(|host| net.start(host, &[0]));
+    net.run_for(secs(3));
+    net
+}
+
+/// §4.7.2: the table can be large before the node has asked.
+#[test]
+#[ignore = "slow"]
+fn nodes_that_restart_together_get_the_tombstones_of_a_large_cluster() {
+    for seed in 0..4 {
+        let mut net = two_restarted_apart(seed, 140);
+        net.cut.clear();
+        net.run_for(secs(20));
+        assert!((0..2).all(|host| net.hosts[host].machine.get(id(139)).is_some()), "seed {seed}");
+    }
+}
+
+/// §4.7.2: other members stand in for the oldest, and the requests for whole tables end.
+#[test]
+fn a_catch_up_does_without_the_oldest_member() {
+    let mut net = two_restarted_apart(1, 6);
+    for host in [3, 4] {
+        net.crash(host);
+        net.start(host, &[2]);
+    }
+    net.run_for(secs(1));
+    net.without_streams.insert(2);
+    net.cut.clear();
+    net.run_for(secs(300));
+    for host in &net.hosts[..2] {
+        assert!(host.machine.get(id(5)).is_some());
+        assert!(!host.machine.sync.tombstones.wants_all(host.machine.claims.table()));
+    }
 }
 
 /// §4.7: a node that has sent its share sends the next asker on.
@@ -158,8 +231,10 @@ fn a_finer_digest_is_sent_where_differences_are_expected() {
     let mut net = Net::converged(31, Config::lan(), 2);
     let mut forge = Forge::of(&net, 1);
     let mut payload = forge.payload(|_| {});
+    // An older member would begin a catch-up (§4.7.2).
+    let epoch = net.hosts[0].machine.local().epoch;
     for other in 100..300 {
-        let claim = forge.alive(id(other), Epoch::new(1), Incarnation::ZERO, addr(other));
+        let claim = forge.alive(id(other), epoch, Incarnation::ZERO, addr(other));
         payload.extend_from_slice(&claim[HEADER_LEN..]);
     }
     let local = net.hosts[1].machine.local();

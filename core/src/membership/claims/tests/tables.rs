@@ -177,7 +177,9 @@ fn a_claim_about_the_node_itself_is_refuted_answered_or_asked_about() {
 fn a_change_says_that_the_last_member_is_gone_and_that_one_is_back() {
     let mut bench = Bench::new();
     let changed = bench.hear(&claim(SUBJECT, (3, 0, State::Alive, true)), Via::Gossip);
-    assert_eq!(changed.effects.as_slice(), [Effect::EndSolitude, Effect::Gossip]);
+    // It started before the local node (§4.7.2).
+    let older = Effect::MetOlder(NodeId::new(SUBJECT));
+    assert_eq!(changed.effects.as_slice(), [Effect::EndSolitude, older, Effect::Gossip]);
     let changed = bench.hear(&claim(SUBJECT, (3, 0, State::Left, false)), Via::Gossip);
     let gone = [Effect::Isolate, Effect::Gossip, Effect::Reconnect];
     assert_eq!(changed.effects.as_slice(), gone);

@@ -1,0 +1,72 @@
+//! Decides when a node asks for a peer's whole table (`docs/protocol.md` §4.7.2). Digests cover
+//! only live members, so other exchanges can skip the tombstones of dead and left ones.
+
+use crate::id::NodeId;
+use crate::membership::sync::parts::is_large;
+use crate::membership::table::ring::Slot;
+use crate::membership::table::{LOCAL, Table};
+
+/// The number of initial exchanges in which a new node asks for the whole table. One is not enough:
+/// the first peer may be new itself, or of a release that gives joiners no tombstones.
+const FIRST_EXCHANGES: u8 = 2;
+
+/// The most regular exchanges of a catch-up. The oldest member may be unreachable.
+const CATCH_UP_TRIES: u8 = 8;
+
+/// Whether this node may still lack tombstones that its peers have.
+#[derive(Debug, Default)]
+pub(super) struct TombstoneSync {
+    /// The number of this node's exchanges that were answered completely, up to
+    /// [`FIRST_EXCHANGES`].
+    completed: u8,
+    /// The exchanges that are left of a catch-up, in which the node asks for whole tables again.
+    tries: u8,
+}
+
+impl TombstoneSync {
+    /// Returns whether any exchange of this node has been answered completely.
+    pub(super) const fn has_completed(&self) -> bool {
+        self.completed > 0
+    }
+
+    /// Returns whether the next request is for the whole table. A large cluster that is forming
+    /// cannot afford that for its first exchanges.
+    pub(super) fn wants_all(&self, table: &Table) -> bool {
+        self.tries > 0 || (self.completed < FIRST_EXCHANGES && !is_large(table))
+    }
+
+    /// Begins a catch-up if the member `id`, which was unknown, is the oldest. The node's earlier
+    /// peers did not know it, so they may lack its tombstones too. Returns whether it began one.
+    pub(super) fn handle_member(&mut self, table: &Table, id: NodeId) -> bool {
+        let begins = oldest(table).is_some_and(|it| table.get(it).id == id);
+        if begins {
+            self.tries = CATCH_UP_TRIES;
+        }
+        begins
+    }
+
+    /// Counts a regular exchange, and returns the member to ask, or `None` for a random one.
+    pub(super) fn next_peer(&mut self, table: &Table) -> Option<Slot> {
+        self.tries = self.tries.saturating_sub(1);
+        // Before the first answer, the oldest member may be a seed that has just said it is busy.
+        if self.tries % 2 == 1 && self.has_completed() { oldest(table) } else { None }
+    }
+
+    /// Counts the complete answer of `peer`, which `is_whole` if it had every bucket.
+    pub(super) fn handle_answer(&mut self, table: &Table, peer: NodeId, is_whole: bool) {
+        self.completed = FIRST_EXCHANGES.min(self.completed + 1);
+        if self.tries > 0 && is_whole && oldest(table).is_none_or(|it| table.get(it).id == peer) {
+            self.tries = 0;
+        }
+    }
+}
+
+/// Returns the live member that started first, unless that is this node. Returns `None` for a large
+/// table, in which any member will do: nearly all are older than the few that restarted together.
+fn oldest(table: &Table) -> Option<Slot> {
+    if is_large(table) {
+        return None;
+    }
+    let live = table.iter().filter(|(slot, record)| *slot == LOCAL || record.state.is_live());
+    live.min_by_key(|(_, record)| record.epoch).map(|(slot, _)| slot).filter(|&slot| slot != LOCAL)
+}
