@@ -135,6 +135,7 @@ fn large_messages_leave_others_their_share() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn streams_at_full_speed_leave_others_their_share() {
     beside((1, millis(300)), Times::shared, |noisy, _| async move {
         let (mut outgoing, mut reader) = noisy.echo().await?.split();

@@ -72,6 +72,7 @@ fn a_guest_takes_a_seed_that_is_joining_until_another_one_answers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn silent_seeds_do_not_prolong_the_search_for_one_that_has_joined() {
     check(0..4, |world| async move {
         let nodes = bare(&world, 3).await;

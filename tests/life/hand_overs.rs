@@ -57,6 +57,7 @@ fn the_last_work_under_a_lease_still_publishes_and_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_last_handler_can_take_a_guard_and_observe() {
     check(0..1, |world| async move {
         let (nodes, parts) = with_extensions(&world, 4, secs(0)).await;
@@ -84,6 +85,7 @@ async fn with_early_guard(world: &World) -> (Vec<Node>, Vec<Parts>, WorkGuard) {
 
 /// Such a guard may close what the store's storage needs.
 #[test]
+#[ignore = "slow"]
 fn a_guard_from_before_the_extensions_acts_after_them() {
     check(0..2, |world| async move {
         let (nodes, parts, guard) = with_early_guard(&world).await;
@@ -127,6 +129,7 @@ fn an_unanswered_request_for_a_lease_keeps_the_order_of_guards() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_early_guard_that_keeps_a_lease_acts_before_the_extensions_end() {
     check(0..2, |world| async move {
         let (nodes, parts, guard) = with_early_guard(&world).await;

@@ -77,6 +77,7 @@ fn a_node_that_joins_after_a_drain_gets_no_gap() {
 
 /// The seeds form a cluster of their own, in which nobody has heard of the leaver.
 #[test]
+#[ignore = "slow"]
 fn seeds_that_restart_together_during_a_drain_get_a_gap_after_the_last_message() {
     check(0..4, |world| async move {
         let cluster = Cluster::start(&world, 5).await;

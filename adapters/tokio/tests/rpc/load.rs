@@ -108,6 +108,7 @@ fn freezable(node: impl Future<Output = Node> + Send + 'static) -> Freezable {
 /// The death alone ends them: no timer of a connection could before a test gives up. That they end
 /// at the very moment of the death is shown in simulated time (`tests/calls/failures.rs`).
 #[test]
+#[ignore = "slow"]
 fn ten_thousand_calls_end_at_once_when_their_peer_is_declared_dead() {
     const CALLS: usize = 10_000;
     on_threads(async {

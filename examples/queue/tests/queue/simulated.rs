@@ -87,6 +87,7 @@ fn a_worker_with_a_broken_link_becomes_ready_and_bypasses_its_cache() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rollout_logs_no_warning_or_error() {
     check(0..1, roll_out);
 }

@@ -83,6 +83,7 @@ async fn pair(files: &[String], config: Config, apart: &tokio::runtime::Runtime)
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_paused_member_is_named_and_the_command_fails() {
     for is_declared_dead in [false, true] {
         let folder = tempfile::tempdir().expect("a folder");

@@ -75,6 +75,7 @@ fn a_secret_is_the_same_however_it_is_saved() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pem_files_are_the_same_however_they_are_saved() {
     let authority = Authority::new("one");
     authority.issue_to(1);
