@@ -77,7 +77,8 @@ fn nodes_that_restart_together_get_the_tombstones() {
         let (hosts, seeds) = (Vec::from_iter(0..leaver), Vec::from_iter(0..=rng.index(leaver)));
         let mut net = Net::converged(seed, Config::lan(), leaver + 1);
         net.with(leaver, |machine, now| machine.leave(now));
-        net.run_for(secs(10));
+        // A member that is 30 s older must first answer a ping (§4.9.13).
+        net.run_for(secs([10, 40][rng.index(2)]));
         net.crash(leaver);
         net.partition(&hosts[..restarted], &hosts[restarted..]);
         (0..restarted).for_each(|host| net.crash(host));
@@ -123,7 +124,7 @@ fn nodes_that_restart_together_get_the_tombstones_of_a_large_cluster() {
 
 /// §4.7.2: other members stand in for the oldest, and the requests for whole tables end.
 #[test]
-fn a_catch_up_does_without_the_oldest_member() {
+fn a_resync_does_without_the_oldest_member() {
     let mut net = two_restarted_apart(1, 6);
     for host in [3, 4] {
         net.crash(host);
@@ -231,7 +232,7 @@ fn a_finer_digest_is_sent_where_differences_are_expected() {
     let mut net = Net::converged(31, Config::lan(), 2);
     let mut forge = Forge::of(&net, 1);
     let mut payload = forge.payload(|_| {});
-    // An older member would begin a catch-up (§4.7.2).
+    // An older member would begin a resync (§4.7.2).
     let epoch = net.hosts[0].machine.local().epoch;
     for other in 100..300 {
         let claim = forge.alive(id(other), epoch, Incarnation::ZERO, addr(other));

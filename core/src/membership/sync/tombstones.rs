@@ -10,17 +10,21 @@ use crate::membership::table::{LOCAL, Table};
 /// the first peer may be new itself, or of a release that gives joiners no tombstones.
 const FIRST_EXCHANGES: u8 = 2;
 
-/// The most regular exchanges of a catch-up. The oldest member may be unreachable.
-const CATCH_UP_TRIES: u8 = 8;
+/// The number of answers after which a resync ends without the oldest member, which may be
+/// unreachable.
+const RESYNC_ANSWERS_MAX: u8 = 8;
 
-/// Whether this node may still lack tombstones that its peers have.
+/// Whether this node may still lack tombstones that its peers have. It asks for whole tables in its
+/// first exchanges, and again in a *resync*, when it has met a member that it should have known.
 #[derive(Debug, Default)]
 pub(super) struct TombstoneSync {
     /// The number of this node's exchanges that were answered completely, up to
     /// [`FIRST_EXCHANGES`].
     completed: u8,
-    /// The exchanges that are left of a catch-up, in which the node asks for whole tables again.
-    tries: u8,
+    /// The answers that are left of a resync, or 0 if there is none.
+    answers_left: u8,
+    /// Whether the resync's last request was meant for the oldest member.
+    has_asked_oldest: bool,
 }
 
 impl TombstoneSync {
@@ -30,34 +34,38 @@ impl TombstoneSync {
     }
 
     /// Returns whether the next request is for the whole table. A large cluster that is forming
-    /// cannot afford that for its first exchanges.
+    /// cannot afford that for its nodes' first exchanges.
     pub(super) fn wants_all(&self, table: &Table) -> bool {
-        self.tries > 0 || (self.completed < FIRST_EXCHANGES && !is_large(table))
+        match is_large(table) {
+            true => self.answers_left > 0 && self.has_completed(),
+            false => self.answers_left > 0 || self.completed < FIRST_EXCHANGES,
+        }
     }
 
-    /// Begins a catch-up if the member `id`, which was unknown, is the oldest. The node's earlier
+    /// Begins a resync if the member `id`, which was unknown, is the oldest. The node's earlier
     /// peers did not know it, so they may lack its tombstones too. Returns whether it began one.
     pub(super) fn handle_member(&mut self, table: &Table, id: NodeId) -> bool {
         let begins = oldest(table).is_some_and(|it| table.get(it).id == id);
         if begins {
-            self.tries = CATCH_UP_TRIES;
+            (self.answers_left, self.has_asked_oldest) = (RESYNC_ANSWERS_MAX, false);
         }
         begins
     }
 
-    /// Counts a regular exchange, and returns the member to ask, or `None` for a random one.
+    /// Returns the member to ask in the next regular exchange, or `None` for a random one.
     pub(super) fn next_peer(&mut self, table: &Table) -> Option<Slot> {
-        self.tries = self.tries.saturating_sub(1);
+        self.has_asked_oldest = self.answers_left > 0 && !self.has_asked_oldest;
         // Before the first answer, the oldest member may be a seed that has just said it is busy.
-        if self.tries % 2 == 1 && self.has_completed() { oldest(table) } else { None }
+        if self.has_asked_oldest && self.has_completed() { oldest(table) } else { None }
     }
 
     /// Counts the complete answer of `peer`, which `is_whole` if it had every bucket.
     pub(super) fn handle_answer(&mut self, table: &Table, peer: NodeId, is_whole: bool) {
+        let ends_resync = self.answers_left > 0
+            && (is_whole || !self.has_completed())
+            && oldest(table).is_none_or(|it| table.get(it).id == peer);
+        self.answers_left = if ends_resync { 0 } else { self.answers_left.saturating_sub(1) };
         self.completed = FIRST_EXCHANGES.min(self.completed + 1);
-        if self.tries > 0 && is_whole && oldest(table).is_none_or(|it| table.get(it).id == peer) {
-            self.tries = 0;
-        }
     }
 }
 
