@@ -77,7 +77,7 @@ fn hurried(extension: StoreExtension) -> StoreExtension {
     extension.purge_interval(secs(2)).purge_after(secs(6)).forget_after(LONG)
 }
 
-/// The two kinds of run.
+/// The kinds of run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Size {
     /// The store begins with three to seven replicas.
@@ -85,6 +85,9 @@ enum Size {
     /// The store begins with one to three replicas. A new replica is judged within 20 ms of
     /// becoming ready, which may be before it votes.
     Small,
+    /// The store begins with two replicas in each of two sites. The operator stops one of the sites
+    /// whenever it can, which other runs seldom do without a fault.
+    TwoSites,
 }
 
 struct Operator {
@@ -92,6 +95,7 @@ struct Operator {
     log: Log,
     users: Users,
     site_users: SiteUsers,
+    size: Size,
     site: fn(u32) -> &'static str,
     /// The fewest replicas that are a quorum: two with `replicas_at_least(3)`, and otherwise one.
     fewest: usize,
@@ -154,7 +158,9 @@ impl Operator {
 
     /// Makes one change beside up to four faults, and has the oracles judge it.
     async fn episode(&self) -> Change {
-        let change = self.draw(&self.changes());
+        let changes = self.changes();
+        let stops_site = self.size == Size::TwoSites && changes.contains(&Change::StopSite);
+        let change = if stops_site { Change::StopSite } else { self.draw(&changes) };
         let faults = self.draw_faults(change);
         self.is_calm.set(faults.iter().all(|fault| *fault == Fault::Delay));
         self.is_connected.set(faults.iter().all(|it| matches!(it, Fault::Delay | Fault::Backlog)));
@@ -310,10 +316,13 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
     let first = match size {
         Size::Usual => [3, 5, 4, 3, 7][(world.seed() % 5) as usize],
         Size::Small => [1, 3, 2, 1][(world.seed() % 4) as usize],
+        Size::TwoSites => 4,
     };
+    let two_sites = |host| ["east", "west"][host as usize % 2];
     let mut shape = Shape { configure: hurried, ..Shape::new(first, HOSTS) };
     match world.seed() % 7 {
-        1 => shape.site = |host| ["east", "west"][host as usize % 2],
+        _ if size == Size::TwoSites => shape.site = two_sites,
+        1 => shape.site = two_sites,
         2 => shape.site = |host| ["east", "west", "east"][host as usize % 3],
         3 => shape.site = |host| ["east", "west", "north"][host as usize % 3],
         6 => shape.site = |host| ["east", "west", "east", "west", "north"][host as usize % 5],
@@ -328,6 +337,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         deployment: Deployment::start(world, shape).await,
         users: Users::default(),
         site_users: SiteUsers::new(shape.site),
+        size,
         site: shape.site,
         fewest,
         is_calm: Cell::new(true),
@@ -370,7 +380,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         }
     };
     let observer = async {
-        if size == Size::Usual {
+        if size != Size::Small {
             return std::future::pending().await;
         }
         loop {
@@ -420,4 +430,16 @@ fn a_small_store_loses_nothing_and_new_replicas_are_complete_when_ready() {
     let met = met.lock().expect("whole");
     println!("{met:?}");
     assert!(met.judged > 0 && (met.episodes < 30 || met.merges > 0), "{met:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_site_that_stops_leaves_the_other_a_majority() {
+    let met = &Mutex::default();
+    check(
+        seeds!(quick: 2, whole: 3),
+        |world| async move { run(&world, Size::TwoSites, met).await },
+    );
+    let met = met.lock().expect("whole");
+    assert!(met.judged > 0, "{met:?}");
 }
