@@ -1,6 +1,7 @@
 //! Edge cases of table exchanges (`docs/protocol.md` §4.7).
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::tests::claims::ask_for_table;
@@ -96,13 +97,16 @@ fn nodes_that_restart_together_get_the_tombstones() {
     }
 }
 
-/// Lets the last of `count` nodes leave, and restarts the first two behind a partition.
-fn two_restarted_apart(seed: u64, count: usize) -> Net {
+/// Lets the `leavers`, which are the last nodes, leave, and restarts the first two behind a partition.
+fn two_restarted_apart(seed: u64, leavers: Range<usize>) -> Net {
+    let count = leavers.end;
     let mut net = Net::converged(seed, Config::lan(), count);
     net.checks_folds = false;
-    net.with(count - 1, |machine, now| machine.leave(now));
+    for host in leavers.clone() {
+        net.with(host, |machine, now| machine.leave(now));
+    }
     net.run_for(secs(10));
-    net.crash(count - 1);
+    leavers.for_each(|host| net.crash(host));
     net.partition(&[0, 1], &Vec::from_iter(2..count));
     (0..2).for_each(|host| net.crash(host));
     (0..2).for_each(|host| net.start(host, &[0]));
@@ -110,22 +114,23 @@ fn two_restarted_apart(seed: u64, count: usize) -> Net {
     net
 }
 
-/// §4.7.2: the table can be large before the node has asked.
+/// §4.7.2: the same beside more than 128 survivors.
 #[test]
 #[ignore = "slow"]
 fn nodes_that_restart_together_get_the_tombstones_of_a_large_cluster() {
     for seed in 0..4 {
-        let mut net = two_restarted_apart(seed, 140);
+        let mut net = two_restarted_apart(seed, 140..170);
         net.cut.clear();
         net.run_for(secs(20));
-        assert!((0..2).all(|host| net.hosts[host].machine.get(id(139)).is_some()), "seed {seed}");
+        let known = [0, 1].map(|host| net.hosts[host].machine.sizes().tombstones);
+        assert_eq!(known, [30, 30], "seed {seed}");
     }
 }
 
 /// §4.7.2: other members stand in for the oldest, and the requests for whole tables end.
 #[test]
 fn a_resync_does_without_the_oldest_member() {
-    let mut net = two_restarted_apart(1, 6);
+    let mut net = two_restarted_apart(1, 5..6);
     for host in [3, 4] {
         net.crash(host);
         net.start(host, &[2]);
@@ -225,15 +230,13 @@ fn an_exchange_is_between_two() {
     assert_eq!(net.hosts[1].machine.stats().syncs_failed, 1);
 }
 
-/// §4.7.1: a finer digest goes along where differences are expected: with the first question, and
-/// after one that has taught something.
-#[test]
-fn a_finer_digest_is_sent_where_differences_are_expected() {
+/// Returns two nodes. The first has just heard of 200 members, whose `epoch` depends on its own.
+fn two_and_200_members(epoch: fn(Epoch) -> Epoch) -> Net {
     let mut net = Net::converged(31, Config::lan(), 2);
+    assert!(net.run_until(secs(5), |net| net.hosts[0].machine.sync.tombstones.has_completed()));
     let mut forge = Forge::of(&net, 1);
     let mut payload = forge.payload(|_| {});
-    // An older member would begin a resync (§4.7.2).
-    let epoch = net.hosts[0].machine.local().epoch;
+    let epoch = epoch(net.hosts[0].machine.local().epoch);
     for other in 100..300 {
         let claim = forge.alive(id(other), epoch, Incarnation::ZERO, addr(other));
         payload.extend_from_slice(&claim[HEADER_LEN..]);
@@ -241,8 +244,26 @@ fn a_finer_digest_is_sent_where_differences_are_expected() {
     let local = net.hosts[1].machine.local();
     let peer = StreamPeer { id: local.id, epoch: local.epoch, addr: local.addr };
     net.with(0, |machine, now| machine.handle_stream(now, peer, &payload));
+    assert_eq!(net.hosts[0].machine.live_count(), 201);
+    net
+}
+
+/// §4.7.2: one payload can make the table large before the resync's first request.
+#[test]
+fn a_resync_asks_for_the_whole_of_a_large_table() {
+    let net = two_and_200_members(|own| Epoch::new(own.get() - 1));
+    let (machine, table) = (&net.hosts[0].machine, net.hosts[0].machine.claims.table());
+    assert_eq!(machine.sync.digest(table, false), table.digest().map(|bucket| !bucket));
+    assert_eq!(machine.sync.finer_digest(&machine.config, table), None);
+}
+
+/// §4.7.1: a finer digest goes along where differences are expected: with the first question, and
+/// after one that has taught something.
+#[test]
+fn a_finer_digest_is_sent_where_differences_are_expected() {
+    // An older member would begin a resync (§4.7.2).
+    let mut net = two_and_200_members(|own| own);
     let machine = &mut net.hosts[0].machine;
-    assert_eq!(machine.live_count(), 201);
     for (interval, is_sent) in
         [(machine.config.sync_interval_min, true), (machine.config.sync_interval, false)]
     {
