@@ -128,8 +128,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Begins to ask for whole tables if the member `id`, which was unknown, shows that
-    /// this node may lack tombstones (§4.7.2).
+    /// Begins a resync if the member `id`, which was unknown, shows that this node may lack
+    /// tombstones (§4.7.2). Its first exchange is due now, unless the node has completed none.
     pub(crate) fn handle_older_member(&mut self, cx: &Context<'_>, id: NodeId) {
         if self.tombstones.handle_member(cx.table, id) && self.tombstones.has_completed() {
             (self.due, self.interval) = (Some(cx.now), cx.config.sync_interval_min);
