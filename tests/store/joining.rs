@@ -68,6 +68,26 @@ fn a_replica_that_is_added_at_once_has_the_data_when_it_is_ready() {
     });
 }
 
+/// The second replica answers the first, and closes before gossip has said that it is one.
+#[test]
+fn a_replica_that_closes_at_once_does_not_hold_up_one_that_starts() {
+    check(0..4, |world| async move {
+        let deployment = Deployment::with_idle(&world, 2, 1, |it| it.timeout(secs(60))).await;
+        let no_datagrams = Quality { no_datagrams: true, ..Quality::default() };
+        world.now_goes_wrong().lasting(millis(100)).links(no_datagrams);
+        world.run_for(millis(1)).await;
+        let second = deployment.add(1).await;
+        let close = async {
+            world.run_for(millis(20)).await;
+            second.close().await;
+        };
+        let (begun, keyspace) = (world.now(), deployment.keyspace(0));
+        // The write may count the second replica, and then fail.
+        let (_written, ()) = zip(keyspace.put(1, "x", All), close).await;
+        assert!(world.now() < begun + secs(5), "it took {:?}", world.now() - begun);
+    });
+}
+
 #[test]
 fn the_first_write_counts_all_replicas_that_were_added() {
     check(0..4, |world| async move {

@@ -15,6 +15,9 @@ use crate::replica::{Failure, Replica, members};
 /// The polling interval at which a newly started replica checks whether it knows enough members.
 pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
+/// How long a member's answer counts as proof that it runs a store, while its metadata lacks one.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+
 pub(crate) struct Survey {
     replica: Arc<Replica>,
     /// The end of the startup period, one `timeout` after the start. From then on, gossip alone
@@ -85,20 +88,27 @@ impl Survey {
         Ok(())
     }
 
-    /// Queries `member`. If it answers as a replica, waits until its gossiped metadata says so too,
-    /// or until the startup period ends.
+    /// Queries `member`. While it answers as a replica, waits until its gossiped metadata says so
+    /// too, or until the startup period ends.
     async fn hail(&self, member: NodeId) -> Result<(), Status> {
-        // A member without a store answers with an error.
-        peers::hail(&self.replica, member, self.until).await?;
         loop {
-            let node = self.replica.node()?;
-            let is_known = node.members().get(member).is_none_or(members::is_replica);
-            if is_known || node.now().mono >= self.until {
-                return Ok(());
+            // A member without a store answers with an error.
+            peers::hail(&self.replica, member, self.until).await?;
+            // The metadata may never arrive, if the member's store closes first.
+            let ask_again = self.replica.node()?.now().mono + ASK_AGAIN;
+            loop {
+                let node = self.replica.node()?;
+                let now = node.now().mono;
+                if node.members().get(member).is_none_or(members::is_replica) || now >= self.until {
+                    return Ok(());
+                }
+                if now >= ask_again {
+                    break;
+                }
+                let sleep = node.sleep(LOOK_AGAIN);
+                drop(node);
+                sleep.await;
             }
-            let sleep = node.sleep(LOOK_AGAIN);
-            drop(node);
-            sleep.await;
         }
     }
 
