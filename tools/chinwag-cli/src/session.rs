@@ -7,17 +7,20 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag_admin::Administration;
+use chinwag_tokio::limits::FOLLOW_TIMEOUT;
+use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::{
-    Certificates, Code, ConnectError, Guest, Handler, Member, Message, NodeId, Payload, Secret,
-    SecretError, Status, View,
+    Certificates, Code, ConnectError, Guest, GuestBuilder, Handler, Member, Message, NodeId,
+    Payload, Secret, SecretError, Status, Tokio, View,
 };
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use rkyv::api::high::HighDeserializer;
 use rkyv::rancor::Error;
 use rkyv::{Archive, Deserialize};
+use tokio::time::Instant;
 
-use crate::args::{Args, Certificate};
+use crate::args::{Args, Certificate, Cluster};
 use crate::names::{Names, title_of};
 
 /// File descriptors that the process needs beside its connections to members.
@@ -54,30 +57,10 @@ pub(crate) struct Answered<R> {
 impl Session {
     pub(crate) async fn begin(args: &Args) -> Result<Self, Failure> {
         let cluster = &args.cluster;
-        let mut builder = Guest::builder(cluster.seeds.iter().cloned()).cluster(&cluster.name);
-        let certificates = certificates(&cluster.certificate)?;
-        let mut secrets = cluster.secrets.iter().map(|file| read_secret(file));
-        if let Some(first) = secrets.next() {
-            builder = builder.secret(first?);
-        } else if certificates.is_some() {
-            // With certificates, the secret protects only datagrams. A guest sends none, so any
-            // secret works.
-            let any = Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?;
-            builder = builder.secret(any);
-        }
-        for secret in secrets {
-            builder = builder.also_accept(secret?);
-        }
-        if let Some(certificates) = certificates {
-            builder = builder.certificates(certificates);
-        }
-        if let Some(id) = cluster.certificate.own_id {
-            builder = builder.id(id);
-        }
         // The other half is for connections that are still closing, and for those of browsers.
         let visits_max = descriptors_max().saturating_sub(DESCRIPTORS_RESERVED) / 2;
         let visits_max = usize::try_from(visits_max).unwrap_or(usize::MAX).max(1);
-        let guest = builder.connect().await.map_err(Failure::Connect)?;
+        let guest = connect(cluster).await?;
         let (name, timeout) = (cluster.name.clone(), cluster.timeout);
         Ok(Self { guest, cluster: name, timeout, json: args.json, visits_max })
     }
@@ -140,6 +123,46 @@ impl Session {
             self.guest.disconnect(id);
         }
     }
+}
+
+/// Connects to a seed. A guest gives each one only `FOLLOW_TIMEOUT`, so silent seeds are asked again
+/// until the tool's timeout has passed. If all refuse, it fails at once.
+async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
+    let begun = Instant::now();
+    loop {
+        let attempt = Instant::now();
+        match builder(cluster)?.connect().await {
+            Err(ConnectError::Unreachable(_))
+                if attempt.elapsed() >= FOLLOW_TIMEOUT && begun.elapsed() < cluster.timeout => {}
+            connected => return connected.map_err(Failure::Connect),
+        }
+    }
+}
+
+fn builder(cluster: &Cluster) -> Result<GuestBuilder<Tokio>, Failure> {
+    let mut builder = Guest::builder(cluster.seeds.iter().cloned()).cluster(&cluster.name);
+    let certificates = certificates(&cluster.certificate)?;
+    let mut secrets = cluster.secrets.iter().map(|file| read_secret(file));
+    if let Some(first) = secrets.next() {
+        builder = builder.secret(first?);
+    } else if certificates.is_some() {
+        // With certificates, the secret protects only datagrams. A guest sends none, so any
+        // secret works.
+        let any = Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?;
+        builder = builder.secret(any);
+    }
+    for secret in secrets {
+        builder = builder.also_accept(secret?);
+    }
+    if let Some(certificates) = certificates {
+        builder = builder.certificates(certificates);
+    }
+    if let Some(id) = cluster.certificate.own_id {
+        builder = builder.id(id);
+    }
+    let mut rpc = rpc::Config::default();
+    rpc.hello_timeout = rpc.hello_timeout.max(cluster.timeout);
+    Ok(builder.rpc(rpc))
 }
 
 /// Raises the limit on file descriptors as far as the system allows, and returns it.

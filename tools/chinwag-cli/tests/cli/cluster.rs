@@ -14,6 +14,9 @@ use tokio::time::timeout;
 /// A timeout that is long enough for a busy host.
 pub(crate) const GENEROUS: Duration = Duration::from_secs(60);
 
+/// The option that makes the tool wait almost as long.
+pub(crate) const PATIENT: [&str; 2] = ["--timeout", "50s"];
+
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     pub(crate) folder: TempDir,
@@ -66,7 +69,7 @@ impl Cluster {
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = tool(args);
         let seed = self.nodes[0].local_addr().to_string();
-        command.args(["--seed", &seed, "--cluster", "shop", "--timeout", "50s"]);
+        command.args(["--seed", &seed, "--cluster", "shop"]).args(PATIENT);
         if let Some(file) = &self.secret {
             command.arg("--secret").arg(file);
         }

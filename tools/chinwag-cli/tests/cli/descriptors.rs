@@ -4,9 +4,8 @@ use std::process::Stdio;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::process::Command;
-use tokio::time::timeout;
 
-use crate::cluster::{GENEROUS, ended};
+use crate::cluster::ended;
 use crate::pods::{assert_no_ids, fleet, pod, sees};
 
 fn with_64_descriptors(tool: &std::process::Command) -> Command {
@@ -30,16 +29,7 @@ async fn a_hundred_members_are_listed_with_64_descriptors() {
         sees(node, 100).await;
     }
     let limited = async |args: &[&str]| {
-        // The tool gives a seed 5 s, which a busy host can exceed.
-        let connected = async {
-            loop {
-                let output = ended(with_64_descriptors(cluster.command(args).as_std())).await;
-                if output.status.code() != Some(3) {
-                    return output;
-                }
-            }
-        };
-        let output = timeout(GENEROUS, connected).await.expect("the seed answers");
+        let output = ended(with_64_descriptors(cluster.command(args).as_std())).await;
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).expect("text")
     };

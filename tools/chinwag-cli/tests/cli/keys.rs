@@ -8,7 +8,7 @@ use chinwag_admin::Admin;
 use chinwag_tests::authority::Authority;
 use chinwag_tokio::{Config, Node, Secret, Tokio};
 
-use crate::cluster::{Cluster, GENEROUS, ended, failure, tool};
+use crate::cluster::{Cluster, GENEROUS, PATIENT, ended, failure, tool};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_changes_its_secret_and_nobody_prints_it() {
@@ -149,7 +149,7 @@ async fn the_tool_gets_into_a_cluster_with_certificates() {
     let seeds = format!(" {0}, {0},", node.local_addr());
     let (cert, key, ca) = (file("99.pem"), file("99.key"), file("roots.pem"));
     let given = ["-s", &seeds, "--trust-domain", "example.org", "--cert", &cert, "--key", &key];
-    let with = |args: &[&str]| tool(&[&given, args].concat());
+    let with = |args: &[&str]| tool(&[&given, args, &PATIENT].concat());
     let in_use = node.security().expect("it has a secret").key_in_use().to_string();
     for args in [&["ping", "1", "-c", "1", "--id", "99"][..], &["keys", "use", &in_use]] {
         let output = ended(with(&[args, &["--ca", &ca]].concat())).await;

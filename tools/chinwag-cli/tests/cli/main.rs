@@ -11,6 +11,7 @@ mod pods;
 mod serve;
 mod store;
 mod terminal;
+mod timeouts;
 mod top;
 
 use std::process::Stdio;
@@ -22,7 +23,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-use cluster::{Cluster, GENEROUS, ended, failure, tool};
+use cluster::{Cluster, GENEROUS, PATIENT, ended, failure, tool};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn questions_are_answered() {
@@ -133,7 +134,8 @@ async fn what_cannot_be_is_one_line_and_an_exit_code() {
         (&["members", "-s", seed, "--cluster", "shop"], 3, "secret"),
         (&["members", "-s", seed, "--secret", "no-such-file"], 1, "no-such-file"),
     ] {
-        let (exit, line) = failure(tool(args)).await;
+        let patience = if args.contains(&seed) { &PATIENT[..] } else { &[] };
+        let (exit, line) = failure(tool(&[args, patience].concat())).await;
         assert_eq!((exit, line.contains(part)), (code, true), "{args:?}: {line}");
     }
     for (args, part) in [
@@ -222,7 +224,9 @@ async fn without_the_extension_the_members_are_seen_all_the_same() {
         assert_eq!((exit, line.contains(not_added)), (1, true), "{args:?}: {line}");
     }
     let seed = cluster.nodes[0].local_addr().to_string();
-    let (exit, line) = failure(tool(&["members", "--seed", &seed, "--cluster", "bank"])).await;
+    let (exit, line) =
+        failure(tool(&[&["members", "--seed", &seed, "--cluster", "bank"][..], &PATIENT].concat()))
+            .await;
     let names = "the peer is in cluster \"shop\", this node in \"bank\"";
     assert_eq!((exit, line.contains(names)), (3, true), "{line}");
 }
