@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
-use chinwag::{NodeId, Status};
+use chinwag::{Code, NodeId, Status};
 use futures_util::future::join_all;
 
 use super::peers;
@@ -15,7 +15,8 @@ use crate::replica::{Failure, Replica, members};
 /// The polling interval at which a newly started replica checks whether it knows enough members.
 pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// How long a member's answer counts as proof that it runs a store, while its metadata lacks one.
+/// How often a replica is asked whether it still runs, while its metadata has not arrived. That
+/// never arrives if its store closes first.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Survey {
@@ -88,26 +89,28 @@ impl Survey {
         Ok(())
     }
 
-    /// Queries `member`. While it answers as a replica, waits until its gossiped metadata says so
-    /// too, or until the startup period ends.
+    /// Queries `member`. If it answers as a replica, waits until its gossiped metadata says so too,
+    /// its store has closed, or the startup period ends.
     async fn hail(&self, member: NodeId) -> Result<(), Status> {
+        // A member without a store answers with an error.
+        peers::hail(&self.replica, member, self.until).await?;
+        let mut ask_again = self.replica.node()?.now().mono + ASK_AGAIN;
         loop {
-            // A member without a store answers with an error.
-            peers::hail(&self.replica, member, self.until).await?;
-            // The metadata may never arrive, if the member's store closes first.
-            let ask_again = self.replica.node()?.now().mono + ASK_AGAIN;
-            loop {
-                let node = self.replica.node()?;
-                let now = node.now().mono;
-                if node.members().get(member).is_none_or(members::is_replica) || now >= self.until {
+            let node = self.replica.node()?;
+            let (is_known, now) =
+                (node.members().get(member).is_none_or(members::is_replica), node.now().mono);
+            if is_known || now >= self.until {
+                return Ok(());
+            }
+            let sleep = node.sleep(LOOK_AGAIN);
+            drop(node);
+            sleep.await;
+            if now >= ask_again {
+                let answer = peers::hail(&self.replica, member, self.until).await;
+                if answer.is_err_and(|status| status.code == Code::UnknownService) {
                     return Ok(());
                 }
-                if now >= ask_again {
-                    break;
-                }
-                let sleep = node.sleep(LOOK_AGAIN);
-                drop(node);
-                sleep.await;
+                ask_again = now + ASK_AGAIN;
             }
         }
     }
