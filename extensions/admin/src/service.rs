@@ -114,8 +114,8 @@ impl Handler<Evict> for Administration {
 }
 
 impl Handler<ForgetReplica> for Administration {
-    async fn handle(&self, _: &Context, forget: View<ForgetReplica>) -> Result<(), Status> {
-        crate::store::forget(&self.commanded()?, forget.id.to_native()).await
+    async fn handle(&self, cx: &Context, forget: View<ForgetReplica>) -> Result<(), Status> {
+        crate::store::forget(cx, &self.commanded()?, forget.id.to_native()).await
     }
 }
 

@@ -4,9 +4,10 @@
 use chinwag::{Bytes, Code, Context, Handler, Method, Methods, Node, Raw, Service, Status};
 
 /// Asks the store replica on `node` to forget the replica `id`. Fails if `node` has no store.
-pub(crate) async fn forget(node: &Node, id: u64) -> Result<(), Status> {
+/// Only the deadline of the command `cx` limits the wait, because the voters may have much to copy.
+pub(crate) async fn forget(cx: &Context, node: &Node, id: u64) -> Result<(), Status> {
     let id = Bytes::copy_from_slice(&id.to_le_bytes());
-    match node.client::<Operator>(node.id()).call_raw::<Forget>(id).await {
+    match cx.client::<Operator>(node.id()).without_timeout().call_raw::<Forget>(id).await {
         Err(status) if status.code == Code::UnknownService => {
             Err(Status::new(Code::AppError, "it has no store"))
         }
@@ -37,5 +38,43 @@ impl Method for Forget {
 impl Handler<Forget> for Operator {
     async fn handle(&self, _: &Context, _: Bytes) -> Result<Raw, Status> {
         match *self {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{Admin, Administration, ForgetReplica};
+
+    /// Stands in for the store, and fails with the seconds that it is given.
+    struct Timed;
+
+    impl Service for Timed {
+        const NAME: &'static str = Operator::NAME;
+
+        fn methods(methods: &mut Methods<Self>) {
+            methods.add::<Forget>();
+        }
+    }
+
+    impl Handler<Forget> for Timed {
+        async fn handle(&self, cx: &Context, _: Bytes) -> Result<Raw, Status> {
+            let seconds = cx.remaining().unwrap_or_default().as_secs();
+            Err(Status::new(Code::AppError, seconds.to_string()))
+        }
+    }
+
+    #[tokio::test]
+    async fn the_store_gets_the_deadline_of_the_command() {
+        let node = chinwag_tokio::Node::builder(1, ([127, 0, 0, 1], 0).into());
+        let node = node.start().await.expect("a free port");
+        node.add_extension(Admin::Open).await.expect("it is new");
+        node.add_service(Timed).expect("it is new");
+        let client = node.client::<Administration>(1).timeout(Duration::from_secs(3_600));
+        let answer = client.call(&ForgetReplica { id: 2 }).await.map(drop).expect_err("it fails");
+        let seconds: u64 = answer.message.parse().expect("the store was asked");
+        assert!((3_000..=3_600).contains(&seconds), "{seconds}");
     }
 }
