@@ -59,7 +59,7 @@ pub(crate) struct Cluster {
     pub(crate) secrets: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) certificate: Certificate,
-    /// How long a member may take to answer a question
+    /// How long a member may take to answer a question; a silent seed gets at least 5s
     #[arg(
         long,
         global = true,

@@ -128,10 +128,19 @@ impl Session {
 /// Connects to a seed. A guest gives each one only `FOLLOW_TIMEOUT`, so silent seeds are asked again
 /// until the tool's timeout has passed. If all refuse, it fails at once.
 async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
+    let certificates = certificates(&cluster.certificate)?;
+    // The files are read once, because they may be pipes.
+    let secrets = cluster.secrets.iter().map(|file| read_secret(file));
+    let mut secrets: Vec<Secret> = secrets.collect::<Result<_, _>>()?;
+    if secrets.is_empty() && certificates.is_some() {
+        // With certificates, the secret protects only datagrams. A guest sends none, so any secret
+        // works.
+        secrets.push(Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?);
+    }
     let begun = Instant::now();
     loop {
         let attempt = Instant::now();
-        match builder(cluster)?.connect().await {
+        match builder(cluster, &secrets, certificates.clone()).connect().await {
             Err(ConnectError::Unreachable(_))
                 if attempt.elapsed() >= FOLLOW_TIMEOUT && begun.elapsed() < cluster.timeout => {}
             connected => return connected.map_err(Failure::Connect),
@@ -139,20 +148,15 @@ async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
     }
 }
 
-fn builder(cluster: &Cluster) -> Result<GuestBuilder<Tokio>, Failure> {
+fn builder(
+    cluster: &Cluster,
+    secrets: &[Secret],
+    certificates: Option<Certificates>,
+) -> GuestBuilder<Tokio> {
     let mut builder = Guest::builder(cluster.seeds.iter().cloned()).cluster(&cluster.name);
-    let certificates = certificates(&cluster.certificate)?;
-    let mut secrets = cluster.secrets.iter().map(|file| read_secret(file));
-    if let Some(first) = secrets.next() {
-        builder = builder.secret(first?);
-    } else if certificates.is_some() {
-        // With certificates, the secret protects only datagrams. A guest sends none, so any
-        // secret works.
-        let any = Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?;
-        builder = builder.secret(any);
-    }
-    for secret in secrets {
-        builder = builder.also_accept(secret?);
+    if let Some((first, others)) = secrets.split_first() {
+        builder =
+            others.iter().cloned().fold(builder.secret(first.clone()), GuestBuilder::also_accept);
     }
     if let Some(certificates) = certificates {
         builder = builder.certificates(certificates);
@@ -162,7 +166,7 @@ fn builder(cluster: &Cluster) -> Result<GuestBuilder<Tokio>, Failure> {
     }
     let mut rpc = rpc::Config::default();
     rpc.hello_timeout = rpc.hello_timeout.max(cluster.timeout);
-    Ok(builder.rpc(rpc))
+    builder.rpc(rpc)
 }
 
 /// Raises the limit on file descriptors as far as the system allows, and returns it.

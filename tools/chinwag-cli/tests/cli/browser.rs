@@ -58,12 +58,14 @@ impl Browser {
     }
 
     pub(crate) async fn open(&mut self, url: &str) {
-        let page = self.call("Target.createTarget", json!({ "url": url })).await;
+        let page = self.call("Target.createTarget", json!({ "url": "about:blank" })).await;
         let target = json!({ "targetId": page["targetId"], "flatten": true });
         let attached = self.call("Target.attachToTarget", target).await;
         self.session = attached["sessionId"].as_str().map(ToOwned::to_owned);
         // From now on, an error on the page fails the test.
         self.call("Runtime.enable", json!({})).await;
+        // This returns when the page has replaced the blank one, which would abort an evaluation.
+        self.call("Page.navigate", json!({ "url": url })).await;
     }
 
     /// Calls a method of the DevTools protocol.

@@ -5,6 +5,7 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use chinwag_admin::Admin;
+use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::{Bytes, Config, Node, Raw, Secret, service};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -16,6 +17,11 @@ pub(crate) const GENEROUS: Duration = Duration::from_secs(60);
 
 /// The option that makes the tool wait almost as long.
 pub(crate) const PATIENT: [&str; 2] = ["--timeout", "50s"];
+
+/// Returns settings under which a node waits for the hello of a tool that gets no CPU time.
+pub(crate) fn patient_rpc() -> rpc::Config {
+    rpc::Config { hello_timeout: GENEROUS, ..rpc::Config::default() }
+}
 
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
@@ -55,7 +61,7 @@ impl Cluster {
         let node = Node::builder(id, "127.0.0.1:0".parse().expect("an address"));
         // No test needs a death by timeout, so long pauses are tolerated.
         let config = Config { pause_forgiven: GENEROUS, ..Config::local() };
-        let node = node.cluster("shop").config(config).data_center("eu");
+        let node = node.cluster("shop").config(config).rpc(patient_rpc()).data_center("eu");
         let node = node.name(&format!("db-{id}")).metadata_entry("role", "db");
         let seeds = self.nodes.first().map(|first| first.local_addr().to_string());
         let mut node = node.seeds(seeds);

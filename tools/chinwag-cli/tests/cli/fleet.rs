@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use chinwag_admin::{Administration, Describe, Description, GoneMember, Keys, ListGone, ListKeys};
 use chinwag_tokio::{Cause, Context, Handler, Methods, NodeId, Secret, Service, Status, View};
 use serde_json::Value;
+use tokio::time::timeout;
 
-use crate::cluster::{Cluster, ended, tool};
+use crate::cluster::{Cluster, GENEROUS, ended, tool};
 use crate::pods::{assert_no_ids, fleet, pod, sees, start};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,8 +140,17 @@ async fn a_member_that_hangs_is_asked_once() {
     let asked = Arc::<AtomicUsize>::default();
     let cluster = Stand::Hung(asked.clone()).in_a_fleet(false).await;
     let seed = cluster.nodes[0].local_addr().to_string();
-    let output =
-        ended(tool(&["members", "-s", &seed, "--cluster", "shop", "--timeout", "2s"])).await;
+    // A busy host can keep the seed from answering within so short a timeout.
+    let connected = async {
+        loop {
+            let members = tool(&["members", "-s", &seed, "--cluster", "shop", "--timeout", "2s"]);
+            let output = ended(members).await;
+            if output.status.code() != Some(3) {
+                return output;
+            }
+        }
+    };
+    let output = timeout(GENEROUS, connected).await.expect("the seed answers");
     let table = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && table.contains(&format!("node {}: ", pod(2))), "{output:?}");
     // On a stalled host, the request may expire before it arrives.

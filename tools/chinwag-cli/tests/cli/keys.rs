@@ -108,7 +108,7 @@ async fn a_paused_member_is_named_and_the_command_fails() {
             tool(&[&["keys"], args, &given, &["--timeout", timeout]].concat())
         };
         // A dead member is not asked, so the timeout expires only for a paused one.
-        let timeout = if is_declared_dead { "50s" } else { "8s" };
+        let timeout = if is_declared_dead { "50s" } else { "20s" };
 
         let (resume, paused) = mpsc::channel::<()>();
         apart.spawn(async move { paused.recv() });

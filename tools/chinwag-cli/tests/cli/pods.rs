@@ -3,7 +3,7 @@
 use chinwag_admin::Admin;
 use chinwag_tokio::{Config, Node, Secret};
 
-use crate::cluster::{Cluster, Echo, GENEROUS};
+use crate::cluster::{Cluster, Echo, GENEROUS, patient_rpc};
 
 pub(crate) fn pod(number: usize) -> String {
     format!("checkout-service-7d9f8b6c4-x{number:04}")
@@ -18,7 +18,7 @@ pub(crate) async fn start(cluster: &Cluster, name: &str) -> Node {
     if let Some(file) = &cluster.secret {
         node = node.secret(Secret::from_file(file).expect("it was written"));
     }
-    let node = node.seeds(seeds).start().await.expect("a port");
+    let node = node.rpc(patient_rpc()).seeds(seeds).start().await.expect("a port");
     node.add_extension(Admin::Open).await.expect("it is new");
     node.add_service(Echo).expect("it is new");
     node
