@@ -1,6 +1,6 @@
 //! What an idle connection costs in memory, both ends together.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +64,11 @@ impl Peer {
                     return;
                 }
             }
-            let len = self.stream.read(self.receiver.buffer()).expect("it answers in time");
+            let len = match self.stream.read(self.receiver.buffer()) {
+                // A read with a timeout is not resumed after the process was stopped.
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                read => read.expect("it answers in time"),
+            };
             assert!(len > 0, "it is open");
             self.machine.handle_received(now(), &mut self.receiver, len);
         }
