@@ -125,8 +125,8 @@ impl Session {
     }
 }
 
-/// Connects to a seed. A guest gives each one only `FOLLOW_TIMEOUT`, so silent seeds are asked again
-/// until the tool's timeout has passed. If all refuse, it fails at once.
+/// Connects to a seed. A guest gives each one only `FOLLOW_TIMEOUT`, so silent seeds are asked
+/// again until the tool's timeout has passed. If all refuse, it fails at once.
 async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
     let certificates = certificates(&cluster.certificate)?;
     // The files are read once, because they may be pipes.
