@@ -19,6 +19,10 @@ use crate::network::{AddressBook, FIRST_PORT};
 /// The interval between two checks for convergence, in nanoseconds.
 const LOOK_EVERY: u64 = 100_000_000;
 
+/// The probe intervals for which a node that hears nobody stays in quarantine: 960 of silence,
+/// which it checks every 30 (`docs/protocol.md` §4.16.3).
+const SILENT_QUARANTINE_MAX: u32 = 990;
+
 /// A simulated cluster of bare state machines or of whole nodes, as the convergence checks need it.
 /// Times are nanoseconds of virtual time.
 pub(crate) trait Simulation {
@@ -62,14 +66,25 @@ pub(crate) trait Simulation {
         Some(format!("node {node} still says that its datagrams are blocked"))
     }
 
+    /// Returns whether the only healthy node is in quarantine, and still has live members in its
+    /// view. It cannot tell their absence from a link on which it receives nothing.
+    fn is_survivor_in_quarantine(&self) -> bool {
+        let [(_, view)] = self.well_views()[..] else { return false };
+        !view.own().state.is_live() && view.others() > 0
+    }
+
     /// Runs the recovery phase after the last fault, starting now, and checks that the views
     /// converge and stay correct. Returns the nanoseconds that they took to converge.
     fn calm(&mut self, config: &Config, nodes: usize, plan: &Plan) -> Result<u64, Violation> {
-        let (began, within) = (self.now(), nanos(converges_within(config, nodes)));
+        let (began, usual) = (self.now(), converges_within(config, nodes));
+        let mut within = nanos(usual);
         // Payloads that a fault delayed arrive now, perhaps from a process that has since died.
         // Agreement counts only after they have arrived.
         self.run_until(began + LOOK_EVERY)?;
         while let Some(reason) = self.unconverged().or_else(|| self.still_blocked(plan)) {
+            if self.is_survivor_in_quarantine() {
+                within = nanos(usual + config.probe_interval * SILENT_QUARANTINE_MAX);
+            }
             if self.now() - began > within {
                 return Err(convergence_violation(&reason, &self.well_views(), within));
             }
