@@ -506,6 +506,10 @@ impl Membership {
             let wait = self.prober.answer_wait(&self.config);
             self.checks.ask_admitted(&mut context!(self, now), wait, own, asker);
         }
+        // §4.16.3: a joiner sends nothing back, and may be the only one that knows who has died.
+        if is_joining && self.fitness.is_in_quarantine() {
+            self.sync.soon_with(&mut context!(self, now), own.id);
+        }
         let table = self.claims.table();
         let parts = if is_joining { Parts::ALL } else { Parts::differing(theirs, table) };
         if parts.is_empty() {

@@ -160,6 +160,23 @@ fn s4_16_3_a_process_that_is_started_anew_is_no_longer_in_quarantine() {
     assert!(net.run_until(secs(5), Net::is_converged));
 }
 
+/// The member in quarantine accuses nobody, so only the other survivor can tell it who has died.
+#[test]
+fn s4_16_3_it_comes_back_when_only_an_isolated_member_is_left() {
+    const MANY: usize = 12;
+    for seed in 0..2 {
+        let mut net = Net::converged(seed, config(), MANY);
+        net.run_for(secs(5));
+        net.cut.extend((0..MANY).map(|other| (BAD, other)));
+        assert!(net.run_until(secs(30), |net| !quarantines(net).is_empty()), "seed {seed}");
+        net.cut.extend((0..MANY).flat_map(|from| (0..MANY).map(move |to| (from, to))));
+        assert!(net.run_until(secs(300), |net| net.hosts[0].machine.live_count() == 0));
+        assert!(net.hosts[BAD].machine.live_count() > MANY / 2, "its view is out of date");
+        net.cut.retain(|link| ![(0, BAD), (BAD, 0)].contains(link));
+        assert!(net.run_until(secs(150), is_in_view), "seed {seed}");
+    }
+}
+
 #[test]
 fn s4_16_4_quarantine_can_be_switched_off() {
     let config = Config { quarantine: false, ..Config::lan() };
