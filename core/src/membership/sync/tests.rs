@@ -97,7 +97,7 @@ fn nodes_that_restart_together_get_the_tombstones() {
     }
 }
 
-/// Lets the `leavers`, which are the last nodes, leave, and restarts the first two behind a partition.
+/// Lets the last nodes, `leavers`, leave, and restarts the first two behind a partition.
 fn two_restarted_apart(seed: u64, leavers: Range<usize>) -> Net {
     let count = leavers.end;
     let mut net = Net::converged(seed, Config::lan(), count);
