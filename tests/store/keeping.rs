@@ -19,12 +19,12 @@ use crate::deployment::{Deployment, End, Shape};
 pub(crate) const FORGETS: &str = "is forgotten without a finished hand-over";
 const DROPS: &str = "that it had not handed over";
 
-fn purging_soon(extension: StoreExtension) -> StoreExtension {
+pub(crate) fn purging_soon(extension: StoreExtension) -> StoreExtension {
     extension.purge_interval(secs(1)).purge_after(secs(4))
 }
 
 /// Deletes a key on `host`, and returns whether its tombstone is purged within 15 s.
-async fn purges(deployment: &Deployment, host: u32) -> bool {
+pub(crate) async fn purges(deployment: &Deployment, host: u32) -> bool {
     deployment.keyspace(host).delete("later", Quorum).await.expect("a majority is live");
     deployment.within(secs(15), || deployment.store(host).stats().tombstones == 0).await
 }

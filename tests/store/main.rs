@@ -17,6 +17,7 @@ mod mutants;
 mod on_disk;
 mod operator;
 mod oracle;
+mod purging;
 mod removal;
 mod roster;
 mod slow_host;

@@ -1,13 +1,14 @@
 //! Copies what a replica holds and has counted into the metrics of its node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chinwag::Node;
 use futures_lite::future::or;
 
 use super::shared::UPKEEP_EVERY;
 use crate::model::stats::Stats;
-use crate::replica::Replica;
+use crate::replica::{Failure, Replica};
 
 /// The name of a counter, its help, and its field.
 type Counted = (&'static str, &'static str, fn(&Stats) -> u64);
@@ -23,11 +24,14 @@ const COUNTERS: [Counted; 8] = [
     ("chinwag_store_storage_errors_total", "Failures of the storage.", |it| it.storage_errors),
 ];
 
-const GAUGES: [(&str, &str); 4] = [
+const GAUGES: [(&str, &str); 7] = [
     ("chinwag_store_documents", "Keys with a document in this replica."),
     ("chinwag_store_tombstones", "Keys with a tombstone in this replica."),
     ("chinwag_store_voters", "Voters in the roster of this replica."),
     ("chinwag_store_voters_missing", "Voters that are not live."),
+    ("chinwag_store_hand_overs_pending", "Absent replicas that have not handed over."),
+    ("chinwag_store_tombstone_age_seconds", "The age of the oldest tombstone in this replica."),
+    ("chinwag_store_purge_overdue_seconds", "The time since that tombstone was due to be purged."),
 ];
 
 /// Adds the metrics, and returns the task that updates them each second until the store is closed.
@@ -44,14 +48,41 @@ pub(crate) fn export(replica: Arc<Replica>, node: &Node) -> impl Future<Output =
                 counter.add(read(&now) - read(&before));
             }
             before = now;
-            let seats = replica.census(|it| (it.roster().voters().len(), it.missing().len()));
-            let Ok((voters, missing)) = seats else { break };
-            let (documents, tombstones) = replica.held();
-            for (gauge, value) in gauges.iter().zip([documents, tombstones, voters, missing]) {
-                gauge.set(value as u64);
-            }
+            let Ok(values) = measure(&replica) else { break };
+            gauges.iter().zip(values).for_each(|(gauge, value)| gauge.set(value));
             or(runtime.sleep(UPKEEP_EVERY), replica.closed()).await;
         }
         gauges.iter().for_each(|gauge| gauge.set(0));
+    }
+}
+
+/// Returns the values of [`GAUGES`], in their order.
+fn measure(replica: &Replica) -> Result<[u64; GAUGES.len()], Failure> {
+    let (documents, tombstones) = replica.held();
+    let [voters, missing, pending] = replica.census(|it| {
+        [it.roster().voters().len(), it.missing().len(), it.pending_hand_overs().len()]
+            .map(|count| count as u64)
+    })?;
+    let (age, overdue) = (replica.tombstone_age().as_secs(), replica.purge_overdue().as_secs());
+    Ok([documents as u64, tombstones as u64, voters, missing, pending, age, overdue])
+}
+
+impl Replica {
+    /// Returns the age of the oldest tombstone, or zero if there is none.
+    pub(crate) fn tombstone_age(&self) -> Duration {
+        let oldest =
+            |name: &String| self.index(name, |it| Some(it.oldest_tombstones(1).next()?.0.stamp));
+        let Some(stamp) = self.keyspaces().iter().filter_map(oldest).min() else {
+            return Duration::ZERO;
+        };
+        Duration::from_nanos(
+            self.runtime().now().wall.as_nanos().saturating_sub(stamp.wall().as_nanos()),
+        )
+    }
+
+    /// Returns the time since the last moment at which a healthy store purges its oldest tombstone.
+    pub(crate) fn purge_overdue(&self) -> Duration {
+        let due = self.config.purge_after.saturating_add(self.config.purge_interval);
+        self.tombstone_age().saturating_sub(due)
     }
 }
