@@ -14,7 +14,7 @@ use tempfile::TempDir;
 /// The releases whose replicas each kept a roster of their own.
 const RELEASES: [&str; 3] = ["f4f2c7d", "f48584e1", "344bef83"];
 /// The releases whose replicas agree on a roster.
-const AGREEING: [&str; 2] = ["b9e977b3", "c5a69bc1"];
+const AGREEING: [&str; 3] = ["b9e977b3", "c5a69bc1", "bfe90230"];
 const PATIENCE: Duration = Duration::from_secs(60);
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 /// The flag of a replica that has left.
@@ -140,7 +140,7 @@ async fn the_marks_of_344bef83_keep_their_meaning() {
 }
 
 /// In the recorded rosters, replica 2 runs, 3 was forgotten, 4 has left, and the last one has
-/// stopped. Under c5a69bc1, a tombstone was purged, and 5 has left as the last of its data centre.
+/// stopped. Since c5a69bc1, a tombstone was purged, and 5 has left as the last of its data centre.
 #[tokio::test]
 async fn an_agreed_roster_keeps_its_meaning() {
     for release in AGREEING {
@@ -151,6 +151,18 @@ async fn an_agreed_roster_keeps_its_meaning() {
         let read = format!("{roster:?}\nmissing {missing:?}\nv1.roster = {:?}\n", &agreed[..]);
         assert_eq!(read, fs::read_to_string(golden(release, "roster.txt")).expect("golden"));
     }
+}
+
+/// The file is that of the test above. Only the mark `v1.keepers` says that replicas 4 and 5 have
+/// handed over, and that replica 6 has not.
+#[tokio::test]
+async fn the_keepers_of_bfe90230_keep_their_meaning() {
+    let ((_folder, storage), node) = (open("bfe90230").await, start(1, None).await);
+    let store = node.add_extension(replica(storage.clone())).await.expect("it opens");
+    let keepers = storage.load_mark("v1.keepers").await.expect("read").expect("keepers");
+    let pending = store.pending_hand_overs();
+    let read = format!("pending {pending:?}\nv1.keepers = {:?}\n", &keepers[..]);
+    assert_eq!(read, fs::read_to_string(golden("bfe90230", "keepers.txt")).expect("golden"));
 }
 
 /// Of the replicas 1, 2 and 3, the host of 3 has died. Replica 4 has replaced it, and the release

@@ -4,6 +4,7 @@
 #[path = "../../../examples/actor.rs"]
 mod actor;
 mod failures;
+mod golden;
 mod processes;
 mod sockets;
 mod tasks;
