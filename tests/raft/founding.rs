@@ -2,6 +2,7 @@
 
 use chinwag::{CallInfo, Node, NodeId, Role};
 use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
+use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
 
 use crate::group::{FILE, Group, Refuse, VOTERS, load_slowly};
@@ -188,4 +189,52 @@ fn refuse_votes_except_for(world: &World, host: u32, candidate: u64) {
         call.method().ends_with("vote") && call.peer().get() != candidate
     });
     world.node(host).expect("it runs").add_interceptor(Role::Inbound, refuse);
+}
+
+async fn assert_refused(handle: &Replicated<Map>) {
+    for result in [handle.write(put("a", "stray")).await, handle.read("a".into()).await] {
+        let refused = result.expect_err("it is another group");
+        let advises = ["shard", "may_found(false)"].iter().all(|it| refused.message.contains(it));
+        assert!(advises && !refused.may_have_run(), "{refused}");
+    }
+}
+
+#[test]
+fn a_replica_that_meant_to_found_its_own_group_uses_no_other_until_it_votes_there() {
+    check(0..1, |world| async move {
+        nodes(&world, 2).await;
+        let (first, _) = start(&world, 0, open(&world, 0), &[1]).await;
+        first.write(put("a", "1")).await.expect("written");
+        let second = async || start(&world, 1, open(&world, 1), &[2]).await.0;
+        for _restart in 0..2 {
+            let second = second().await;
+            assert_refused(&second).await;
+            assert_eq!(second.report().await.expect("a report").leader, 1);
+            second.stop().await;
+            assert_refused(&second).await;
+        }
+
+        let added = second().await;
+        added.set_voters([1, 2]).await.expect("changed");
+        assert_eq!(added.write(put("a", "2")).await.expect("written").as_deref(), Some("1"));
+        added.set_voters([1]).await.expect("changed");
+        added.stop().await;
+        second().await.write(put("a", "3")).await.expect("it has been a voter");
+    });
+}
+
+/// Depending on the delay, the second replica founds a group too, or finds the first.
+#[test]
+#[ignore = "slow"]
+fn replicas_that_start_together_and_name_only_themselves_share_no_write() {
+    check(0..12, |world| async move {
+        nodes(&world, 2).await;
+        world.now_goes_wrong().disk(1, DiskFault::Slow(millis(world.seed() % 3 * 10)));
+        let (second, _) = start(&world, 1, open(&world, 1), &[2]).await;
+        world.run_for(millis(world.seed() / 3)).await;
+        let (first, _) = start(&world, 0, open(&world, 0), &[1]).await;
+        let written = [second.write(put("a", "2")).await, first.write(put("a", "1")).await];
+        assert!(written.iter().any(Result::is_ok), "{written:?}");
+        assert!(written.iter().flatten().all(Option::is_none), "{written:?}");
+    });
 }

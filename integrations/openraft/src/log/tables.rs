@@ -51,10 +51,12 @@ pub(crate) enum Mark {
     Group,
     /// Present if the file is a backup, on which no replica may start.
     Backup,
+    /// Whether the replica has joined a group that has had none of the voters which it names.
+    AwaitsFounder,
 }
 
 impl Mark {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Vote,
         Self::Purged,
         Self::Committed,
@@ -62,6 +64,7 @@ impl Mark {
         Self::Floor,
         Self::Group,
         Self::Backup,
+        Self::AwaitsFounder,
     ];
 
     const fn key(self) -> &'static str {
@@ -73,6 +76,7 @@ impl Mark {
             Self::Floor => "floor",
             Self::Group => "group",
             Self::Backup => "backup",
+            Self::AwaitsFounder => "v1.awaits founder",
         }
     }
 }

@@ -6,6 +6,7 @@
 //! earlier began at term 1, and all have the id 0.
 
 use std::io;
+use std::sync::Arc;
 
 use chinwag::Context;
 use openraft::RaftLogReader;
@@ -81,7 +82,7 @@ impl Claim {
 /// The group id of one replica. Once it is saved in the log, it never changes.
 pub(super) struct Identity {
     log: RedbLog,
-    saved: OnceCell<u64>,
+    pub(super) saved: Arc<OnceCell<u64>>,
     /// See [`Identity::lock_while_unsaved`].
     unsaved: Mutex<()>,
 }
@@ -89,7 +90,7 @@ pub(super) struct Identity {
 impl Identity {
     /// Returns an identity without an id. Call [`Identity::load`] before openraft starts.
     pub(super) fn new(log: RedbLog) -> Self {
-        Self { log, saved: OnceCell::new(), unsaved: Mutex::new(()) }
+        Self { log, saved: Arc::default(), unsaved: Mutex::new(()) }
     }
 
     /// Reads the id from the log, if the log has one.

@@ -136,6 +136,7 @@ impl<S: StateMachine> Life<S> {
         self.claim_log().await?;
         let mut log = self.log.clone();
         let last = RaftLogStorage::<Types<S>>::get_log_state(&mut log).await?.last_log_id;
+        shared.founders.load(&log, last.is_some_and(|last| last.index > 0))?;
         let saved_floor = self.log.mark::<Option<Position>>(Mark::Floor)?;
         let reach = last.map(Position::from).max(saved_floor.flatten());
         let has_history = reach.is_some_and(|reach| reach.index > 0);
@@ -150,6 +151,9 @@ impl<S: StateMachine> Life<S> {
                 self.enter(self.apply_for_admission(&mut monitor).await).await?
             }
         };
+        if floor.is_some() {
+            shared.founders.save(&log).await?;
+        }
         let member = self.start_member(state, config, floor).await?;
         let _may_be_set = self.signals.started.set(());
         let foreign = async {
@@ -162,7 +166,8 @@ impl<S: StateMachine> Life<S> {
                 self.stand_first(&member, term).await;
             }
             let compact = async {
-                let Err(error) = shared.snapshots.compact(&member, &self.log).await;
+                let founders = shared.founders.track(&member, &self.log);
+                let Err(error) = or(shared.snapshots.compact(&member, &self.log), founders).await;
                 Some(error)
             };
             let ended = async {
@@ -238,9 +243,10 @@ impl<S: StateMachine> Life<S> {
             asked.extend(&known);
             asked.remove(&id);
             let (answers, silent) = probe_all(&peers, &asked).await;
-            let mut leaders = answers.values().filter(|it| it.leads);
-            monitor.is_named_voter |=
-                leaders.any(|it| it.voters.iter().any(|set| set.contains(&id)));
+            for voters in answers.values().filter(|it| it.leads).map(Standing::all_voters) {
+                monitor.is_named_voter |= voters.contains(&id);
+                self.replica.shared.founders.observe(&voters);
+            }
             let applicant = Applicant {
                 id,
                 run,

@@ -19,6 +19,7 @@ mod catch_up;
 mod digest;
 mod error;
 mod follower;
+mod founders;
 #[cfg(test)]
 mod golden;
 mod identity;
@@ -46,6 +47,7 @@ use std::time::Duration;
 use chinwag::{Cbor, Guest, Node, NodeId, Status};
 
 pub use self::error::ReplicaError;
+use self::founders::Founders;
 use self::life::{Life, Signals};
 pub use self::machine::StateMachine;
 use self::metrics::Metrics;
@@ -90,6 +92,10 @@ impl<S: StateMachine> Replicated<S> {
     /// A voter with an empty log may have lost its disk. It takes part in an existing group only
     /// after half of the voters, not counting itself, have answered it, and then catches up.
     ///
+    /// A cluster has one group of each name. If an empty replica names itself and may found, but
+    /// finds a group without any of `voters`, its handle refuses reads and writes. That lasts, also
+    /// across restarts, until the replica or its handle has seen one of `voters` vote there.
+    ///
     /// # Errors
     /// See [`ReplicaError`]. Nothing is left running, also if you drop the future.
     pub async fn start(
@@ -118,7 +124,9 @@ impl<S: StateMachine> Replicated<S> {
         }
         let (run, may_found) = (node.runtime().seed(), settings.may_found);
         let metrics = Metrics::of(node).map_err(|why| ReplicaError::Invalid(why.to_string()))?;
-        let shared = Shared::new(log.clone(), settings, metrics);
+        let would_found = may_found && voters.contains(&node.id().get());
+        let founders = Founders::new(if would_found { voters.clone() } else { Ids::new() });
+        let shared = Shared::new(log.clone(), settings, metrics, founders);
         let replica = Arc::new(Replica::<S>::new(run, voters.clone(), shared));
         node.add_service(replica.clone()).map_err(ReplicaError::Service)?;
         let condition = node.condition(format!("raft {}", S::NAME));

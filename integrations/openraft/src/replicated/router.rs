@@ -10,11 +10,13 @@ use futures_lite::future::or;
 use futures_util::future::select_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::OnceCell;
 
+use super::founders::Founders;
 use super::machine::StateMachine;
 use super::peers::{Peers, ended};
 use super::service::Replica;
-use super::wire::{Ids, Outcome};
+use super::wire::{Ids, Outcome, Standing, uses_state};
 use crate::service::owned;
 
 /// The time after its last answer for which a leader gets requests without being probed first. A
@@ -39,6 +41,9 @@ pub(super) struct Router<S: StateMachine> {
     named: Ids,
     /// The replica on this node, while it runs.
     local: Weak<Replica<S>>,
+    founders: Arc<Founders>,
+    /// The id of the local replica's group, once it is saved. It outlives the replica.
+    group: Arc<OnceCell<u64>>,
     known: Mutex<Known>,
 }
 
@@ -53,15 +58,26 @@ struct Known {
 /// For each node, the latest reason why it did not serve a request. A timeout error lists them.
 type Reasons = Mutex<BTreeMap<u64, String>>;
 
+/// The node that a search has found to lead.
+#[derive(Clone, Copy)]
+struct Found {
+    leader: u64,
+    /// Whether its group has had none of the handle's [`Founders`]. It is probed for each request.
+    is_foreign: bool,
+}
+
 enum Finding {
-    Leader(u64),
+    Leader(Found),
     /// A probed node has reported these voters, and the search did not know all of them.
     Voters(Ids),
 }
 
 impl<S: StateMachine> Router<S> {
     pub(super) fn new(peers: Peers<S>, named: Ids, local: Weak<Replica<S>>) -> Self {
-        Self { peers, named, local, known: Mutex::default() }
+        let shared = local.upgrade().map(|it| it.shared.clone());
+        let (founders, group) =
+            shared.map(|it| (it.founders.clone(), it.identity.saved.clone())).unwrap_or_default();
+        Self { peers, named, local, founders, group, known: Mutex::default() }
     }
 
     /// Returns the replica on this node, while it runs.
@@ -88,20 +104,25 @@ impl<S: StateMachine> Router<S> {
                 break ended();
             }
             let found = self.peers.runtime.timeout_at(deadline, self.leader(&reasons)).await;
-            let Some(leader) = found.ok().flatten().filter(|_| self.now() < deadline) else {
+            let Some(Found { leader, is_foreign }) =
+                found.ok().flatten().filter(|_| self.now() < deadline)
+            else {
                 break if self.peers.runtime.has_ended() {
                     ended()
                 } else {
                     gave_up::<S>(timeout, &reasons)
                 };
             };
+            if is_foreign && uses_state::<K, S>() {
+                break self.founders.refusal(S::NAME);
+            }
             let call = async {
                 let client = self.peers.client(leader)?.timeout(deadline.since(self.now()));
                 client.call_method::<K>(request).await.map(owned)
             };
             let reason = match or(call, self.replaced(leader)).await {
                 Ok(Outcome::Done(value)) => {
-                    lock(&self.known).leader = Some((leader, self.now()));
+                    lock(&self.known).leader = (!is_foreign).then(|| (leader, self.now()));
                     return Ok(value);
                 }
                 Ok(Outcome::Refused(why)) => break Status::never_ran(Code::AppError, why),
@@ -138,7 +159,8 @@ impl<S: StateMachine> Router<S> {
                 silent_since = None;
                 std::future::pending().await
             };
-            if or(self.leader(&Reasons::default()), probe).await != Some(leader) {
+            if or(self.leader(&Reasons::default()), probe).await.map(|it| it.leader) != Some(leader)
+            {
                 let since = silent_since.unwrap_or_else(|| self.now());
                 self.peers.runtime.sleep_until(since + GRACE_TIME).await;
                 let why = format!("node {leader} has lost the leadership, and has not answered");
@@ -147,11 +169,10 @@ impl<S: StateMachine> Router<S> {
         }
     }
 
-    /// Searches until it finds the leader, and returns its id. Returns `None` if this node has
-    /// ended.
-    async fn leader(&self, reasons: &Reasons) -> Option<u64> {
+    /// Searches until it finds the leader. Returns `None` if this node has ended.
+    async fn leader(&self, reasons: &Reasons) -> Option<Found> {
         if let Some(leader) = self.trusted() {
-            return Some(leader);
+            return Some(Found { leader, is_foreign: false });
         }
         let logged = self.local().map(|it| it.voters()).unwrap_or_default();
         let (mut voters, mut round_time) = match logged.contains(&self.peers.runtime.id().get()) {
@@ -194,12 +215,15 @@ impl<S: StateMachine> Router<S> {
                 lock(reasons).entry(id).or_insert_with(|| "it has not answered".into());
             }
             let reason = match self.peers.probe(id, ROUND_TIME).await {
+                Ok(standing) if self.is_of_rival(&standing) => "it is in another group".into(),
                 Ok(standing) => {
-                    let theirs: Ids = standing.voters.into_iter().flatten().collect();
+                    let theirs = standing.all_voters();
                     if standing.leads {
-                        *lock(&self.known) =
-                            Known { leader: Some((id, self.now())), voters: theirs };
-                        return Finding::Leader(id);
+                        self.founders.observe(&theirs);
+                        let is_foreign = self.founders.are_awaited();
+                        let leader = (!is_foreign).then(|| (id, self.now()));
+                        *lock(&self.known) = Known { leader, voters: theirs };
+                        return Finding::Leader(Found { leader: id, is_foreign });
                     } else if !theirs.is_subset(voters) {
                         return Finding::Voters(theirs);
                     }
@@ -219,6 +243,12 @@ impl<S: StateMachine> Router<S> {
                 return Finding::Voters(Ids::new());
             }
         }
+    }
+
+    /// Returns whether `standing` is of a group that other voters have founded beside this one.
+    fn is_of_rival(&self, standing: &Standing) -> bool {
+        standing.group().zip(self.group.get().copied()).is_some_and(|(theirs, own)| theirs != own)
+            && self.founders.are_missing_from(&standing.all_voters())
     }
 
     fn trusted(&self) -> Option<u64> {

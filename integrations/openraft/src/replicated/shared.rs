@@ -3,13 +3,14 @@
 use std::io;
 use std::marker::PhantomData;
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use chinwag::Bytes;
 use chinwag::protocol::time::Instant;
 
 use super::catch_up::CatchUp;
+use super::founders::Founders;
 use super::identity::{Claim, Identity};
 use super::machine::StateMachine;
 use super::metrics::Metrics;
@@ -25,6 +26,7 @@ use crate::network::{BoxFuture, Header, Sender};
 pub(super) struct Shared<S> {
     pub(super) log: RedbLog,
     pub(super) identity: Identity,
+    pub(super) founders: Arc<Founders>,
     pub(super) snapshots: Snapshots,
     pub(super) metrics: Metrics,
     pub(super) catch_up: CatchUp,
@@ -36,9 +38,15 @@ pub(super) struct Shared<S> {
 }
 
 impl<S> Shared<S> {
-    pub(super) fn new(log: RedbLog, settings: Settings, metrics: Metrics) -> Self {
+    pub(super) fn new(
+        log: RedbLog,
+        settings: Settings,
+        metrics: Metrics,
+        founders: Founders,
+    ) -> Self {
         Self {
             identity: Identity::new(log.clone()),
+            founders: Arc::new(founders),
             log,
             snapshots: Snapshots::new(settings.snapshot_every),
             metrics,

@@ -43,6 +43,11 @@ methods! {
     Probe "probe" if true: () => Standing;
 }
 
+/// Returns whether the method `K` reads or writes the state machine `S`.
+pub(super) fn uses_state<K: Method, S: StateMachine>() -> bool {
+    [Write::<S>::NAME, Read::<S>::NAME].contains(&K::NAME)
+}
+
 /// The state of a group, as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -100,6 +105,11 @@ pub(super) struct Standing {
 }
 
 impl Standing {
+    /// Returns the voters of all sets.
+    pub(super) fn all_voters(&self) -> Ids {
+        self.voters.iter().flatten().copied().collect()
+    }
+
     /// Returns the id of the replica's group, if it runs and has saved one.
     pub(super) fn group(&self) -> Option<u64> {
         self.progress?.group

@@ -1,0 +1,107 @@
+//! [`Founders`]: keeps the handle of a replica that was meant to found a group out of another one.
+//!
+//! An empty replica joins any group of its name, because programs start new voters that way. But
+//! the same call may be meant to found a second group, whose writes must not reach the first. So
+//! the handle uses a group only after one of the named voters was seen to vote there.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::io;
+
+use chinwag::{Code, Status};
+use futures_lite::future::or;
+use openraft::LogIdOptionExt;
+use openraft::async_runtime::WatchReceiver;
+use tokio::sync::SetOnce;
+
+use super::machine::StateMachine;
+use super::service::MemberOf;
+use super::wire::Ids;
+use crate::RedbLog;
+use crate::log::Mark;
+
+/// The voters with which a replica would found a group, and whether its group has had one of them.
+#[derive(Default)]
+pub(super) struct Founders {
+    /// Empty for a client, and for a replica that may not found or does not name itself.
+    ids: Ids,
+    has_voted: SetOnce<()>,
+}
+
+impl Founders {
+    pub(super) fn new(ids: Ids) -> Self {
+        Self { ids, has_voted: SetOnce::new() }
+    }
+
+    /// Returns whether there are founders, and none of them is among `voters`.
+    pub(super) fn are_missing_from(&self, voters: &Ids) -> bool {
+        !self.ids.is_empty() && self.ids.is_disjoint(voters)
+    }
+
+    /// Returns whether the group has yet to have one of the founders as a voter.
+    pub(super) fn are_awaited(&self) -> bool {
+        !self.ids.is_empty() && !self.has_voted.initialized()
+    }
+
+    /// Records the `voters` that a leader has reported.
+    pub(super) fn observe(&self, voters: &Ids) {
+        if !self.are_missing_from(voters) {
+            let _may_be_set = self.has_voted.set(());
+        }
+    }
+
+    /// Reads from `log` whether an earlier run has ended the wait. A log with entries and no mark
+    /// is a founder's, or was written by release 0.1.5 or earlier.
+    pub(super) fn load(&self, log: &RedbLog, has_entries: bool) -> io::Result<()> {
+        if !log.mark::<bool>(Mark::AwaitsFounder)?.unwrap_or(!has_entries) {
+            let _may_be_set = self.has_voted.set(());
+        }
+        Ok(())
+    }
+
+    /// Saves whether the founders are awaited. A replica that has joined an existing group calls
+    /// this before it can receive entries.
+    pub(super) async fn save(&self, log: &RedbLog) -> io::Result<()> {
+        let awaits = self.are_awaited();
+        if self.ids.is_empty() || log.mark(Mark::AwaitsFounder)? == Some(awaits) {
+            return Ok(());
+        }
+        log.save_mark(Mark::AwaitsFounder, awaits).await
+    }
+
+    /// Ends the wait when the replica's own log names a founder, and saves that it has ended.
+    /// Returns only if the log fails.
+    pub(super) async fn track<S: StateMachine>(
+        &self,
+        member: &MemberOf<S>,
+        log: &RedbLog,
+    ) -> io::Result<Infallible> {
+        let in_log = async {
+            // Entry 1 gives the group its id, by which the handle then tells it from others.
+            let mut metrics = member.raft.metrics();
+            let named = metrics.wait_until(|it| {
+                it.last_applied.index() > Some(0)
+                    && !self.are_missing_from(&it.membership_config.voter_ids().collect())
+            });
+            if named.await.is_ok() {
+                let _may_be_set = self.has_voted.set(());
+            }
+        };
+        or(async { *self.has_voted.wait().await }, in_log).await;
+        if member.floor.is_some() {
+            self.save(log).await?;
+        }
+        pending().await
+    }
+
+    /// Returns the error for a read or a write while the founders are awaited.
+    pub(super) fn refusal(&self, group: &str) -> Status {
+        let why = format!(
+            "a group {group:?} exists already, without any of the voters {:?} that this replica \
+             names; for a separate group, give each its own `Settings::shard` and a new file; to \
+             join this one, start with `may_found(false)` or call `set_voters`",
+            self.ids
+        );
+        Status::never_ran(Code::AppError, why)
+    }
+}
