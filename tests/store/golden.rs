@@ -158,8 +158,8 @@ async fn an_agreed_roster_keeps_its_meaning() {
 #[tokio::test]
 async fn the_keepers_of_bfe90230_keep_their_meaning() {
     let ((_folder, storage), node) = (open("bfe90230").await, start(1, None).await);
-    let store = node.add_extension(replica(storage.clone())).await.expect("it opens");
     let keepers = storage.load_mark("v1.keepers").await.expect("read").expect("keepers");
+    let store = node.add_extension(replica(storage)).await.expect("it opens");
     let pending = store.pending_hand_overs();
     let read = format!("pending {pending:?}\nv1.keepers = {:?}\n", &keepers[..]);
     assert_eq!(read, fs::read_to_string(golden("bfe90230", "keepers.txt")).expect("golden"));
