@@ -188,6 +188,8 @@ pub use node::on;
 #[expect(deprecated, reason = "programs name it here")]
 pub use node::on::NodeOn;
 pub use serve::context::Context;
+#[doc(hidden)]
+pub use stats::part;
 
 // These modules' items are also exported at the root, so programs that import them from there
 // compile.

@@ -5,6 +5,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::Path;
+use std::time::Duration;
 
 /// Reads a text file, whichever editor or shell has saved it.
 ///
@@ -90,6 +91,45 @@ pub fn seeds(list: &str) -> impl Iterator<Item = &str> {
         entry.split(move |char: char| are_several && char.is_whitespace())
     });
     entries.map(trim).filter(|seed| !seed.is_empty())
+}
+
+/// Replaces the characters that would move a terminal's cursor, begin a line or turn the direction
+/// of writing. Use it before you print a peer's name, metadata or message.
+///
+/// ```
+/// assert_eq!(chinwag::text::printable("a\u{1b}[2Jb\n"), "a\u{fffd}[2Jb\u{fffd}");
+/// ```
+pub fn printable(text: &str) -> String {
+    let is_unsafe = |char: char| {
+        char.is_control()
+            || matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}')
+            || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    text.replace(is_unsafe, "\u{fffd}")
+}
+
+/// Returns a warning if a cluster's name has characters that a shell or a file has probably added.
+#[doc(hidden)]
+pub fn cluster_warning(name: &str) -> Option<String> {
+    let bare = trim(name).trim_matches(['"', '\'', '`', '“', '”', '‘', '’']);
+    (bare != name || name.contains(char::is_control)).then(|| {
+        format!(
+            "the cluster name {name:?} has white space, quotes or invisible characters, and they \
+             count: nodes whose name lacks them are in another cluster"
+        )
+    })
+}
+
+/// Returns a warning if `time` was probably written with `M`, which means months, for minutes.
+#[doc(hidden)]
+pub fn month_warning(setting: &str, time: Duration) -> Option<String> {
+    /// Half of humantime's month of 30.44 days, in seconds.
+    const HALF_MONTH: u64 = 1_315_008;
+    let seconds = time.as_secs();
+    (seconds >= HALF_MONTH && seconds % HALF_MONTH < 60).then(|| {
+        let days = seconds / 86_400;
+        format!("`{setting}` is {days} days: `M` means months, and `m` means minutes")
+    })
 }
 
 /// Atomically replaces the file at `path` with one that contains `text`. On Unix the new file has

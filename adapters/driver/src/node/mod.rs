@@ -31,4 +31,5 @@ mod stall;
 mod start;
 pub(crate) mod start_error;
 pub(crate) mod task;
+mod typos;
 pub(crate) mod weak_node;

@@ -10,6 +10,7 @@ use crate::base::runtime::Alarm;
 use crate::node::handle::Node;
 use crate::stats::condition::{Condition, ConditionStatus};
 use crate::stats::health::Health;
+use crate::stats::part::Parts;
 
 /// The time between two looks at the health, whose certificate states change without an event.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -114,5 +115,11 @@ impl Node {
     /// ```
     pub fn condition(&self, name: impl Into<String>) -> Condition {
         self.shared().conditions.add(name.into())
+    }
+
+    /// Returns the list through which extensions report to `chinwag status`.
+    #[doc(hidden)]
+    pub fn parts(&self) -> &Parts {
+        &self.shared().parts
     }
 }

@@ -57,6 +57,7 @@ impl<R> Builder<R> {
         if let Some(cluster) = self.cluster.take() {
             self.config.cluster = cluster;
         }
+        super::typos::warn_of(&self.config, &self.rpc);
         let mut metadata = self.metadata.map_err(StartError::Metadata)?;
         let (now, seed) = (runtime.now(), runtime.seed());
         let clock = Arc::new(SharedHlc::resume(self.clock_floor, self.drift_max));

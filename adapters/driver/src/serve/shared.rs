@@ -29,6 +29,7 @@ use crate::stats::counters::Role;
 use crate::stats::extension::ExtensionMetrics;
 use crate::stats::interceptor::{Chain, Interceptor};
 use crate::stats::meter::Meters;
+use crate::stats::part;
 use crate::stats::trace::TraceIds;
 
 /// The core state machine of a member node. Its seal (datagram encryption) and its connection table
@@ -70,6 +71,7 @@ pub(crate) struct Shared {
     pub(crate) meters: Meters,
     pub(crate) extension_metrics: ExtensionMetrics,
     pub(crate) conditions: Arc<Conditions>,
+    pub(crate) parts: part::Parts,
     /// Interceptors and spans of the calls made here.
     pub(crate) outbound: Chain,
     /// Interceptors and spans of the calls handled here.
@@ -173,6 +175,7 @@ impl Shared {
                 meters: Meters::default(),
                 extension_metrics: ExtensionMetrics::default(),
                 conditions: Arc::default(),
+                parts: part::Parts::default(),
                 outbound,
                 inbound,
                 call_timeout,

@@ -12,5 +12,6 @@ pub(crate) mod meter;
 pub(crate) mod metric;
 pub(crate) mod openmetrics;
 pub(crate) mod outliers;
+pub mod part;
 pub(crate) mod trace;
 pub(crate) mod view;

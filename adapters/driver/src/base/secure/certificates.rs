@@ -52,6 +52,8 @@ pub struct Certificates {
     revoked: Option<PathBuf>,
     domain: String,
     pub(super) is_transitional: bool,
+    /// Whether a guest has looked for its id in the certificate, and found none.
+    pub(super) takes_any_id: bool,
 }
 
 impl Certificates {
@@ -66,7 +68,15 @@ impl Certificates {
     ) -> Self {
         let (chain, key, roots) = (chain.into(), key.into(), roots.into());
         let domain = domain.into();
-        Self { chain, key, roots, revoked: None, domain, is_transitional: false }
+        Self {
+            chain,
+            key,
+            roots,
+            revoked: None,
+            domain,
+            is_transitional: false,
+            takes_any_id: false,
+        }
     }
 
     /// Also allows connections with nodes that have only the secret, until
@@ -178,7 +188,14 @@ impl Certificates {
     ) -> Result<(), CertificateFault> {
         let (own, now) = (&certified.cert[0], checks.now());
         if checks.node_of(own) != Some(id) {
-            return Err(CertificateFault::OtherName(format!("{}{id}", checks.prefix)));
+            let prefix = &checks.prefix;
+            return Err(CertificateFault::OtherName(match self.takes_any_id {
+                false => format!("{prefix}{id}"),
+                true => format!(
+                    "{prefix}ID, but it has {:?}: check the trust domain and the cluster's name",
+                    uris(own)
+                ),
+            }));
         }
         for usage in [KeyUsage::server_auth(), KeyUsage::client_auth()] {
             let Err(error) = checks.check(own, &certified.cert[1..], now, usage) else { continue };
@@ -335,10 +352,13 @@ fn now_of(time: &dyn TimeProvider) -> UnixTime {
 /// Parses the node id that follows `prefix` in the certificate's URI. Returns `None` unless there
 /// is exactly one URI, and the id is plain decimal without leading zeros.
 fn node_of(certificate: &CertificateDer<'_>, prefix: &str) -> Option<NodeId> {
-    let certificate = EndEntityCert::try_from(certificate).ok()?;
-    let mut uris = certificate.valid_uri_names();
-    let uri = uris.next().filter(|_| uris.next().is_none())?;
+    let [uri] = <[String; 1]>::try_from(uris(certificate)).ok()?;
     let digits = uri.strip_prefix(prefix)?;
     let id: u64 = digits.parse().ok()?;
     (id.to_string() == digits).then(|| NodeId::new(id))
+}
+
+fn uris(certificate: &CertificateDer<'_>) -> Vec<String> {
+    let parsed = EndEntityCert::try_from(certificate);
+    parsed.map(|it| it.valid_uri_names().map(str::to_owned).collect()).unwrap_or_default()
 }

@@ -31,7 +31,8 @@ pub enum CertificateFault {
     /// The private key belongs to another certificate. Perhaps only one of the files was replaced.
     #[error("the private key belongs to another certificate")]
     OtherKey,
-    /// The certificate is for another node or cluster. The value is the URI that it must have.
+    /// The certificate is for another node or cluster. The value is the URI that it must have. For
+    /// a guest without an id, it is the pattern of that URI, followed by what was found.
     #[error("the certificate's only URI has to be {0}")]
     OtherName(String),
     /// The certificate fails the checks that peers would apply. The value says why.

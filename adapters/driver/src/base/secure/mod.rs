@@ -11,6 +11,7 @@ pub mod fuzzing;
 mod identity;
 mod keyring_file;
 mod keys;
+mod path;
 mod pem;
 pub mod public;
 mod read_ahead;
@@ -142,8 +143,12 @@ pub(crate) struct Wanted {
 
 impl Wanted {
     /// Returns the node id that the configured certificate names in `cluster`, if there is one.
-    pub(crate) fn certified_id(&self, cluster: &str) -> Option<NodeId> {
-        self.certificates.as_ref()?.id(cluster)
+    /// The caller takes that id, so errors demand no particular one from then on.
+    pub(crate) fn certified_id(&mut self, cluster: &str) -> Option<NodeId> {
+        let certificates = self.certificates.as_mut()?;
+        let id = certificates.id(cluster);
+        certificates.takes_any_id = id.is_none();
+        id
     }
 }
 

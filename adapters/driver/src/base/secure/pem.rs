@@ -8,6 +8,7 @@ use rustls::pki_types::{CertificateRevocationListDer, PrivateKeyDer};
 use zeroize::Zeroizing;
 
 use super::fault::{CertificateFault, malformed};
+use super::path::reportable;
 use crate::base::text;
 
 /// The maximum size of a PEM file, in bytes. A revocation list of 300,000 entries fits.
@@ -26,8 +27,8 @@ pub(super) struct PemFile<'a> {
 
 impl<'a> PemFile<'a> {
     pub(super) fn read(path: &'a Path) -> Result<Self, CertificateFault> {
-        let read = text::read(path, LEN_MAX);
-        let read = read.map_err(|error| CertificateFault::File { path: path.to_owned(), error })?;
+        let read = text::read(path, LEN_MAX).map_err(|error| reportable(path, error));
+        let read = read.map_err(|(path, error)| CertificateFault::File { path, error })?;
         let read = Zeroizing::new(read);
         if !read.contains(BEGIN) {
             let is_binary = read.contains(['\u{2}', '\u{fffd}']) && read.starts_with('0');

@@ -12,6 +12,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use zeroize::{Zeroize, Zeroizing};
 
 use super::cipher::Ring;
+use super::path::reportable;
 use crate::base::{debug_as_display, text};
 
 /// The length of a secret, in bytes.
@@ -34,7 +35,7 @@ pub enum SecretError {
     /// The file could not be read or written, is empty or too large, or is of another kind.
     #[error("the secret in {path}: {error}")]
     File {
-        /// The path of the file.
+        /// The path of the file, or `<hidden>` if there is none and the path looks like a secret.
         path: PathBuf,
         /// The error from the operating system.
         #[source]
@@ -168,7 +169,8 @@ pub(super) fn invalid(path: &Path, why: &str) -> SecretError {
 }
 
 pub(super) fn of_file(path: &Path, error: io::Error) -> SecretError {
-    SecretError::File { path: path.to_owned(), error }
+    let (path, error) = reportable(path, error);
+    SecretError::File { path, error }
 }
 
 /// Returns a file's Unix permission bits. Follows symbolic links, because mounted secrets are

@@ -322,3 +322,18 @@ fn refusals_warn_once_a_minute_with_their_count() {
     let first = "no connection with an unknown address: why";
     assert_eq!(warnings, [first, &format!("{first} (59 more since the last warning)")]);
 }
+
+#[test]
+fn a_secret_in_place_of_its_path_is_not_printed() {
+    let (hex, pem) = ("0a1b".repeat(16), KeyPair::generate().expect("a key").serialize_pem());
+    let body: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
+    let typed = [format!("\"{hex}\"\n"), format!("/etc/{hex}"), hex[..40].into(), pem, body];
+    for text in typed.iter().chain([&hex]) {
+        let of_secret = Secret::from_file(text).expect_err("no file");
+        let of_key = crate::base::secure::pem::PemFile::read(text.as_ref()).err().expect("no file");
+        let said = format!("{of_secret} {of_secret:?} {of_key} {of_key:?}");
+        assert!(said.contains("give its path") && !said.contains(&text[30..40]), "{said}");
+    }
+    let path = format!("/volumes/{hex}/cluster.key");
+    assert_says(&Secret::from_file(&path).expect_err("no file").to_string(), &[&path]);
+}

@@ -1,0 +1,34 @@
+//! Keeps a secret or a key out of error messages when it was given in place of its file's path.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The number of letters and digits in a row from which a file name may be a secret, even a cut one.
+const SECRET_LEN_MIN: usize = 32;
+
+/// Returns the path and the error to report for a file that could not be used.
+pub(super) fn reportable(path: &Path, error: io::Error) -> (PathBuf, io::Error) {
+    let (shown, why) = if path.as_os_str().is_empty() {
+        ("", "the path is empty")
+    } else if may_be_secret(&path.to_string_lossy()) && !path.exists() {
+        (
+            "<hidden>",
+            "there is no such file, and the path looks like the contents of one: save them in a \
+             file, and give its path",
+        )
+    } else {
+        return (path.to_owned(), error);
+    };
+    (shown.into(), io::Error::new(error.kind(), why))
+}
+
+fn may_be_secret(path: &str) -> bool {
+    // The starts of PEM, of PEM in Base64, and of the bodies of private keys.
+    let start = path.trim_start_matches(['"', '\'', ' ']);
+    let is_key = path.contains("-----BEGIN")
+        || ["LS0tLS1", "MII", "MIG", "MHc", "MC4C"].iter().any(|it| start.starts_with(it));
+    let name = path.rsplit('/').next().unwrap_or(path);
+    let mut words = name.split(|char: char| !char.is_ascii_alphanumeric());
+    let is_encoded = path.len() >= SECRET_LEN_MIN && (is_key || path.trim_end().ends_with('='));
+    is_encoded || words.any(|word| word.len() >= SECRET_LEN_MIN)
+}

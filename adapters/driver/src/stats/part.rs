@@ -1,0 +1,93 @@
+//! [`Part`]: how an extension that needs a majority reports to `chinwag-admin`.
+//!
+//! The two meet in the node's memory, so neither crate depends on the other, and no caller on the
+//! network reaches a command without passing `Admin`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use chinwag_core::rpc::{Code, Status};
+
+use crate::base::sync::lock;
+
+/// The future of a command to a [`Part`].
+pub type Command<'a, T> = Pin<Box<dyn Future<Output = Result<T, Status>> + Send + 'a>>;
+
+/// One node's share of a Raft group, the store or the leases.
+pub trait Part: Send + Sync {
+    /// Returns the state that this node knows without asking others, or `None` after the end.
+    fn status(&self) -> Option<PartStatus>;
+
+    /// Makes exactly these nodes the voters.
+    fn set_voters(&self, _voters: BTreeSet<u64>, _timeout: Duration) -> Command<'_, ()> {
+        unsupported()
+    }
+
+    /// Returns a backup of this node's replica.
+    fn backup(&self) -> Command<'_, Backup> {
+        unsupported()
+    }
+}
+
+fn unsupported<'a, T: Send + 'a>() -> Command<'a, T> {
+    Box::pin(ready(Err(Status::new(Code::AppError, "this part has no such command"))))
+}
+
+/// A [`Part`] as one node sees it. Nodes are given by their ids.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct PartStatus {
+    /// The sets of voters: one, or several during a change. The part needs a majority of each.
+    pub voters: Vec<BTreeSet<u64>>,
+    /// The size that a smaller set counts as.
+    pub voters_min: u64,
+    /// A value that is greater on a node with newer knowledge of the voters and the leader.
+    pub version: (u64, u64),
+    /// The voters that this node cannot count on, which can include itself.
+    pub missing: BTreeSet<u64>,
+    /// Whether a voter that leaves gives up its vote if the others need that.
+    pub shrinks: bool,
+    /// Whether the part serves only through a leader.
+    pub needs_leader: bool,
+    /// The leader that this node is or hears.
+    pub leader: Option<u64>,
+    /// The entries or keys that the slowest replica lacks, if this node knows that.
+    pub lag: Option<u64>,
+    /// Faults that do not stop the part: the start of a sentence, and the nodes that end it.
+    pub warnings: Vec<(String, Vec<u64>)>,
+}
+
+/// The result of [`Part::backup`].
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Backup {
+    /// The contents of the backup's file.
+    pub file: Bytes,
+    /// The index of the last entry in it.
+    pub index: u64,
+    /// Whether a majority has confirmed that it holds every earlier write.
+    pub is_confirmed: bool,
+}
+
+/// The parts of one node, by name.
+#[derive(Default)]
+pub struct Parts(Mutex<BTreeMap<String, Weak<dyn Part>>>);
+
+impl Parts {
+    /// Lists `part` until it is dropped or replaced. `name` is that of its condition.
+    pub fn add(&self, name: impl Into<String>, part: &Arc<impl Part + 'static>) {
+        let mut all = lock(&self.0);
+        all.retain(|_, part| part.strong_count() > 0);
+        all.insert(name.into(), Arc::downgrade(part) as _);
+    }
+
+    /// Returns the parts that exist now.
+    pub fn all(&self) -> BTreeMap<String, Arc<dyn Part>> {
+        let all = lock(&self.0);
+        all.iter().filter_map(|(name, part)| Some((name.clone(), part.upgrade()?))).collect()
+    }
+}
