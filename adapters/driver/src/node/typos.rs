@@ -17,8 +17,7 @@ pub(super) fn warn_of(membership: &membership::Config, rpc: &rpc::Config) {
         reconnect_interval seed_interval tombstone_lifetime leave_timeout
     );
     let of_rpc = months!(rpc:
-        drain_timeout answer_wait_max room_wait_max hello_timeout keepalive_calls keepalive_idle
-        keepalive_timeout
+        drain_timeout room_wait_max hello_timeout keepalive_calls keepalive_idle keepalive_timeout
     );
     let name = cluster_warning(&membership.cluster);
     for warning in [name].into_iter().chain(of_membership).chain(of_rpc).flatten() {
