@@ -287,7 +287,7 @@ pub mod monitoring {
     pub use crate::node::readiness::Readiness;
     pub use crate::stats::condition::{Condition, ConditionState, ConditionStatus};
     pub use crate::stats::counters::{MethodStats, Stats};
-    pub use crate::stats::extension::{Counter, ExtensionMetric, Gauge};
+    pub use crate::stats::extension::{Counter, ExtensionMetric, Gauge, LabelledMetric};
     pub use crate::stats::health::Health;
     pub use crate::stats::latency::Latency;
     pub use crate::stats::metric::{Metric, MetricKind, MetricUnit};

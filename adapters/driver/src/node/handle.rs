@@ -109,6 +109,12 @@ impl Node {
         self.shared().registry.add(service)
     }
 
+    /// Returns the service that was added as the type `S`, while it is being served.
+    #[doc(hidden)]
+    pub fn service<S: Service>(&self) -> Option<Arc<S>> {
+        self.shared().registry.instance()
+    }
+
     /// Stops serving `S`, and returns whether it was being served. Calls that have begun still
     /// finish.
     pub fn remove_service<S: Service>(&self) -> bool {
@@ -261,7 +267,7 @@ impl Node {
     /// # Errors
     /// See [`MetricError`].
     pub fn counter(&self, name: &'static str, help: &'static str) -> Result<Counter, MetricError> {
-        self.shared().extension_metrics.counter(name, help)
+        self.shared().extension_metrics.counter(name, help, &[])
     }
 
     /// Adds a gauge, as [`Node::counter`] adds a counter. Its name does not end with `_total`.
@@ -269,7 +275,34 @@ impl Node {
     /// # Errors
     /// See [`MetricError`].
     pub fn gauge(&self, name: &'static str, help: &'static str) -> Result<Gauge, MetricError> {
-        self.shared().extension_metrics.gauge(name, help)
+        self.shared().extension_metrics.gauge(name, help, &[])
+    }
+
+    /// Adds the series with these `labels` to the gauge `name`, or returns it if it exists. The
+    /// series ends when its last handle is dropped. A metric has labels always or never.
+    ///
+    /// # Errors
+    /// See [`MetricError`].
+    pub fn labelled_gauge(
+        &self,
+        name: &'static str,
+        help: &'static str,
+        labels: &[(&'static str, &str)],
+    ) -> Result<Gauge, MetricError> {
+        self.shared().extension_metrics.gauge(name, help, labels)
+    }
+
+    /// Adds a series to a counter, as [`Node::labelled_gauge`] adds one to a gauge.
+    ///
+    /// # Errors
+    /// See [`MetricError`].
+    pub fn labelled_counter(
+        &self,
+        name: &'static str,
+        help: &'static str,
+        labels: &[(&'static str, &str)],
+    ) -> Result<Counter, MetricError> {
+        self.shared().extension_metrics.counter(name, help, labels)
     }
 
     /// Returns the node's counters.
@@ -291,6 +324,7 @@ impl Node {
             conditions: shared.conditions.read(),
             one_ways_lost,
             extensions: shared.extension_metrics.read(),
+            labelled: shared.extension_metrics.read_labelled(),
             ..counters.read(&membership, shared.links.len(), methods, security)
         }
     }

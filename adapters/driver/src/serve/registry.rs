@@ -1,6 +1,7 @@
 //! [`Registry`]: the services of a node, which can be added and removed while it runs, and caches
 //! for looking up their methods.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::marker::PhantomData;
@@ -289,6 +290,8 @@ pub(crate) struct Registry {
     /// The lock that serializes changes of `services`. Its value is `true` once the node has shut
     /// down.
     writer: Mutex<bool>,
+    /// The value of each service, by its name. Its methods keep it alive.
+    instances: Mutex<BTreeMap<&'static str, Weak<dyn Any + Send + Sync>>>,
     meters: Meters,
     /// The node's task scope, through which a service's drop is moved to the node's thread.
     home: Option<Arc<Scope>>,
@@ -321,6 +324,7 @@ impl Registry {
             (name, method)
         };
         services.insert(S::NAME, methods.table.into_iter().map(offer).collect());
+        lock(&self.instances).insert(S::NAME, Arc::<S>::downgrade(&service));
         self.replace(services, writer);
         Ok(())
     }
@@ -338,6 +342,12 @@ impl Registry {
     /// Returns whether a service with this name is registered.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.services.load().contains_key(name)
+    }
+
+    /// Returns the registered service of this name, if it has the type `S`.
+    pub(crate) fn instance<S: Service>(&self) -> Option<Arc<S>> {
+        let instance = lock(&self.instances).get(S::NAME).filter(|_| self.has(S::NAME))?.clone();
+        instance.upgrade()?.downcast().ok()
     }
 
     /// Removes all services, so that their resources are dropped, and rejects new ones.

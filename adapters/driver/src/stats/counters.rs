@@ -8,7 +8,7 @@ use chinwag_core::seal;
 
 use crate::base::secure::Security;
 use crate::stats::condition::ConditionStatus;
-use crate::stats::extension::ExtensionMetric;
+use crate::stats::extension::{ExtensionMetric, LabelledMetric};
 use crate::stats::health::Health;
 use crate::stats::latency::Latency;
 use crate::stats::view::ViewStats;
@@ -81,6 +81,10 @@ pub struct Stats {
     /// [`Node::gauge`](crate::Node::gauge) have added.
     #[cfg_attr(feature = "serde", serde(serialize_with = "by_name"))]
     pub extensions: Vec<ExtensionMetric>,
+    /// The series of the added metrics that have labels, in the order of their names. They are not
+    /// serialised.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub labelled: Vec<LabelledMetric>,
 }
 
 impl Stats {
@@ -222,6 +226,7 @@ impl Counters {
             one_ways_lost: 0,
             methods,
             extensions: Vec::new(),
+            labelled: Vec::new(),
         }
     }
 }

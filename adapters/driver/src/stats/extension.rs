@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use crate::base::debug_as_display;
 use crate::base::sync::lock;
@@ -56,11 +56,22 @@ pub struct ExtensionMetric {
     pub value: u64,
 }
 
+/// The reading of one series of a metric with labels; see
+/// [`Node::labelled_gauge`](crate::Node::labelled_gauge).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LabelledMetric {
+    /// The name, the kind and the value.
+    pub metric: ExtensionMetric,
+    /// The values of the labels, by their names.
+    pub labels: BTreeMap<&'static str, String>,
+}
+
 /// The reason why a metric could not be added to a node.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetricError {
-    /// The name breaks Prometheus's naming rules.
+    /// The name of the metric or of a label breaks Prometheus's naming rules.
     #[error(
         "{0:?} is no name for this metric: use a-z, 0-9 and `_`, begin with a letter, and end a \
          counter, but no gauge, with `_total`"
@@ -77,30 +88,51 @@ debug_as_display!(MetricError);
 #[derive(Debug, Default)]
 pub(crate) struct ExtensionMetrics(Mutex<BTreeMap<&'static str, Added>>);
 
-type Added = (ExtensionMetric, Arc<AtomicU64>);
+#[derive(Debug)]
+struct Added {
+    metric: ExtensionMetric,
+    /// The value of a metric without labels, which stays as long as the node.
+    plain: Option<Arc<AtomicU64>>,
+    /// The values of a metric with labels. Each ends with its handles.
+    series: BTreeMap<BTreeMap<&'static str, String>, Weak<AtomicU64>>,
+}
 
 impl ExtensionMetrics {
     pub(crate) fn counter(
         &self,
         name: &'static str,
         help: &'static str,
+        labels: &[(&'static str, &str)],
     ) -> Result<Counter, MetricError> {
-        self.add(ExtensionMetric { name, help, kind: MetricKind::Counter, value: 0 }).map(Counter)
+        self.add(ExtensionMetric { name, help, kind: MetricKind::Counter, value: 0 }, labels)
+            .map(Counter)
     }
 
     pub(crate) fn gauge(
         &self,
         name: &'static str,
         help: &'static str,
+        labels: &[(&'static str, &str)],
     ) -> Result<Gauge, MetricError> {
-        self.add(ExtensionMetric { name, help, kind: MetricKind::Gauge, value: 0 }).map(Gauge)
+        self.add(ExtensionMetric { name, help, kind: MetricKind::Gauge, value: 0 }, labels)
+            .map(Gauge)
     }
 
-    fn add(&self, metric: ExtensionMetric) -> Result<Arc<AtomicU64>, MetricError> {
+    fn add(
+        &self,
+        metric: ExtensionMetric,
+        labels: &[(&'static str, &str)],
+    ) -> Result<Arc<AtomicU64>, MetricError> {
         let name = metric.name;
-        let is_plain = name.starts_with(|first: char| first.is_ascii_lowercase())
-            && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
-        if !is_plain || name.ends_with("_total") != (metric.kind == MetricKind::Counter) {
+        let is_plain = |name: &str| {
+            name.starts_with(|first: char| first.is_ascii_lowercase())
+                && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
+        };
+        if let Some((label, _)) = labels.iter().find(|(label, _)| !is_plain(label)) {
+            return Err(MetricError::BadName(label));
+        } else if !is_plain(name)
+            || name.ends_with("_total") != (metric.kind == MetricKind::Counter)
+        {
             return Err(MetricError::BadName(name));
         }
         let collides = |own: &Metric| match own.kind {
@@ -111,16 +143,40 @@ impl ExtensionMetrics {
             return Err(MetricError::Taken(name));
         }
         let mut all = lock(&self.0);
-        let (known, value) = all.entry(family(name)).or_insert_with(|| (metric, Arc::default()));
-        if known.name == name { Ok(value.clone()) } else { Err(MetricError::Taken(name)) }
+        let (plain, series) = (labels.is_empty().then(Arc::default), BTreeMap::new());
+        let known = all.entry(family(name)).or_insert(Added { metric, plain, series });
+        if known.metric.name != name || known.plain.is_some() != labels.is_empty() {
+            return Err(MetricError::Taken(name));
+        } else if let Some(value) = &known.plain {
+            return Ok(value.clone());
+        }
+        known.series.retain(|_, value| value.strong_count() > 0);
+        let labels = labels.iter().map(|&(label, value)| (label, value.to_owned())).collect();
+        let series = known.series.entry(labels).or_default();
+        let value = series.upgrade().unwrap_or_default();
+        *series = Arc::downgrade(&value);
+        Ok(value)
     }
 
     pub(crate) fn read(&self) -> Vec<ExtensionMetric> {
-        let read = |(metric, value): &Added| ExtensionMetric {
-            value: value.load(Ordering::Relaxed),
-            ..*metric
-        };
-        lock(&self.0).values().map(read).collect()
+        lock(&self.0).values().filter_map(|it| Some(it.reading(it.plain.as_ref()?))).collect()
+    }
+
+    pub(crate) fn read_labelled(&self) -> Vec<LabelledMetric> {
+        let mut all = Vec::new();
+        for added in lock(&self.0).values() {
+            all.extend(added.series.iter().filter_map(|(labels, value)| {
+                let metric = added.reading(&*value.upgrade()?);
+                Some(LabelledMetric { metric, labels: labels.clone() })
+            }));
+        }
+        all
+    }
+}
+
+impl Added {
+    fn reading(&self, value: &AtomicU64) -> ExtensionMetric {
+        ExtensionMetric { value: value.load(Ordering::Relaxed), ..self.metric }
     }
 }
 
@@ -138,9 +194,9 @@ mod tests {
     fn added_metrics_are_shared_by_name_and_written() {
         let metrics = ExtensionMetrics::default();
         for count in [2, 3] {
-            metrics.counter("jobs_total", "Jobs \"done\".\n").expect("a good name").add(count);
+            metrics.counter("jobs_total", "Jobs \"done\".\n", &[]).expect("a good name").add(count);
         }
-        metrics.gauge("queue", "Jobs that wait.").expect("a good name").set(7);
+        metrics.gauge("queue", "Jobs that wait.", &[]).expect("a good name").set(7);
         let stats = Stats { extensions: metrics.read(), ..Stats::default() };
         assert_eq!((stats.extension("jobs_total"), stats.extension("jobs")), (Some(5), None));
         let mut page = String::new();
@@ -151,15 +207,34 @@ mod tests {
     }
 
     #[test]
+    fn a_series_with_labels_is_written_until_its_handles_are_dropped() {
+        let metrics = ExtensionMetrics::default();
+        let add = |name| metrics.gauge("queue", "Jobs.", &[("name", name), ("dc", "eu")]);
+        let [first, second] = ["a", "b\""].map(|name| add(name).expect("good names"));
+        add("a").expect("the same series").set(7);
+        add("dropped").expect("good names").set(1);
+        let mut page = String::new();
+        Stats { labelled: metrics.read_labelled(), ..Stats::default() }.to_openmetrics(&mut page);
+        let end = "# HELP queue Jobs.\nqueue{dc=\"eu\",name=\"a\"} 7\n\
+                   queue{dc=\"eu\",name=\"b\\\"\"} 0\n";
+        assert!(page.ends_with(end), "{page}");
+        drop((first, second));
+        assert_eq!((metrics.read(), metrics.read_labelled()), (vec![], vec![]));
+
+        assert_eq!(metrics.gauge("queue", "", &[]).err(), Some(MetricError::Taken("queue")));
+        assert_eq!(metrics.gauge("a", "", &[("b c", "")]).err(), Some(MetricError::BadName("b c")));
+    }
+
+    #[test]
     fn names_that_would_spoil_the_page_are_refused() {
         let metrics = ExtensionMetrics::default();
-        metrics.counter("jobs_total", "").expect("a good name");
+        metrics.counter("jobs_total", "", &[]).expect("a good name");
         for name in ["", "_total", "jobs", "1_total", "a b_total", "Jobs_total"] {
-            assert_eq!(metrics.counter(name, "").err(), Some(MetricError::BadName(name)));
+            assert_eq!(metrics.counter(name, "", &[]).err(), Some(MetricError::BadName(name)));
         }
-        assert_eq!(metrics.gauge("a_total", "").err(), Some(MetricError::BadName("a_total")));
+        assert_eq!(metrics.gauge("a_total", "", &[]).err(), Some(MetricError::BadName("a_total")));
         for name in ["jobs", "chinwag_members", "chinwag_method_duration_seconds_sum"] {
-            assert_eq!(metrics.gauge(name, "").err(), Some(MetricError::Taken(name)));
+            assert_eq!(metrics.gauge(name, "", &[]).err(), Some(MetricError::Taken(name)));
         }
     }
 }

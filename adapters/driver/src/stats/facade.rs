@@ -8,6 +8,7 @@ use chinwag_core::id::NodeId;
 use metrics::{Label, Unit, counter, gauge, histogram};
 
 use crate::stats::counters::{MethodStats, Role, Stats};
+use crate::stats::extension::LabelledMetric;
 use crate::stats::metric::{Metric, MetricKind, MetricUnit, Source};
 
 /// An exporter of a node's statistics to the recorder of the crate `metrics`, under the names of
@@ -24,6 +25,8 @@ pub(crate) struct Facade {
     described: BTreeSet<&'static str>,
     /// The value of each counter at the last export, by name and labels.
     counted: BTreeMap<(&'static str, Vec<Label>), u64>,
+    /// The gauges of the last export. A recorder cannot remove one that has ended, so it gets NaN.
+    gauges: BTreeSet<(&'static str, Vec<Label>)>,
     /// The count of each latency bucket at the last export, by role, service and method.
     recorded: BTreeMap<(Role, &'static str, &'static str), BTreeMap<Duration, u64>>,
 }
@@ -36,11 +39,19 @@ impl Facade {
             node,
             described: BTreeSet::new(),
             counted: BTreeMap::new(),
+            gauges: BTreeSet::new(),
             recorded: BTreeMap::new(),
         }
     }
 
     pub(crate) fn record(&mut self, stats: &Stats) {
+        let earlier = std::mem::take(&mut self.gauges);
+        for LabelledMetric { metric, labels } in &stats.labelled {
+            self.describe(metric.name, metric.kind, MetricUnit::Count, metric.help);
+            let labels = labels.iter().map(|(&name, value)| Label::new(name, value.clone()));
+            let labels = [self.node.clone()].into_iter().chain(labels).collect();
+            self.set((metric.name, metric.kind), metric.value, labels);
+        }
         for metric in &stats.extensions {
             self.describe(metric.name, metric.kind, MetricUnit::Count, metric.help);
             self.set((metric.name, metric.kind), metric.value, vec![self.node.clone()]);
@@ -73,6 +84,9 @@ impl Facade {
                 }
             }
         }
+        for (name, labels) in earlier.difference(&self.gauges) {
+            gauge!(*name, labels.clone()).set(f64::NAN);
+        }
     }
 
     /// Adds the call durations of `method` that are new since the last export to its histogram.
@@ -94,6 +108,7 @@ impl Facade {
             let new = rise(self.counted.entry((name, labels.clone())).or_default(), value);
             counter!(name, labels).increment(new);
         } else {
+            self.gauges.insert((name, labels.clone()));
             // Gauges are far below 2^52, which a float holds exactly.
             gauge!(name, labels).set(value as f64);
         }

@@ -4,7 +4,7 @@ use std::fmt::{self, Write};
 use std::time::Duration;
 
 use crate::stats::counters::{MethodStats, Role, Stats};
-use crate::stats::extension::{ExtensionMetric, family};
+use crate::stats::extension::{ExtensionMetric, LabelledMetric, family};
 use crate::stats::latency::Latency;
 use crate::stats::metric::{Metric, MetricKind, MetricUnit, Source};
 
@@ -42,18 +42,31 @@ impl Stats {
         for metric in Metric::ALL {
             metric.write(self, out).expect("writing to a string does not fail");
         }
+        self.write_added(out).expect("writing to a string does not fail");
+    }
+
+    fn write_added(&self, out: &mut String) -> fmt::Result {
         for metric in &self.extensions {
-            metric.write(out).expect("writing to a string does not fail");
+            metric.describe(out)?;
+            writeln!(out, "{} {}", metric.name, metric.value)?;
         }
+        for family in self.labelled.chunk_by(|one, next| one.metric.name == next.metric.name) {
+            family[0].metric.describe(out)?;
+            for LabelledMetric { metric, labels } in family {
+                let labels = labels.iter().map(|(name, it)| format!("{name}=\"{}\"", Escaped(it)));
+                let labels = Vec::from_iter(labels).join(",");
+                writeln!(out, "{}{{{labels}}} {}", metric.name, metric.value)?;
+            }
+        }
+        Ok(())
     }
 }
 
 impl ExtensionMetric {
-    fn write(&self, out: &mut String) -> fmt::Result {
+    fn describe(&self, out: &mut String) -> fmt::Result {
         let family = family(self.name);
         writeln!(out, "# TYPE {family} {}", self.kind.name())?;
-        writeln!(out, "# HELP {family} {}", Escaped(self.help))?;
-        writeln!(out, "{} {}", self.name, self.value)
+        writeln!(out, "# HELP {family} {}", Escaped(self.help))
     }
 }
 

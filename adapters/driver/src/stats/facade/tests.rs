@@ -140,10 +140,26 @@ fn metrics_that_are_added_later_are_described_and_recorded() {
     for _ in 0..3 {
         let stats = Stats { extensions: added.read(), ..Stats::default() };
         metrics::with_local_recorder(&kept, || facade.record(&stats));
-        added.counter("jobs_total", "Jobs.").expect("a good name").add(2);
+        added.counter("jobs_total", "Jobs.", &[]).expect("a good name").add(2);
     }
     assert_eq!(kept.get("jobs_total node_id=1"), [4.0]);
     assert_eq!(lock(&kept.described).len(), Metric::ALL.len() + 1);
+}
+
+#[test]
+fn a_gauge_that_has_ended_does_not_keep_its_last_value() {
+    let (kept, mut facade) = (Kept::default(), Facade::new(1.into()));
+    let added = crate::stats::extension::ExtensionMetrics::default();
+    let gauge = added.gauge("queue", "Jobs.", &[("name", "a")]).expect("good names");
+    let mut export = || {
+        let stats = Stats { labelled: added.read_labelled(), ..Stats::default() };
+        metrics::with_local_recorder(&kept, || facade.record(&stats));
+        kept.get("queue node_id=1 name=a")
+    };
+    gauge.set(7);
+    assert_eq!(export(), [7.0]);
+    drop(gauge);
+    assert!(export()[0].is_nan());
 }
 
 #[test]
