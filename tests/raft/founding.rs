@@ -9,7 +9,7 @@ use crate::group::{FILE, Group, Refuse, VOTERS, load_slowly};
 use crate::machine::{Map, put};
 
 /// Nodes that start no replica by themselves, so that a story can give each its own voters.
-async fn nodes(world: &World, count: usize) {
+pub(crate) async fn nodes(world: &World, count: usize) {
     world.cluster(count, |_: &Node| Ok::<(), String>(())).await;
 }
 

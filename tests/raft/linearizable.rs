@@ -109,7 +109,7 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
     workload.history
 }
 
-fn goes_wrong(world: &World, host: u32) {
+pub(crate) fn goes_wrong(world: &World, host: u32) {
     // Sometimes the process is back before anybody has missed it.
     let time = [millis(1), secs(1), secs(3)][world.choose(3) as usize];
     let at = world.at(world.now() + millis(world.choose(20).into())).lasting(time);

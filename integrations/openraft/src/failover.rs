@@ -16,6 +16,7 @@ use openraft::raft::TransferLeaderRequest;
 
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
+use crate::shards::preferred;
 
 /// The time between the first attempts of two voters. Taking turns avoids split votes, and lets the
 /// next voter try if a log is too short to win. The interval doubles with each round, for slow
@@ -58,7 +59,8 @@ async fn replace<C: RaftGroup, M: Machine<C>>(
     if before.current_leader != Some(gone) || before.id == gone {
         return Ok(());
     }
-    let voters: Vec<u64> = before.membership_config.voter_ids().filter(|&id| id != gone).collect();
+    let mut voters = preferred(before.membership_config.voter_ids(), member.shard);
+    voters.retain(|&id| id != gone);
     let Some(rank) = (0..).zip(&voters).find_map(|(rank, &id)| (id == before.id).then_some(rank))
     else {
         return Ok(());

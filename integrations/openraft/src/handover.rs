@@ -3,14 +3,15 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use chinwag::{Cbor, Code, WeakNode};
+use chinwag::{Cbor, Code};
+use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::{RaftLeaderId, RaftVote};
-use openraft::{Raft, RaftMetrics};
 
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
 use crate::methods::MayStand;
+use crate::shards::preferred;
 
 /// The timeout for asking a voter whether it would take the leadership. Writes go on meanwhile.
 pub(crate) const ASK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -19,9 +20,10 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Transfers the leadership, and returns when another voter leads or none can. Does nothing unless
 /// this member is the leader.
-pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(raft: &Raft<C, M>, node: &WeakNode) {
+pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>) {
+    let raft = &member.raft;
     let before = raft.metrics().borrow_watched().clone();
-    let others = successors(&before);
+    let others = successors(&before, member.shard);
     if !before.state.is_leader() || others.is_empty() {
         return;
     }
@@ -32,7 +34,7 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(raft: &Raft<C, M>, no
         now.last_applied.as_ref().is_some_and(|entry| *entry.committed_leader_id() > own)
     };
     for id in others {
-        if would_lead::<C, M>(node, id).await
+        if would_lead(member, id).await
             && raft.trigger().transfer_leader(id).await.is_ok()
             && raft.wait(Some(TRANSFER_TIMEOUT)).metrics(is_replaced, "a successor").await.is_ok()
         {
@@ -48,14 +50,14 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(raft: &Raft<C, M>, no
 /// Tells a successor to start an election at once. It is for a leader whose openraft has failed,
 /// and so cannot transfer the leadership itself.
 #[cfg(feature = "redb")]
-pub(crate) async fn abdicate<C: RaftGroup, M: Machine<C>>(raft: &Raft<C, M>, node: &WeakNode) {
-    let last = raft.metrics().borrow_watched().clone();
+pub(crate) async fn abdicate<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>) {
+    let last = member.raft.metrics().borrow_watched().clone();
     if last.current_leader != Some(last.id) {
         return;
     }
-    for id in successors(&last) {
-        if would_lead::<C, M>(node, id).await
-            && let Some(client) = node.upgrade().map(|node| node.client::<Member<C, M>>(id))
+    for id in successors(&last, member.shard) {
+        if would_lead(member, id).await
+            && let Some(client) = member.client(id)
         {
             let transfer = openraft::raft::TransferLeaderRequest::new(last.vote.clone(), id, None);
             let (client, transfer) = (client.timeout(ASK_TIMEOUT), Cbor::new(transfer));
@@ -67,17 +69,20 @@ pub(crate) async fn abdicate<C: RaftGroup, M: Machine<C>>(raft: &Raft<C, M>, nod
 }
 
 /// Returns the other voters, those with the longest logs first.
-fn successors<C: RaftGroup>(leader: &RaftMetrics<C>) -> Vec<u64> {
-    let mut others: Vec<u64> =
-        leader.membership_config.voter_ids().filter(|&id| id != leader.id).collect();
+fn successors<C: RaftGroup>(leader: &RaftMetrics<C>, shard: Option<u64>) -> Vec<u64> {
+    let mut others = preferred(leader.membership_config.voter_ids(), shard);
+    others.retain(|&id| id != leader.id);
     others.sort_by_key(|id| Reverse(leader.replication.as_ref().and_then(|all| all.get(id))));
     others
 }
 
 /// Asks the voter `id` whether it would take the leadership: it runs, has reached its floor, and is
 /// not leaving.
-pub(crate) async fn would_lead<C: RaftGroup, M: Machine<C>>(node: &WeakNode, id: u64) -> bool {
-    let Some(client) = node.upgrade().map(|node| node.client::<Member<C, M>>(id)) else {
+pub(crate) async fn would_lead<C: RaftGroup, M: Machine<C>>(
+    member: &Member<C, M>,
+    id: u64,
+) -> bool {
+    let Some(client) = member.client(id) else {
         return false;
     };
     match client.timeout(ASK_TIMEOUT).call_method::<MayStand>(&Cbor::new(())).await {

@@ -28,6 +28,7 @@ mod network;
 mod replicated;
 pub mod runtime;
 mod service;
+mod shards;
 mod transfer;
 mod verbatim;
 

@@ -14,6 +14,7 @@ use openraft::{Config, ConfigError, Raft};
 
 use crate::group::RaftGroup;
 use crate::network::{Network, Sender};
+use crate::shards::Callee;
 use crate::transfer::SnapshotData;
 use crate::{failover, handover};
 
@@ -29,6 +30,8 @@ impl<C: RaftGroup, M: RaftStateMachine<C, SnapshotData: SnapshotData>> Machine<C
 pub(crate) struct Member<C: RaftGroup, M: Machine<C>> {
     pub(crate) raft: Raft<C, M>,
     pub(crate) node: WeakNode,
+    /// The number of the group, if it has one.
+    pub(crate) shard: Option<u64>,
     /// The id of the last entry that this member may have held before it lost its log. The member
     /// votes for no candidate whose log ends earlier, and starts no election until its own log
     /// reaches this entry.
@@ -58,13 +61,20 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         let stands_later = config.enable_elect && floor.is_some();
         config.enable_elect &= !stands_later;
         let may_stand = AtomicBool::new(config.enable_elect);
+        let shard = sender.as_ref().and_then(|sender| sender.shard());
         let (runtime, network) = (node.runtime(), Network::<C, M>::new(node.clone(), sender));
         let raft = Raft::new(runtime.id().get(), Arc::new(config), network, log, machine);
-        let member = Arc::new(Self { raft: runtime.scope(raft).await?, node, floor, may_stand });
+        let member =
+            Arc::new(Self { raft: runtime.scope(raft).await?, node, shard, floor, may_stand });
         if let Some(node) = member.node.upgrade() {
             member.spawn_tasks(&node, stands_later);
         }
         Ok(member)
+    }
+
+    /// Returns a client for the group's member on the node `id`, unless this node has ended.
+    pub(crate) fn client(&self, id: u64) -> Option<Callee<Self>> {
+        self.node.upgrade().map(|node| Callee::new(&node, id, self.shard))
     }
 
     /// Returns whether this member may start an election.
@@ -76,7 +86,7 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
     /// it.
     pub(crate) async fn withdraw(&self) {
         self.set_may_stand(false);
-        handover::hand_over(&self.raft, &self.node).await;
+        handover::hand_over(self).await;
     }
 
     /// Waits until openraft has ended.

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use chinwag::codec::{CborCodec, CodecError};
 use chinwag::{
-    Bytes, Cbor, Client, Code, Codec, Handler, Method, NodeRuntime, Raw, Status, StreamHandler,
-    Streaming, WeakNode,
+    Bytes, Cbor, Code, Codec, Handler, Method, NodeRuntime, Raw, Status, StreamHandler, Streaming,
+    WeakNode,
 };
 use futures_lite::future::or;
 use futures_lite::{Stream, StreamExt};
@@ -40,6 +40,7 @@ use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, PreVote, Transfer, Vote,
 };
 use crate::service::{check_commit, owned};
+use crate::shards::Callee;
 use crate::transfer::SnapshotData;
 use crate::verbatim;
 
@@ -60,6 +61,9 @@ pub(crate) type Header = (&'static str, Vec<u8>);
 /// The data that a replica of `Replicated` adds to openraft's calls. A member that was started by
 /// [`start`](crate::start) adds none.
 pub(crate) trait Sender: Send + Sync {
+    /// Returns the number of the group, if it has one.
+    fn shard(&self) -> Option<u64>;
+
     /// Returns the headers for the next call.
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>>;
 
@@ -93,8 +97,9 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
     type Network = Peer<C, M>;
 
     async fn new_client(&mut self, target: u64, _: &C::Node) -> Peer<C, M> {
+        let shard = self.sender.as_ref().and_then(|sender| sender.shard());
         Peer {
-            client: self.node.upgrade().map(|node| node.client(target)),
+            client: self.node.upgrade().map(|node| Callee::new(&node, target, shard)),
             sender: self.sender.clone(),
             confirmed: self.confirmed.entry(target).or_default().clone(),
             runtime: self.node.runtime(),
@@ -105,7 +110,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
 /// The connection to one other member.
 pub(crate) struct Peer<C: RaftGroup, M: Machine<C>> {
     /// The client for that member, or `None` if this node has ended.
-    client: Option<Client<Member<C, M>>>,
+    client: Option<Callee<Member<C, M>>>,
     sender: Option<Arc<dyn Sender>>,
     confirmed: Arc<Confirmed>,
     runtime: NodeRuntime,
@@ -248,12 +253,12 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     }
 
     /// Returns a client with the headers for one call.
-    async fn client(&self) -> Result<Client<Member<C, M>>, Status> {
+    async fn client(&self) -> Result<Callee<Member<C, M>>, Status> {
         let ended = || Status::unsent(Code::Unavailable, "this node has ended");
         let mut client = self.client.clone().ok_or_else(ended)?;
         if let Some(sender) = &self.sender {
             for (key, value) in sender.headers().await.map_err(unsent)? {
-                client = client.header(key, &value).map_err(unsent)?;
+                client = client.header(key, &value)?;
             }
         }
         Ok(client)
@@ -346,8 +351,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         R: Serialize + DeserializeOwned + Send + Sync + 'static,
         Member<C, M>: StreamHandler<K>,
     {
-        let client = self.client().await?.without_timeout();
-        let mut call = client.open_with::<K>(request, &[]).await?;
+        let mut call = self.client().await?.open::<K>(request).await?;
         loop {
             let chunk = data.read(K::CHUNK_LEN_MAX as usize).await.map_err(unsent)?;
             if chunk.is_empty() {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use chinwag::codec::CborCodec;
 use chinwag::{
-    Bytes, Cbor, Code, Codec, Context, Handler, Incoming, Method, Methods, Never, Outgoing, Raw,
-    Received, Service, State, Status, StreamHandler,
+    Bytes, Cbor, Code, Codec, Context, Handler, Incoming, Method, Never, Outgoing, Raw, Received,
+    State, Status, StreamHandler,
 };
 use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
@@ -23,18 +23,15 @@ use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
     Vote,
 };
+use crate::shards::sharded_service;
 use crate::transfer::{Chunks, SnapshotData};
 use crate::verbatim;
 
-impl<C: RaftGroup, M: Machine<C>> Service for Member<C, M> {
-    const NAME: &'static str = C::SERVICE;
-
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Append<C>>().add::<Vote<C>>().add::<PreVote<C>>().add::<Transfer<C>>();
-        methods.add::<MayStand>().add_stream::<AppendLarge<C>>().add_stream::<Install<C>>();
-        methods.add::<AppendVerbatim<C>>().add_stream::<AppendVerbatimLarge<C>>();
-    }
-}
+sharded_service!(impl[C: RaftGroup, M: Machine<C>] Member<C, M>, C::SERVICE, |methods| {
+    methods.add::<Append<C>>().add::<Vote<C>>().add::<PreVote<C>>().add::<Transfer<C>>();
+    methods.add::<MayStand>().add_stream::<AppendLarge<C>>().add_stream::<Install<C>>();
+    methods.add::<AppendVerbatim<C>>().add_stream::<AppendVerbatimLarge<C>>();
+});
 
 macro_rules! handlers {
     ($($method:ident => $function:ident $(if $check:ident)?,)*) => {$(

@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::wire::{Ballot, Ids, LOADING, Position, Standing};
+use crate::shards::preferred;
 
 /// How a replica enters its group.
 #[derive(Debug, PartialEq, Eq)]
@@ -30,6 +31,7 @@ pub(super) enum Admission {
 pub(super) struct Applicant<'a> {
     pub(super) id: u64,
     pub(super) run: u64,
+    pub(super) shard: Option<u64>,
     /// The voters that the program passed to `Replicated::start`.
     pub(super) voters: &'a Ids,
     pub(super) may_found: bool,
@@ -64,9 +66,10 @@ impl Applicant<'_> {
         attempts.reduce(|first, next| first.or(next)).unwrap_or_else(|| join_group(None))
     }
 
-    /// Returns whether this replica has the lowest id among the voters that have answered.
+    /// Returns whether this replica is the preferred leader among the voters that have answered.
     fn is_first(&self, answers: &BTreeMap<u64, Standing>) -> bool {
-        !self.voters.range(..self.id).any(|id| answers.contains_key(id))
+        let voters = preferred(self.voters.iter().copied(), self.shard);
+        !voters.iter().take_while(|&&id| id != self.id).any(|id| answers.contains_key(id))
     }
 
     fn found(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {

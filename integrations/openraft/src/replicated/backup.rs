@@ -45,13 +45,13 @@ impl<S: StateMachine> Replicated<S> {
         let (last, data) = (last_of::<S>(&copy.meta)?, copy.encode().await?);
         let marks = vec![
             (Mark::Backup, encode(&true)?),
-            (Mark::Owner, owner::<S>(runtime.id())?),
+            (Mark::Owner, owner(replica.shared.name, runtime.id())?),
             (Mark::Purged, encode(&last)?),
         ];
         Files::of(log).create(path.into(), marks, stored::<S>(&copy.meta, data)?).await?;
         if !survey.has_leader() {
             tracing::warn!(
-                target: TARGET, group = S::NAME, index = last.index,
+                target: TARGET, group = S::NAME, shard = member.shard, index = last.index,
                 "no leader with a majority has answered, so the backup may lack the latest writes"
             );
         }

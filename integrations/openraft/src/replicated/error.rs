@@ -9,18 +9,19 @@ use chinwag::AddServiceError;
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplicaError {
-    /// The voters or the settings cannot be used, or the file is a backup.
+    /// The voters or the settings cannot be used, the file is a backup, or the node runs this shard
+    /// already.
     #[error("the replica did not start: {0}")]
     Invalid(String),
     /// The node has a service of the group's name already, or has ended.
     #[error("the replica did not start: {0}")]
     Service(#[source] AddServiceError),
-    /// The log was first used by another node, or for another group. It was not changed.
+    /// The log was first used by another node, or for another group or shard. It was not changed.
     #[error(
         "the log belongs to node {node} of the group {group:?}; give each replica its own file"
     )]
     OtherOwner {
-        /// The name of the log's group.
+        /// The name of the log's group, as `kv` or `kv shard 3`.
         group: String,
         /// The id of the log's node.
         node: u64,

@@ -61,7 +61,7 @@ impl<S: StateMachine> Replica<S> {
         let reply = self.follow(cx, vote, &ids, append, AppendEntriesResponse::is_success).await?;
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
             self.shared.set_leader_heard(runtime.now().mono);
-            self.shared.snapshots.compare(cx, S::NAME);
+            self.shared.snapshots.compare(cx, self.shared.name);
         }
         Ok(Cbor::new(reply))
     }

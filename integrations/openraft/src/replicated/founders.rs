@@ -15,6 +15,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SetOnce;
 
 use super::machine::StateMachine;
+use super::name::GroupName;
 use super::service::MemberOf;
 use super::wire::Ids;
 use crate::RedbLog;
@@ -95,7 +96,7 @@ impl Founders {
     }
 
     /// Returns the error for a read or a write while the founders are awaited.
-    pub(super) fn refusal(&self, group: &str) -> Status {
+    pub(super) fn refusal(&self, group: GroupName) -> Status {
         let why = format!(
             "a group {group:?} exists already, without any of the voters {:?} that this replica \
              names; for a separate group, give each its own `Settings::shard` and a new file; to \

@@ -15,7 +15,7 @@ use openraft::metrics::RaftDataMetrics;
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, RaftMetrics, ReadPolicy};
 use tokio::sync::Mutex;
 
-use super::bridge::{Machine, Proposal, Types, caught};
+use super::bridge::{Proposal, Types, caught};
 use super::machine::StateMachine;
 use super::peers::Peers;
 use super::service::MemberOf;
@@ -63,15 +63,7 @@ impl<S: StateMachine> Leader<S> {
         if self.0.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_err() {
             return Ok(deposed());
         }
-        let answered = self.0.raft.with_state_machine(|machine| {
-            let answer = caught("query", || machine.state().query(query));
-            Box::pin(std::future::ready(answer))
-        });
-        match answered.await {
-            Ok(Ok(answer)) => Ok(Outcome::Done(answer)),
-            Ok(Err(panic)) => Err(Status::new(Code::Internal, panic.to_string())),
-            Err(stopped) => Ok(Outcome::NotNow(stopped.to_string())),
-        }
+        query_state(&self.0, query).await
     }
 
     pub(super) async fn report(self) -> Result<Outcome<Report>, Status> {
@@ -84,7 +76,8 @@ impl<S: StateMachine> Leader<S> {
             return Ok(deposed());
         }
         let (leader, term, behind) = (now.id, now.current_term, behind(&now));
-        Ok(Outcome::Done(Report { leader, term, voters, ready, behind, differing }))
+        let learners = self.learners();
+        Ok(Outcome::Done(Report { leader, term, voters, ready, behind, differing, learners }))
     }
 
     /// Returns whether, within [`ASK_TIMEOUT`], the voter `id` says that it would lead and has
@@ -100,7 +93,7 @@ impl<S: StateMachine> Leader<S> {
             }
         };
         let is_ready = async {
-            zip(would_lead::<Types<S>, Machine<S>>(&self.0.node, id), caught_up).await.0
+            zip(would_lead(&self.0, id), caught_up).await.0
                 && self.0.raft.data_metrics().wait_until(has_confirmed).await.is_ok()
         };
         self.0.node.runtime().timeout(ASK_TIMEOUT, is_ready).await.unwrap_or(false)
@@ -131,8 +124,9 @@ impl<S: StateMachine> Leader<S> {
         // Concurrent changes would remove each other's learners.
         let turn = turn.lock_owned().await;
         let change = runtime.spawn(async move {
+            let added = &wanted - &self.learners();
             let outcome = self.change_voters(&wanted, deadline).await;
-            self.remove_learners().await;
+            self.remove_learners(&added).await;
             drop(turn);
             outcome
         });
@@ -182,14 +176,27 @@ impl<S: StateMachine> Leader<S> {
         changed.await.map(|_| Outcome::Done(())).map_err(unknown)
     }
 
-    /// Removes the replicas that did not become voters, so that the leader stops calling them.
-    async fn remove_learners(&self) {
-        let learners: Ids = self.metrics().membership_config.membership().learner_ids().collect();
+    /// Begins to send the log to the replica `id`, unless it gets the log already.
+    pub(super) async fn add_learner(self, id: u64) -> Result<Outcome<()>, Status> {
+        if self.metrics().membership_config.membership().get_node(&id).is_none() {
+            self.0.raft.add_learner(id, EmptyNode::default(), false).await.map_err(unknown)?;
+        }
+        Ok(Outcome::Done(()))
+    }
+
+    /// Stops calling those of the replicas `ids` that do not vote.
+    pub(super) async fn remove_learners(&self, ids: &Ids) {
+        let learners = ids & &self.learners();
         if !learners.is_empty() {
             let removal =
                 self.0.raft.change_membership(ChangeMembers::RemoveNodes(learners), false);
-            let _the_next_change_tries_again = removal.await;
+            let _a_leader_tries_again = removal.await;
         }
+    }
+
+    /// Returns the replicas that get the log and do not vote.
+    pub(super) fn learners(&self) -> Ids {
+        self.metrics().membership_config.membership().learner_ids().collect()
     }
 
     fn metrics(&self) -> RaftMetrics<Types<S>> {
@@ -197,8 +204,24 @@ impl<S: StateMachine> Leader<S> {
     }
 }
 
+/// Answers `query` from the state that `member` has now.
+pub(super) async fn query_state<S: StateMachine>(
+    member: &MemberOf<S>,
+    query: S::Query,
+) -> Result<Outcome<S::Answer>, Status> {
+    let answered = member.raft.with_state_machine(|machine| {
+        let answer = caught("query", || machine.state().query(query));
+        Box::pin(std::future::ready(answer))
+    });
+    match answered.await {
+        Ok(Ok(answer)) => Ok(Outcome::Done(answer)),
+        Ok(Err(panic)) => Err(Status::new(Code::Internal, panic.to_string())),
+        Err(stopped) => Ok(Outcome::NotNow(stopped.to_string())),
+    }
+}
+
 /// Runs `test` for all `ids` at once, and returns those for which it is true.
-async fn those<F: Future<Output = bool>>(ids: &Ids, test: impl Fn(u64) -> F) -> Ids {
+pub(super) async fn those<F: Future<Output = bool>>(ids: &Ids, test: impl Fn(u64) -> F) -> Ids {
     let results = join_all(ids.iter().copied().map(test)).await;
     ids.iter().zip(results).filter_map(|(&id, is_true)| is_true.then_some(id)).collect()
 }

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::RaftEntry;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
-use openraft::type_config::alias::EntryOf;
+use openraft::type_config::alias::{EntryOf, VoteOf};
 use openraft::{Config, Membership, Vote};
 use tokio::sync::SetOnce;
 
@@ -23,12 +23,15 @@ use super::bridge::{Machine, Types};
 use super::error::ReplicaError;
 use super::identity::first_term;
 use super::machine::StateMachine;
+use super::metrics::GroupMetrics;
 use super::monitor::Monitor;
+use super::non_voters::{ask_silent_leader, drop_gone_learners};
 use super::peers::{Origin, Peers};
 use super::quorum_loss::pause_heartbeats;
 use super::service::{MemberOf, Replica};
 use super::wire::{Ids, LOADING, Position, Standing};
 use crate::log::Mark;
+use crate::shards::Shards;
 use crate::{RedbLog, handover};
 
 /// The time that founders wait for missing voters and for silent members.
@@ -48,6 +51,8 @@ pub(super) struct Signals {
     pub(super) started: SetOnce<()>,
     pub(super) stop: SetOnce<()>,
     pub(super) ended: SetOnce<ReplicaError>,
+    /// The condition of a shard, which `stop` removes also after a failure.
+    pub(super) shard_condition: Option<Condition>,
 }
 
 impl Signals {
@@ -93,7 +98,8 @@ impl<S: StateMachine> Drop for Life<S> {
 }
 
 impl<S: StateMachine> Life<S> {
-    pub(super) async fn run(self, state: S, config: Config) {
+    pub(super) async fn run(self, state: S, config: Config, series: GroupMetrics) {
+        let shard = self.replica.shared.name.shard;
         let stop = async {
             self.signals.stop.wait().await;
             if let Some(member) = self.replica.member.get() {
@@ -101,23 +107,25 @@ impl<S: StateMachine> Life<S> {
             }
             Err(ReplicaError::Stopped)
         };
-        let Err(end) = or(stop, self.serve(state, config)).await;
+        let Err(end) = or(stop, self.serve(state, config, series)).await;
         if !matches!(end, ReplicaError::Stopped) {
-            tracing::error!(target: TARGET, group = S::NAME, "{end}");
+            tracing::error!(target: TARGET, group = S::NAME, shard, "{end}");
             self.replica.shared.metrics.failures.add(1);
         }
         match end {
+            // There is no handle whose `stop` could remove the shard's condition later.
+            _ if shard.is_some() && !self.signals.started.initialized() => self.condition.remove(),
             ReplicaError::Failed(_) | ReplicaError::OtherGroup { .. } => {
                 self.condition.set_failed(end.to_string());
             }
-            ReplicaError::Stopped if self.signals.started.initialized() => {
+            ReplicaError::Stopped if self.signals.started.initialized() && shard.is_none() => {
                 self.condition.set_waiting("the replica was stopped, and not started again");
             }
-            // The call that should start the replica has failed, or was dropped.
+            // A shard was stopped, or the call to start the replica has failed or was dropped.
             _ => self.condition.remove(),
         }
         if let Some(node) = self.node.upgrade() {
-            node.remove_service::<Replica<S>>();
+            Shards::<Replica<S>>::remove(&node, shard);
         }
         if let Some(member) = self.replica.member.get() {
             let _already_stopped = member.raft.shutdown().await;
@@ -129,10 +137,15 @@ impl<S: StateMachine> Life<S> {
         let _is_the_first = self.signals.ended.set(end);
     }
 
-    async fn serve(&self, state: S, config: Config) -> Result<Infallible, ReplicaError> {
+    async fn serve(
+        &self,
+        state: S,
+        config: Config,
+        series: GroupMetrics,
+    ) -> Result<Infallible, ReplicaError> {
         let (shared, id) = (&self.replica.shared, self.node.runtime().id().get());
         let mut monitor =
-            Monitor::new(shared.clone(), self.condition.clone(), self.voters.contains(&id));
+            Monitor::new(shared.clone(), series, self.condition.clone(), self.voters.contains(&id));
         self.claim_log().await?;
         let mut log = self.log.clone();
         let last = RaftLogStorage::<Types<S>>::get_log_state(&mut log).await?.last_log_id;
@@ -141,6 +154,7 @@ impl<S: StateMachine> Life<S> {
         let reach = last.map(Position::from).max(saved_floor.flatten());
         let has_history = reach.is_some_and(|reach| reach.index > 0);
         self.replica.standing(|it| it.may_found = self.may_found && !has_history);
+        let mut known = self.voters.clone();
         let (floor, first_term) = match saved_floor {
             Some(floor) => (floor, None),
             // The log was written under `crate::start`, which has no admission and saves no floor.
@@ -148,7 +162,7 @@ impl<S: StateMachine> Life<S> {
             None => {
                 self.replica.standing(|it| it.waits_for = "the other replicas to answer".into());
                 let _is_the_first = self.signals.started.set(());
-                self.enter(self.apply_for_admission(&mut monitor).await).await?
+                self.enter(self.apply_for_admission(&mut monitor, &mut known).await).await?
             }
         };
         if floor.is_some() {
@@ -179,7 +193,10 @@ impl<S: StateMachine> Life<S> {
         let probe =
             or(shared.catch_up.track(&member, shared), shared.rivals.search(&member, shared));
         let watch = or(monitor.watch(&member), pause_heartbeats(&member, shared.silence_max));
-        Err(or(or(foreign, ended), async { match or(probe, watch).await {} }).await)
+        let replica = &self.replica;
+        let non_voters =
+            or(ask_silent_leader(replica, &member, known), drop_gone_learners(replica, &member));
+        Err(or(or(foreign, ended), async { match or(or(probe, watch), non_voters).await {} }).await)
     }
 
     /// Starts openraft, which applies the committed entries, and then lets the service use it.
@@ -210,7 +227,7 @@ impl<S: StateMachine> Life<S> {
         let cause = member.raft.metrics().borrow_watched().running_state.clone().err();
         let cause = cause.map(io::Error::other).or(error);
         let cause = cause.unwrap_or_else(|| io::Error::other("openraft has panicked"));
-        handover::abdicate(&member.raft, &self.node).await;
+        handover::abdicate(member).await;
         // Prefer the log's own error, which is clearer than openraft's wrapping of it.
         self.log.failure().map_or(cause, io::Error::from).into()
     }
@@ -220,27 +237,36 @@ impl<S: StateMachine> Life<S> {
             let why = "its file is a backup; make a new group of it with `Replicated::recover`";
             return Err(ReplicaError::Invalid(why.into()));
         }
-        let own = (S::NAME.to_owned(), self.node.runtime().id().get());
+        let name = self.replica.shared.name;
+        let own = (name.to_string(), self.node.runtime().id().get());
         match self.log.mark::<(String, u64)>(Mark::Owner)? {
+            // The log was written under `crate::start`, which saves no owner and has no shards.
+            None if name.shard.is_some()
+                && self.log.mark::<VoteOf<Types<S>>>(Mark::Vote)?.is_some() =>
+            {
+                Err(ReplicaError::Invalid("its file is of a group without a number".into()))
+            }
             None => Ok(self.log.save_mark(Mark::Owner, own).await?),
             Some(owner) if owner == own => Ok(()),
             Some((group, node)) => Err(ReplicaError::OtherOwner { group, node }),
         }
     }
 
-    /// Probes the other replicas until their answers admit this one.
-    async fn apply_for_admission(&self, monitor: &mut Monitor<S>) -> Admission {
-        let peers = Peers::<S>::new(Origin::Node(self.node.clone()));
+    /// Probes the other replicas until their answers admit this one. It adds the voters that they
+    /// report to `known`.
+    async fn apply_for_admission(&self, monitor: &mut Monitor<S>, known: &mut Ids) -> Admission {
+        let (group, shard) = (S::NAME, self.replica.shared.name.shard);
+        let peers = Peers::<S>::new(Origin::Node(self.node.clone()), shard);
         let (runtime, run) = (&peers.runtime, self.replica.standing(|it| it.run));
         let (id, began) = (runtime.id().get(), runtime.now().mono);
-        let (mut known, mut warn_after) = (self.voters.clone(), WARN_EVERY);
+        let mut warn_after = WARN_EVERY;
         // Any member may hold the group, so only a round that has asked all of them may found one.
         let mut asks_all = false;
         loop {
             let waited = runtime.now().mono.since(began);
             let mut asked =
-                if asks_all { Ids::from_iter(peers.live()) } else { peers.sample(&known) };
-            asked.extend(&known);
+                if asks_all { Ids::from_iter(peers.live()) } else { peers.sample(known) };
+            asked.extend(&*known);
             asked.remove(&id);
             let (answers, silent) = probe_all(&peers, &asked).await;
             for voters in answers.values().filter(|it| it.leads).map(Standing::all_voters) {
@@ -250,6 +276,7 @@ impl<S: StateMachine> Life<S> {
             let applicant = Applicant {
                 id,
                 run,
+                shard,
                 voters: &self.voters,
                 may_found: self.may_found,
                 has_waited: waited >= FOUNDING_WAIT,
@@ -275,7 +302,7 @@ impl<S: StateMachine> Life<S> {
             asks_all = would_found;
             if waited >= warn_after {
                 warn_after += WARN_EVERY;
-                tracing::warn!(target: TARGET, group = S::NAME, "the replica waits for {missing}");
+                tracing::warn!(target: TARGET, group, shard, "the replica waits for {missing}");
             }
             self.condition.set_waiting(format!("the replica waits for {missing}"));
             self.replica.standing(|it| it.waits_for = missing);

@@ -20,7 +20,8 @@ use serde::de::DeserializeOwned;
 /// your program must still decode them. Upgrade all replicas before you write a new kind of
 /// command.
 pub trait StateMachine: Send + Sync + 'static {
-    /// The name of the group and of its service, 1 to 255 bytes. A node can be in several groups.
+    /// The name of the group and of its service, 1 to 255 bytes, or to 248 with
+    /// [shards](crate::Settings::shard). A node can be in several groups.
     const NAME: &'static str;
 
     /// A change of the state.
@@ -37,7 +38,8 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Applies a command that a majority has saved.
     fn apply(&mut self, command: Self::Command) -> Self::Output;
 
-    /// Answers a query, on the leader.
+    /// Answers a query: on the leader, or for a [stale read](crate::Replicated::read_stale) on any
+    /// replica.
     fn query(&self, query: Self::Query) -> Self::Answer;
 
     /// Returns a copy of the state, which replaces the commands up to here.

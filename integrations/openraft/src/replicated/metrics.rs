@@ -1,8 +1,11 @@
-//! [`Metrics`]: the `chinwag_raft_*` metrics of a node. Each is the sum over the node's groups.
+//! The `chinwag_raft_*` metrics: [`Metrics`] are sums over a node's groups, and [`GroupMetrics`]
+//! describe one of them.
 
 use std::sync::{Mutex, PoisonError};
 
 use chinwag::{Counter, Gauge, MetricError, Node};
+
+use super::name::GroupName;
 
 /// The node's metrics, which all its replicas share.
 #[derive(Clone)]
@@ -81,5 +84,53 @@ impl Metrics {
         for ((gauge, old), new) in self.gauges.iter().zip(old.values()).zip(new.values()) {
             gauge.set(gauge.get().saturating_sub(old).saturating_add(new));
         }
+    }
+}
+
+/// The series of one replica, with the labels `group` and `shard`. They end with this value.
+pub(super) struct GroupMetrics {
+    pub(super) leader_changes: Counter,
+    leading: Gauge,
+    leaderless: Gauge,
+    differing: Gauge,
+    entries_behind: Gauge,
+}
+
+impl GroupMetrics {
+    pub(super) fn of(node: &Node, name: GroupName) -> Result<Self, MetricError> {
+        let (shard, mut labels) =
+            (name.shard.map(|it| it.to_string()), vec![("group", name.machine)]);
+        labels.extend(shard.as_deref().map(|shard| ("shard", shard)));
+        let gauge = |name, help| node.labelled_gauge(name, help, &labels);
+        Ok(Self {
+            leader_changes: node.labelled_counter(
+                "chinwag_raft_group_leader_changes_total",
+                "Times that this Raft replica has seen a new leader replace another.",
+                &labels,
+            )?,
+            leading: gauge(
+                "chinwag_raft_group_leading",
+                "1 if this Raft replica leads with a majority, else 0.",
+            )?,
+            leaderless: gauge(
+                "chinwag_raft_group_leaderless",
+                "1 if this Raft replica votes and hears no leader, else 0.",
+            )?,
+            differing: gauge(
+                "chinwag_raft_group_differing",
+                "1 if this Raft replica's snapshot differs from its leader's, else 0.",
+            )?,
+            entries_behind: gauge(
+                "chinwag_raft_group_entries_behind",
+                "Entries that the slowest replica lacks, if this Raft replica leads.",
+            )?,
+        })
+    }
+
+    pub(super) fn set(&self, sample: Sample) {
+        self.leading.set(sample.leads.into());
+        self.leaderless.set(sample.lacks_leader.into());
+        self.differing.set(sample.differs.into());
+        self.entries_behind.set(sample.entries_behind);
     }
 }

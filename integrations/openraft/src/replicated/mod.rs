@@ -9,6 +9,7 @@
 //!
 //!   snapshots: takes and compares them    rivals: other groups of this name
 //!   catch_up: how far behind the state is    monitor: readiness, metrics and log
+//!   founders: keeps a handle out of the wrong group    non_voters: learners and removed replicas
 //!   backup, recovery: a state into a file, and a file into a new group
 //! ```
 
@@ -28,6 +29,8 @@ mod life;
 mod machine;
 mod metrics;
 mod monitor;
+mod name;
+mod non_voters;
 mod peers;
 mod quorum_loss;
 mod recovery;
@@ -38,28 +41,30 @@ mod service;
 mod settings;
 mod shared;
 mod snapshots;
+mod stale;
 mod wire;
 
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chinwag::{Cbor, Guest, Node, NodeId, Status};
+use chinwag::{Cbor, Condition, Guest, MetricError, Node, NodeId, Status};
 
 pub use self::error::ReplicaError;
 use self::founders::Founders;
 use self::life::{Life, Signals};
 pub use self::machine::StateMachine;
-use self::metrics::Metrics;
+use self::metrics::{GroupMetrics, Metrics};
 use self::peers::{Origin, Peers};
 pub use self::recovery::{BackupError, Recovered};
-use self::router::Router;
+use self::router::{Router, Routers};
 use self::service::Replica;
 pub use self::settings::Settings;
 use self::shared::Shared;
 pub use self::wire::Report;
 use self::wire::{Describe, Ids, Read, SetVoters, Write};
 use crate::RedbLog;
+use crate::shards::Shards;
 
 /// The target of this module's log lines.
 const TARGET: &str = "chinwag::raft";
@@ -73,6 +78,7 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// linearizable. It is cheap to clone, and does not keep its node alive. Dropping it stops nothing.
 pub struct Replicated<S: StateMachine> {
     router: Arc<Router<S>>,
+    shards: Arc<Routers<S>>,
     /// The signals of this node's replica, or `None` for a handle made by `client` or `guest`.
     signals: Option<Arc<Signals>>,
     timeout: Duration,
@@ -87,14 +93,16 @@ impl<S: StateMachine> Replicated<S> {
     /// with an empty log founds the group with them when all have started, or a majority after 2 s:
     /// see [`Settings::may_found`] for the risk. Otherwise the log knows the voters. A node that is
     /// no voter can write and read, and holds no copy until [`set_voters`](Self::set_voters) names
-    /// it.
+    /// it, unless it is a [learner](Settings::learner). With `may_found(false)`, `voters` may be
+    /// empty.
     ///
     /// A voter with an empty log may have lost its disk. It takes part in an existing group only
     /// after half of the voters, not counting itself, have answered it, and then catches up.
     ///
-    /// A cluster has one group of each name. If an empty replica names itself and may found, but
-    /// finds a group without any of `voters`, its handle refuses reads and writes. That lasts, also
-    /// across restarts, until the replica or its handle has seen one of `voters` vote there.
+    /// A cluster has one group for each name and [shard](Settings::shard). If an empty replica
+    /// names itself and may found, but finds a group without any of `voters`, its handle refuses
+    /// reads and writes. That lasts, also across restarts, until the replica or its handle has seen
+    /// one of `voters` vote there.
     ///
     /// # Errors
     /// See [`ReplicaError`]. Nothing is left running, also if you drop the future.
@@ -119,19 +127,24 @@ impl<S: StateMachine> Replicated<S> {
         settings: Settings,
     ) -> Result<Self, ReplicaError> {
         let (voters, config) = (ids(voters), settings.config(S::NAME)?);
-        if voters.is_empty() {
-            return Err(ReplicaError::Invalid("a group needs at least one voter".into()));
+        if voters.is_empty() && settings.may_found {
+            let why = "a group needs at least one voter; to join one, use `may_found(false)`";
+            return Err(ReplicaError::Invalid(why.into()));
         }
         let (run, may_found) = (node.runtime().seed(), settings.may_found);
-        let metrics = Metrics::of(node).map_err(|why| ReplicaError::Invalid(why.to_string()))?;
+        let invalid = |why: MetricError| ReplicaError::Invalid(why.to_string());
+        let metrics = Metrics::of(node).map_err(invalid)?;
         let would_found = may_found && voters.contains(&node.id().get());
         let founders = Founders::new(if would_found { voters.clone() } else { Ids::new() });
         let shared = Shared::new(log.clone(), settings, metrics, founders);
+        let name = shared.name;
+        let series = GroupMetrics::of(node, name).map_err(invalid)?;
         let replica = Arc::new(Replica::<S>::new(run, voters.clone(), shared));
-        node.add_service(replica.clone()).map_err(ReplicaError::Service)?;
-        let condition = node.condition(format!("raft {}", S::NAME));
+        Shards::add(node, name.shard, replica.clone())?;
+        let condition = node.condition(format!("raft {name}"));
         condition.set_waiting("the replica reads its log");
-        let signals = Arc::<Signals>::default();
+        let shard_condition = name.shard.map(|_| condition.clone());
+        let signals = Arc::new(Signals { shard_condition, ..Signals::default() });
         let handle =
             Self::new(Origin::Node(node.downgrade()), voters.clone(), Arc::downgrade(&replica));
         let life = Life {
@@ -143,7 +156,7 @@ impl<S: StateMachine> Replicated<S> {
             signals: signals.clone(),
             condition,
         };
-        node.spawn(life.run(state, config));
+        node.spawn(life.run(state, config, series));
         signals.until_started().await?;
         Ok(Self { signals: Some(signals), ..handle })
     }
@@ -160,8 +173,22 @@ impl<S: StateMachine> Replicated<S> {
     }
 
     fn new(origin: Origin, voters: Ids, local: Weak<Replica<S>>) -> Self {
-        let router = Arc::new(Router::new(Peers::new(origin), voters, local));
-        Self { router, signals: None, timeout: TIMEOUT_DEFAULT }
+        let shard = local.upgrade().and_then(|replica| replica.shared.name.shard);
+        let router = Arc::new(Router::new(Peers::new(origin, shard), voters, local));
+        Self { router, shards: Arc::new(Routers::new()), signals: None, timeout: TIMEOUT_DEFAULT }
+    }
+
+    /// Returns a handle for this [shard](Settings::shard), with the same timeout. It is a client's,
+    /// unless this handle is of that shard already. It is cheap enough to call for each request.
+    ///
+    /// A handle, with all that are made from it, has at most 128 reads and writes under way to one
+    /// shard. Further ones wait, so that a slow shard leaves room on the connections for others.
+    #[must_use]
+    pub fn shard(&self, shard: u64) -> Self {
+        if self.router.peers.shard == Some(shard) {
+            return self.clone();
+        }
+        Self { router: self.shards.of(shard, &self.router), signals: None, ..self.clone() }
     }
 
     /// Returns a handle whose operations give up after `timeout`. The default is 10 s.
@@ -213,10 +240,14 @@ impl<S: StateMachine> Replicated<S> {
 
     /// Hands the leadership over if this node has it, stops its replica, and closes its log. The
     /// node stays a voter, and the handle goes on as a [client](Self::client).
+    ///
+    /// A shard then no longer counts for the node's readiness and health, even if it had failed.
+    /// The group without a number keeps the node unready until it is started again.
     pub async fn stop(&self) {
         if let Some(signals) = &self.signals {
             let _may_be_stopping = signals.stop.set(());
             signals.ended.wait().await;
+            signals.shard_condition.iter().for_each(Condition::remove);
         }
     }
 
@@ -233,13 +264,18 @@ impl<S: StateMachine> Replicated<S> {
 
 impl<S: StateMachine> Clone for Replicated<S> {
     fn clone(&self) -> Self {
-        Self { router: self.router.clone(), signals: self.signals.clone(), timeout: self.timeout }
+        Self {
+            router: self.router.clone(),
+            shards: self.shards.clone(),
+            signals: self.signals.clone(),
+            timeout: self.timeout,
+        }
     }
 }
 
 impl<S: StateMachine> fmt::Debug for Replicated<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Replicated").field(&S::NAME).finish()
+        f.debug_tuple("Replicated").field(&self.router.name()).finish()
     }
 }
 

@@ -14,7 +14,7 @@ use openraft::{Instant as _, RaftMetrics};
 use super::bridge::Types;
 use super::leader::{Leader, behind, unheard_for};
 use super::machine::StateMachine;
-use super::metrics::Sample;
+use super::metrics::{GroupMetrics, Sample};
 use super::service::MemberOf;
 use super::shared::Shared;
 use super::wire::{Ballot, Ids};
@@ -31,6 +31,7 @@ pub(super) struct Monitor<S> {
     /// complete.
     pub(super) is_named_voter: bool,
     published: Sample,
+    series: GroupMetrics,
     condition: Condition,
     /// The latest known leader, and the time at which this replica learned of it.
     leader: Option<(Ballot, Instant)>,
@@ -42,11 +43,17 @@ pub(super) struct Monitor<S> {
 
 impl<S: StateMachine> Monitor<S> {
     /// Counts a replica that has just started, and so knows no leader.
-    pub(super) fn new(shared: Arc<Shared<S>>, condition: Condition, is_named_voter: bool) -> Self {
+    pub(super) fn new(
+        shared: Arc<Shared<S>>,
+        series: GroupMetrics,
+        condition: Condition,
+        is_named_voter: bool,
+    ) -> Self {
         let published = Sample { runs: true, lacks_leader: is_named_voter, ..Sample::default() };
         shared.metrics.replace(Sample::default(), published);
+        series.set(published);
         let (leader, lost, runs) = Default::default();
-        Self { shared, is_named_voter, published, condition, leader, lost, runs }
+        Self { shared, is_named_voter, published, series, condition, leader, lost, runs }
     }
 
     /// Samples the running replica again and again.
@@ -81,20 +88,30 @@ impl<S: StateMachine> Monitor<S> {
         if leads {
             self.shared.set_leader_heard(now - unheard_for(&metrics));
         }
-        let has_leader = self.shared.hears_leader(now);
+        let is_outside = self.shared.is_outside();
+        let has_leader = self.shared.hears_leader(now) && !is_outside;
         let sample = Sample {
             runs: true,
             leads,
-            lacks_leader: is_voter && !leads && !has_leader,
-            differs: self.shared.snapshots.differs() && !leads,
+            lacks_leader: is_voter && !is_outside && !leads && !has_leader,
+            differs: self.shared.snapshots.differs() && !leads && !is_outside,
             entries_behind: behind(&metrics).into_values().max().unwrap_or(0),
         };
         self.shared.metrics.replace(std::mem::replace(&mut self.published, sample), sample);
+        self.series.set(sample);
 
         if let Some(rival) = self.shared.rivals.leader().filter(|_| has_leader) {
             self.condition.set_failed(rivals::complaint(rival));
+        } else if sample.lacks_leader
+            && member.floor.is_some()
+            && self.shared.founders.are_awaited()
+        {
+            self.condition
+                .set_waiting("the group exists without any of the replica's named voters");
         } else if sample.lacks_leader {
             self.condition.set_waiting("the replica hears no leader");
+        } else if self.shared.is_learner && !has_leader {
+            self.condition.set_waiting("the learner hears no leader of release 0.1.6 or later");
         } else if has_leader && !self.shared.catch_up.is_done(now) {
             self.condition.set_waiting(match metrics.state.is_leader() {
                 true => "the replica leads, and waits for its entries to be synced and applied",
@@ -115,10 +132,12 @@ impl<S: StateMachine> Monitor<S> {
         }
         if self.leader.replace((ballot, now)).is_some() {
             self.shared.metrics.leader_changes.add(1);
+            self.series.leader_changes.add(1);
         }
         self.lost.clear();
         let Ballot { term, node: leader } = ballot;
-        tracing::info!(target: TARGET, group = S::NAME, leader, term, "the group has a leader");
+        let (group, shard) = (S::NAME, self.shared.name.shard);
+        tracing::info!(target: TARGET, group, shard, leader, term, "the group has a leader");
     }
 
     fn note_restarts(&mut self, metrics: &RaftMetrics<Types<S>>, view: &Snapshot, now: Instant) {
@@ -150,19 +169,21 @@ impl<S: StateMachine> Monitor<S> {
         let Some((answered, (_, elected))) = metrics.heartbeat.as_ref().zip(self.leader) else {
             return;
         };
+        let (group, shard) = (S::NAME, self.shared.name.shard);
         for voter in metrics.membership_config.voter_ids().filter(|&id| id != metrics.id) {
             let last = answered.get(&voter).and_then(Option::as_ref);
             let silence = last.map_or(now.since(elected), |at| at.elapsed());
             let is_lost = silence >= silence_max;
             if is_lost && self.lost.insert(voter) {
-                let group = S::NAME;
                 if self.is_restarting(voter, view, now, silence) {
-                    tracing::info!(target: TARGET, group, voter, "a voter has left or restarts");
+                    tracing::info!(
+                        target: TARGET, group, shard, voter, "a voter has left or restarts"
+                    );
                 } else {
-                    tracing::warn!(target: TARGET, group, voter, "a voter does not answer");
+                    tracing::warn!(target: TARGET, group, shard, voter, "a voter does not answer");
                 }
             } else if !is_lost && self.lost.remove(&voter) {
-                tracing::info!(target: TARGET, group = S::NAME, voter, "a voter answers again");
+                tracing::info!(target: TARGET, group, shard, voter, "a voter answers again");
             }
         }
     }

@@ -3,13 +3,14 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use chinwag::{Cbor, Client, Code, Guest, Members, NodeRuntime, Status, WeakNode};
+use chinwag::{Cbor, Code, Guest, Members, NodeRuntime, Status, WeakNode};
 
 use super::identity::Claim;
 use super::machine::StateMachine;
 use super::service::{MemberOf, Replica};
 use super::wire::{Ids, Probe, Standing};
 use crate::service::owned;
+use crate::shards::Callee;
 
 /// The number of random members that one round asks in addition to the known voters, which may all
 /// have been replaced.
@@ -22,9 +23,10 @@ pub(super) enum Origin {
     Guest(Guest),
 }
 
-/// The access to the replicas of the group `S`, from one node or guest.
+/// The access to the replicas of one group of `S`, from one node or guest.
 pub(super) struct Peers<S> {
-    origin: Origin,
+    pub(super) origin: Origin,
+    pub(super) shard: Option<u64>,
     pub(super) runtime: NodeRuntime,
     /// The id of the caller's group, if its probes state one.
     pub(super) group: Option<u64>,
@@ -32,23 +34,26 @@ pub(super) struct Peers<S> {
 }
 
 impl<S: StateMachine> Peers<S> {
-    pub(super) fn new(origin: Origin) -> Self {
+    pub(super) fn new(origin: Origin, shard: Option<u64>) -> Self {
         let runtime = match &origin {
             Origin::Node(node) => node.runtime(),
             Origin::Guest(guest) => guest.runtime(),
         };
-        Self { origin, runtime, group: None, machine: PhantomData }
+        Self { origin, shard, runtime, group: None, machine: PhantomData }
     }
 
     /// Returns the access from the node of `member`.
     pub(super) fn of(member: &MemberOf<S>) -> Self {
-        Self::new(Origin::Node(member.node.clone()))
+        Self::new(Origin::Node(member.node.clone()), member.shard)
     }
 
-    pub(super) fn client(&self, id: u64) -> Result<Client<Replica<S>>, Status> {
+    pub(super) fn client(&self, id: u64) -> Result<Callee<Replica<S>>, Status> {
         let client = match &self.origin {
-            Origin::Node(node) => node.upgrade().map(|node| node.client(id)),
-            Origin::Guest(guest) => Some(guest.client(id)),
+            Origin::Node(node) => node.upgrade().map(|node| Callee::new(&node, id, self.shard)),
+            Origin::Guest(guest) => Some(match self.shard {
+                None => Callee::Unnumbered(guest.client(id)),
+                Some(shard) => Callee::of_shard(guest.client(id), shard),
+            }),
         };
         client.ok_or_else(ended)
     }
@@ -56,7 +61,7 @@ impl<S: StateMachine> Peers<S> {
     pub(super) async fn probe(&self, id: u64, timeout: Duration) -> Result<Standing, Status> {
         let mut client = self.client(id)?.timeout(timeout);
         if let Some((key, value)) = self.group.map(|id| Claim::Saved(id).header()) {
-            client = client.header(key, &value).map_err(Status::from_error)?;
+            client = client.header(key, &value)?;
         }
         client.call_method::<Probe<S>>(&Cbor::new(())).await.map(owned)
     }
@@ -76,11 +81,15 @@ impl<S: StateMachine> Peers<S> {
     /// Returns up to `SAMPLE_LEN` random live members that are not in `known`. They may include
     /// this node.
     pub(super) fn sample(&self, known: &Ids) -> Ids {
+        self.shuffled(known).take(SAMPLE_LEN).collect()
+    }
+
+    /// Returns the live members that are not in `known`, in a random order.
+    pub(super) fn shuffled(&self, known: &Ids) -> impl Iterator<Item = u64> {
         let mut others = self.live();
         others.retain(|id| !known.contains(id));
         let mut rng = self.runtime.rng();
-        let count = others.len().min(SAMPLE_LEN);
-        (0..count).map(|_| others.swap_remove(rng.index(others.len()))).collect()
+        (0..others.len()).map(move |_| others.swap_remove(rng.index(others.len())))
     }
 
     pub(super) fn view(&self) -> Option<Members> {

@@ -15,6 +15,7 @@ use super::Replicated;
 use super::bridge::{Machine, Types, stored};
 use super::identity::recovery_term;
 use super::machine::StateMachine;
+use super::name::GroupName;
 use super::wire::{Ballot, Ids, LogId, Position};
 use crate::log::{Files, Mark, encode};
 use crate::{LogError, LogFault, RedbLog};
@@ -33,6 +34,8 @@ pub struct Recovered {
     /// Whether the source is known to lack entries: its replica had started with an empty log, and
     /// had not caught up with the group yet.
     pub was_catching_up: bool,
+    /// The [shard](crate::Settings::shard) of the source. Any other refuses the new file.
+    pub shard: Option<u64>,
 }
 
 /// Why [`Replicated::backup`] or [`Replicated::recover`] has failed. No file was written, unless
@@ -184,9 +187,10 @@ async fn recover<S: StateMachine>(
     random: u64,
 ) -> Result<Recovered, BackupError> {
     let log = files.load(from).await.map_err(source_error)?;
-    if let Some((name, _)) = log.mark::<(String, u64)>(Mark::Owner)?.filter(|it| it.0 != S::NAME) {
-        return Err(BackupError::OtherName(name));
-    }
+    let name = match log.mark::<(String, u64)>(Mark::Owner)? {
+        Some((name, _)) => GroupName::parse::<S>(&name).ok_or(BackupError::OtherName(name))?,
+        None => GroupName::of::<S>(None),
+    };
     let mut copy = replay(state, log.clone()).await?.copy();
     let (last, data) = (last_of::<S>(&copy.meta)?, copy.encode().await?);
 
@@ -199,7 +203,7 @@ async fn recover<S: StateMachine>(
     let last_membership = StoredMembership::new(Some(end), voters);
     let meta = SnapshotMetaOf::<Types<S>> { last_log_id: Some(end), last_membership };
     let marks = vec![
-        (Mark::Owner, owner::<S>(node)?),
+        (Mark::Owner, owner(name, node)?),
         (Mark::Vote, encode(&VoteOf::<Types<S>>::new(term, node.get()))?),
         (Mark::Purged, encode(&end)?),
         (Mark::Group, encode(&Some(term))?),
@@ -208,7 +212,12 @@ async fn recover<S: StateMachine>(
     let floor = log.mark::<Option<Position>>(Mark::Floor)?.flatten();
     files.create(to, marks, stored::<S>(&meta, data)?).await?;
     let was_catching_up = floor > Some(last.into());
-    Ok(Recovered { term: last.leader_id.term, index: last.index, was_catching_up })
+    Ok(Recovered {
+        term: last.leader_id.term,
+        index: last.index,
+        was_catching_up,
+        shard: name.shard,
+    })
 }
 
 /// Replaces the advice of a [`LogError`] to remove the file: the source may be the last copy.
@@ -249,6 +258,6 @@ pub(super) fn last_of<S: StateMachine>(
 }
 
 /// Returns the value of [`Mark::Owner`].
-pub(super) fn owner<S: StateMachine>(node: NodeId) -> io::Result<Bytes> {
-    encode(&(S::NAME.to_owned(), node.get()))
+pub(super) fn owner(name: GroupName, node: NodeId) -> io::Result<Bytes> {
+    encode(&(name.to_string(), node.get()))
 }

@@ -93,7 +93,7 @@ impl Rivals {
                     return leader;
                 } else if logged.insert(leader) {
                     tracing::warn!(
-                        target: TARGET, group = S::NAME, leader,
+                        target: TARGET, group = S::NAME, shard = member.shard, leader,
                         "a leader of another group of the same name is refused; it has no majority"
                     );
                 }
@@ -132,7 +132,8 @@ impl Rivals {
             let rival = found.iter().find(|(_, it)| it.0 == Finding::Rival).map(|(run, _)| run.0);
             let before = std::mem::replace(&mut self.state().leader, rival);
             if let (None, Some(leader)) = (before, rival) {
-                tracing::error!(target: TARGET, group = S::NAME, "{}", complaint(leader));
+                let shard = member.shard;
+                tracing::error!(target: TARGET, group = S::NAME, shard, "{}", complaint(leader));
             }
             peers.runtime.sleep(ROUND_PAUSE).await;
         }

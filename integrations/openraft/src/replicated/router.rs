@@ -10,10 +10,11 @@ use futures_lite::future::or;
 use futures_util::future::select_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, Semaphore};
 
 use super::founders::Founders;
 use super::machine::StateMachine;
+use super::name::GroupName;
 use super::peers::{Peers, ended};
 use super::service::Replica;
 use super::wire::{Ids, Outcome, Standing, uses_state};
@@ -25,18 +26,45 @@ const TRUST_TIME: Duration = Duration::from_secs(1);
 /// The time after which a search for the leader also asks random members, if this node is no voter
 /// and so may know outdated voters.
 const FIRST_ROUND_TIME: Duration = Duration::from_millis(250);
-/// The duration of every other round of the search, and the timeout of a probe. Each new round asks
-/// other random members.
+/// The duration of every other round of the search, and the timeout of a probe.
 const ROUND_TIME: Duration = Duration::from_secs(2);
 /// The time that a replaced leader gets to answer the requests that it has accepted.
 const GRACE_TIME: Duration = Duration::from_millis(250);
 /// The bounds of the pause between two attempts, which is an eighth of the time since the first.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// The number of reads and writes that one handle sends to one shard at once. A connection has 768
+/// places for the calls of all shards, and a slow shard must not take them all.
+const SHARD_REQUESTS_MAX: usize = 128;
+/// The number of shards above which [`Routers`] forgets those that no handle uses.
+const IDLE_ROUTERS_MAX: usize = 4_096;
 
-/// Sends the requests of a handle to the leader of the group `S`.
+/// The routers of the shards that a handle and its clones have named. They are kept so that a
+/// handle which is made for one request knows the leader, and shares [`SHARD_REQUESTS_MAX`].
+pub(super) struct Routers<S: StateMachine>(Mutex<BTreeMap<u64, Arc<Router<S>>>>);
+
+impl<S: StateMachine> Routers<S> {
+    pub(super) fn new() -> Self {
+        Self(Mutex::default())
+    }
+
+    /// Returns the router of `shard`. A new one has the node and the named voters of `like`.
+    pub(super) fn of(&self, shard: u64, like: &Router<S>) -> Arc<Router<S>> {
+        let mut routers = lock(&self.0);
+        if routers.len() >= IDLE_ROUTERS_MAX && !routers.contains_key(&shard) {
+            routers.retain(|_, router| Arc::strong_count(router) > 1);
+        }
+        let new = || {
+            let peers = Peers::new(like.peers.origin.clone(), Some(shard));
+            Arc::new(Router::new(peers, like.named.clone(), Weak::new()))
+        };
+        routers.entry(shard).or_insert_with(new).clone()
+    }
+}
+
+/// Sends the requests of a handle to the leader of one group of `S`.
 pub(super) struct Router<S: StateMachine> {
-    peers: Peers<S>,
+    pub(super) peers: Peers<S>,
     /// The voters that the program passed when it made the handle.
     named: Ids,
     /// The replica on this node, while it runs.
@@ -45,6 +73,8 @@ pub(super) struct Router<S: StateMachine> {
     /// The id of the local replica's group, once it is saved. It outlives the replica.
     group: Arc<OnceCell<u64>>,
     known: Mutex<Known>,
+    /// The places for reads and writes, if the group is a shard.
+    places: Option<Semaphore>,
 }
 
 #[derive(Default)]
@@ -77,7 +107,12 @@ impl<S: StateMachine> Router<S> {
         let shared = local.upgrade().map(|it| it.shared.clone());
         let (founders, group) =
             shared.map(|it| (it.founders.clone(), it.identity.saved.clone())).unwrap_or_default();
-        Self { peers, named, local, founders, group, known: Mutex::default() }
+        let places = peers.shard.map(|_| Semaphore::new(SHARD_REQUESTS_MAX));
+        Self { peers, named, local, founders, group, known: Mutex::default(), places }
+    }
+
+    pub(super) fn name(&self) -> GroupName {
+        GroupName::of::<S>(self.peers.shard)
     }
 
     /// Returns the replica on this node, while it runs.
@@ -99,6 +134,13 @@ impl<S: StateMachine> Router<S> {
     {
         let (began, reasons) = (self.now(), Reasons::default());
         let (deadline, mut may_have_run) = (began + timeout, false);
+        let _place = match self.places.as_ref().filter(|_| uses_state::<K, S>()) {
+            Some(places) => {
+                let place = self.peers.runtime.timeout_at(deadline, places.acquire()).await;
+                Some(place.map_err(|_| self.no_place(timeout))?)
+            }
+            None => None,
+        };
         let failure = loop {
             if self.peers.runtime.has_ended() {
                 break ended();
@@ -110,11 +152,11 @@ impl<S: StateMachine> Router<S> {
                 break if self.peers.runtime.has_ended() {
                     ended()
                 } else {
-                    gave_up::<S>(timeout, &reasons)
+                    gave_up(self.name(), timeout, &reasons)
                 };
             };
             if is_foreign && uses_state::<K, S>() {
-                break self.founders.refusal(S::NAME);
+                break self.founders.refusal(self.name());
             }
             let call = async {
                 let client = self.peers.client(leader)?.timeout(deadline.since(self.now()));
@@ -145,6 +187,18 @@ impl<S: StateMachine> Router<S> {
         // shut down.
         self.peers.runtime.cooperate().await;
         Err(if may_have_run { failure.having_run() } else { failure })
+    }
+
+    fn no_place(&self, timeout: Duration) -> Status {
+        if self.peers.runtime.has_ended() {
+            return ended();
+        }
+        let why = format!(
+            "{:?} is slow or has no leader: the request has waited {timeout:?} behind \
+             {SHARD_REQUESTS_MAX} others",
+            self.name()
+        );
+        Status::never_ran(Code::Unavailable, why)
     }
 
     /// Waits until a node other than `leader` leads, and then returns an error for the call that
@@ -202,10 +256,10 @@ impl<S: StateMachine> Router<S> {
     }
 
     /// Probes the node `id` repeatedly, until it is the leader or reports voters that are not in
-    /// `voters`.
+    /// `voters`. If it is not in `voters` itself, each probe goes to another random member.
     async fn keep_asking(
         &self,
-        id: u64,
+        mut id: u64,
         voters: &Ids,
         began: Instant,
         reasons: &Reasons,
@@ -237,6 +291,8 @@ impl<S: StateMachine> Router<S> {
             };
             if voters.contains(&id) {
                 lock(reasons).insert(id, reason);
+            } else {
+                id = self.peers.shuffled(voters).next().unwrap_or(id);
             }
             self.pause(began).await;
             if self.peers.runtime.has_ended() {
@@ -299,10 +355,12 @@ fn explained(mut status: Status, leader: u64) -> Status {
     status
 }
 
-fn gave_up<S: StateMachine>(timeout: Duration, reasons: &Reasons) -> Status {
+fn gave_up(group: GroupName, timeout: Duration, reasons: &Reasons) -> Status {
     let reasons: Vec<_> =
         lock(reasons).iter().map(|(id, why)| format!("; node {id}: {why}")).collect();
-    let why = format!("no leader of {:?} has answered in {timeout:?}{}", S::NAME, reasons.concat());
+    let reasons =
+        if reasons.is_empty() { "; no replica was found".into() } else { reasons.concat() };
+    let why = format!("no leader of {group:?} has answered in {timeout:?}{reasons}");
     Status::never_ran(Code::Unavailable, why)
 }
 

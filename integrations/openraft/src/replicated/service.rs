@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use chinwag::{Cbor, Code, Context, Handler, Method, Methods, Received, Service, Status};
+use chinwag::{Cbor, Code, Context, Handler, Method, Received, Status};
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SetOnce;
 
@@ -12,14 +12,15 @@ use super::leader::Leader;
 use super::machine::StateMachine;
 use super::shared::Shared;
 use super::wire::{
-    Describe, Ids, LOADING, Outcome, Probe, Progress, Read, SetVoters, Standing, Write,
+    AddLearner, Describe, Ids, LOADING, Outcome, Probe, Progress, Read, SetVoters, Standing, Write,
 };
 use crate::member::Member;
 use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
     Vote,
 };
-use crate::service::owned;
+use crate::service::{admit, owned};
+use crate::shards::sharded_service;
 
 pub(super) type MemberOf<S> = Member<Types<S>, Machine<S>>;
 
@@ -34,8 +35,8 @@ pub(super) struct Replica<S: StateMachine> {
     pub(super) longest_seen: Mutex<Standing>,
     /// This replica's answer to a probe, without the fields that come from openraft.
     standing: Mutex<Standing>,
-    /// The lock that the leader holds during a change of the voters.
-    change: Arc<tokio::sync::Mutex<()>>,
+    /// The lock that the leader holds during a change of the voters or the learners.
+    pub(super) change: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl<S: StateMachine> Replica<S> {
@@ -59,6 +60,7 @@ impl<S: StateMachine> Replica<S> {
     /// Returns this replica's answer to a probe.
     pub(super) fn answer(&self) -> Standing {
         let (shared, standing) = (&self.shared, self.standing(|it| it.clone()));
+        let standing = Standing { is_learner: shared.is_learner, ..standing };
         let Some(member) = self.member.get() else { return standing };
         let leads = Leader::of(member).is_some();
         let vote = member.raft.server_metrics().borrow_watched().vote.leader_id.into();
@@ -106,18 +108,14 @@ impl<S: StateMachine> Replica<S> {
     }
 }
 
-impl<S: StateMachine> Service for Replica<S> {
-    const NAME: &'static str = S::NAME;
-
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Write<S>>().add::<Read<S>>().add::<SetVoters<S>>();
-        methods.add::<Describe<S>>().add::<Probe<S>>();
-        methods.add::<Append<Types<S>>>().add::<Vote<Types<S>>>().add::<PreVote<Types<S>>>();
-        methods.add::<Transfer<Types<S>>>().add::<MayStand>();
-        methods.add_stream::<AppendLarge<Types<S>>>().add_stream::<Install<Types<S>>>();
-        methods.add::<AppendVerbatim<Types<S>>>().add_stream::<AppendVerbatimLarge<Types<S>>>();
-    }
-}
+sharded_service!(impl[S: StateMachine] Replica<S>, S::NAME, |methods| {
+    methods.add::<Write<S>>().add::<Read<S>>().add::<SetVoters<S>>();
+    methods.add::<Describe<S>>().add::<Probe<S>>().add::<AddLearner<S>>();
+    methods.add::<Append<Types<S>>>().add::<Vote<Types<S>>>().add::<PreVote<Types<S>>>();
+    methods.add::<Transfer<Types<S>>>().add::<MayStand>();
+    methods.add_stream::<AppendLarge<Types<S>>>().add_stream::<Install<Types<S>>>();
+    methods.add::<AppendVerbatim<Types<S>>>().add_stream::<AppendVerbatimLarge<Types<S>>>();
+});
 
 impl<S: StateMachine> Handler<Probe<S>> for Replica<S> {
     async fn handle(&self, cx: &Context, _: Cbor<()>) -> Result<Cbor<Standing>, Status> {
@@ -132,6 +130,14 @@ impl<S: StateMachine> Handler<SetVoters<S>> for Replica<S> {
     async fn handle(&self, cx: &Context, voters: Cbor<Ids>) -> Result<Cbor<Outcome<()>>, Status> {
         let (voters, turn) = (owned(voters), self.change.clone());
         self.lead(|leader| leader.set_voters(voters, cx.remaining(), turn)).await
+    }
+}
+
+impl<S: StateMachine> Handler<AddLearner<S>> for Replica<S> {
+    async fn handle(&self, cx: &Context, _: Cbor<()>) -> Result<Cbor<Outcome<()>>, Status> {
+        admit(cx)?;
+        let _turn = self.change.lock().await;
+        self.lead(|leader| leader.add_learner(cx.caller().id.get())).await
     }
 }
 

@@ -20,11 +20,19 @@ pub struct Settings {
     election_timeout: Option<Duration>,
     pub(super) snapshot_every: Option<u64>,
     pub(super) may_found: bool,
+    pub(super) shard: Option<u64>,
+    pub(super) is_learner: bool,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { election_timeout: None, snapshot_every: None, may_found: true }
+        Self {
+            election_timeout: None,
+            snapshot_every: None,
+            may_found: true,
+            shard: None,
+            is_learner: false,
+        }
     }
 }
 
@@ -67,6 +75,27 @@ impl Settings {
     #[must_use]
     pub fn may_found(self, may_found: bool) -> Self {
         Self { may_found, ..self }
+    }
+
+    /// Makes this a replica of the group with this number. Each shard of a state machine has its
+    /// own voters, log and leader, apart from the other shards and from the group without a number.
+    /// A log keeps the number with which it was first used. Clients name it with
+    /// [`Replicated::shard`](crate::Replicated::shard).
+    ///
+    /// If the same voters found consecutive shards together, they take turns as the first leader.
+    #[must_use]
+    pub fn shard(self, shard: u64) -> Self {
+        Self { shard: Some(shard), ..self }
+    }
+
+    /// Sets whether the replica keeps a copy of the state while it is no voter, for
+    /// [`read_stale`](crate::Replicated::read_stale). Default `false`.
+    ///
+    /// A learner counts in no majority, so writes never wait for it. It asks the leader for the log
+    /// by itself, and is dropped when it stops or dies. The leader must run release 0.1.6 or later.
+    #[must_use]
+    pub fn learner(self, is_learner: bool) -> Self {
+        Self { is_learner, ..self }
     }
 
     /// Returns the time after which a replica counts as silent: two election timeouts.

@@ -3,6 +3,7 @@
 use std::io;
 use std::marker::PhantomData;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use super::founders::Founders;
 use super::identity::{Claim, Identity};
 use super::machine::StateMachine;
 use super::metrics::Metrics;
+use super::name::GroupName;
 use super::rivals::Rivals;
 use super::settings::Settings;
 use super::snapshots::Snapshots;
@@ -24,6 +26,8 @@ use crate::network::{BoxFuture, Header, Sender};
 
 /// The state that one replica keeps beside openraft's.
 pub(super) struct Shared<S> {
+    pub(super) name: GroupName,
+    pub(super) is_learner: bool,
     pub(super) log: RedbLog,
     pub(super) identity: Identity,
     pub(super) founders: Arc<Founders>,
@@ -34,10 +38,11 @@ pub(super) struct Shared<S> {
     /// See [`Settings::silence_max`].
     pub(super) silence_max: Duration,
     leader_heard: Mutex<Option<Instant>>,
+    is_outside: AtomicBool,
     machine: PhantomData<fn(S)>,
 }
 
-impl<S> Shared<S> {
+impl<S: StateMachine> Shared<S> {
     pub(super) fn new(
         log: RedbLog,
         settings: Settings,
@@ -45,6 +50,8 @@ impl<S> Shared<S> {
         founders: Founders,
     ) -> Self {
         Self {
+            name: GroupName::of::<S>(settings.shard),
+            is_learner: settings.is_learner,
             identity: Identity::new(log.clone()),
             founders: Arc::new(founders),
             log,
@@ -54,6 +61,7 @@ impl<S> Shared<S> {
             rivals: Rivals::default(),
             silence_max: settings.silence_max(),
             leader_heard: Mutex::default(),
+            is_outside: AtomicBool::new(false),
             machine: PhantomData,
         }
     }
@@ -67,12 +75,27 @@ impl<S> Shared<S> {
     /// Returns whether this replica has recently accepted a call of a leader, or has led with a
     /// majority. openraft keeps naming a dead leader until another one is elected.
     pub(super) fn hears_leader(&self, now: Instant) -> bool {
+        self.leader_silence(now) < self.silence_max
+    }
+
+    /// Returns the time since this replica has last heard a leader.
+    pub(super) fn leader_silence(&self, now: Instant) -> Duration {
         let heard = *self.leader_heard.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.is_some_and(|at| now.since(at) < self.silence_max)
+        heard.map_or(Duration::MAX, |at| now.since(at))
+    }
+
+    /// Returns whether a leader has said that this replica is no voter, and none has called since.
+    /// It is never true of a learner.
+    pub(super) fn is_outside(&self) -> bool {
+        self.is_outside.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_outside(&self, is_outside: bool) {
+        self.is_outside.store(is_outside, Ordering::Relaxed);
     }
 
     pub(super) fn set_leader_heard(&self, now: Instant) {
-        if !self.hears_leader(now) {
+        if self.is_outside.swap(false, Ordering::Relaxed) || !self.hears_leader(now) {
             self.catch_up.leader_returned();
         }
         *self.leader_heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
@@ -80,6 +103,10 @@ impl<S> Shared<S> {
 }
 
 impl<S: StateMachine> Sender for Shared<S> {
+    fn shard(&self) -> Option<u64> {
+        self.name.shard
+    }
+
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>> {
         Box::pin(async {
             let claim = self.identity.claim::<S>().await?;

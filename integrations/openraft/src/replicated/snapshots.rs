@@ -16,6 +16,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Notify;
 
 use super::machine::StateMachine;
+use super::name::GroupName;
 use super::schedule::Schedule;
 use super::service::MemberOf;
 use super::{TARGET, digest};
@@ -110,7 +111,7 @@ impl Snapshots {
 
     /// Compares the latest snapshot with the one that the leader's call describes, if both have the
     /// same index. Logs when a difference appears or disappears.
-    pub(super) fn compare(&self, cx: &Context, group: &str) {
+    pub(super) fn compare(&self, cx: &Context, name: GroupName) {
         let Some((index, hash)) = described_by(cx) else { return };
         let mut state = self.state();
         let Some((_, own)) = state.latest.filter(|(latest, _)| *latest == index) else { return };
@@ -119,15 +120,15 @@ impl Snapshots {
             return;
         }
         drop(state);
-        let leader = cx.caller().id.get();
+        let (leader, GroupName { machine: group, shard }) = (cx.caller().id.get(), name);
         if differs {
             tracing::error!(
-                target: TARGET, group, leader, index,
+                target: TARGET, group, shard, leader, index,
                 "the replica's snapshot differs from the leader's; `apply` may not be deterministic"
             );
         } else {
             tracing::info!(
-                target: TARGET, group, leader, index,
+                target: TARGET, group, shard, leader, index,
                 "the replica's snapshot equals the leader's again"
             );
         }

@@ -39,6 +39,7 @@ methods! {
     Write "write": S::Command => Outcome<S::Output>;
     Read "read" if true: S::Query => Outcome<S::Answer>;
     SetVoters "set voters" if true: Ids => Outcome<()>;
+    AddLearner "add learner" if true: () => Outcome<()>;
     Describe "report" if true: () => Outcome<Report>;
     Probe "probe" if true: () => Standing;
 }
@@ -70,6 +71,10 @@ pub struct Report {
     /// that is wrong. The order within maps and lists is not compared.
     #[serde(default)]
     pub differing: BTreeSet<u64>,
+    /// The replicas that copy the log without a vote: [learners](crate::Settings::learner), and new
+    /// voters that are catching up.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub learners: BTreeSet<u64>,
 }
 
 /// The [`Standing::waits_for`] of a replica that may have a history, but cannot report it yet.
@@ -102,6 +107,9 @@ pub(super) struct Standing {
     /// 0.1.4 does not send it.
     #[serde(default)]
     pub(super) is_catching_up: bool,
+    /// Whether the replica wants the log also while it does not vote.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_learner: bool,
 }
 
 impl Standing {

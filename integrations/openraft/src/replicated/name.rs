@@ -1,0 +1,43 @@
+//! [`GroupName`]: the name of a group in files, conditions and errors.
+
+use std::fmt;
+
+use super::machine::StateMachine;
+
+/// The text between the two parts of a name. Logs hold it, so it must not change.
+const SEPARATOR: &str = " shard ";
+
+/// The name of a state machine and the number of a shard, written as `kv` or `kv shard 3`.
+#[derive(Clone, Copy)]
+pub(super) struct GroupName {
+    pub(super) machine: &'static str,
+    pub(super) shard: Option<u64>,
+}
+
+impl GroupName {
+    pub(super) fn of<S: StateMachine>(shard: Option<u64>) -> Self {
+        Self { machine: S::NAME, shard }
+    }
+
+    /// Reads a written name. Returns `None` if it is of another state machine than `S`.
+    pub(super) fn parse<S: StateMachine>(text: &str) -> Option<Self> {
+        Some(Self::of::<S>(match text.strip_prefix(S::NAME)? {
+            "" => None,
+            rest => Some(rest.strip_prefix(SEPARATOR)?.parse().ok()?),
+        }))
+    }
+}
+
+impl fmt::Display for GroupName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.machine)?;
+        self.shard.map_or(Ok(()), |shard| write!(f, "{SEPARATOR}{shard}"))
+    }
+}
+
+/// Writes the name in quotes.
+impl fmt::Debug for GroupName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.to_string(), f)
+    }
+}

@@ -1,0 +1,95 @@
+//! Replicas that do not vote: learners, and those that were removed from their group.
+//!
+//! A leader calls only the replicas that its log names, and does not tell one that it was removed.
+//! So a replica that hears no leader looks for it. A learner then asks to be added, and any other
+//! replica finds out whether it still votes. The leader drops the learners that are gone.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use chinwag::{Cbor, Code};
+use futures_lite::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use super::leader::{Leader, those};
+use super::machine::StateMachine;
+use super::peers::Peers;
+use super::service::{MemberOf, Replica};
+use super::wire::{AddLearner, Ids, Standing};
+
+/// Looks for the leader whenever it has been silent for an election timeout. `known` are the nodes
+/// to ask beside the voters in the log.
+pub(super) async fn ask_silent_leader<S: StateMachine>(
+    replica: &Replica<S>,
+    member: &MemberOf<S>,
+    mut known: Ids,
+) -> Infallible {
+    let (peers, shared) = (Peers::of(member), &replica.shared);
+    let (runtime, pause_min) = (&peers.runtime, shared.silence_max / 4);
+    if !shared.is_learner {
+        runtime.sleep(pause_min).await;
+    }
+    let mut pause = pause_min;
+    loop {
+        // Without a number, an empty replica that is named as a voter is unready until it is one.
+        let may_be_outside = || member.shard.is_some() || !replica.voters().is_empty();
+        let asks = shared.leader_silence(runtime.now().mono) >= shared.silence_max / 2
+            && !shared.founders.are_awaited()
+            && (shared.is_learner || (!shared.is_outside() && may_be_outside()));
+        if asks && let Some((id, leader)) = find_leader(replica, &peers, &mut known).await {
+            if !shared.is_learner {
+                shared.set_outside(!leader.all_voters().contains(&runtime.id().get()));
+            } else if let Ok(client) = peers.client(id) {
+                let _is_repeated = client.call_method::<AddLearner<S>>(&Cbor::new(())).await;
+            }
+        }
+        pause = if asks { (pause + pause / 4).min(2 * shared.silence_max) } else { pause_min };
+        runtime.sleep(pause).await;
+    }
+}
+
+/// Probes the `known` nodes and some others once. Returns a leader of this replica's group that
+/// knows all changes of the voters which this replica knows.
+async fn find_leader<S: StateMachine>(
+    replica: &Replica<S>,
+    peers: &Peers<S>,
+    known: &mut Ids,
+) -> Option<(u64, Standing)> {
+    let own = replica.answer().progress?;
+    known.extend(replica.voters());
+    let probe = |id| async move { (id, peers.probe(id, replica.shared.silence_max).await) };
+    let asked = &*known | &peers.sample(known);
+    let mut probes: FuturesUnordered<_> = asked.into_iter().map(probe).collect();
+    while let Some((id, answer)) = probes.next().await {
+        let Some(answer) = answer.ok().filter(|it| it.is_in(own.group)) else { continue };
+        if answer.leads && answer.progress?.last >= own.last.max(own.floor) {
+            *known = answer.all_voters();
+            return Some((id, answer));
+        }
+        known.extend(answer.all_voters());
+    }
+    None
+}
+
+/// While this replica leads, removes the learners that have stopped or died, and the replicas that
+/// an interrupted change of the voters has left behind.
+pub(super) async fn drop_gone_learners<S: StateMachine>(
+    replica: &Replica<S>,
+    member: &Arc<MemberOf<S>>,
+) -> Infallible {
+    let (peers, silence_max) = (&Peers::of(member), replica.shared.silence_max);
+    let is_gone = |id| async move {
+        match peers.probe(id, silence_max).await {
+            Ok(answer) => !answer.is_learner,
+            Err(status) => status.code == Code::UnknownService || !peers.sees_any(&[id].into()),
+        }
+    };
+    loop {
+        peers.runtime.sleep(silence_max).await;
+        let Some(leader) = Leader::of(member) else { continue };
+        let gone = those(&leader.learners(), is_gone).await;
+        if let Ok(_no_change_of_voters) = replica.change.try_lock() {
+            leader.remove_learners(&gone).await;
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Numbered groups of one state machine.
+
+use chinwag::{Guest, Health, Node, Role};
+use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
+use chinwag_sim::fault::DiskFault;
+use chinwag_sim::{World, check, millis, secs};
+
+use crate::founding::nodes;
+use crate::group::{VOTERS, is_ready};
+use crate::machine::{Map, put};
+
+pub(crate) const NO_VOTERS: [u64; 0] = [];
+
+fn node(world: &World, host: u32) -> Node {
+    world.node(host).expect("it runs")
+}
+
+fn open(world: &World, host: u32, name: impl std::fmt::Display) -> RedbLog {
+    RedbLog::open_simulated(&world.disk(host), format!("data/{name}")).expect("it opens")
+}
+
+/// Starts a replica of `shard` on `log`. Without `voters`, it joins.
+async fn start_on(node: &Node, shard: u64, voters: &[u64], log: RedbLog) -> Replicated<Map> {
+    let settings = Settings::default().shard(shard).may_found(!voters.is_empty());
+    let started = Replicated::start_with(node, voters.to_vec(), log, Map::default(), settings);
+    started.await.expect("it starts")
+}
+
+async fn start(world: &World, host: u32, shard: u64, voters: &[u64]) -> Replicated<Map> {
+    start_on(&node(world, host), shard, voters, open(world, host, shard)).await
+}
+
+#[test]
+fn each_write_reaches_its_own_shard_or_none() {
+    check(0..1, |world| async move {
+        nodes(&world, 2).await;
+        let first = node(&world, 0);
+        let plain = Replicated::start(&first, [1], RedbLog::in_memory(), Map::default());
+        let plain = plain.await.expect("it starts");
+        let groups = [plain, start(&world, 0, 0, &[1]).await, start(&world, 1, 7, &[2]).await];
+        for (group, value) in groups.iter().zip(["plain", "0", "7"]) {
+            assert_eq!(group.write(put("a", value)).await.expect("written"), None);
+        }
+        let guest = Guest::builder([first.advertised_addr().to_string()]);
+        let guest = guest.connect_on(world.runtime(1)).await.expect("connects");
+        for client in [Replicated::guest(&guest, NO_VOTERS), groups[0].clone()] {
+            for (group, value) in
+                [(&client, "plain"), (&client.shard(0), "0"), (&client.shard(7), "7")]
+            {
+                assert_eq!(group.read("a".into()).await.expect("read").as_deref(), Some(value));
+            }
+        }
+
+        // The handle still takes node 1 for the leader, and sends the write there.
+        groups[1].write(put("b", "0")).await.expect("written");
+        groups[1].stop().await;
+        let stray = groups[1].timeout(millis(300)).write(put("a", "stray")).await;
+        let stray = stray.expect_err("no replica");
+        assert!(!stray.may_have_run() && stray.message.contains("map shard 0"), "{stray}");
+        // Release 0.1.5 has only the first of these services.
+        let writes = |name| first.stats().method(Role::Inbound, name, "write").map(|it| it.calls);
+        assert_eq!(["map", "map shards"].map(writes), [Some(1), Some(3)]);
+    });
+}
+
+#[test]
+fn the_files_of_one_shard_are_refused_by_any_other_group() {
+    check(0..1, |world| async move {
+        nodes(&world, 1).await;
+        let (node, disk, plain) = (node(&world, 0), world.disk(0), Settings::default());
+        let try_start = |name, settings| {
+            Replicated::start_with(&node, [1], open(&world, 0, name), Map::default(), settings)
+        };
+        let shard = start(&world, 0, 1, &[1]).await;
+        let twice = try_start("new", plain.shard(1)).await.expect_err("it runs");
+        assert!(twice.to_string().contains("runs shard 1 of \"map\" already"), "{twice}");
+        shard.write(put("a", "1")).await.expect("written");
+        shard.backup("data/backup").await.expect("saved");
+        shard.stop().await;
+        let end =
+            Replicated::recover_simulated(&disk, "data/backup", "data/to", 1, Map::default(), 1);
+        assert_eq!(end.await.expect("recovered").shard, Some(1));
+        try_start("plain", plain).await.expect("it starts").stop().await;
+
+        for (name, settings, owner) in [
+            ("1", plain.shard(11), "map shard 1"),
+            ("1", plain, "map shard 1"),
+            ("to", plain.shard(2), "map shard 1"),
+            ("plain", plain.shard(0), "map"),
+        ] {
+            let end = try_start(name, settings).await.expect_err("another's file");
+            assert!(matches!(&end, ReplicaError::OtherOwner { group, .. } if group == owner));
+        }
+        let recovered = try_start("to", plain.shard(1)).await.expect("it starts");
+        assert_eq!(recovered.read("a".into()).await.expect("read").as_deref(), Some("1"));
+    });
+}
+
+#[test]
+fn a_shard_has_its_own_condition_and_metrics_until_it_is_stopped() {
+    check(0..1, |world| async move {
+        nodes(&world, 1).await;
+        let node = node(&world, 0);
+        let failing = start(&world, 0, 1, &[1]).await;
+        let well = start_on(&node, 2, &[1], RedbLog::in_memory()).await;
+        let waiting = start_on(&node, 3, &[1, 9], RedbLog::in_memory()).await;
+        world.run_for(secs(1)).await;
+        let page = || {
+            let mut page = String::new();
+            node.stats().to_openmetrics(&mut page);
+            page
+        };
+        for line in [
+            "chinwag_raft_replicas 3",
+            r#"chinwag_raft_group_leading{group="map",shard="1"} 1"#,
+            r#"chinwag_raft_group_leaderless{group="map",shard="2"} 0"#,
+            r#"chinwag_raft_group_leaderless{group="map",shard="3"} 1"#,
+            r#"chinwag_condition_ready{condition="raft map shard 2"} 1"#,
+            r#"chinwag_condition_ready{condition="raft map shard 3"} 0"#,
+        ] {
+            assert!(page().contains(line), "{line}");
+        }
+
+        world.now_goes_wrong().disk(0, DiskFault::Failing);
+        world.run_for(millis(1)).await;
+        failing.write(put("a", "1")).await.expect_err("its disk fails");
+        failing.stopped().await;
+        assert_eq!(node.health(), Health::Failed);
+        well.write(put("a", "1")).await.expect("the others go on");
+        for shard in [failing, well, waiting] {
+            shard.stop().await;
+        }
+        assert!(is_ready(&world, 0) && !page().contains("shard=") && !page().contains("raft map"));
+    });
+}
+
+/// Host 2 is moved away while it runs, and host 1 while it is down.
+#[test]
+#[ignore = "slow"]
+fn a_shard_that_was_moved_away_leaves_its_node_ready() {
+    check(0..3, |world| async move {
+        nodes(&world, 5).await;
+        let (shard, mut replicas) = (world.seed(), Vec::new());
+        for host in 0..5 {
+            replicas.push(start(&world, host, shard, if host < 3 { &VOTERS } else { &[] }).await);
+        }
+        replicas[3].write(put("a", "1")).await.expect("written");
+        world.run_for(secs(1)).await;
+        replicas[1].stop().await;
+        replicas[3].set_voters([1, 4, 5]).await.expect("moved");
+        for _ in 0..50 {
+            world.run_for(millis(100)).await;
+            assert!(is_ready(&world, 2), "{}", node(&world, 2).readiness());
+        }
+        for log in [open(&world, 1, shard), RedbLog::in_memory()] {
+            let returned = start_on(&node(&world, 1), shard, &VOTERS, log).await;
+            world.run_for(secs(3)).await;
+            assert!((0..5).all(|host| is_ready(&world, host)));
+            let refused = returned.read_stale("a".into()).await.expect_err("it gets no writes");
+            assert!(refused.message.contains("neither a voter nor a learner"), "{refused}");
+            returned.stop().await;
+        }
+
+        replicas[2].set_voters([3, 4]).await.expect("moved back");
+        replicas[3].stop().await;
+        world.run_for(secs(5)).await;
+        assert!(!is_ready(&world, 2), "it votes again, and has no majority");
+    });
+}
+
+/// Node 1 leads the shards 0 and 3, and node 2 the shard 1. Only shard 0 is on the hanging disks.
+#[test]
+#[ignore = "slow"]
+fn a_flood_of_writes_to_a_hanging_shard_delays_no_other() {
+    check(0..2, |world| async move {
+        nodes(&world, 3).await;
+        for host in 0..3 {
+            start(&world, host, 0, &VOTERS).await;
+            for shard in [1, 3] {
+                start_on(&node(&world, host), shard, &VOTERS, RedbLog::in_memory()).await;
+            }
+        }
+        world.run_for(secs(1)).await;
+        (0..3).for_each(|host| world.now_goes_wrong().disk(host, DiskFault::Slow(secs(60))));
+        world.run_for(millis(1)).await;
+        let client = Replicated::<Map>::client(&node(&world, 1), VOTERS);
+        let (count, len) = if world.seed() % 2 == 0 { (1_500, 1) } else { (80, 1 << 20) };
+        for _ in 0..count {
+            let hanging = client.shard(0);
+            node(&world, 1)
+                .spawn(async move { _ = hanging.write(put("a", &"x".repeat(len))).await });
+        }
+        world.run_for(secs(3)).await;
+        for shard in [1, 3].map(|shard| client.shard(shard)) {
+            let command = put("a", &"x".repeat(len));
+            shard.timeout(millis(200)).write(command).await.expect("it has not waited");
+            assert!(shard.report().await.expect("a leader").ready.iter().eq(&VOTERS));
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_joiner_and_a_client_find_a_shard_among_many_nodes_without_a_list() {
+    check(0..1, |world| async move {
+        nodes(&world, 40).await;
+        for shard in 0..3 {
+            start(&world, 30, shard, &[31]).await.write(put("a", "1")).await.expect("written");
+            let client = Replicated::<Map>::client(&node(&world, 0), NO_VOTERS).shard(shard);
+            client.timeout(millis(500)).report().await.expect("found");
+        }
+        let joiner = start(&world, 1, 0, &[]).await;
+        joiner.set_voters([2]).await.expect("moved");
+        assert_eq!(joiner.read_stale("a".into()).await.expect("read").as_deref(), Some("1"));
+
+        let (node, log) = (node(&world, 2), RedbLog::in_memory());
+        let end = Replicated::start(&node, NO_VOTERS, log, Map::default()).await;
+        assert!(end.expect_err("it may found").to_string().contains("may_found(false)"));
+    });
+}
