@@ -67,7 +67,8 @@ impl Wire {
         let Self { name, is_idempotent, .. } = self;
         let reply = self.reply.as_ref().map_or_else(|| quote!(()), |reply| quote!(#reply));
         let written = self.reply_written.as_ref().or(self.reply.as_ref());
-        let check = hook("reply", root, &quote!(<Self as #root::#of>::Reply), written);
+        let own_reply = quote!(<Self as #root::#of>::Reply);
+        let check = hook("reply", root, &own_reply, written);
         let parts = [written, self.incoming.as_ref(), self.outgoing.as_ref()];
         // If a body has no layout, the compiler points at the first one that is named.
         let span = parts.into_iter().flatten().next().map_or_else(|| name.span(), Spanned::span);
@@ -81,6 +82,11 @@ impl Wire {
             const NAME: &'static str = #name;
             const IDEMPOTENT: bool = #is_idempotent;
             const LAYOUTS: #root::Layouts = #root::Layouts::#of #(.with_error::<#error>())*;
+            const __IS_ERROR: #root::__private::ErrorTest = {
+                #[allow(unused_imports)]
+                use #root::__private::Opaque as _;
+                #root::__private::ErrorsOf::<#own_reply>::TEST
+            };
             #check
         }
     }

@@ -56,6 +56,19 @@ impl Unlimited {
     }
 }
 
+/// A service that queries the pool of node 1, and then works for half a second.
+struct Front;
+
+#[service(name = "front")]
+impl Front {
+    #[method(name = "render")]
+    async fn render(&self, cx: &Context) -> Result<(), Status> {
+        PoolClient(cx.client(1)).query(100).await?;
+        cx.runtime().sleep(millis(500)).await;
+        Ok(())
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Timeout {
     OfCall(Duration),
@@ -141,6 +154,73 @@ fn s5_12_13_any_overload_leaves_nine_tenths_of_the_rate_of_any_pool() {
         let rate_left = goodput(&world, &nodes[1..], rate, timeout, time_ms).await;
         let drawn = (callers, size, rate, round_trip, timeout, spread);
         assert!(rate_left >= 90, "{rate_left} calls a second with {drawn:?}");
+    });
+}
+
+/// With the larger pool, the queries also wait at their caller.
+#[test]
+#[ignore = "slow"]
+fn s5_12_13_an_overloaded_pool_leaves_its_callers_time_for_their_own_work() {
+    for (size, timeout) in [(10, secs(5)), (10, secs(2)), (30, secs(5))] {
+        check(0..1, move |world| async move {
+            let (nodes, _) = cluster(&world, 7).await;
+            nodes[0].add_service(pool(size as usize)).expect("added");
+            nodes[1].add_service(Front).expect("added");
+            let (rate, mut calls) = (13 * size, Vec::new());
+            for (_, caller) in (0..40 * rate).zip(nodes[2..].iter().cycle()) {
+                let client = FrontClient(caller.client(2).timeout(timeout));
+                calls.push(caller.runtime().spawn(async move { client.render().await.is_ok() }));
+                world.run_for(secs(1) / rate).await;
+            }
+            let late = join_all(calls.drain(25 * rate as usize..35 * rate as usize)).await;
+            let successes = late.into_iter().filter(|it| matches!(it, Ok(true))).count();
+            assert!(successes >= 85 * size as usize, "{successes} in 10 s, by {size} handlers");
+        });
+    }
+}
+
+/// Starts a caller, and three workers that each run two jobs at once.
+async fn workers(world: &World) -> Vec<Node> {
+    world.regions(&[("eu", &[0, 1, 2, 3])], &[]);
+    world.cluster(4, |node: &Node| node.add_service(pool(2))).await
+}
+
+#[test]
+fn s5_12_13_the_waiting_jobs_of_a_worker_that_leaves_run_elsewhere() {
+    check(0..2, |world| async move {
+        let nodes = workers(&world).await;
+        let client = nodes[0].balanced();
+        let has_deadline = world.seed() % 2 == 0;
+        let client =
+            PoolClient(if has_deadline { client.timeout(FAR) } else { client.without_timeout() });
+        world.at(world.now() + secs(1)).leave(1);
+        assert_all_ok(join_all((0..90).map(|_| client.query(4_000))).await);
+    });
+}
+
+#[test]
+fn s5_12_13_a_leaving_worker_finishes_a_short_queue() {
+    check(0..1, |world| async move {
+        let nodes = workers(&world).await;
+        let client = PoolClient(nodes[0].client(2));
+        world.at(world.now() + millis(100)).leave(1);
+        assert_all_ok(join_all((0..10).map(|_| client.query(200))).await);
+    });
+}
+
+#[test]
+fn s5_12_13_short_jobs_go_around_a_worker_that_is_busy_with_long_ones() {
+    check(0..2, |world| async move {
+        let nodes = workers(&world).await;
+        let long = [(); 2].map(|()| PoolClient(nodes[3].client(2).timeout(FAR)));
+        let _long = spawn_all(&nodes[3], long.into_iter().map(async |it| it.query(60_000).await));
+        world.run_for(secs(1)).await;
+        let (client, gap) = (PoolClient(nodes[0].balanced()), millis(world.seed() % 2 * 200));
+        let short = (0..30).map(async |at| {
+            world.run_for(gap * at).await;
+            client.query(100).await
+        });
+        assert_all_ok(join_all(short).await);
     });
 }
 

@@ -136,6 +136,7 @@ pub mod __private {
     pub use crate::message::archive::explain_payload;
     pub use crate::message::cause::in_wrapped_field;
     pub use crate::message::field::{Checked, is_field, is_field_with, tags};
+    pub use crate::message::reply_errors::{ErrorTest, ErrorsOf, Opaque};
     pub use crate::message::width::plan::Of;
     pub use crate::message::width::{Check, TooWide, Widths, check_field, check_named};
     pub use crate::serve::signature::{

@@ -155,6 +155,26 @@ pub trait NodeSelector: Send + Sync {
     fn allows_ejection(&self) -> bool {
         false
     }
+
+    /// Returns the property for which the selector picks a single member.
+    #[doc(hidden)]
+    fn preference(&self) -> Preference {
+        Preference::Unknown
+    }
+}
+
+/// The property for which a selector picks a member. It tells a balanced call which other members
+/// would do as well.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Preference {
+    /// The selector does not say.
+    Unknown,
+    /// The member's data centre, within which the members take turns.
+    DataCenter,
+    /// The member's few outstanding calls.
+    LowLoad,
 }
 
 /// Returns `required` if the topology has at least that many other members, and an error otherwise.

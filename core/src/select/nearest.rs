@@ -1,7 +1,7 @@
 //! [`Nearest`]: prefers the data centres with the shortest round trips.
 
 use super::spread::majority;
-use super::{Consistency, NodeSelector, Picks, SelectError, Topology, feasible};
+use super::{Consistency, NodeSelector, Picks, Preference, SelectError, Topology, feasible};
 
 /// A selector that prefers the nearest data centres. Use it for fast answers when data centres are
 /// far apart.
@@ -42,5 +42,9 @@ impl NodeSelector for Nearest {
 
     fn allows_ejection(&self) -> bool {
         true
+    }
+
+    fn preference(&self) -> Preference {
+        Preference::DataCenter
     }
 }

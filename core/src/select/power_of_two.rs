@@ -3,7 +3,7 @@
 use core::ops::Range;
 use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::{Consistency, NodeSelector, Picks, SelectError, Topology, for_each_range};
+use super::{Consistency, NodeSelector, Picks, Preference, SelectError, Topology, for_each_range};
 use crate::rng::mix;
 
 /// A selector for load balancing. It draws two members at random, and selects the one with fewer
@@ -92,6 +92,10 @@ impl NodeSelector for PowerOfTwo {
 
     fn allows_ejection(&self) -> bool {
         true
+    }
+
+    fn preference(&self) -> Preference {
+        Preference::LowLoad
     }
 }
 

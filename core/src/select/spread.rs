@@ -1,7 +1,7 @@
 //! [`Spread`], the default selector, and [`LocalFirst`]. Both rotate through the members.
 
 use super::topology::Pool;
-use super::{Consistency, NodeSelector, Picks, SelectError, Topology, feasible};
+use super::{Consistency, NodeSelector, Picks, Preference, SelectError, Topology, feasible};
 
 /// The default selector, which spreads its picks over data centres. Use it to place copies of data.
 ///
@@ -41,6 +41,10 @@ impl NodeSelector for Spread {
     fn allows_ejection(&self) -> bool {
         true
     }
+
+    fn preference(&self) -> Preference {
+        Preference::DataCenter
+    }
 }
 
 /// A selector that prefers the local data centre. Use it for fast answers.
@@ -74,6 +78,10 @@ impl NodeSelector for LocalFirst {
 
     fn allows_ejection(&self) -> bool {
         true
+    }
+
+    fn preference(&self) -> Preference {
+        Preference::DataCenter
     }
 }
 

@@ -295,6 +295,23 @@ impl Topology {
         self.index(id).map(|at| &self.members[at].load)
     }
 
+    /// Returns the members other than `id`, in cyclic order from `id` on.
+    #[doc(hidden)]
+    pub fn after(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
+        self.index(id).into_iter().flat_map(|at| self.around(at, 0..self.len()))
+    }
+
+    /// Returns the members of [`Topology::after`] that are in the data centre of `id`.
+    #[doc(hidden)]
+    pub fn after_in_data_center(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
+        let zone = |at| self.zones.iter().map(Zone::range).find(|zone| zone.contains(&at));
+        self.index(id).and_then(|at| Some(self.around(at, zone(at)?))).into_iter().flatten()
+    }
+
+    fn around(&self, at: usize, range: Range<usize>) -> impl Iterator<Item = NodeId> {
+        (at + 1..range.end).chain(range.start..at).map(|member| self.id_at(member))
+    }
+
     fn index(&self, id: NodeId) -> Option<usize> {
         let found = self.by_id.binary_search_by_key(&id, |(id, _)| *id).ok()?;
         Some(self.by_id[found].1)

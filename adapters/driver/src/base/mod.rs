@@ -14,6 +14,7 @@ pub(crate) mod owned_task;
 pub(crate) mod pipe;
 pub(crate) mod resident;
 pub(crate) mod retries;
+pub(crate) mod rotation;
 pub mod runtime;
 pub(crate) mod scope;
 #[cfg(feature = "secure")]

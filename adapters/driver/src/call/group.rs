@@ -1,13 +1,15 @@
 //! [`Group`]: the members that satisfy a condition.
 
+use std::cell::LazyCell;
 use std::fmt;
 use std::sync::Arc;
 
-use arc_swap::ArcSwapOption;
 use chinwag_core::membership::Member;
 use chinwag_core::select::{Consistency, Picks, Rendezvous, SelectError, Topology};
 
+use crate::base::rotation::Rotation;
 use crate::serve::shared::Shared;
+use crate::stats::meter::ByName;
 
 /// The members of the cluster that satisfy a condition, such as having a role or a tag; see
 /// [`Node::group`](crate::Node::group).
@@ -23,11 +25,9 @@ pub struct Group {
 
 struct Parts {
     is_in: Box<dyn Fn(&Member) -> bool + Send + Sync>,
-    /// The cached members of the group, computed from the node's member list when it was last
-    /// needed. A reader that finds the cache outdated replaces it without a lock, so that the
-    /// user's condition never runs under one. If a race leaves an older version here, the next
-    /// reader replaces it again.
-    topology: ArcSwapOption<Topology>,
+    members: Rotation,
+    /// The rotations of balanced calls, by service and method.
+    by_method: ByName<ByName<Rotation>>,
 }
 
 impl Group {
@@ -35,25 +35,20 @@ impl Group {
         shared: Arc<Shared>,
         is_in: impl Fn(&Member) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let (is_in, topology) = (Box::new(is_in), ArcSwapOption::empty());
-        Self { shared, parts: Arc::new(Parts { is_in, topology }) }
+        let (members, by_method) = Default::default();
+        Self { shared, parts: Arc::new(Parts { is_in: Box::new(is_in), members, by_method }) }
     }
 
     /// Returns the current members of the group, by data centre. [`Topology::has_local`] says
     /// whether this node is one of them.
     pub fn topology(&self) -> Arc<Topology> {
-        let all = self.shared.view.topology();
-        let latest = self.parts.topology.load_full();
-        if let Some(latest) = &latest
-            && latest.version() == all.version()
-        {
-            return latest.clone();
-        }
-        let members = self.shared.view.members();
-        let is_in = |id| members.get(id).is_some_and(&self.parts.is_in);
-        let next = Arc::new(all.part(latest.as_deref(), is_in));
-        self.parts.topology.store(Some(next.clone()));
-        next
+        let (view, members) = (&self.shared.view, LazyCell::new(|| self.shared.view.members()));
+        self.parts.members.of(&view.topology(), |id| members.get(id).is_some_and(&self.parts.is_in))
+    }
+
+    /// Returns [`Group::topology`] with the cursors of one method's balanced calls.
+    pub(super) fn topology_of(&self, service: &'static str, method: &'static str) -> Arc<Topology> {
+        self.parts.by_method.of(service).of(method).of(&self.topology(), |_| true)
     }
 
     /// Chooses members of the group with the node's selector, never this node itself. A majority

@@ -17,6 +17,7 @@ use rkyv::{Archive, Archived, Serialize};
 use crate::message::archive::Packed;
 use crate::message::layouts::Layouts;
 use crate::message::malformed::Malformed;
+use crate::message::reply_errors::ErrorTest;
 use crate::message::view::{ALIGN, View};
 use crate::message::width::Check;
 use crate::message::{archive, width};
@@ -250,6 +251,10 @@ pub trait Message: Payload + Sized {
     /// although the first attempt may have run; see [`Balanced`](crate::Balanced). Default `false`.
     const IDEMPOTENT: bool = false;
 
+    /// The test whether a reply is an error, for balanced calls.
+    #[doc(hidden)]
+    const __IS_ERROR: ErrorTest = None;
+
     /// Returns the function that checks that each `usize` in a reply fits its archived width, or
     /// `None` if there is nothing to check.
     #[doc(hidden)]
@@ -298,6 +303,10 @@ pub trait Method: 'static {
     /// Whether a call can safely run twice; see [`Message::IDEMPOTENT`].
     const IDEMPOTENT: bool = false;
 
+    /// The test whether a reply is an error, for balanced calls.
+    #[doc(hidden)]
+    const __IS_ERROR: ErrorTest = None;
+
     /// Returns the function that checks that each `usize` in a request fits its archived width, or
     /// `None` if there is nothing to check.
     #[doc(hidden)]
@@ -323,6 +332,7 @@ impl<M: Message> Method for M {
     const FINGERPRINT: Fingerprint = <M as Message>::FINGERPRINT;
     const LAYOUTS: Layouts = <M as Message>::LAYOUTS;
     const IDEMPOTENT: bool = <M as Message>::IDEMPOTENT;
+    const __IS_ERROR: ErrorTest = <M as Message>::__IS_ERROR;
 
     #[inline]
     fn __check_reply() -> Check<M::Reply> {

@@ -13,6 +13,7 @@ pub(crate) mod layouts;
 pub(crate) mod malformed;
 pub(crate) mod method;
 pub(crate) mod mismatch;
+pub(crate) mod reply_errors;
 pub(crate) mod view;
 pub(crate) mod width;
 pub mod with;

@@ -3,16 +3,20 @@
 
 use std::future::{Future, poll_fn};
 use std::num::NonZeroUsize;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 
 use bytes::Bytes;
+use chinwag_core::drain::Phase;
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Admission, CallId, Code, HandlerQueue, Status};
 use chinwag_core::time::Instant;
 
-use crate::base::runtime::{BoxFuture, Runtime};
+use crate::base::guards::Leaving;
+use crate::base::runtime::{Alarm, BoxFuture, Runtime};
+use crate::base::state::NodeState;
 use crate::base::sync::{WaitList, lock};
 use crate::link::stream_halves::End;
 use crate::message::answer::Answer;
@@ -61,7 +65,7 @@ impl HandlerLimit {
         })
     }
 
-    /// Queues a call of `peer`. One without a `deadline` is never refused.
+    /// Queues a call or message of `peer`.
     pub(super) fn join(
         self: &Arc<Self>,
         shared: &SharedRef,
@@ -111,6 +115,26 @@ impl Place {
             if self.is(Admission::Waiting) { Poll::Pending } else { Poll::Ready(()) }
         })
     }
+
+    /// Waits like [`Place::decided`], and tells the queue of the call's timeout and of a leave.
+    async fn decided_in_time(&self, node: &NodeState) {
+        let (limit, runtime, call) = (&self.limit, &*self.runtime, self.call);
+        let (mut alarm, mut decided) = (Alarm::new(runtime), self.decided());
+        let mut leaving = Some(Leaving::new(&node.life, Phase::Announced));
+        poll_fn(|cx| {
+            if leaving.take_if(|it| Pin::new(it).poll(cx).is_ready()).is_some()
+                && let Some(end) = node.life.leave.deadline()
+            {
+                limit.change(runtime, |queue, now| queue.shorten(now, call, end));
+            }
+            let timeout = lock(&limit.queue).poll_timeout(call);
+            if let (Poll::Ready(()), Some(at)) = (alarm.poll(cx, timeout), timeout) {
+                lock(&limit.queue).handle_timeout(at, call);
+            }
+            Pin::new(&mut decided).poll(cx)
+        })
+        .await;
+    }
 }
 
 impl Drop for Place {
@@ -135,7 +159,9 @@ impl Limited {
         let refusal = |why| {
             let text =
                 format!("{service:?} runs as many handlers as it may (`handlers_max`), {why}");
-            Status::never_ran(Code::Overloaded, text)
+            // A retry after `Unavailable` is not charged to the caller's retry budget.
+            let is_leaving = node.life.leave.has_reached(Phase::Announced);
+            Status::never_ran(if is_leaving { Code::Unavailable } else { Code::Overloaded }, text)
         };
         let place = self.limit.join(shared, peer, method, deadline);
         if place.is(Admission::Waiting) {
@@ -144,10 +170,10 @@ impl Limited {
             if total.fetch_add(len, Relaxed) > node.budget.max() / 4 {
                 return Err(refusal("and its waiting calls fill a quarter of `held_max`"));
             }
-            place.decided().await;
+            place.decided_in_time(node).await;
         }
         if place.is(Admission::Refused) {
-            return Err(refusal("and the call has less time left than recent calls have needed"));
+            return Err(refusal("and the call has too little time left to wait any longer"));
         }
         Ok(place)
     }

@@ -69,9 +69,10 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// Returns how many handlers of this service may run at once, for all methods and callers
     /// together. It is asked once, when the service is added. Default `None`: no limit.
     ///
-    /// Further calls and messages wait, and calling nodes take turns. A call whose turn comes too
-    /// late fails as `Overloaded`, and has not run. One whose turn never comes ends by its
-    /// deadline, so its caller cannot know whether it ran. A stream counts until its handler
+    /// Further calls and messages wait, and calling nodes take turns. A call fails without having
+    /// run once it has waited for half of its time, or if less is left than recent calls have
+    /// needed. During a leave, its time ends with `drain_timeout` at the latest. The calls of one
+    /// node begin in order, whichever client has made them. A stream counts until its handler
     /// returns. A service that replaces a removed one has a limit of its own.
     ///
     /// A handler keeps its place while it makes a call. So handlers that call the same service,

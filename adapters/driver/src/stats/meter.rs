@@ -7,11 +7,12 @@ use std::time::Duration;
 use chinwag_core::rpc::Code;
 use chinwag_core::time::Instant;
 
+use crate::base::rotation::Rotation;
 use crate::base::runtime::Runtime;
 use crate::base::sharded::Sharded;
+use crate::stats::balancer::Balancer;
 use crate::stats::counters::{Count, MethodStats, Role};
 use crate::stats::latency::{Histogram, Latency};
-use crate::stats::outliers::Outliers;
 
 /// The number of error counters. Known codes are 1 to 12, and index 0 counts codes of later
 /// versions.
@@ -25,7 +26,9 @@ pub(crate) struct Meter {
     /// The number of failures, by code. They are rare, so these counters are not sharded.
     errors: [Count; CODES],
     /// The recent balanced calls to each member.
-    pub(crate) outliers: Mutex<Outliers>,
+    pub(crate) balancer: Mutex<Balancer>,
+    /// The rotation of balanced calls that are not restricted to a group.
+    pub(crate) rotation: Rotation,
 }
 
 #[derive(Debug)]

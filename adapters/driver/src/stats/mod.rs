@@ -1,5 +1,6 @@
 //! A node's observability: counters, meters, latencies, traces and interceptors.
 
+pub(crate) mod balancer;
 pub(crate) mod condition;
 pub(crate) mod counters;
 pub(crate) mod extension;
@@ -11,7 +12,6 @@ pub(crate) mod latency;
 pub(crate) mod meter;
 pub(crate) mod metric;
 pub(crate) mod openmetrics;
-pub(crate) mod outliers;
 pub mod part;
 pub(crate) mod trace;
 pub(crate) mod view;

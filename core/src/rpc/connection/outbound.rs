@@ -52,8 +52,7 @@ impl Connection {
                     Dequeued::Begun(call, number, waited) => (call, number, waited),
                     Dequeued::TooLate(call, blocked_by) => {
                         let why = format!(
-                            "{}, and the call has waited so long that it has less time left than \
-                             recent calls have needed",
+                            "{}, and the call has waited so long that it has too little time left",
                             blocked_by.text()
                         );
                         self.end_call(call, Code::Overloaded, &why);

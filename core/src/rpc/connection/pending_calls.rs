@@ -315,7 +315,7 @@ impl PendingCalls {
             let verdict = match self.count {
                 1 => Verdict::Begin,
                 _ => {
-                    let wait = Wait::of(calls.get(waiter.call)?.waiting()?);
+                    let wait = Wait::of(calls.get(waiter.call)?.waiting()?, class);
                     self.overload.judge(now, waiter.call, wait)
                 }
             };
@@ -359,7 +359,8 @@ impl PendingCalls {
         if (self.has_calls() || self.overload.has_begun_calls())
             && let Some(open) = calls.get(call)
         {
-            self.overload.handle_outcome(now, call, open.waiting().map(Wait::of), outcome);
+            let wait = open.waiting().map(|waiting| Wait::of(waiting, open.class));
+            self.overload.handle_outcome(now, call, wait, outcome);
         }
     }
 

@@ -5,7 +5,7 @@ use core::num::NonZeroUsize;
 use core::time::Duration;
 
 use crate::id::NodeId;
-use crate::rpc::send::overload::{Outcome, Overload, Verdict, Wait};
+use crate::rpc::send::overload::{Outcome, Overload, Verdict, Wait, limited_wait_max};
 use crate::rpc::send::wait_queue::{WaitQueue, Waiter};
 use crate::rpc::types::ids::CallId;
 use crate::slots::Slots;
@@ -16,7 +16,8 @@ use crate::time::Instant;
 ///
 /// Each call [joins](Self::join), and later either [finishes](Self::finish) or is
 /// [cancelled](Self::cancel). After each of these, the driver wakes the calls that
-/// [`poll_decided`](Self::poll_decided) returns. The queue has no timer.
+/// [`poll_decided`](Self::poll_decided) returns. A waiting call also has a
+/// [timeout](Self::poll_timeout). A driver that ignores it learns of the refusal at the call's turn.
 #[derive(Debug)]
 pub struct HandlerQueue {
     /// The number of handlers that may still begin.
@@ -45,6 +46,8 @@ struct Entry {
     serial: u32,
     peer: NodeId,
     wait: Wait,
+    /// The time at which the call is refused if it still waits.
+    refuse_at: Option<Instant>,
     admission: Admission,
 }
 
@@ -77,7 +80,9 @@ impl HandlerQueue {
         self.waiting += 1;
         self.serial = self.serial.wrapping_add(1);
         let (serial, wait) = (self.serial, Wait::at_server(method, now, timeout, round_trip));
-        let slot = self.entries.insert(Entry { serial, peer, wait, admission: Admission::Waiting });
+        let refuse_at = timeout.map(|timeout| now + limited_wait_max(timeout));
+        let entry = Entry { serial, peer, wait, refuse_at, admission: Admission::Waiting };
+        let slot = self.entries.insert(entry);
         let call = CallId { slot, serial };
         self.enqueue(call);
         call
@@ -91,10 +96,33 @@ impl HandlerQueue {
     /// Removes a call that has ended in any other way. Does nothing if it is removed already.
     pub fn cancel(&mut self, now: Instant, call: CallId) {
         let Some(&Entry { wait, .. }) = find(&self.entries, call) else { return };
-        let is_late = wait
-            .timeout
-            .is_some_and(|timeout| now.since(wait.since) >= wait.usable(timeout, Duration::ZERO));
+        let is_late =
+            wait.timeout.is_some_and(|timeout| now.since(wait.since) >= wait.usable(timeout));
         self.remove(now, call, if is_late { Outcome::DeadlineMissed } else { Outcome::Cancelled });
+    }
+
+    /// Shortens the wait of a call that must be over by `end`, as on a node that leaves.
+    pub fn shorten(&mut self, now: Instant, call: CallId, end: Instant) {
+        let at = now + limited_wait_max(end.since(now));
+        if let Some(entry) = self.entries.get_mut(call.slot()).filter(|it| it.serial == call.serial)
+        {
+            entry.refuse_at = Some(entry.refuse_at.map_or(at, |earlier| earlier.min(at)));
+        }
+    }
+
+    /// Returns when to call [`handle_timeout`](Self::handle_timeout) for `call`.
+    pub fn poll_timeout(&self, call: CallId) -> Option<Instant> {
+        find(&self.entries, call).filter(|entry| entry.admission == Admission::Waiting)?.refuse_at
+    }
+
+    /// Refuses `call` if it has waited as long as it may.
+    pub fn handle_timeout(&mut self, now: Instant, call: CallId) {
+        if self.poll_timeout(call).is_some_and(|at| at <= now)
+            && let Some(entry) = self.entries.get_mut(call.slot())
+        {
+            entry.admission = Admission::Refused;
+            self.waiting -= 1;
+        }
     }
 
     /// Returns the next call that has stopped waiting.
@@ -175,6 +203,34 @@ mod tests {
 
     use super::*;
     use crate::rng::Rng;
+
+    #[test]
+    fn s5_12_13_a_call_waits_for_half_of_its_time_or_of_the_drain() {
+        let at = |secs| Instant::ZERO + Duration::from_secs(secs);
+        for (timeout, drain_end, refused_at) in [
+            (Some(10), None, 5),
+            (Some(10), Some(30), 5),
+            (Some(60), Some(30), 16),
+            (None, Some(30), 16),
+        ] {
+            let (mut queue, timeout) =
+                (HandlerQueue::new(NonZeroUsize::MIN), timeout.map(Duration::from_secs));
+            let calls = [(); 2]
+                .map(|()| queue.join(at(0), NodeId::new(1), "method", timeout, Duration::ZERO));
+            assert_eq!(queue.poll_decided(at(0)), Some(calls[0]));
+            drain_end.into_iter().for_each(|end| queue.shorten(at(2), calls[1], at(end)));
+            assert_eq!(calls.map(|call| queue.poll_timeout(call)), [None, Some(at(refused_at))]);
+            for (now, second) in
+                [(refused_at - 1, Admission::Waiting), (refused_at, Admission::Refused)]
+            {
+                calls.into_iter().for_each(|call| queue.handle_timeout(at(now), call));
+                assert_eq!(
+                    calls.map(|call| queue.admission(call)),
+                    [Admission::Running, second].map(Some)
+                );
+            }
+        }
+    }
 
     /// One call arrives each millisecond, and is cancelled at the age of 40 ms.
     #[test]

@@ -11,6 +11,7 @@ use core::time::Duration;
 
 use super::waiting_call::WaitingCall;
 use crate::id::{fnv1a, fnv1a_from};
+use crate::rpc::flow::depth_quotas::Class;
 use crate::rpc::types::ids::CallId;
 use crate::time::Instant;
 
@@ -20,9 +21,6 @@ const WAIT_DIVISOR: u32 = 10;
 
 /// The number of answers over which their duration is averaged.
 const AVERAGED_ANSWERS: u32 = 16;
-
-/// Each answer lowers the spread of a method's durations by one part in this number.
-const SPREAD_DECAY: u32 = 64;
 
 /// The number of answers that outweigh one miss of a call that had little time. So a method loses
 /// at most about a ninth of its calls that way.
@@ -60,6 +58,8 @@ pub(crate) struct Wait {
     pub(crate) since: Instant,
     pub(crate) timeout: Option<Duration>,
     is_streaming: bool,
+    /// Whether the call is for a service that limits its handlers.
+    is_limited: bool,
     /// The round trip to the caller, if the call waits at its server.
     round_trip: Option<Duration>,
 }
@@ -80,8 +80,6 @@ struct Method {
     needs: Option<Duration>,
     /// The shortest time that an answer has taken after its call's wait.
     quickest: Option<Duration>,
-    /// The most by which a recent answer has taken longer than `quickest`.
-    spread: Duration,
     /// Whether calls have run out of time because of their wait. Until then, a call is left out
     /// only if it has less time than `quickest`.
     has_missed: bool,
@@ -143,8 +141,10 @@ impl Overload {
         let method = self.methods.entry(times.method).or_default();
         self.judged_at = Some(now);
         method.handle_age(waited);
-        let is_too_late =
-            |timeout| method.is_too_late(waited, waiting.usable(timeout, method.spread));
+        let is_too_late = |timeout| {
+            waiting.is_limited && waited >= limited_wait_max(timeout)
+                || method.is_too_late(waited, waiting.usable(timeout))
+        };
         if waiting.timeout.is_some_and(is_too_late) {
             return Verdict::Refuse;
         }
@@ -198,12 +198,13 @@ impl Overload {
 }
 
 impl Wait {
-    pub(crate) fn of(call: &WaitingCall) -> Self {
+    pub(crate) fn of(call: &WaitingCall, class: Class) -> Self {
         Self {
             method: MethodHash(fnv1a_from(fnv1a(call.service.as_bytes()), call.method.as_bytes())),
             since: call.since,
             timeout: call.timeout(),
             is_streaming: call.shape.is_streaming(),
+            is_limited: class.isolated.is_some(),
             round_trip: None,
         }
     }
@@ -215,15 +216,20 @@ impl Wait {
         round_trip: Duration,
     ) -> Self {
         let method = MethodHash(fnv1a(method.as_bytes()));
-        Self { method, since, timeout, is_streaming: false, round_trip: Some(round_trip) }
+        Self {
+            method,
+            since,
+            timeout,
+            is_streaming: false,
+            is_limited: true,
+            round_trip: Some(round_trip),
+        }
     }
 
     /// Returns the part of `timeout` that the call can use. A server does not learn that an answer
-    /// has arrived too late, so it keeps the round trip and a margin. The margin covers the `spread`
-    /// of the method's durations, because a handler that is cut off has wasted its place.
-    pub(crate) fn usable(self, timeout: Duration, spread: Duration) -> Duration {
-        let margin = timeout / 16 + spread.min(timeout / 4);
-        self.round_trip.map_or(timeout, |it| (timeout - margin).saturating_sub(it))
+    /// has arrived too late, so it keeps the round trip and a margin.
+    pub(crate) fn usable(self, timeout: Duration) -> Duration {
+        self.round_trip.map_or(timeout, |it| (timeout - timeout / 16).saturating_sub(it))
     }
 }
 
@@ -243,8 +249,6 @@ impl Method {
     /// Records an answer to a call that is `age` old, and that `took` this long after its wait.
     fn handle_answer(&mut self, age: Duration, took: Duration) {
         self.quickest = Some(self.quickest.map_or(took, |quickest| quickest.min(took)));
-        let excess = took - self.quickest.unwrap_or(took);
-        self.spread = excess.max(self.spread - self.spread / SPREAD_DECAY);
         let sample = with_margin(took);
         let needs = self.needs.unwrap_or(sample);
         self.needs = Some(needs - needs / AVERAGED_ANSWERS + sample / AVERAGED_ANSWERS);
@@ -311,6 +315,12 @@ impl Streak {
     fn length(&self, now: Instant) -> Option<Duration> {
         self.began_at.filter(|_| self.surplus > 0).map(|at| now.since(at))
     }
+}
+
+/// Returns how much of its `time` a call may wait for a limited service. The rest is for the handler,
+/// for the caller's own work after it, or for an attempt at another member.
+pub(crate) fn limited_wait_max(time: Duration) -> Duration {
+    time / 2
 }
 
 /// Returns `time` plus an eighth, which allows for jitter.

@@ -1,6 +1,6 @@
 //! [`Chooser`]: chooses the member for each attempt of one balanced call.
 
-use std::sync::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{Code, Status};
-use chinwag_core::select::{Consistency, NodeSelector, Picks, Topology};
+use chinwag_core::select::{Consistency, NodeSelector, Picks, Preference, Topology};
 use chinwag_core::time::{Instant, Now};
 
 use super::Balanced;
@@ -17,7 +17,8 @@ use crate::base::sync::lock;
 use crate::call::group::Group;
 use crate::call::target::OutboundRequest;
 use crate::serve::shared::Shared;
-use crate::stats::outliers::{Outcome, Outliers, Sampled, Verdict};
+use crate::stats::balancer::{Outcome, Verdict};
+use crate::stats::meter::Meter;
 
 /// The most times that `search` asks the selector for a single member before it asks for several.
 const TURNS_MAX: usize = 16;
@@ -26,13 +27,16 @@ const TURNS_MAX: usize = 16;
 /// was slow.
 const DIALS_AHEAD_MAX: usize = 64;
 
-/// The selector's choice, less the members that are unreachable or sick.
+/// The most members with which one is compared, which bounds the cost in a large cluster.
+const COMPARED_MAX: usize = 8;
+
+/// The selector's choice, less the members that are unreachable, sick or busy.
 pub(super) struct Chooser<'a> {
     shared: &'a Shared,
     selector: Option<&'a dyn NodeSelector>,
     group: Option<&'a Group>,
     request: &'a OutboundRequest,
-    outliers: &'a Mutex<Outliers>,
+    meter: &'a Meter,
 }
 
 enum Choice {
@@ -40,11 +44,12 @@ enum Choice {
     Sick(NodeId),
 }
 
-/// A guard that reports the `outcome` of one attempt to the method's [`Outliers`] when dropped.
+/// A guard that reports the `outcome` of one attempt to the method's balancer when dropped.
 pub(super) struct Observation<'a> {
     chooser: &'a Chooser<'a>,
-    call: Option<Sampled>,
-    pub(super) outcome: Outcome,
+    member: NodeId,
+    since: Instant,
+    outcome: Outcome,
 }
 
 impl<'a> Chooser<'a> {
@@ -54,22 +59,18 @@ impl<'a> Chooser<'a> {
             selector: client.selector.as_deref(),
             group: client.group.as_ref(),
             request,
-            outliers: &client.target.meter(request).outliers,
+            meter: client.target.meter(request),
         }
     }
 
     /// Records that an attempt at `member` begins now. Calls that are bound to their member, as by
     /// a key, may differ from those of other members, and so are not recorded.
-    pub(super) fn observe(&self, member: NodeId) -> Observation<'_> {
-        let of_node = || self.shared.selector.load().allows_ejection();
-        let is_observed = self.selector.map_or_else(of_node, NodeSelector::allows_ejection);
-        let call = is_observed.then(|| {
-            let (now, view) = (self.now(), self.shared.view.topology());
-            let mut outliers = lock(self.outliers);
-            outliers.prune(&view);
-            outliers.begin(now, member)
-        });
-        Observation { chooser: self, call: call.flatten(), outcome: Outcome::Abandoned }
+    pub(super) fn observe(&self, member: NodeId) -> Option<Observation<'_>> {
+        self.with_selector(|selector| selector.allows_ejection()).then(|| {
+            let (since, view) = (self.now(), self.shared.view.topology());
+            lock(&self.meter.balancer).begin(since, member, &view);
+            Observation { chooser: self, member, since, outcome: Outcome::Abandoned }
+        })
     }
 
     /// Returns a member for the next attempt that is not in `tried`, preferably a reachable one. If
@@ -88,8 +89,54 @@ impl<'a> Chooser<'a> {
                     return Some(Box::pin(self.choose_reachable(first, tried, deadline)).await);
                 }
                 None if last.code == Code::Overloaded && !tried.is_empty() => tried.clear(),
-                first => return first,
+                first => return first.map(|first| self.balance(first, tried)),
             }
+        }
+    }
+
+    /// Returns `selected`, or a less busy member outside `tried` that suits the selector as well.
+    fn balance(&self, selected: NodeId, tried: &[NodeId]) -> NodeId {
+        let preference = self.with_selector(|it| it.allows_ejection().then(|| it.preference()));
+        let Some(preference) = preference else { return selected };
+        let (now, on) = (self.now(), self.topology());
+        let usable = |others: &mut dyn Iterator<Item = NodeId>| {
+            let is_usable =
+                |id: &NodeId| !tried.contains(id) && self.shared.links.is_connected(*id);
+            let mut usable = Picks::new();
+            usable.extend(others.take(COMPARED_MAX).filter(is_usable));
+            usable.into_iter()
+        };
+        let selected = match preference {
+            Preference::DataCenter => selected,
+            Preference::LowLoad => {
+                let others = usable(&mut on.after(selected));
+                lock(&self.meter.balancer).limit_to_turn(now, selected, others)
+            }
+            // The order may matter to the user, so it holds unless its member is clearly slow.
+            _ => {
+                let (others, balancer) =
+                    (usable(&mut on.after(selected)), lock(&self.meter.balancer));
+                let quicker = others.filter(|other| balancer.is_far_slower(selected, *other));
+                return balancer.less_busy(now, selected, quicker);
+            }
+        };
+        let equals = usable(&mut on.after_in_data_center(selected));
+        lock(&self.meter.balancer).less_busy(now, selected, equals)
+    }
+
+    /// Returns the members that may be called. Each method rotates through them by itself, or two
+    /// methods that alternate would each reach only every second member.
+    fn topology(&self) -> Arc<Topology> {
+        match self.group {
+            Some(group) => group.topology_of(self.request.service, self.request.method),
+            None => self.meter.rotation.of(&self.shared.view.topology(), |_| true),
+        }
+    }
+
+    fn with_selector<T>(&self, ask: impl FnOnce(&dyn NodeSelector) -> T) -> T {
+        match self.selector {
+            Some(selector) => ask(selector),
+            None => ask(&***self.shared.selector.load()),
         }
     }
 
@@ -145,9 +192,7 @@ impl<'a> Chooser<'a> {
     /// Runs after one dial was slow. Others may be slow too, as for a guest (a caller that is not a
     /// member) behind a load balancer, and each would delay another call.
     fn dial_others(&self, now: Now) {
-        let Shared { links, view, .. } = self.shared;
-        let (group, everybody) = (self.group.map(Group::topology), view.topology());
-        let on = group.as_ref().unwrap_or(&everybody);
+        let (links, on) = (&self.shared.links, self.topology());
         let all = on.iter().filter_map(|member| self.destination(member));
         for to in all.filter(|to| links.reach(now, *to) == Reach::Untried).take(DIALS_AHEAD_MAX) {
             links.dial_if_due(now, to);
@@ -172,10 +217,7 @@ impl<'a> Chooser<'a> {
     /// round-robin selection stays even. Then asks for two, three and all members, because a
     /// selector with a fixed order always returns the same single member.
     fn search(&self, passed: &[NodeId], mut accepts: impl FnMut(NodeId) -> bool) -> Option<Choice> {
-        let shared = self.shared;
-        let group = self.group.map(Group::topology);
-        let everybody = shared.view.topology();
-        let on = group.as_ref().unwrap_or(&everybody);
+        let (shared, on) = (self.shared, &*self.topology());
         let of_node = shared.selector.load();
         let selector = self.selector.unwrap_or_else(|| {
             self.warn_of_default_selector(on);
@@ -236,7 +278,7 @@ impl<'a> Chooser<'a> {
     /// Returns whether calls pass over `member` for now, and reports when they begin to.
     fn is_ejected(&self, member: NodeId, among: &Topology) -> bool {
         let now = self.now();
-        let verdict = lock(self.outliers).judge(now, member, among);
+        let verdict = lock(&self.meter.balancer).judge(now, member, among);
         if let Verdict::Eject(symptom) = verdict {
             self.shared.links.counters.ejections.add(1);
             let &OutboundRequest { service, method, .. } = self.request;
@@ -273,11 +315,16 @@ impl<'a> Chooser<'a> {
     }
 }
 
+impl Observation<'_> {
+    pub(super) fn end(mut self, outcome: Outcome) {
+        self.outcome = outcome;
+    }
+}
+
 impl Drop for Observation<'_> {
     fn drop(&mut self) {
-        if let Some(call) = self.call {
-            let now = self.chooser.now();
-            lock(self.chooser.outliers).end(now, call, self.outcome);
-        }
+        let Self { chooser, member, since, outcome } = *self;
+        let now = chooser.now();
+        lock(&chooser.meter.balancer).end(now, member, now.since(since), outcome);
     }
 }

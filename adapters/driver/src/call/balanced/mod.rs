@@ -16,7 +16,7 @@ use chinwag_core::rpc::Status;
 use chinwag_core::select::NodeSelector;
 
 use self::attempts::Attempts;
-use self::chooser::Chooser;
+use self::chooser::{Chooser, Observation};
 use crate::base::limits::RETRY_ATTEMPTS_DEFAULT;
 use crate::base::retries::RetryBudget;
 use crate::base::runtime::{Alarm, BoxFuture};
@@ -29,7 +29,7 @@ use crate::link::call::Call;
 use crate::message::answer::ReplyParts;
 use crate::message::method::{Message, Method, Received, Streaming, stream_fingerprint};
 use crate::serve::service::{Handler, Service, StreamHandler};
-use crate::stats::outliers::Outcome;
+use crate::stats::balancer::Outcome;
 
 /// The least time for which a call waits for one member before it moves to another.
 const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
@@ -41,15 +41,27 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// dial succeeds. Skipping does not count as an attempt, and the dial is repeated in the
 /// background. Such a member is called only if no other member is left.
 ///
-/// A sick member is passed over too, if the selector [allows it](NodeSelector::allows_ejection). A
-/// member is sick for one unary method if five of its recent calls have all failed or are all slow,
-/// and at least half of the other members do better. An `AppError` is no failure. A call is slow
-/// once it has taken over 100 ms, four times the others' shortest recent time, and 1.5 times their
-/// longest, with four round trips allowed for distance. Calls that are dropped after 1.5 times that
-/// longest count together as one longer call. A sick member gets a trial call after 1 s, and then
-/// after twice as long each time, up to 16 s. Its ejection ends with one good call, or when the
-/// others are slow too. At most half of the members are passed over. All clients of a node share
-/// these observations.
+/// # Sick and slow members
+///
+/// If the selector [allows it](NodeSelector::allows_ejection), the recent calls of each unary
+/// method correct its choice. All clients of a node share these observations.
+///
+/// A member is *ejected* if its last five calls have failed. A deadline or a timeout around the
+/// call counts as a failure, and an `AppError` does not. It is also ejected if five calls are open
+/// and it has been silent for 0.5 s plus twice its longest recent reply. An ejection lasts until
+/// the member answers, and only while another member succeeds. The member gets a trial call 1 s
+/// after its last call has ended. While trials end with errors, that wait doubles up to 16 s.
+///
+/// A slow member gives its turn to a member of its data centre that has fewer open calls, and no
+/// more errors among its last eight replies. Your own selector keeps its order, unless the member's
+/// last reply has taken so long that the other member would have counted as silent.
+///
+/// The errors that count are a [`Status`], and the `Err` of a `Result` that a macro declares as the
+/// reply. Any other reply than that, `()` or an unsigned integer of 32 bits or more may hide an
+/// error. A member then gives up its turn only if most members are less busy. So the slow one of
+/// two members keeps its calls, and a majority that fails fast in this way attracts calls.
+///
+/// # Waiting and retries
 ///
 /// If the chosen member has no capacity, the call waits until its deadline. Each time it has waited
 /// for `room_wait_max` or half of its remaining time, it moves to a member for which no call is
@@ -158,8 +170,19 @@ impl<S: Service> Balanced<S> {
         let mut attempts = Attempts::begin(self);
         let chooser = Chooser::new(self, &outbound);
         while let Some(member) = attempts.next(self, &chooser).await {
-            match self.attempt(member, &chooser, &outbound, &mut attempts).await {
-                Ok(arrived) => return receive::<M>(arrived.body),
+            let (result, observation) =
+                self.attempt(member, &chooser, &outbound, &mut attempts).await;
+            let result = result.and_then(|arrived| receive::<M>(arrived.body));
+            if let Some(observation) = observation {
+                observation.end(match (&result, M::__IS_ERROR) {
+                    (Err(status), _) => Outcome::of(status),
+                    (Ok(_), None) => Outcome::OpaqueReply,
+                    (Ok(reply), Some(is_error)) if is_error(reply) => Outcome::RequestError,
+                    (Ok(_), Some(_)) => Outcome::Success,
+                });
+            }
+            match result {
+                Ok(reply) => return Ok(reply),
                 Err(status) => attempts.fail(status, M::IDEMPOTENT),
             }
         }
@@ -239,13 +262,13 @@ impl<S: Service> Balanced<S> {
     /// Makes one attempt at a unary call, starting at `member`, and returns the result. Each time
     /// the call has waited unsent for a while, it moves to a member for which no call is
     /// waiting, if there is one. Only the last member counts as tried.
-    async fn attempt(
+    async fn attempt<'a>(
         &self,
         mut member: NodeId,
-        chooser: &Chooser<'_>,
+        chooser: &'a Chooser<'_>,
         outbound: &OutboundRequest,
         attempts: &mut Attempts,
-    ) -> Result<ReplyParts, Status> {
+    ) -> (Result<ReplyParts, Status>, Option<Observation<'a>>) {
         let (deadline, tried) = (attempts.deadline, &mut attempts.tried);
         let node = &self.target.shared.node;
         let later = || {
@@ -268,12 +291,11 @@ impl<S: Service> Balanced<S> {
                     *at = (is_waiting && next.is_none()).then(later);
                 }
             };
-            let mut observation = chooser.observe(member);
+            let observation = chooser.observe(member);
             let result = target.send_with(outbound, Some(&mut waiting)).await;
             let Some(next) = next else {
-                observation.outcome = Outcome::of(&result);
                 tried.push(member);
-                return result;
+                return (result, observation);
             };
             member = next;
         }

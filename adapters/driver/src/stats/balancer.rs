@@ -1,0 +1,257 @@
+//! [`Balancer`]: corrects a selector's choice by the recent calls of one method.
+//!
+//! A member that fails or is silent is *ejected*: calls pass over it, except for a trial now and
+//! then. A slow member is not. Its open calls add up, so it gives its turn to a less busy member,
+//! but still gets enough calls to warm a cache or to answer a long poll.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chinwag_core::id::NodeId;
+use chinwag_core::rpc::{Code, Status};
+use chinwag_core::select::Topology;
+use chinwag_core::time::Instant;
+
+/// The number of failed or unanswered calls that make a member sick. Envoy also counts five.
+const BAD_CALLS: u32 = 5;
+
+/// The time without a reply that is always allowed. A busy host can cause such a delay.
+const SILENCE_MIN: Duration = Duration::from_millis(500);
+
+/// Each reply lowers a member's longest time by one part in this number.
+const LONGEST_DECAY: u32 = 128;
+
+/// The bounds of the wait before an ejected member gets a trial call.
+const TRIAL_WAIT_MIN: Duration = Duration::from_secs(1);
+const TRIAL_WAIT_MAX: Duration = Duration::from_secs(16);
+
+/// The recent balanced calls of one method, by member.
+#[derive(Debug, Default)]
+pub(crate) struct Balancer {
+    members: BTreeMap<NodeId, Record>,
+    /// The version of the view from which the members were last pruned.
+    version: u64,
+    /// The time that the latest reply of any member has taken.
+    latest: Option<Duration>,
+    /// Whether the replies are of a type in which an error would not be recognised.
+    may_hide_errors: bool,
+    /// The number of calls of [`Balancer::limit_to_turn`].
+    turns: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Record {
+    open: u32,
+    /// The last eight calls that failed or were unanswered, with the latest in the lowest bit.
+    failures: u8,
+    /// The same for errors of any kind.
+    errors: u8,
+    /// Whether the last call was refused, as by a member without the service.
+    has_refused: bool,
+    /// The times of the latest reply and of the longest recent one. They are zero before the first.
+    latest: Duration,
+    longest: Duration,
+    /// The start of the first call since the member last answered or was idle.
+    awaited_since: Option<Instant>,
+    /// The value of `Balancer::turns` at the member's last turn.
+    turn: u64,
+    ejected_at: Option<Instant>,
+    /// The time from which the member is worth a call, however its last ones have ended.
+    trial_at: Option<Instant>,
+}
+
+/// The way in which a call has ended, as far as it concerns the member's health.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Success,
+    /// A reply that may hold an error, for all that its type shows.
+    OpaqueReply,
+    /// An error of the application or of the request, which is no sickness.
+    RequestError,
+    Failure,
+    /// The deadline has passed.
+    Unanswered,
+    /// The member does not take such calls: it lacks the method, is leaving, or is gone.
+    Refusal,
+    /// The caller stopped waiting, or never sent the call.
+    Abandoned,
+}
+
+/// The decision whether a call may go to a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Admit,
+    /// The member is passed over for the first time, which the caller reports.
+    Eject(Symptom),
+    StillEjected,
+}
+
+/// The reason why a member is ejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Symptom {
+    Failing,
+    Silent,
+}
+
+impl Balancer {
+    /// Records the start of a call. Forgets the members that are not in `view`, the whole cluster.
+    pub(crate) fn begin(&mut self, now: Instant, member: NodeId, view: &Topology) {
+        if std::mem::replace(&mut self.version, view.version()) != view.version() {
+            self.members.retain(|id, record| record.open > 0 || view.load(*id).is_some());
+        }
+        let record = self.members.entry(member).or_default();
+        record.awaited_since = record.awaited_since.filter(|_| record.open > 0).or(Some(now));
+        record.open += 1;
+        record.trial_at = Some(now + TRIAL_WAIT_MAX);
+    }
+
+    /// Records the end of a call that `took` this long.
+    pub(crate) fn end(&mut self, now: Instant, member: NodeId, took: Duration, outcome: Outcome) {
+        use Outcome::{Abandoned, Failure, OpaqueReply, Refusal, Success, Unanswered};
+        let Some(record) = self.members.get_mut(&member) else { return };
+        record.open -= 1;
+        // The wait doubles with each failed trial. An unanswered one may be an idle long poll.
+        let failing_since = record.ejected_at.filter(|_| outcome == Failure).unwrap_or(now);
+        record.trial_at =
+            Some(now + now.since(failing_since).clamp(TRIAL_WAIT_MIN, TRIAL_WAIT_MAX));
+        // A timeout around the call counts, but not the narrow loss of a race between two calls.
+        if outcome == Abandoned && self.latest.is_none_or(|latest| took <= latest + latest / 2) {
+            record.awaited_since = None;
+            return;
+        }
+        let is_reply = matches!(outcome, Success | OpaqueReply);
+        let has_failed = matches!(outcome, Failure | Unanswered | Abandoned);
+        record.failures = record.failures << 1 | u8::from(has_failed);
+        record.errors = record.errors << 1 | u8::from(!is_reply);
+        record.has_refused = outcome == Refusal;
+        record.awaited_since.take_if(|_| !has_failed);
+        // A member that fails on and off is not reported each time.
+        record.ejected_at.take_if(|_| record.failures == 0);
+        if is_reply {
+            (self.latest, self.may_hide_errors) = (Some(took), outcome == OpaqueReply);
+            record.latest = took;
+            record.longest = took.max(record.longest - record.longest / LONGEST_DECAY);
+        }
+    }
+
+    /// Decides whether a call that could go to any member of `among` may go to `member`. A sick
+    /// member is ejected only while another can be expected to succeed.
+    pub(crate) fn judge(&mut self, now: Instant, member: NodeId, among: &Topology) -> Verdict {
+        let record = self.record(member);
+        let has_stand_in = || among.iter().any(|id| self.record(id).may_succeed(now));
+        let symptom = record.symptom(now).filter(|_| !record.is_trial_due(now) && has_stand_in());
+        match (symptom, record.ejected_at) {
+            (None, _) => Verdict::Admit,
+            (Some(_), Some(_)) => Verdict::StillEjected,
+            (Some(symptom), None) => {
+                self.members.insert(member, Record { ejected_at: Some(now), ..record });
+                Verdict::Eject(symptom)
+            }
+        }
+    }
+
+    /// Returns `member`, or one of `others` that has fewer open calls.
+    ///
+    /// A member that fails fast has no open calls. So only those with no more errors than `member`
+    /// count. If errors may be hidden, the median member gets the call in place of the least busy.
+    pub(crate) fn less_busy(
+        &self,
+        now: Instant,
+        member: NodeId,
+        others: impl Iterator<Item = NodeId>,
+    ) -> NodeId {
+        let own = self.record(member);
+        if own.open == 0 || own.symptom(now).is_some() {
+            return member;
+        }
+        let mut ranking = Vec::from_iter(
+            self.healthy(now, others.chain([member]))
+                .filter(|(_, it)| it.errors.count_ones() <= own.errors.count_ones())
+                .map(|(id, it)| (it.open, it.latest, id)),
+        );
+        ranking.sort_unstable();
+        let (open, _, id) = ranking[if self.may_hide_errors { ranking.len() / 2 } else { 0 }];
+        if open < own.open { id } else { member }
+    }
+
+    /// Returns `member`, which was selected for its low load, unless quick errors may be the cause
+    /// of that. The call then goes to the member that has waited longest for a turn.
+    pub(crate) fn limit_to_turn(
+        &mut self,
+        now: Instant,
+        mut member: NodeId,
+        others: impl Iterator<Item = NodeId>,
+    ) -> NodeId {
+        let own = self.record(member);
+        if (own.errors != 0 || self.may_hide_errors) && own.symptom(now).is_none() {
+            let next = self.healthy(now, others.chain([member])).min_by_key(|(_, it)| it.turn);
+            member = next.map_or(member, |(id, _)| id);
+        }
+        self.turns += 1;
+        self.members.entry(member).and_modify(|record| record.turn = self.turns);
+        member
+    }
+
+    /// Returns whether `other` would count as silent if it took as long as `member` last has.
+    pub(crate) fn is_far_slower(&self, member: NodeId, other: NodeId) -> bool {
+        self.record(other).silence_max().is_some_and(|max| self.record(member).latest > max)
+    }
+
+    fn healthy(
+        &self,
+        now: Instant,
+        members: impl Iterator<Item = NodeId>,
+    ) -> impl Iterator<Item = (NodeId, Record)> {
+        members.map(|id| (id, self.record(id))).filter(move |(_, it)| it.symptom(now).is_none())
+    }
+
+    fn record(&self, member: NodeId) -> Record {
+        self.members.get(&member).copied().unwrap_or_default()
+    }
+}
+
+impl Record {
+    fn symptom(&self, now: Instant) -> Option<Symptom> {
+        if self.failures.trailing_ones() >= BAD_CALLS {
+            return Some(Symptom::Failing);
+        }
+        let is_silent = self.open >= BAD_CALLS && self.silence(now) > self.silence_max()?;
+        is_silent.then_some(Symptom::Silent)
+    }
+
+    /// Returns whether the member is far from sick, or worth a trial. The margin keeps members that
+    /// fall sick together from ejecting each other.
+    fn may_succeed(&self, now: Instant) -> bool {
+        let is_late = self.silence_max().is_some_and(|max| self.silence(now) > max / 2);
+        self.is_trial_due(now) || self.failures.count_ones() <= 1 && !self.has_refused && !is_late
+    }
+
+    fn is_trial_due(&self, now: Instant) -> bool {
+        self.trial_at.is_none_or(|at| at <= now)
+    }
+
+    fn silence(&self, now: Instant) -> Duration {
+        now.since(self.awaited_since.unwrap_or(now))
+    }
+
+    /// Returns the longest normal silence, or `None` if no reply has shown what is normal.
+    fn silence_max(&self) -> Option<Duration> {
+        (!self.longest.is_zero()).then(|| SILENCE_MIN + 2 * self.longest)
+    }
+}
+
+impl Outcome {
+    /// Returns the outcome of a call that has ended with `status`.
+    pub(crate) fn of(status: &Status) -> Self {
+        match status.code {
+            Code::AppError | Code::TooLarge | Code::Cancelled => Self::RequestError,
+            Code::DeadlineExceeded | Code::Overloaded if status.never_sent() => Self::Abandoned,
+            Code::DeadlineExceeded => Self::Unanswered,
+            code if code == Code::Overloaded || status.may_have_run() => Self::Failure,
+            _ => Self::Refusal,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,129 @@
+//! The seeded program of balanced calls. It runs each episode twice: balanced, and with plain
+//! rotation as the control.
+
+use chinwag_tests::seeds;
+
+use super::long_polls::poll_through_bursts;
+use super::*;
+
+/// The length of an episode, in which 2,000 calls are made.
+const SECONDS: u64 = 10;
+
+/// The number of calls by which balancing may do worse than rotation: 3 %.
+const TOLERANCE: usize = 60;
+
+/// The number of kinds of episode.
+const KINDS: u32 = 8;
+
+/// A seed draws the cluster's size, the selector, the type of the reply, and two episodes. Calls of
+/// a slow method run beside them. After each episode all members recover, and must get calls again.
+#[test]
+#[ignore = "slow"]
+fn balancing_avoids_sick_members_and_never_does_worse_than_rotation() {
+    check(seeds!(quick: 1, whole: 16), |world| async move {
+        let log = Log::warnings();
+        let members = 2 + (world.seed() % 7) as u32;
+        let mut cluster = Cluster::in_one_data_center(&world, members).await;
+        cluster.reply = Reply::ALL[world.choose(3) as usize];
+        if world.choose(2) == 0 {
+            cluster.caller.set_selector(PowerOfTwo::new(0));
+        }
+        let (runtime, client) = (cluster.caller.runtime(), cluster.caller.balanced());
+        cluster.caller.spawn(async move {
+            loop {
+                let client = ServerClient(client.clone());
+                runtime.spawn(async move { client.report().await.expect("it always works") });
+                runtime.sleep(millis(100)).await;
+            }
+        });
+        let first = u32::try_from(world.seed() % u64::from(KINDS)).expect("it is small");
+        for kind in [first, world.choose(KINDS)] {
+            run_episode(&cluster, kind, members, &log).await;
+            cluster.set_sick([]);
+            world.run_for(secs(16)).await;
+            let outcome = cluster.load(members.into()).await;
+            assert_eq!((outcome.bad, outcome.members_with(100)), (0, members as usize));
+            assert_eq!(log.take("method=\"report\""), [""; 0]);
+        }
+    });
+}
+
+async fn run_episode(cluster: &Cluster, kind: u32, members: u32, log: &Log) {
+    let world = &cluster.world;
+    let first = world.choose(members);
+    let ids = |count| (0..count).map(move |at| u64::from(2 + (first + at) % members));
+    let any_kind = || Sickness::AVOIDED[world.choose(3) as usize];
+    let up_to = |most| 1 + world.choose(most);
+    // If errors are hidden, a slow member looks like a healthy one beside members that fail at
+    // once. The larger side is then taken to be healthy, and on a tie the slow side.
+    let (slow_max, erring_max) = match cluster.reply {
+        Reply::Struct => ((members - 1) / 2, members / 2),
+        Reply::Unit | Reply::Result => (members / 2, members - 1),
+    };
+    match kind {
+        // Every member is slow.
+        0 => {
+            compare(cluster, ids(members).map(|id| (id, Sickness::Slow)), |_| 20).await;
+            assert_eq!(log.of(1, LOG_LINE), [""; 0]);
+        }
+        // Some requests are slow, whichever member gets them.
+        1 => {
+            let percent = up_to(50);
+            let time_ms = |rng: &mut Rng| if rng.below(100) < percent { 1_000 } else { 20 };
+            let outcome = compare(cluster, [], time_ms).await;
+            assert_eq!(outcome.members_with(1_000 / members as usize), members as usize);
+        }
+        // Most members are sick.
+        2 => _ = compare(cluster, ids(members / 2 + 1).map(|id| (id, any_kind())), |_| 20).await,
+        // Some members have a cold cache, which the episode must warm.
+        3 => {
+            let cold = ids(up_to(members - 1)).map(|id| (id, Sickness::Cold { calls: 30 }));
+            compare(cluster, cold, |_| 20).await;
+            let outcome = cluster.load(members.into()).await;
+            assert_eq!(outcome.members_with(100), members as usize, "{outcome:?}");
+        }
+        // Some members reply with errors at once.
+        4 => {
+            let time_ms = [5, 20, 150, 2_000][world.choose(4) as usize];
+            let erring = ids(up_to(erring_max)).map(|id| (id, Sickness::RepliesError));
+            compare(cluster, erring, |_| time_ms).await;
+        }
+        // The calls are long polls.
+        5 => {
+            let (hold, pause) = (secs(up_to(7).into()), [millis(up_to(30_000).into())]);
+            let control =
+                poll_through_bursts(cluster, Some(Rotation::default()), hold, &pause).await;
+            let (wait, failed) = poll_through_bursts(cluster, None, hold, &pause).await;
+            assert!(wait < secs(2) && failed <= control.1, "{wait:?}, {failed}; {control:?}");
+        }
+        // At most half are sick, each in its own way.
+        _ => {
+            let count = up_to(members / 2);
+            let outcome = compare(cluster, ids(count).map(|id| (id, any_kind())), |_| 20).await;
+            assert!(outcome.bad < 100 || count > slow_max, "{count} are sick: {outcome:?}");
+        }
+    }
+}
+
+/// Makes the same calls in plain rotation and then balanced, and checks that the balanced ones do
+/// no worse. Returns their outcome.
+async fn compare(
+    cluster: &Cluster,
+    sick: impl IntoIterator<Item = (u64, Sickness)>,
+    time_ms: impl Fn(&mut Rng) -> u64,
+) -> Outcome {
+    let (sick, rotation) = (Vec::from_iter(sick), Rotation::default());
+    let run = async |configure: &dyn Fn(Balanced<Server>) -> Balanced<Server>| {
+        let mut rng = Rng::new(cluster.world.seed());
+        cluster.set_sick(sick.clone());
+        cluster.load_with(SECONDS, configure, || time_ms(&mut rng)).await
+    };
+    let control = run(&|client| client.selector(rotation.clone())).await;
+    let outcome = run(&|client| client).await;
+    assert!(
+        outcome.failed <= control.failed + TOLERANCE && outcome.bad <= control.bad + TOLERANCE,
+        "{sick:?} with {:?}: balanced {outcome:?}, in rotation {control:?}",
+        cluster.reply
+    );
+    outcome
+}
