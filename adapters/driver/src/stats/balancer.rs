@@ -100,6 +100,10 @@ impl Balancer {
             self.members.retain(|id, record| record.open > 0 || view.load(*id).is_some());
         }
         let record = self.members.entry(member).or_default();
+        // Failures say nothing about a member that has not been called for long.
+        if record.open == 0 && record.trial_at.is_some_and(|at| at + TRIAL_WAIT_MAX <= now) {
+            *record = Record { longest: record.longest, turn: record.turn, ..Record::default() };
+        }
         record.awaited_since = record.awaited_since.filter(|_| record.open > 0).or(Some(now));
         record.open += 1;
         record.trial_at = Some(now + TRIAL_WAIT_MAX);
