@@ -1,13 +1,13 @@
 //! [The guide]: guide
 //!
 #![doc = include_str!("../README.md")]
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 /// The guide to the simulator: how to test services, which faults exist, and how it works.
 ///
 /// [The reference]: https://github.com/chinwag-rs/chinwag/blob/main/sim/REFERENCE.md
 ///
-#[doc = include_str!("../docs/simulation.md")]
+#[cfg_attr(any(runs_tokio, not(doctest)), doc = include_str!("../docs/simulation.md"))]
 ///
 /// # The layers
 ///
@@ -57,7 +57,7 @@ pub mod node;
 pub mod protocol;
 #[doc(hidden)]
 pub use {
-    base::{choices, clock, minimise, progress, queue, repeat, span, trace},
+    base::{choices, clock, minimise, progress, queue, repeat, span, system, trace},
     checker::mutant,
     fault::swarm,
 };

@@ -4,7 +4,8 @@
 //! A socket belongs to the process whose code opens it, and suffers the faults of that host and its
 //! links. Host 3 has the name `node3`. The story has no host, so it opens sockets in a node's task.
 //!
-//! ```
+#![cfg_attr(runs_tokio, doc = " ```")]
+#![cfg_attr(not(runs_tokio), doc = " ```no_run")]
 //! use chinwag::Node;
 //! use chinwag_sim::check;
 //! use chinwag_sim::net::{TcpListener, TcpStream};
@@ -31,41 +32,31 @@
 //! A stream has no timeout of its own. If it is half-open, or its peer has no power, it stays
 //! silent. So give long-lived clients a keep-alive, such as tonic's `http2_keep_alive_interval`.
 //!
-//! # hyper, axum and tonic
-//!
-//! `tests/ecosystem` in the repository serves tonic and axum on these sockets. Their servers put
-//! the real time into the header `date`, so that runs do not repeat. Give them this layer:
-//!
-//! ```text
-//! MapResponseLayer::new(|mut response: Response<Body>| {
-//!     let date = HeaderValue::from_static("Tue, 14 Nov 2023 22:13:20 GMT");
-//!     response.headers_mut().insert("date", date);
-//!     response
-//! })
-//! ```
+//! `tests/ecosystem` in the repository serves tonic and axum on these sockets. They read the system's
+//! clock, so they need [`simulate_system!`](crate::simulate_system).
 
 mod addr;
+pub mod tcp;
 
 use std::fmt;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
-use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::{Context, Poll, ready};
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
 
 use chinwag::runtime::{Listener, Runtime, Stream};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::base::pool::lock;
-use crate::node::Virtual;
+use self::tcp::{OwnedReadHalf, OwnedWriteHalf, ReadHalf, WriteHalf};
 use crate::node::bridge::Owner;
+use crate::node::{Virtual, VirtualListener, VirtualStream};
 
 pub use addr::ToSocketAddrs;
 
 /// A simulated TCP socket that accepts connections. It fails once its process has ended.
 pub struct TcpListener {
-    socket: Socket<dyn Listener>,
+    socket: Socket<VirtualListener>,
     /// The queue of the tasks in `accept`, because the socket wakes only one task.
     acceptors: tokio::sync::Mutex<()>,
 }
@@ -79,7 +70,7 @@ impl TcpListener {
     /// # Panics
     /// Outside of a simulated process that has tokio.
     pub async fn bind(addr: impl ToSocketAddrs) -> io::Result<Self> {
-        let socket = Socket::open(addr.to_host_and_port(), Virtual::listen).await?;
+        let socket = Socket::open(addr.to_host_and_port(), Virtual::bind_tcp).await?;
         Ok(Self { socket, acceptors: tokio::sync::Mutex::default() })
     }
 
@@ -94,10 +85,10 @@ impl TcpListener {
 
     /// Polls for the next connection. Only the waker of the latest call is woken.
     pub fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
-        let stream = ready!(self.socket.poll(cx, |listener, cx| listener.poll_accept(cx)))?;
+        let stream = ready!(self.socket.poll(cx, VirtualListener::accept))?;
         let peer = stream.peer_addr()?;
-        let socket = Socket { inner: Mutex::new(stream), process: self.socket.process.clone() };
-        Poll::Ready(Ok((TcpStream { socket }, peer)))
+        let socket = Socket { inner: stream, process: self.socket.process.clone() };
+        Poll::Ready(Ok((TcpStream::new(socket), peer)))
     }
 
     /// Returns the address on which the socket listens.
@@ -115,10 +106,12 @@ impl fmt::Debug for TcpListener {
     }
 }
 
-/// One end of a simulated TCP connection. It fails once its process has ended. `tokio::io::split`
-/// gives its two halves.
+/// One end of a simulated TCP connection. It fails once its process has ended.
 pub struct TcpStream {
-    socket: Socket<dyn Stream>,
+    socket: Socket<VirtualStream>,
+    /// The queues of the tasks that wait through `&self`, because each direction wakes only one task.
+    readers: AssertUnwindSafe<tokio::sync::Mutex<()>>,
+    writers: AssertUnwindSafe<tokio::sync::Mutex<()>>,
 }
 
 impl TcpStream {
@@ -130,7 +123,73 @@ impl TcpStream {
     /// # Panics
     /// Outside of a simulated process that has tokio.
     pub async fn connect(addr: impl ToSocketAddrs) -> io::Result<Self> {
-        Ok(Self { socket: Socket::open(addr.to_host_and_port(), Virtual::connect).await? })
+        Socket::open(addr.to_host_and_port(), Virtual::dial).await.map(Self::new)
+    }
+
+    fn new(socket: Socket<VirtualStream>) -> Self {
+        Self { socket, readers: Default::default(), writers: Default::default() }
+    }
+
+    /// Returns two halves that can read and write at the same time.
+    pub fn split(&mut self) -> (ReadHalf<'_>, WriteHalf<'_>) {
+        (ReadHalf(self), WriteHalf(self))
+    }
+
+    /// Returns two halves that can move to different tasks.
+    pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {
+        let stream = Arc::new(self);
+        (OwnedReadHalf(stream.clone()), OwnedWriteHalf(stream))
+    }
+
+    /// Waits for bytes, and copies them into `buf` without consuming them. Returns their number.
+    ///
+    /// # Errors
+    /// If the connection was reset, or the process has ended.
+    pub async fn peek(&self, buf: &mut [u8]) -> io::Result<usize> {
+        let _first = self.readers.lock().await;
+        poll_fn(|cx| self.socket.poll(cx, |stream, waker| stream.peek(waker, buf))).await
+    }
+
+    /// Waits until [`try_read`](Self::try_read) would not block.
+    ///
+    /// # Errors
+    /// If the process has ended.
+    pub async fn readable(&self) -> io::Result<()> {
+        _ = self.peek(&mut []).await;
+        self.socket.get().map(drop)
+    }
+
+    /// Reads without waiting, and returns the number of bytes.
+    ///
+    /// # Errors
+    /// `WouldBlock` if no bytes have arrived, and otherwise as a read.
+    pub fn try_read(&self, buf: &mut [u8]) -> io::Result<usize> {
+        or_would_block(self.socket.get()?.read(None, buf))
+    }
+
+    /// Waits until [`try_write`](Self::try_write) would not block.
+    ///
+    /// # Errors
+    /// If the process has ended.
+    pub async fn writable(&self) -> io::Result<()> {
+        let _first = self.writers.lock().await;
+        poll_fn(|cx| self.socket.poll(cx, |stream, waker| stream.writable(waker).map(Ok))).await
+    }
+
+    /// Writes without waiting, and returns the number of bytes.
+    ///
+    /// # Errors
+    /// `WouldBlock` if the buffers are full, and otherwise as a write.
+    pub fn try_write(&self, buf: &[u8]) -> io::Result<usize> {
+        or_would_block(self.socket.get()?.write(None, &[IoSlice::new(buf)]))
+    }
+
+    /// Returns the address of this end.
+    ///
+    /// # Errors
+    /// If the process has ended.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.get()?.local_addr()
     }
 
     /// Does nothing, because a simulated stream sends each write at once.
@@ -156,60 +215,21 @@ impl fmt::Debug for TcpStream {
     }
 }
 
-impl AsyncRead for TcpStream {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let read =
-            self.socket.poll(cx, |stream, cx| stream.poll_read(cx, buf.initialize_unfilled()));
-        read.map_ok(|len| buf.advance(len))
-    }
-}
-
-impl AsyncWrite for TcpStream {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        self.socket.poll(cx, |stream, cx| stream.poll_write_vectored(cx, bufs))
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        true
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.socket.poll(cx, |stream, cx| stream.poll_close(cx))
-    }
+fn or_would_block(polled: Poll<io::Result<usize>>) -> io::Result<usize> {
+    if let Poll::Ready(result) = polled { result } else { Err(ErrorKind::WouldBlock.into()) }
 }
 
 /// A socket of the simulated runtime, with the process that owns it.
-struct Socket<S: ?Sized> {
-    /// The mutex makes the socket `Sync`, as those of tokio are.
-    inner: Mutex<Box<S>>,
+struct Socket<S> {
+    inner: S,
     process: Arc<Virtual>,
 }
 
-impl<S: ?Sized> Socket<S> {
+impl<S> Socket<S> {
     /// Calls `open` in the current process for each address of `name`, until it succeeds.
     async fn open<F>(name: String, open: impl Fn(&Virtual, SocketAddr) -> F) -> io::Result<Self>
     where
-        F: Future<Output = io::Result<Box<S>>>,
+        F: Future<Output = io::Result<S>>,
     {
         let Some(Owner::Process(process)) = Owner::current() else {
             panic!(
@@ -229,18 +249,18 @@ impl<S: ?Sized> Socket<S> {
         let mut last_error = ErrorKind::NotFound.into();
         for addr in addrs {
             match open(&process, addr).await {
-                Ok(inner) => return Ok(Self { inner: Mutex::new(inner), process }),
+                Ok(inner) => return Ok(Self { inner, process }),
                 Err(error) => last_error = error,
             }
         }
         Err(last_error)
     }
 
-    fn get(&self) -> io::Result<MutexGuard<'_, Box<S>>> {
+    fn get(&self) -> io::Result<&S> {
         if !self.process.is_alive() {
             return Err(io::Error::new(ErrorKind::NotConnected, "the socket's process has ended"));
         }
-        Ok(lock(&self.inner))
+        Ok(&self.inner)
     }
 
     /// Polls the socket within the task's budget, so that a loop over a socket that is always ready
@@ -248,11 +268,11 @@ impl<S: ?Sized> Socket<S> {
     fn poll<T>(
         &self,
         cx: &mut Context<'_>,
-        poll: impl FnOnce(&mut S, &mut Context<'_>) -> Poll<io::Result<T>>,
+        poll: impl FnOnce(&S, &Waker) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         let budget = ready!(tokio::task::coop::poll_proceed(cx));
         let result = match self.get() {
-            Ok(mut socket) => ready!(poll(&mut socket, cx)),
+            Ok(socket) => ready!(poll(socket, cx.waker())),
             Err(error) => Err(error),
         };
         budget.made_progress();

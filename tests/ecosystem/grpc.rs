@@ -20,10 +20,9 @@ use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Server, Uri};
 use tonic::{Request, Response};
 use tonic_prost::ProstCodec;
-use tower::util::MapResponseLayer;
 use tower::{BoxError, Service, service_fn};
 
-use crate::outages::{TIMEOUT, WORK, fix_date, partition_and_kill};
+use crate::outages::{TIMEOUT, WORK, partition_and_kill};
 
 #[test]
 fn a_tonic_channel_recovers_from_a_partition_and_a_kill() {
@@ -39,7 +38,7 @@ async fn boot(_: Node) -> io::Result<Channel> {
     let incoming = futures_util::stream::poll_fn(move |cx| {
         listener.poll_accept(cx).map_ok(|(stream, _)| Accepted(stream)).map(Some)
     });
-    let mut server = Server::builder().layer(MapResponseLayer::new(fix_date::<Body>));
+    let mut server = Server::builder();
     tokio::spawn(server.add_service(Counter::default()).serve_with_incoming(incoming));
 
     let connector = service_fn(|uri: Uri| async move {

@@ -18,9 +18,8 @@ use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::time::{sleep, timeout};
 use tower::BoxError;
-use tower::util::MapResponseLayer;
 
-use crate::outages::{TIMEOUT, WORK, fix_date, partition_and_kill};
+use crate::outages::{TIMEOUT, WORK, partition_and_kill};
 
 #[test]
 fn an_axum_route_answers_again_after_a_partition_and_a_kill() {
@@ -34,10 +33,7 @@ fn an_axum_route_answers_again_after_a_partition_and_a_kill() {
 }
 
 async fn boot(_: Node) -> io::Result<()> {
-    let app = Router::new()
-        .route("/count", post(count))
-        .layer(MapResponseLayer::new(fix_date::<Body>))
-        .with_state(Arc::default());
+    let app = Router::new().route("/count", post(count)).with_state(Arc::default());
     let listener = Listener(TcpListener::bind("0.0.0.0:80").await?);
     tokio::spawn(axum::serve(listener, app).into_future());
     Ok(())
@@ -66,7 +62,7 @@ async fn request(version: Version) -> Result<u32, BoxError> {
 }
 
 /// A listener with the trait that `axum::serve` requires.
-struct Listener(TcpListener);
+pub(crate) struct Listener(pub(crate) TcpListener);
 
 impl axum::serve::Listener for Listener {
     type Io = TcpStream;

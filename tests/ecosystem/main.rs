@@ -5,3 +5,6 @@ mod grpc;
 mod http;
 mod middleware;
 mod outages;
+mod sessions;
+
+chinwag_sim::simulate_system!();

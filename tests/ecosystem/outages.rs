@@ -2,19 +2,11 @@
 
 use std::time::Duration;
 
-use axum::http::{HeaderValue, Response, header};
 use chinwag_sim::{World, millis, secs};
 
 pub(crate) const TIMEOUT: Duration = secs(2);
 /// The time for which each handler sleeps.
 pub(crate) const WORK: Duration = millis(100);
-
-/// Sets a fixed `date`. hyper would read the real clock for it, and no run would repeat.
-pub(crate) fn fix_date<B>(mut response: Response<B>) -> Response<B> {
-    let date = HeaderValue::from_static("Tue, 14 Nov 2023 22:13:20 GMT");
-    response.headers_mut().insert(header::DATE, date);
-    response
-}
 
 /// Calls from host 0 to host 1 through a partition, a kill and a restart. `count` makes one call,
 /// which is answered with the number of calls that the server's process has handled.

@@ -5,7 +5,14 @@
 //! operations and choices (`Case`). Any scenario that can list its parts can be shrunk in the same
 //! way.
 
+use std::io::Write;
 use std::ops::Range;
+use std::time::Duration;
+
+/// The real time after which shrinking begins no further run.
+const TIME_MAX: Duration = Duration::from_secs(60);
+/// The least time between two lines of progress.
+const LINE_EVERY: Duration = Duration::from_secs(5);
 
 /// A scenario that can be shrunk by dropping or simplifying its parts.
 pub trait Parts: Clone {
@@ -38,22 +45,72 @@ pub struct Minimised<S, T> {
     pub runs: usize,
 }
 
+/// The time limit of shrinking one failure, and the display of its progress.
+pub(crate) struct TimeLimit<W> {
+    elapsed: Box<dyn Fn() -> Duration>,
+    output: W,
+    /// The time at which the next line is due, or `None` after the last line.
+    line_at: Option<Duration>,
+}
+
+impl TimeLimit<std::io::Stderr> {
+    /// Starts the limit on the real clock. Its lines bypass the harness's capture of output.
+    #[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "a person is waiting")]
+    pub(crate) fn start() -> Self {
+        let start = std::time::Instant::now();
+        let elapsed = Box::new(move || start.elapsed());
+        Self { elapsed, output: std::io::stderr(), line_at: Some(LINE_EVERY) }
+    }
+}
+
+impl<W: Write> TimeLimit<W> {
+    pub(crate) fn is_over(&self) -> bool {
+        (self.elapsed)() >= TIME_MAX
+    }
+
+    /// Returns whether there is time for another run, and now and then shows how small `best` is.
+    pub(crate) fn allows<S: Parts>(&mut self, best: &Minimised<S, S::Outcome>) -> bool {
+        let (elapsed, is_over) = ((self.elapsed)(), self.is_over());
+        if self.line_at.is_some_and(|at| at <= elapsed || is_over) {
+            self.line_at = (!is_over).then_some(elapsed + LINE_EVERY);
+            let state = if is_over { "stops with its best run" } else { "goes on" };
+            let (seconds, runs) = (elapsed.as_secs(), best.runs);
+            let left = format!("{} left: {}", S::GROUPS[0], best.scenario.count(0));
+            _ = writeln!(
+                self.output,
+                "  shrinking {state} after {seconds} s and {runs} runs; {left}"
+            );
+        }
+        !is_over
+    }
+}
+
 /// Shrinks `scenario`, which fails with `outcome`, in at most `runs_max` runs. `fails` must run a
 /// candidate, and return its outcome if it still shows the same failure.
 pub fn minimise<S: Parts>(
     scenario: S,
     outcome: S::Outcome,
     runs_max: usize,
+    fails: impl FnMut(&S) -> Option<S::Outcome>,
+) -> Minimised<S, S::Outcome> {
+    minimise_while(scenario, outcome, |best| best.runs < runs_max, fails)
+}
+
+/// Shrinks like [`minimise`], but asks `may_run` before each run.
+pub(crate) fn minimise_while<S: Parts>(
+    scenario: S,
+    outcome: S::Outcome,
+    mut may_run: impl FnMut(&Minimised<S, S::Outcome>) -> bool,
     mut fails: impl FnMut(&S) -> Option<S::Outcome>,
 ) -> Minimised<S, S::Outcome> {
     let mut best = Minimised { scenario, outcome, runs: 0 };
     loop {
         let mut is_smaller = false;
         for group in 0..S::GROUPS.len() {
-            is_smaller |= drop_parts(&mut best, group, runs_max, &mut fails);
+            is_smaller |= drop_parts(&mut best, group, &mut may_run, &mut fails);
         }
-        is_smaller |= simplify(&mut best, runs_max, &mut fails);
-        if !is_smaller || best.runs >= runs_max {
+        is_smaller |= simplify(&mut best, &mut may_run, &mut fails);
+        if !is_smaller {
             return best;
         }
     }
@@ -65,14 +122,14 @@ pub fn minimise<S: Parts>(
 fn drop_parts<S: Parts>(
     best: &mut Minimised<S, S::Outcome>,
     group: usize,
-    runs_max: usize,
+    may_run: &mut impl FnMut(&Minimised<S, S::Outcome>) -> bool,
     fails: &mut impl FnMut(&S) -> Option<S::Outcome>,
 ) -> bool {
     let mut was_dropped = false;
     let mut chunk = best.scenario.count(group);
     while chunk > 0 {
         let mut at = 0;
-        while at < best.scenario.count(group) && best.runs < runs_max {
+        while at < best.scenario.count(group) && may_run(best) {
             let parts = at..(at + chunk).min(best.scenario.count(group));
             let Some(fewer) = best.scenario.without(group, parts) else {
                 at += chunk;
@@ -91,7 +148,7 @@ fn drop_parts<S: Parts>(
 
 fn simplify<S: Parts>(
     best: &mut Minimised<S, S::Outcome>,
-    runs_max: usize,
+    may_run: &mut impl FnMut(&Minimised<S, S::Outcome>) -> bool,
     fails: &mut impl FnMut(&S) -> Option<S::Outcome>,
 ) -> bool {
     let mut was_simplified = false;
@@ -99,7 +156,7 @@ fn simplify<S: Parts>(
         let candidates = best.scenario.simpler(&best.outcome);
         let mut was_taken = false;
         for candidate in candidates {
-            if best.runs >= runs_max {
+            if !may_run(best) {
                 return was_simplified;
             }
             if take(best, candidate, fails) {
@@ -154,6 +211,26 @@ mod tests {
             let smaller = sizes.into_iter().filter(|&size| size < self.size);
             smaller.map(|size| Self { size, ..self.clone() }).collect()
         }
+    }
+
+    #[test]
+    fn slow_runs_show_progress_and_end_after_a_minute_with_the_best_one() {
+        let clock = std::rc::Rc::new(std::cell::Cell::new(Duration::ZERO));
+        let read = clock.clone();
+        let elapsed = Box::new(move || read.get());
+        let mut limit = TimeLimit { elapsed, output: Vec::new(), line_at: Some(LINE_EVERY) };
+        let fails = |numbers: &Numbers| {
+            clock.set(clock.get() + Duration::from_secs(20));
+            numbers.odd.contains(&7).then_some(())
+        };
+        let all = Numbers { odd: vec![1, 3, 5, 7], even: vec![2], size: 9 };
+        assert_eq!(minimise_while(all, (), |best| limit.allows(best), fails).scenario.odd, [5, 7]);
+        assert_eq!(
+            String::from_utf8(limit.output).unwrap(),
+            "  shrinking goes on after 20 s and 1 runs; odd left: 4\n  \
+             shrinking goes on after 40 s and 2 runs; odd left: 2\n  \
+             shrinking stops with its best run after 60 s and 3 runs; odd left: 2\n"
+        );
     }
 
     #[test]

@@ -9,4 +9,5 @@ pub mod progress;
 pub mod queue;
 pub mod repeat;
 pub mod span;
+pub mod system;
 pub mod trace;

@@ -89,7 +89,6 @@ pub(crate) fn quietly<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// Returns a function that makes another thread suppress panic messages if this thread does.
-#[cfg(all(feature = "tokio", tokio_unstable))]
 pub(crate) fn inherit_quietness() -> impl Fn() {
     let is_quiet = IS_QUIET.get();
     move || IS_QUIET.set(is_quiet)

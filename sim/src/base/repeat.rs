@@ -2,23 +2,32 @@
 
 use std::ops::Range;
 
+use crate::base::system::overrides;
 use crate::base::trace::record::Record;
 
 /// The interval between the seeds that are run twice by default, to check determinism.
 const TWICE_EVERY: u64 = 16;
 
-/// The advice that is printed when two runs of one seed differ. It lists the usual causes.
-pub(crate) const CAUSES: &str = "Something outside of the seed changes the run. Look for: \
-    the order of a HashMap or HashSet (take a BTreeMap, or a hasher with a fixed seed); \
-    `rand` and other random sources (seed them with `node.runtime().seed()`); \
-    `tokio::select!` without `biased;`, and `tokio::sync::watch` (both repeat after \
-    `world.use_tokio()`); \
-    the real clock (take `node.now()` and `node.clock()`), also inside of a library, \
-    as in the locks of async-lock; \
-    the `date` header of hyper, axum and tonic (set a fixed one); \
-    tokio's `Instant`s of two processes; channels from a killed process to several tokio tasks; \
-    threads; timers and sockets of another runtime; addresses in memory; \
-    a static or an Arc that keeps state from one run to the next.";
+/// Returns the advice that is printed when two runs of one seed differ. It lists the usual causes.
+pub(crate) fn causes() -> String {
+    let (advice, of_system) = match overrides::are_linked() {
+        true => (String::new(), "fastrand; UUIDs of version 7; "),
+        false => (
+            format!("{} ", overrides::ADVICE),
+            "the order of a HashMap or HashSet; `rand` and other random sources; the real clock, \
+             also inside of a library, as in the `date` header of hyper, axum and tonic; ",
+        ),
+    };
+    format!(
+        "Something outside of the seed changes the run. {advice}Look for: {of_system}\
+         the order of a map with ahash or foldhash, such as hashbrown's; \
+         `tokio::select!` without `biased;`, and `tokio::sync::watch` (both repeat after \
+         `world.use_tokio()`); \
+         channels from a killed process to several tokio tasks; \
+         threads; timers and sockets of another runtime; addresses in memory; \
+         a static or an Arc that keeps state from one run to the next."
+    )
+}
 
 /// The selection of seeds that are run twice to check determinism.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

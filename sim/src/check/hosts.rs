@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use chinwag::Node;
 
-use super::world::{At, World, millis};
+use super::at::At;
+use super::world::{World, millis};
 use crate::disk::Disk;
 use crate::fault::{DiskFault, HostFault};
 use crate::network::Regions;

@@ -26,9 +26,11 @@
 //! randomness that are off: `network`, `tasks`, `splits`, `nodes` and `story`. If the story's own
 //! faults lose packets, the token ends in `.v2`. Without that, it gives the losses of 0.1.4.
 
+mod at;
 mod attacker;
 mod handles;
 mod hosts;
+mod outcome;
 mod report;
 mod seeds;
 mod shrink;
@@ -37,6 +39,7 @@ mod token;
 mod world;
 
 pub use crate::node::{Captured, Moment};
+pub use at::{At, ClockChange, step, step_back};
 pub use handles::Handles;
 pub use seeds::{check, check_bytes};
-pub use world::{At, Calm, ClockChange, World, millis, secs, step, step_back};
+pub use world::{Calm, World, millis, secs};

@@ -1,18 +1,23 @@
 //! The output for a failing seed: a report, a trace and a timeline.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::outcome::{Failed, StoryOutcome};
 use super::seeds::variable;
-use super::story::{Failed, RunInput, StoryOutcome};
+use super::story::RunInput;
 use super::token::{Chance, Token};
-use crate::base::repeat::{CAUSES, difference};
+use crate::base::pool::lock;
+use crate::base::repeat::{causes, difference};
 use crate::base::trace::timeline::Heading;
 use crate::base::trace::{TraceHash, short_digest, write_timeline, write_trace};
+use crate::fault::Mistake;
 
 const TAKES_ALL: &str = "strings take all";
 
@@ -26,6 +31,8 @@ pub(super) struct Test {
     folder: PathBuf,
     /// The file that `SIM_HASHES` names.
     hashes: Option<String>,
+    /// The kinds of mistake of which the test has been warned.
+    warned: Mutex<BTreeSet<Mistake>>,
 }
 
 impl Test {
@@ -43,7 +50,14 @@ impl Test {
         // Tests in two binaries may have the same name, so each binary gets its own folder.
         let folder = target.join("chinwag-sim").join(name_of(&program));
         let hashes = variable("SIM_HASHES");
-        Self { name: name.to_owned(), target: target_of(&program), is_example, folder, hashes }
+        Self {
+            name: name.to_owned(),
+            target: target_of(&program),
+            is_example,
+            folder,
+            hashes,
+            warned: Mutex::default(),
+        }
     }
 
     /// Appends the program, the test, `seed` and `hash` as one line to the file that `SIM_HASHES`
@@ -56,6 +70,15 @@ impl Test {
         let file = std::fs::File::options().create(true).append(true).open(path);
         if let Err(error) = file.and_then(|mut file| file.write_all(line.as_bytes())) {
             panic!("SIM_HASHES={path} cannot be written: {error}");
+        }
+    }
+
+    /// Prints the warnings of a run, each kind once for all seeds. It bypasses the harness's output
+    /// capture, which would hide them if the test passes.
+    pub(super) fn warn(&self, seed: u64, outcome: &StoryOutcome) {
+        for (_, warning) in outcome.warnings.iter().filter(|it| lock(&self.warned).insert(it.0)) {
+            let line = format!("chinwag-sim: warning: {}, seed {seed}: {warning}\n", self.name);
+            _ = std::io::stderr().write_all(line.as_bytes());
         }
     }
 
@@ -153,7 +176,7 @@ impl Test {
             _ => writeln!(text, "  It failed again in {repeated} of {of} more runs of the seed."),
         }
         .expect(TAKES_ALL);
-        writeln!(text, "  {CAUSES}").expect(TAKES_ALL);
+        writeln!(text, "  {}", causes()).expect(TAKES_ALL);
         let mut others = again.iter().skip(1);
         let parted = others.find_map(|outcome| difference(&again.first()?.trace, &outcome.trace));
         if let Some(parted) = parted {

@@ -6,9 +6,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use tracing::subscriber::{NoSubscriber, with_default};
+
+use super::outcome::{Failed, StoryOutcome};
 use super::report::{Test, say};
 use super::shrink::shrink;
-use super::story::{BoxedStory, Failed, RunInput, StoryOutcome, run_story, run_story_with};
+use super::story::{BoxedStory, RunInput, run_story, run_story_here, run_story_with};
 use super::token::Token;
 use super::world::World;
 use crate::base::choices::Bytes;
@@ -16,6 +19,7 @@ use crate::base::panics::{quietly, take_hidden};
 use crate::base::pool::{self, isolated, lock};
 use crate::base::progress::Progress;
 use crate::base::repeat::{Twice, parse_seeds};
+use crate::base::system::overrides;
 
 /// The number of reruns of a failing seed that must give the same trace and the same failure before
 /// the seed is shrunk.
@@ -27,6 +31,7 @@ const REPEATS_MAX: usize = 6;
 /// seed fails, with the failure and a command that repeats it. Of several failing seeds the lowest
 /// is reported. Its run is shrunk first: the report names only the faults and the sources of
 /// randomness that the failure needs, with each fault as short and weak as possible.
+/// Shrinking stops after a minute.
 ///
 /// A seed must always give the same run. So one seed in 16, and at least one, is run twice, and the
 /// two runs are compared. With `SIM_TWICE=all` in the environment, every seed is. A failure that
@@ -54,13 +59,7 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
         let token = Token::parse(&token).unwrap_or_else(|| {
             panic!("SIM_REPLAY={token} is no token: 17, 17.0-3 or 17.0h2-3.calm-tasks")
         });
-        let input = RunInput { token, traces: true };
-        let outcome = isolated(|| run_story(&input, story));
-        if let Some(failed) = &outcome.failed {
-            test.report(&input, &outcome, failed, false);
-        }
-        say(&format!("{} did not fail", input.token.text()));
-        return;
+        return replay(&test, &RunInput { token, traces: true }, story);
     }
     let seeds = variable("SIM_SEEDS").map_or(seeds, |text| {
         parse_seeds(&text).unwrap_or_else(|| panic!("SIM_SEEDS={text} are no seeds: 0..100"))
@@ -78,6 +77,25 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
         test.announce(seed, &first);
         examine(&test, seed, &first, story);
     }
+}
+
+/// Repeats the run of a token, and panics with its report if it fails.
+fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
+    // The search has filled the lazy statics before it printed the token. See `first_failing`.
+    let silent = || with_default(NoSubscriber::new(), || quietly(|| run_story_here(input, story)));
+    let first = overrides::are_linked().then(|| isolated(silent));
+    let outcome = isolated(|| run_story(input, story));
+    test.warn(input.token.seed, &outcome);
+    for outcome in [Some(outcome), first].iter().flatten() {
+        if let Some(failed) = &outcome.failed {
+            test.report(input, outcome, failed, false);
+        }
+    }
+    say(&format!(
+        "{} did not fail. If the code is unchanged, look for state that differs between processes, \
+         such as the order of a map with foldhash (hashbrown's default) or ahash.",
+        input.token.text()
+    ));
 }
 
 /// Reruns a failed seed, shrinks it if it is deterministic, and panics with the report. The
@@ -162,9 +180,15 @@ fn first_failing(
         let run = || quietly(|| run_story(&RunInput::of(seed), story));
         let outcome = run();
         test.log_hash(seed, outcome.hash);
+        test.warn(seed, &outcome);
         let failed = outcome.failed.or_else(|| {
-            let again = twice.holds(seed - seeds.start).then(run)?;
-            let has_parted = again.hash != outcome.hash;
+            let (mut hash, mut again) = (outcome.hash, twice.holds(seed - seeds.start).then(run)?);
+            // std counts the maps of a thread. So a lazy static with a map changes the order of all
+            // later maps, but only in the run that fills it.
+            if again.hash != hash && again.failed.is_none() && overrides::are_linked() {
+                (hash, again) = (again.hash, run());
+            }
+            let has_parted = again.hash != hash;
             again.failed.or_else(|| has_parted.then(|| Failed::of_two_runs(outcome.ended_at)))
         });
         progress.done(done.fetch_add(1, Ordering::Relaxed) + 1);

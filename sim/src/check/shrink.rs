@@ -9,9 +9,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::story::{BoxedStory, Failed, FailureKey, RunInput, SWARM_FIRST, run_story};
+use super::outcome::{Failed, FailureKey, SWARM_FIRST};
+use super::story::{BoxedStory, RunInput, run_story};
 use super::token::{Chance, KeptFault, Token};
-use crate::base::minimise::{Parts, minimise};
+use crate::base::minimise::{Minimised, Parts, TimeLimit, minimise_while};
 use crate::fault::Scheduled;
 
 /// The most runs spent on shrinking a failing seed, which take some seconds. Each may need one more
@@ -31,20 +32,22 @@ pub(super) struct Shrunk {
 /// Shrinks a failing run: drops each fault and source of randomness that the failure does not need,
 /// and shortens and weakens the remaining faults.
 pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
+    let mut limit = TimeLimit::start();
     let outcome = run_story(input, story);
     // A candidate counts only if it fails at the same assertion or oracle.
     let what = outcome.failed.map(Failed::what);
     let kept = outcome.faults.keys().map(|&number| KeptFault::all_of(number)).collect();
     let all =
         RunInput { token: Token { kept: Some(kept), ..input.token.clone() }, ..input.clone() };
-    let control = Control::find(input.token.seed, what.as_ref(), story);
+    let control = Control::find(input.token.seed, what.as_ref(), story, || limit.is_over());
     let fails = |input: &RunInput| {
         let outcome = run_story(input, story);
         let is_alike = what.is_some() && outcome.failed.map(Failed::what) == what;
         let proves = || control.as_ref().is_none_or(|control| control.passes(&input.token));
         (is_alike && proves()).then_some(outcome.faults)
     };
-    let small = minimise(all.clone(), outcome.faults, RUNS_MAX, fails).scenario;
+    let may_run = |best: &Minimised<RunInput, _>| best.runs < RUNS_MAX && limit.allows(best);
+    let small = minimise_while(all.clone(), outcome.faults, may_run, fails).scenario;
     let may_prove_nothing = control.is_none() && named(&small.token) != named(&all.token);
     Shrunk { input: small, may_prove_nothing }
 }
@@ -68,10 +71,15 @@ struct Control<'a, 's> {
 
 impl<'a, 's> Control<'a, 's> {
     /// Returns the nearest passing seed below `seed`, or else above it, within `NEIGHBOURS` seeds.
-    fn find(seed: u64, what: Option<&'a FailureKey>, story: &'a BoxedStory<'s>) -> Option<Self> {
+    fn find(
+        seed: u64,
+        what: Option<&'a FailureKey>,
+        story: &'a BoxedStory<'s>,
+        is_late: impl Fn() -> bool,
+    ) -> Option<Self> {
         let before = (seed.saturating_sub(NEIGHBOURS)..seed).rev();
         let after = (1..=NEIGHBOURS).filter_map(|more| seed.checked_add(more));
-        before.chain(after).find_map(|seed| {
+        before.chain(after).take_while(|_| !is_late()).find_map(|seed| {
             let outcome = run_story(&RunInput::of(seed), story);
             let kept =
                 Some(outcome.faults.keys().map(|&number| KeptFault::all_of(number)).collect());

@@ -1,7 +1,6 @@
 //! Runs one story (a user's async test function) under one seed.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::future::Future;
 use std::io::Write;
 use std::pin::Pin;
@@ -11,25 +10,23 @@ use std::task::{Context, Poll, Waker};
 use chinwag::protocol::time::Instant;
 
 use super::hosts::no_host;
+use super::outcome::{Failed, SWARM_FIRST, StoryOutcome};
 use super::token::{Token, Without};
 use super::world::{ClusterOrder, Look, World};
 use crate::base::choices::{Choices, Seeded};
 use crate::base::clock::nanos;
-use crate::base::panics::{Panic, caught, take_last, take_tokio_misuse};
-use crate::base::trace::TraceHash;
-use crate::base::trace::record::Record;
+use crate::base::panics::{Panic, caught, inherit_quietness, take_last, take_tokio_misuse};
+use crate::base::pool::isolated;
+use crate::base::system::{self, overrides};
 use crate::checker::{Check, Violation};
 use crate::fault::swarm;
-use crate::fault::{Fault, Plan, Scheduled, Timed};
+use crate::fault::{Fault, Mistake, Plan, Scheduled, Timed};
 use crate::node::bridge::{BLOCKS_MAX, EventLoop, TokioFailure, enter_ended_runtime};
 use crate::node::{Cluster, Setup, Unended};
 
 /// The virtual time after which a test that nothing has woken fails as stuck: one hour, in
 /// nanoseconds.
 const WAIT_MAX: u64 = 3_600_000_000_000;
-/// The number of the first fault that a swarm (random plan) draws. The faults that the test
-/// schedules itself count from 0, so their numbers are the same for every seed.
-pub(super) const SWARM_FIRST: usize = 1_000;
 /// The interval between the starts of two nodes, in nanoseconds.
 const START_EVERY: u64 = 10_000_000;
 /// The number of polls at one instant at which a test with tokio is warned of a busy loop.
@@ -41,9 +38,6 @@ const LINES: usize = 30;
 /// test.
 pub(super) type BoxedStory<'a> =
     dyn Fn(World) -> Pin<Box<dyn Future<Output = ()> + 'a>> + Sync + 'a;
-
-/// The identity of a failure, by which two failing runs are compared. See [`Failed::what`].
-pub(super) type FailureKey = (&'static str, Option<String>);
 
 /// The parameters of one run of a test: its replay token, and whether to trace it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,83 +54,24 @@ impl RunInput {
     }
 }
 
-/// The failure of one run of a test.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Failed {
-    /// The violated oracle, or the oracle name `test` if the test itself failed.
-    pub(super) violation: Violation,
-    /// The file, line and column of the panic, if the failure is one.
-    pub(super) place: Option<String>,
-    /// The virtual time of the failure, in nanoseconds.
-    pub(super) at: u64,
-}
-
-impl Failed {
-    /// Returns the failure for two runs of one seed that differ. `at` is the virtual time at which
-    /// the first ended, in nanoseconds.
-    pub(super) fn of_two_runs(at: u64) -> Self {
-        let detail = "two runs of this seed were not the same".into();
-        Self { violation: Violation { oracle: "determinism", detail }, place: None, at }
-    }
-
-    /// Returns whether the failure is only that two runs of one seed differed.
-    pub(super) fn is_of_two_runs(&self) -> bool {
-        self.violation.oracle == "determinism"
-    }
-
-    /// Returns whether the failure is that a blocking job did not end.
-    pub(super) fn is_of_blocking_job(&self) -> bool {
-        self.violation.oracle == "blocking"
-    }
-
-    /// Returns the key that is equal for two runs with the same failure: the oracle, and either the
-    /// panic's location or the description of the wait that timed out.
-    pub(super) fn what(self) -> FailureKey {
-        let Violation { oracle, detail } = self.violation;
-        let waits = || detail.split(':').next().filter(|_| oracle == "test").map(str::to_owned);
-        (oracle, self.place.or_else(waits))
-    }
-}
-
-impl fmt::Display for Failed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let at = std::time::Duration::from_nanos(self.at).as_secs_f64();
-        write!(f, "{}\n  at {at:.6} s of virtual time", self.violation)?;
-        self.place.iter().try_for_each(|place| write!(f, ", {place}"))
-    }
-}
-
-/// The result of one run of a test.
-#[derive(Clone, Debug, Default)]
-pub(super) struct StoryOutcome {
-    /// The failure, if there was one.
-    pub(super) failed: Option<Failed>,
-    /// The hash of all events of the run.
-    pub(super) hash: TraceHash,
-    /// The faults that were scheduled, by number. Those that the replay token omits are absent.
-    pub(super) faults: BTreeMap<usize, Scheduled>,
-    /// The records of the run, or none if it was not traced.
-    pub(super) trace: Vec<Record>,
-    /// The last lines of the run's log.
-    pub(super) lines: Vec<String>,
-    /// The number of hosts, including spare ones.
-    pub(super) nodes: usize,
-    /// The virtual time at which the run ended, in nanoseconds.
-    pub(super) ended_at: u64,
-}
-
-impl StoryOutcome {
-    /// Returns whether a fault that the test has scheduled itself loses packets.
-    pub(super) fn has_own_loss(&self) -> bool {
-        self.faults.range(..SWARM_FIRST).any(|(_, own)| match own.timed.fault {
-            Fault::Link { quality, .. } => quality.loss > 0 || quality.burst.is_some(),
-            _ => false,
-        })
-    }
-}
-
 /// Runs the test function `story` once, with the random choices of the seed in `input`.
 pub(super) fn run_story<F: Future<Output = ()>>(
+    input: &RunInput,
+    story: impl FnOnce(World) -> F + Send,
+) -> StoryOutcome {
+    if !overrides::are_linked() {
+        return run_story_here(input, story);
+    }
+    // std and rand draw their keys once for each thread.
+    let set_quietness = inherit_quietness();
+    isolated(move || {
+        set_quietness();
+        run_story_here(input, story)
+    })
+}
+
+/// Runs like [`run_story`], but always on the calling thread.
+pub(super) fn run_story_here<F: Future<Output = ()>>(
     input: &RunInput,
     story: impl FnOnce(World) -> F,
 ) -> StoryOutcome {
@@ -146,6 +81,14 @@ pub(super) fn run_story<F: Future<Output = ()>>(
 
 /// Runs the test function `story` once, with `choices` instead of the random choices of its seed.
 pub(super) fn run_story_with<F: Future<Output = ()>>(
+    input: &RunInput,
+    choices: Box<dyn Choices>,
+    story: impl FnOnce(World) -> F,
+) -> StoryOutcome {
+    system::simulated(input.token.seed, || run_in_new_world(input, choices, story))
+}
+
+fn run_in_new_world<F: Future<Output = ()>>(
     input: &RunInput,
     choices: Box<dyn Choices>,
     story: impl FnOnce(World) -> F,
@@ -387,6 +330,10 @@ impl<'a> StoryRun<'a> {
             if let Some(host) = named.max().filter(|&host| host as usize >= hosts) {
                 return Err(Violation { oracle: "test", detail: no_host(host, hosts) });
             }
+            let past = (fault.timed.at < self.cluster.engine.now()).then_some(Mistake::InThePast);
+            if let Some(mistake) = Mistake::of(&fault.timed.fault, hosts).or(past) {
+                self.world.warn(mistake, &fault, fault.timed.at);
+            }
             self.add(fault, false);
         }
         for (host, restarts) in self.world.orders(|orders| std::mem::take(&mut orders.starts)) {
@@ -410,6 +357,7 @@ impl<'a> StoryRun<'a> {
             }
         }
         if is_calm {
+            self.warn_of_future_faults(Mistake::AfterTheCalm);
             self.cluster.end_faults();
         }
         if !looks.is_empty() {
@@ -418,6 +366,16 @@ impl<'a> StoryRun<'a> {
             looks.into_iter().for_each(Waker::wake);
         }
         Ok(())
+    }
+
+    /// Warns of the test's own faults that have not begun.
+    fn warn_of_future_faults(&self, mistake: Mistake) {
+        let (now, unscheduled) =
+            (self.cluster.engine.now(), self.world.orders(|it| it.faults.clone()));
+        let own = self.faults.range(..SWARM_FIRST).map(|(_, fault)| fault);
+        if let Some(fault) = own.filter(|fault| fault.timed.at > now).chain(&unscheduled).next() {
+            self.world.warn(mistake, fault, fault.timed.at);
+        }
     }
 
     fn add(&mut self, timed: Scheduled, is_of_swarm: bool) {
@@ -464,6 +422,9 @@ impl<'a> StoryRun<'a> {
 
     fn outcome(&mut self, failed: Option<Failed>, nodes: usize) -> StoryOutcome {
         failed.iter().for_each(|failed| self.cluster.trace(None, || failed.violation.record()));
+        if failed.is_none() {
+            self.warn_of_future_faults(Mistake::AfterTheEnd);
+        }
         let trace = self.cluster.engine.with(|state| std::mem::take(&mut state.trace));
         StoryOutcome {
             failed,
@@ -473,6 +434,7 @@ impl<'a> StoryRun<'a> {
             lines: std::mem::take(&mut self.cluster.oracles.story).into_lines(),
             nodes,
             ended_at: self.cluster.engine.now(),
+            warnings: self.world.orders(|orders| std::mem::take(&mut orders.warnings)),
         }
     }
 }

@@ -11,13 +11,13 @@ use chinwag::protocol::time::Instant;
 use chinwag::runtime::Timer;
 use chinwag::{Builder, Config, Node, OnRuntime, Runtime};
 
+use super::at::At;
 use super::handles::Handles;
 use crate::base::choices::{Odds, Site};
-use crate::base::clock::nanos;
 use crate::base::panics::raise;
 use crate::base::pool::lock;
 use crate::base::trace::record::RecordKind;
-use crate::fault::{Fault, HostFault, Quality, Scheduled, Timed};
+use crate::fault::{Mistake, Scheduled};
 use crate::network::Regions;
 use crate::node::{Boot, Configure, Hook, Inner, Virtual, VirtualTimer};
 
@@ -68,6 +68,8 @@ pub(super) struct Orders {
     /// The result of the last such check, or `None` if one is wanted.
     pub(super) look: Option<Look>,
     pub(super) wants_tokio: bool,
+    preempts_tasks: bool,
+    pub(super) warnings: Vec<(Mistake, String)>,
     /// The hosts whose nodes the test has asked to shut down.
     pub(super) shut_down: Vec<u32>,
     /// The node that currently runs on each host, by host index.
@@ -107,6 +109,8 @@ impl World {
     }
 
     pub(super) fn is_made(&self, engine: Arc<Inner>) {
+        let preempts_tasks = self.orders(|orders| orders.preempts_tasks);
+        engine.state().preempts_tasks = preempts_tasks;
         let was_new = self.shared.engine.set(engine);
         debug_assert!(was_new.is_ok(), "a world is made once");
     }
@@ -138,6 +142,25 @@ impl World {
             Poll::Pending
         })
         .await;
+    }
+
+    /// Lets the seed preempt tasks from now on, as another thread would overtake them. That finds
+    /// races between the tasks and handlers of one process, such as a lost update between two locks.
+    ///
+    /// In one poll of ten, a task yields at its first operation of tokio, even if that is ready. So
+    /// `now_or_never` can miss a ready value, and another executor's `block_on` can hang. No task is
+    /// interrupted between two awaits, and new tasks still begin in the order of their `spawn`.
+    ///
+    /// # Panics
+    /// Before [`World::use_tokio`].
+    #[cfg(feature = "tokio")]
+    pub fn preempt_tasks(&self) {
+        let has_tokio = self.orders(|orders| orders.wants_tokio);
+        assert!(has_tokio, "`world.use_tokio().await` comes before `World::preempt_tasks`");
+        match self.shared.engine.get() {
+            Some(engine) => engine.state().preempts_tasks = true,
+            None => self.orders(|orders| orders.preempts_tasks = true),
+        }
     }
 
     /// Returns the seed of this run.
@@ -340,7 +363,7 @@ impl World {
     /// Returns a builder for a fault that begins at `time` after the start of the world. The fault
     /// lasts until `calm` is called, unless `lasting` gives it a duration.
     pub fn at(&self, time: Duration) -> At {
-        At { world: self.clone(), at: nanos(time), lasts: None }
+        At::new(self.clone(), time)
     }
 
     /// Returns [`World::at`] for the current time. Tasks that are ready at this instant still run
@@ -390,6 +413,10 @@ impl World {
         let mut state = self.engine().state();
         let at = state.now;
         state.trace.record(at, None, || RecordKind::Note { text: text.to_owned() });
+    }
+
+    pub(super) fn warn(&self, mistake: Mistake, fault: impl Display, at: u64) {
+        self.orders(|orders| orders.warnings.push((mistake, mistake.warning(fault, at))));
     }
 
     pub(super) fn has_cluster(&self) -> bool {
@@ -445,129 +472,4 @@ impl Calm {
     pub async fn lasts(self, time: Duration) {
         self.world.run_for(time).await;
     }
-}
-
-/// A change to a host's clock: a step of its wall clock, and a drift rate.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ClockChange {
-    step_ms: i64,
-    drift_ppm: i64,
-}
-
-/// Returns a change that steps the wall clock forward by `by`.
-pub fn step(by: Duration) -> ClockChange {
-    ClockChange { step_ms: i64::try_from(by.as_millis()).unwrap_or(i64::MAX), drift_ppm: 0 }
-}
-
-/// Returns a change that steps the wall clock back by `by`.
-pub fn step_back(by: Duration) -> ClockChange {
-    ClockChange { step_ms: -step(by).step_ms, drift_ppm: 0 }
-}
-
-impl ClockChange {
-    /// Makes the clock also run `ppm` parts per million fast, or slow if `ppm` is negative. The
-    /// rate is clamped to ±100,000.
-    #[must_use]
-    pub const fn drift_ppm(mut self, ppm: i64) -> Self {
-        self.drift_ppm = ppm;
-        self
-    }
-}
-
-/// A builder that schedules one fault at a given virtual time.
-pub struct At {
-    world: World,
-    at: u64,
-    lasts: Option<u64>,
-}
-
-impl At {
-    /// Makes the fault end after `time`, instead of at `World::calm`.
-    #[must_use]
-    pub fn lasting(mut self, time: Duration) -> Self {
-        self.lasts = Some(nanos(time));
-        self
-    }
-
-    /// Blocks all traffic between the two groups of nodes, in both directions.
-    pub fn partition(
-        self,
-        one: impl IntoIterator<Item = u32>,
-        other: impl IntoIterator<Item = u32>,
-    ) {
-        self.fault(Fault::Cut { from: sorted(one), to: sorted(other), one_way: false });
-    }
-
-    /// Blocks all traffic from the nodes in `from` to the nodes in `to`. The other direction still
-    /// works.
-    pub fn one_way(self, from: impl IntoIterator<Item = u32>, to: impl IntoIterator<Item = u32>) {
-        self.fault(Fault::Cut { from: sorted(from), to: sorted(to), one_way: true });
-    }
-
-    /// Makes all links lose the fraction `share` of their packets, from 0 to 1. Datagrams vanish,
-    /// and stream segments are sent again after 200 ms, with the same odds of loss.
-    pub fn loss(self, share: f64) {
-        self.links(Quality::losing(share));
-    }
-
-    /// Adds `delay`, and a random time of up to `jitter`, to the latency of all links.
-    pub fn delay(self, delay: Duration, jitter: Duration) {
-        self.links(Quality { delay, jitter, ..Quality::default() });
-    }
-
-    /// Applies the loss, delay and damage in `quality` to all links.
-    pub fn links(self, quality: Quality) {
-        self.fault(Fault::Link { from: Vec::new(), to: Vec::new(), quality });
-    }
-
-    /// Pauses the process of `node`, so that it runs no timer, task or I/O.
-    pub fn pause(self, node: u32) {
-        self.fault(Fault::FullPause(node));
-    }
-
-    /// Blocks the network I/O of `node`. Its timers and tasks run, but its sends and receives wait.
-    pub fn block_io(self, node: u32) {
-        self.fault(Fault::IoBlock(node));
-    }
-
-    /// Crashes the process of `node`, by a [kill](At::kill) or a [power cut](At::power_off) as the
-    /// seed chooses. It restarts after the time given to `lasting`, and otherwise stays dead.
-    pub fn crash(self, node: u32) {
-        self.fault(Fault::Crash { node, moves: false, keeps_clock: false });
-    }
-
-    /// Applies the step and the drift in `change` to the clock of `node`.
-    pub fn clock(self, node: u32, change: ClockChange) {
-        let ClockChange { step_ms, drift_ppm } = change;
-        self.fault(Fault::Clock { node, step_ms, drift_ppm });
-    }
-
-    /// Makes `node` leave the cluster gracefully, and ends its process. It restarts after the time
-    /// given to `lasting`, as in a rolling restart, and otherwise stays away.
-    pub fn leave(self, node: u32) {
-        self.fault(Fault::Leave(node));
-    }
-
-    /// Schedules any [`Fault`].
-    pub fn fault(self, fault: Fault) {
-        let timed = Timed { at: self.at, until: self.until(), fault };
-        self.world.orders(|orders| orders.faults.push(timed.into()));
-    }
-
-    /// Schedules any [`HostFault`] on the host with the index `node`.
-    pub fn host_fault(self, node: u32, fault: HostFault) {
-        let scheduled = Scheduled::of_host(self.at, self.until(), node, fault);
-        self.world.orders(|orders| orders.faults.push(scheduled));
-    }
-
-    fn until(&self) -> u64 {
-        self.lasts.map_or(u64::MAX, |lasts| self.at.saturating_add(lasts))
-    }
-}
-
-fn sorted(nodes: impl IntoIterator<Item = u32>) -> Vec<u32> {
-    let mut nodes: Vec<u32> = nodes.into_iter().collect();
-    nodes.sort_unstable();
-    nodes.dedup();
-    nodes
 }

@@ -179,7 +179,9 @@ impl Deaths {
         during: &Range<u64>,
     ) {
         for node in nodes {
-            self.silenced[node as usize].push(during.clone());
+            // A story's fault between nodes may name a host that does not exist.
+            let Some(silenced) = self.silenced.get_mut(node as usize) else { continue };
+            silenced.push(during.clone());
             let touched = &mut self.touched[node as usize];
             self.touched_count += usize::from(touched.is_none());
             touched.get_or_insert(family);

@@ -252,10 +252,17 @@ fn run_command(args: &RunArgs) -> Result<bool, String> {
     if let Detector::Swim = args.detector {
         scenario.config = scenario.config.without_lifeguard();
     }
+    warn_of_plan(&scenario);
     let (outcome, wall_s) = timed(|| run(&scenario));
     args.keep.keep(&scenario, &outcome)?;
     show(&scenario, &outcome, wall_s, args.json);
     Ok(outcome.failure.is_none())
+}
+
+fn warn_of_plan(scenario: &Scenario) {
+    if let Faults::These(plan) = &scenario.faults {
+        plan.warnings(scenario.nodes, scenario.span).for_each(|it| eprintln!("warning: {it}"));
+    }
 }
 
 fn plan_of(args: &RunArgs, nodes: usize) -> Result<Plan, String> {
@@ -313,6 +320,7 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
     let mut scenario = args.cluster.scenario(nodes, args.seeds.start, faults);
     scenario.config.quarantine = args.quarantine;
     scenario.is_encrypted = scenario.level == Level::Node && !args.plain;
+    warn_of_plan(&scenario);
     let twice = if args.twice.is_some() { Twice::All } else { Twice::Some };
     let progress = Progress::new(args.seeds.end - args.seeds.start);
     let on_progress = |done| progress.done(done);

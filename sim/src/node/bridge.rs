@@ -5,7 +5,7 @@
 //! is woken when one of them is ready or a tokio timer is due, and each of its polls runs one tokio
 //! task. So pauses, busy loops and oracles treat tokio's tasks like all others.
 
-#[cfg_attr(not(all(feature = "tokio", tokio_unstable)), path = "bridge/unavailable.rs")]
+#[cfg_attr(not(runs_tokio), path = "bridge/unavailable.rs")]
 mod event_loop;
 
 use std::cell::RefCell;
@@ -111,6 +111,7 @@ impl Bridge {
         });
         let now = world.state().now_of(host).mono;
         let event_loop = &mut runtime.event_loop;
+        event_loop.preempt_next(entry != Entry::Call && world.state().draws_preemption(host));
         // Only a poll of the pump runs a task of tokio.
         let is_pump = entry == runtime.pumped_by;
         let done = runtime.owner.enter(|| {

@@ -339,7 +339,6 @@ impl Cluster {
     fn exit(&mut self, host: u32) {
         let is_running = self.sites[host as usize].started_in == Some(self.process_number(host));
         if is_running && self.engine.uses_tokio() {
-            self.engine.with(|state| state.drop_streams_of(host));
             self.kill(host, true);
         }
     }

@@ -15,6 +15,7 @@ use super::tasks::{Running, Unended, Wakeups};
 use crate::base::choices::Choices;
 use crate::base::panics::message;
 use crate::base::pool::lock;
+use crate::base::system;
 use crate::checker::{Check, Violation};
 
 /// The state that the engine shares with all simulated runtimes, sockets and timers.
@@ -150,15 +151,15 @@ impl Engine {
     }
 
     fn enter_for<T>(&self, entry: Entry, host: Option<u32>, work: impl FnOnce() -> T) -> T {
-        let moment = self.inner.state().moment(host);
-        moment.enter(|| match self.bridge.get() {
+        self.enter_dead(host, || match self.bridge.get() {
             Some(bridge) => lock(bridge).enter(host, entry, work),
             None => work(),
         })
     }
 
-    /// Runs `work` for a process of `host` that has ended, and so outside of its tokio runtime.
+    /// Runs `work` on `host` but outside of its tokio runtime, as for a process that has ended.
     pub(crate) fn enter_dead<T>(&self, host: Option<u32>, work: impl FnOnce() -> T) -> T {
+        system::enter(host, || self.inner.state().now_of(host));
         let moment = self.inner.state().moment(host);
         moment.enter(work)
     }

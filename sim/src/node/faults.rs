@@ -25,7 +25,7 @@ impl Engine {
     }
 
     /// Ends the process of `host`, with all its tasks and sockets. With `sends_reset`, the host
-    /// resets its connections. Otherwise its peers only notice when they send after the host is up
+    /// closes its connections. Otherwise its peers only notice when they send after the host is up
     /// again.
     pub fn kill(&self, host: u32, sends_reset: bool) {
         self.inner().state().kill(host, sends_reset);

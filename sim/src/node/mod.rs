@@ -79,6 +79,8 @@ pub(crate) use engine::Inner;
 pub use ledger::Calls;
 pub use moment::Moment;
 pub(crate) use runtime::{Virtual, VirtualTimer};
+#[cfg(feature = "tokio")]
+pub(crate) use runtime::{VirtualListener, VirtualStream};
 pub(crate) use tasks::Unended;
 pub use udp::Captured;
 

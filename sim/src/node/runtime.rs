@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::panic::Location;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use chinwag::protocol::time::{Instant, Now};
@@ -46,6 +46,23 @@ impl Virtual {
     /// Records that the process has tasks or sockets beside those of its node, which are no leaks.
     pub(crate) fn share(&self) {
         self.world.state().host_state(self.host).is_shared = true;
+    }
+
+    pub(crate) fn bind_tcp(&self, addr: SocketAddr) -> BoxFuture<io::Result<VirtualListener>> {
+        let (world, process) = (self.world.clone(), self.process);
+        self.in_process(move |state, host| {
+            Ok(VirtualListener { bound: state.bind_listener(host, addr)?, world, host, process })
+        })
+    }
+
+    pub(crate) fn dial(&self, addr: SocketAddr) -> BoxFuture<io::Result<VirtualStream>> {
+        let world = self.world.clone();
+        let dials = self.in_process(move |state, host| state.dial(host, addr));
+        Box::pin(async move {
+            let stream = VirtualStream { id: dials.await?, world, end: 0 };
+            poll_fn(|cx| stream.world.state().dialled(stream.id, cx.waker())).await?;
+            Ok(stream)
+        })
     }
 
     fn ip(&self) -> IpAddr {
@@ -145,25 +162,13 @@ impl Runtime for Virtual {
     }
 
     fn listen(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Listener>>> {
-        let world = self.world.clone();
-        self.in_process(move |state, host| {
-            let bound = state.bind_listener(host, addr)?;
-            let process = state.host_state(host).process;
-            Ok(Box::new(VirtualListener { world, host, process, bound }) as _)
-        })
+        let listener = self.bind_tcp(addr);
+        Box::pin(async { Ok(Box::new(listener.await?) as _) })
     }
 
     fn connect(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Stream>>> {
-        let (world, host) = (self.world.clone(), self.host);
-        let dials = self.in_process(move |state, host| {
-            state.network.descriptor(host).map(|()| state.dial(host, addr))
-        });
-        Box::pin(async move {
-            let id = dials.await?;
-            let stream = VirtualStream { world, host, id, end: 0 };
-            poll_fn(|cx| stream.world.state().dialled(id, cx.waker())).await?;
-            Ok(Box::new(stream) as _)
-        })
+        let stream = self.dial(addr);
+        Box::pin(async { Ok(Box::new(stream.await?) as _) })
     }
 
     fn lookup(&self, name: &str) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
@@ -275,19 +280,23 @@ impl Drop for VirtualUdp {
     }
 }
 
-struct VirtualListener {
+pub(crate) struct VirtualListener {
     world: Arc<Inner>,
     host: u32,
     process: u32,
     bound: SocketAddr,
 }
 
+impl VirtualListener {
+    pub(crate) fn accept(&self, waker: &Waker) -> Poll<io::Result<VirtualStream>> {
+        let accepted = self.world.state().accept(self.host, self.bound.port(), waker);
+        accepted.map_ok(|id| VirtualStream { world: self.world.clone(), id, end: 1 })
+    }
+}
+
 impl Listener for VirtualListener {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
-        let accepted = self.world.state().accept(self.host, self.bound.port(), cx.waker());
-        let (world, host) = (&self.world, self.host);
-        accepted
-            .map_ok(|id| Box::new(VirtualStream { world: world.clone(), host, id, end: 1 }) as _)
+        self.accept(cx.waker()).map_ok(|stream| Box::new(stream) as _)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -306,16 +315,51 @@ impl Drop for VirtualListener {
 }
 
 /// One end of a simulated TCP connection, which may still be connecting.
-struct VirtualStream {
+pub(crate) struct VirtualStream {
     world: Arc<Inner>,
-    host: u32,
     id: u64,
     end: usize,
 }
 
+impl VirtualStream {
+    pub(crate) fn read(&self, waker: Option<&Waker>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        self.world.state().read(self.id, self.end, waker, buf)
+    }
+
+    pub(crate) fn write(
+        &self,
+        waker: Option<&Waker>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.world.state().write(self.id, self.end, waker, bufs)
+    }
+
+    pub(crate) fn close(&self) -> io::Result<()> {
+        self.world.state().close_end(self.id, self.end)
+    }
+}
+
+#[cfg(feature = "tokio")]
+impl VirtualStream {
+    pub(crate) fn peek(&self, waker: &Waker, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        self.world.state().readable(self.id, self.end, Some(waker)).map_ok(|unread| {
+            buf.iter_mut().zip(unread).for_each(|(to, from)| *to = *from);
+            buf.len().min(unread.len())
+        })
+    }
+
+    pub(crate) fn writable(&self, waker: &Waker) -> Poll<()> {
+        self.world.state().writable(self.id, self.end, Some(waker), 1).map(drop)
+    }
+
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.world.state().addr_of(self.id, self.end)
+    }
+}
+
 impl Stream for VirtualStream {
     fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        self.world.state().read(self.id, self.end, cx.waker(), buf)
+        self.read(Some(cx.waker()), buf)
     }
 
     fn poll_write_vectored(
@@ -323,17 +367,11 @@ impl Stream for VirtualStream {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut state = self.world.state();
-        if state.is_in_disk(self.host) {
-            // Wake the task at once. It is only polled again when its process resumes.
-            state.wakers.push(cx.waker().clone());
-            return Poll::Pending;
-        }
-        state.write(self.id, self.end, cx.waker(), bufs)
+        self.write(Some(cx.waker()), bufs)
     }
 
     fn poll_close(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.world.state().close_end(self.id, self.end))
+        Poll::Ready(self.close())
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {

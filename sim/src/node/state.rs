@@ -26,7 +26,7 @@ use crate::fault::conditions::Conditions;
 use crate::network::Network;
 
 /// The first ephemeral port, used when a socket binds port 0 (IANA's dynamic range).
-const PORT_DYNAMIC_MIN: u16 = 49_152;
+pub(super) const PORT_DYNAMIC_MIN: u16 = 49_152;
 /// The number of polls at one instant after which each further poll takes a microsecond. This lets
 /// time pass for a task that busy-waits on the clock.
 const POLLS_AT_ONCE_MAX: u32 = 100_000;
@@ -35,6 +35,8 @@ const POLLS_AT_ONCE_MAX: u32 = 100_000;
 const NEVER: u64 = 1 << 62;
 /// The chance that a task runs ahead of one that was woken earlier, in millionths.
 const SCHEDULE_ODDS: u32 = 150_000;
+/// The chance that a poll is preempted, if the story has asked for that.
+const PREEMPTION_ODDS: Odds = Odds { per_million: 100_000, most: 1 };
 
 /// An event in the simulator's queue, handled when its time comes.
 #[derive(Debug)]
@@ -136,6 +138,8 @@ pub(crate) struct State {
     pub(crate) udp: BTreeMap<Port, Udp>,
     pub(crate) listeners: BTreeMap<Port, Listening>,
     pub(crate) conns: BTreeMap<u64, Conn>,
+    /// The latest connection that was dialled from each port. It may have ended.
+    pub(super) dialled_from: BTreeMap<Port, u64>,
     next_id: u64,
     /// The steps that are due, queued until the cluster executes them.
     pub(crate) steps: VecDeque<Step>,
@@ -161,6 +165,7 @@ pub(crate) struct State {
     pub(crate) wiretap: Option<Vec<super::Captured>>,
     pub(crate) polls_at_once: u32,
     pub(super) uses_tokio: bool,
+    pub(crate) preempts_tasks: bool,
 }
 
 impl State {
@@ -184,6 +189,7 @@ impl State {
             udp: BTreeMap::new(),
             listeners: BTreeMap::new(),
             conns: BTreeMap::new(),
+            dialled_from: BTreeMap::new(),
             next_id: 0,
             steps: VecDeque::new(),
             wall_max: 0,
@@ -200,6 +206,7 @@ impl State {
             wiretap: None,
             polls_at_once: 0,
             uses_tokio: false,
+            preempts_tasks: false,
         }
     }
 
@@ -291,6 +298,13 @@ impl State {
             self.polls_at_once += 1;
             return Some(running);
         }
+    }
+
+    /// Draws whether the next poll of a task of `host`, or of the story, is preempted. These draws
+    /// are a sequence of their own, beside those of `pick`.
+    pub(super) fn draws_preemption(&mut self, host: Option<u32>) -> bool {
+        self.preempts_tasks
+            && self.choose(Site::Schedule, host.unwrap_or(u32::MAX), 1, PREEMPTION_ODDS) > 0
     }
 
     // ---- events ----
@@ -447,7 +461,7 @@ impl State {
 
     // ---- processes ----
 
-    /// Ends the process of `host`, with its tasks and sockets. With `sends_reset`, the host resets
+    /// Ends the process of `host`, with its tasks and sockets. With `sends_reset`, the host closes
     /// its connections. Otherwise it loses power, and peers only notice when they send after it is
     /// up again.
     pub(crate) fn kill(&mut self, host: u32, sends_reset: bool) {

@@ -12,9 +12,9 @@ use std::collections::VecDeque;
 use std::io::ErrorKind::NotConnected;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
-use std::task::{Poll, Waker};
+use std::task::{Poll, Waker, ready};
 
-use super::state::{HostEvent, State};
+use super::state::{HostEvent, PORT_DYNAMIC_MIN, State};
 use crate::base::choices::{Odds, Site};
 use crate::base::trace::digest;
 use crate::base::trace::frames::Frames;
@@ -114,6 +114,24 @@ impl Pipe {
         let window_max = bandwidth_delay_product.saturating_mul(2).clamp(WINDOW, WINDOW_MAX);
         self.window_growth = growth.min(window_max - WINDOW);
     }
+
+    /// Discards the stream from its first byte that is still in the send buffer: one whose packet
+    /// has not left, or one beyond the half of the window that stands for the receive buffer.
+    fn discard_unsent(&mut self, has_left: impl Fn(&InFlight) -> bool) {
+        let receive_buffer = (WINDOW + self.window_growth) / 2;
+        let mut room = receive_buffer.checked_sub(self.unread.len());
+        self.unread.truncate(receive_buffer);
+        self.has_end_arrived &= room.is_some();
+        self.under_way.retain(|sent| {
+            let len = match &sent.packet {
+                Packet::Data(_, bytes) => bytes.len(),
+                Packet::End => 0,
+                _ => return true,
+            };
+            room = room.filter(|_| has_left(sent)).and_then(|room| room.checked_sub(len));
+            room.is_some()
+        });
+    }
 }
 
 /// A simulated TCP connection: its two ends and its two directions.
@@ -128,6 +146,13 @@ pub(crate) struct Conn {
     frames: Frames,
     /// Whether a proxy has accepted the connection on behalf of a host that is down.
     is_proxied: bool,
+}
+
+impl Conn {
+    /// Returns whether the dial has not reached the listener's host.
+    fn is_dial_under_way(&self) -> bool {
+        self.pipes[0].under_way.iter().any(|sent| matches!(sent.packet, Packet::Open))
+    }
 }
 
 /// A listening socket.
@@ -181,16 +206,17 @@ impl State {
 
     // ---- dialling ----
 
-    /// Begins to open a connection from `host` to `to`, and returns the connection's id.
-    pub(super) fn dial(&mut self, host: u32, to: SocketAddr) -> u64 {
+    /// Begins to open a connection from `host` to `to`, and returns the connection's id. Fails if
+    /// the host has no free descriptor or port.
+    pub(super) fn dial(&mut self, host: u32, to: SocketAddr) -> io::Result<u64> {
+        self.network.descriptor(host)?;
         let book = &self.network.addresses;
         let own = if to.ip().is_loopback() {
             to.ip()
         } else {
             book.source(self.now, host, book.home(host, 1)).0.ip()
         };
-        let port = self.next_id() % 16_384 + 49_152;
-        let own = SocketAddr::new(own, u16::try_from(port).unwrap_or(u16::MAX));
+        let own = SocketAddr::new(own, self.free_port(host).ok_or(ErrorKind::AddrNotAvailable)?);
         let peer = self.host_at(host, to).unwrap_or(u32::MAX);
         let end = |host, own| End {
             host,
@@ -211,13 +237,26 @@ impl State {
             is_proxied: false,
         };
         self.conns.insert(id, conn);
+        self.dialled_from.insert((host, own.port()), id);
         self.hash.add(
             self.now,
             0x18 << 32 | u64::from(host),
             u64::from(peer) << 16 | u64::from(to.port()),
         );
         self.send_packet(id, 0, Packet::Open);
-        id
+        Ok(id)
+    }
+
+    fn free_port(&mut self, host: u32) -> Option<u16> {
+        let first = self.next_id() % (PORT_DYNAMIC_MIN..=u16::MAX).len() as u64;
+        let first = PORT_DYNAMIC_MIN + u16::try_from(first).ok()?;
+        (first..=u16::MAX).chain(PORT_DYNAMIC_MIN..first).find(|&port| {
+            !self.listeners.contains_key(&(host, port))
+                && self
+                    .dialled_from
+                    .get(&(host, port))
+                    .is_none_or(|id| !self.conns.contains_key(id))
+        })
     }
 
     /// Polls whether the dial of connection `id` has succeeded or failed. If pending, stores
@@ -237,32 +276,42 @@ impl State {
 
     // ---- reading and writing ----
 
+    /// Returns the bytes that `end` can read, which are none at the end of the stream. If pending,
+    /// stores `waker`.
+    pub(super) fn readable(
+        &mut self,
+        id: u64,
+        end: usize,
+        waker: Option<&Waker>,
+    ) -> Poll<io::Result<&VecDeque<u8>>> {
+        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
+        let (pipe, end) = (&conn.pipes[1 - end], &mut conn.ends[end]);
+        let is_blocked = self.host_states[end.host as usize].conditions.is_blocked();
+        match (pipe.unread.is_empty(), end.error) {
+            _ if is_blocked => {}
+            (false, _) if !end.is_resting => return Poll::Ready(Ok(&pipe.unread)),
+            (true, _) if pipe.has_end_arrived => return Poll::Ready(Ok(&pipe.unread)),
+            (true, Some(error)) => return Poll::Ready(Err(error.into())),
+            _ => {}
+        }
+        end.reader = waker.cloned().or(end.reader.take());
+        Poll::Pending
+    }
+
     pub(super) fn read(
         &mut self,
         id: u64,
         end: usize,
-        waker: &Waker,
+        waker: Option<&Waker>,
         buf: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
-        let pipe = &mut conn.pipes[1 - end];
-        let (host, peer) = (conn.ends[end].host, conn.ends[1 - end].host);
-        let host_state = &self.host_states[host as usize];
-        if pipe.unread.is_empty() || host_state.conditions.is_blocked() || conn.ends[end].is_resting
-        {
-            if pipe.unread.is_empty() && !host_state.conditions.is_blocked() {
-                if let Some(error) = conn.ends[end].error {
-                    return Poll::Ready(Err(error.into()));
-                }
-                if pipe.has_end_arrived {
-                    return Poll::Ready(Ok(0));
-                }
-            }
-            conn.ends[end].reader = Some(waker.clone());
-            return Poll::Pending;
+        let unread = ready!(self.readable(id, end, waker))?.len();
+        if unread == 0 {
+            return Poll::Ready(Ok(0));
         }
-        let slow = host_state.conditions.read_interval();
-        let most = pipe.unread.len().min(buf.len()).min(slow.map_or(usize::MAX, |_| SLOW_LEN));
+        let (host, peer) = self.hosts_of(id, end)?;
+        let slow = self.host_state(host).conditions.read_interval();
+        let most = unread.min(buf.len()).min(slow.map_or(usize::MAX, |_| SLOW_LEN));
         let len = most - self.split(host, peer, most);
         let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         let pipe = &mut conn.pipes[1 - end];
@@ -288,25 +337,41 @@ impl State {
         Poll::Ready(Ok(len))
     }
 
+    /// Returns how many of `wanted` bytes `end` can write. If pending, stores `waker`.
+    pub(super) fn writable(
+        &mut self,
+        id: u64,
+        end: usize,
+        waker: Option<&Waker>,
+        wanted: usize,
+    ) -> Poll<io::Result<usize>> {
+        if self.is_in_disk(self.hosts_of(id, end)?.0) {
+            // Wake the task at once. It is only polled again when its process resumes.
+            self.wakers.extend(waker.cloned());
+            return Poll::Pending;
+        }
+        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
+        let (pipe, end) = (&conn.pipes[end], &mut conn.ends[end]);
+        if end.error.is_some() || pipe.has_ended {
+            return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
+        }
+        if wanted > 0 && pipe.room() == 0 {
+            end.writer = waker.cloned().or(end.writer.take());
+            return Poll::Pending;
+        }
+        Poll::Ready(Ok(wanted.min(pipe.room())))
+    }
+
     pub(super) fn write(
         &mut self,
         id: u64,
         end: usize,
-        waker: &Waker,
+        waker: Option<&Waker>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
-        let wanted: usize = bufs.iter().map(|buf| buf.len()).sum();
-        if conn.ends[end].error.is_some() || conn.pipes[end].has_ended {
-            return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
-        }
-        let room = conn.pipes[end].room();
-        if wanted > 0 && room == 0 {
-            conn.ends[end].writer = Some(waker.clone());
-            return Poll::Pending;
-        }
-        let (host, peer) = (conn.ends[end].host, conn.ends[1 - end].host);
-        let most = wanted.min(room).min(SEGMENT_LEN_MAX);
+        let wanted = bufs.iter().map(|buf| buf.len()).sum();
+        let (host, peer) = self.hosts_of(id, end)?;
+        let most = ready!(self.writable(id, end, waker, wanted))?.min(SEGMENT_LEN_MAX);
         let len = most - self.split(host, peer, most);
         if len == 0 {
             return Poll::Ready(Ok(0));
@@ -339,10 +404,12 @@ impl State {
         Ok(())
     }
 
-    /// Closes `end` completely. If it has unread input, resets the connection, as a kernel does.
+    /// Closes `end` completely. As a kernel does, resets the connection if it has unread input or
+    /// was never accepted, and abandons a dial.
     pub(super) fn drop_end(&mut self, id: u64, end: usize) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        if std::mem::replace(&mut conn.ends[end].phase, Phase::Gone) == Phase::Gone {
+        let phase = std::mem::replace(&mut conn.ends[end].phase, Phase::Gone);
+        if phase == Phase::Gone {
             return;
         }
         conn.ends[end].reader = None;
@@ -350,9 +417,9 @@ impl State {
         let has_unread = !conn.pipes[1 - end].unread.is_empty();
         let has_ended = std::mem::replace(&mut conn.pipes[end].has_ended, true);
         let is_over = conn.ends[end].error.is_some();
-        if conn.ends[1 - end].phase == Phase::Gone {
+        if conn.ends[1 - end].phase == Phase::Gone || end == 0 && conn.is_dial_under_way() {
             self.conns.remove(&id);
-        } else if has_unread && !is_over {
+        } else if (has_unread || phase == Phase::Opening) && !is_over {
             self.reset_from(id, end);
         } else if !has_ended && !is_over {
             self.send_packet(id, end, Packet::End);
@@ -367,6 +434,17 @@ impl State {
         }
         let fewer = u32::try_from(most - 1).unwrap_or(u32::MAX);
         self.choose(Site::Split, host, peer, Odds { per_million: SPLIT_ODDS, most: fewer }) as usize
+    }
+
+    /// Returns the host of `end`, and that of its peer.
+    fn hosts_of(&self, id: u64, end: usize) -> io::Result<(u32, u32)> {
+        let conn = self.conns.get(&id).ok_or(NotConnected)?;
+        Ok((conn.ends[end].host, conn.ends[1 - end].host))
+    }
+
+    #[cfg(feature = "tokio")]
+    pub(super) fn addr_of(&self, id: u64, end: usize) -> io::Result<SocketAddr> {
+        Ok(self.conns.get(&id).ok_or(NotConnected)?.ends[end].own)
     }
 
     /// Returns the peer's address, as `end` of connection `id` sees it.

@@ -170,18 +170,20 @@ fn a_process_that_dies_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_closed_end_that_has_or_gets_input_discards_its_undelivered_bytes() {
+fn a_closed_end_that_has_or_gets_input_delivers_only_the_bytes_that_it_has_sent() {
     #[derive(Clone, Copy, Debug, PartialEq)]
     enum Input {
         None,
         Unread,
         AfterTheClose,
     }
-    for input in [Input::None, Input::Unread, Input::AfterTheClose] {
+    let inputs = [Input::None, Input::Unread, Input::AfterTheClose];
+    for (input, is_sent) in inputs.into_iter().flat_map(|it| [(it, true), (it, false)]) {
         let engine = engine(2);
         engine.run(async {
             let (mut one, mut two) = engine.streams(0, 1).await;
-            let quality = Quality { delay: Duration::from_secs(1), ..Quality::default() };
+            let (delay, bandwidth) = (Duration::from_secs(1), (!is_sent).then_some(1));
+            let quality = Quality { delay, bandwidth, ..Quality::default() };
             engine.begin_fault(0, &Fault::Link { from: vec![0], to: vec![1], quality });
             if input == Input::Unread {
                 write(&mut *two, b"ping").await.expect("there is room");
@@ -189,14 +191,17 @@ fn a_closed_end_that_has_or_gets_input_discards_its_undelivered_bytes() {
             }
             if input == Input::AfterTheClose {
                 write(&mut *two, b"ping").await.expect("there is room");
-                engine.sleep(0, Duration::from_millis(1)).await;
             }
             write(&mut *one, b"last words").await.expect("there is room");
             drop(one);
             let heard = read_up_to(&mut *two, 10).await.map_err(|error| error.kind());
             let whole = Ok(b"last words".to_vec());
-            let wanted = if input == Input::None { whole } else { Err(ErrorKind::ConnectionReset) };
-            assert_eq!(heard, wanted, "{input:?}");
+            let wanted = if input == Input::None || is_sent {
+                whole
+            } else {
+                Err(ErrorKind::ConnectionReset)
+            };
+            assert_eq!(heard, wanted, "{input:?}, sent: {is_sent}");
         });
     }
 }

@@ -9,7 +9,7 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 
 use crate::base::choices::{Choices, Recorder, Seeded, Tape};
-use crate::base::minimise::{Minimised, Parts, minimise};
+use crate::base::minimise::{Minimised, Parts, TimeLimit, minimise_while};
 use crate::base::span::span_text;
 use crate::base::trace::timeline::Heading;
 pub use crate::base::trace::{write_timeline, write_trace};
@@ -227,10 +227,12 @@ pub fn shrink(
         let outcome = case.run();
         holds(&outcome).then_some(outcome)
     };
-    let seeded = minimise(Case::new(scenario), outcome.clone(), RUNS_MAX, fails);
+    let mut limit = TimeLimit::start();
+    let mut may_run = |best: &Minimised<Case, _>| best.runs < RUNS_MAX && limit.allows(best);
+    let seeded = minimise_while(Case::new(scenario), outcome.clone(), &mut may_run, fails);
     let recorded = seeded.scenario.recorded();
     let Some(outcome) = fails(&recorded) else { return seeded };
-    let taped = minimise(recorded, outcome, RUNS_MAX, fails);
+    let taped = minimise_while(recorded, outcome, &mut may_run, fails);
     Minimised { runs: seeded.runs + taped.runs, ..taped }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use chinwag_core::rng::mix;
 
 use crate::base::pool::{self, lock};
-use crate::base::repeat::{CAUSES, Twice};
+use crate::base::repeat::{Twice, causes};
 use crate::base::trace::digest;
 use crate::checker::Violation;
 use crate::checker::tally::EVENT_NAMES;
@@ -91,7 +91,7 @@ fn compare(one: RunOutcome, other: RunOutcome) -> RunOutcome {
     let failure = has_parted.then(|| Failure {
         violation: Violation {
             oracle: "determinism",
-            detail: format!("two runs of this seed were not the same. {CAUSES}"),
+            detail: format!("two runs of this seed were not the same. {}", causes()),
         },
         at: one.virtual_nanos,
         event: one.tally.events,

@@ -3,7 +3,6 @@
 //! fails.
 
 use std::future::{pending, poll_fn};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
@@ -11,43 +10,11 @@ use std::time::Duration;
 
 use chinwag::{AddServiceError, Node, View, message, service};
 use chinwag_sim::{World, check, secs};
-
-/// Returns the report of a check of these seeds.
-pub(crate) fn report<S: Future<Output = ()>>(
-    seeds: std::ops::Range<u64>,
-    story: impl Fn(World) -> S + Sync,
-) -> String {
-    let failed = catch_unwind(AssertUnwindSafe(|| check(seeds, story)));
-    failed.expect_err("the check fails").downcast_ref::<String>().expect("a text").clone()
-}
-
-pub(crate) fn token_of(report: &str) -> &str {
-    report.split("SIM_REPLAY=").nth(1).and_then(|rest| rest.split(' ').next()).expect("a token")
-}
-
-/// Runs the calling test in a child process with `SIM_REPLAY`, and returns what `check` prints.
-pub(crate) fn replay(token: &str) -> String {
-    let output = std::process::Command::new(std::env::current_exe().expect("it runs"))
-        .args(["--include-ignored", "--nocapture", "--exact"])
-        .arg(std::thread::current().name().expect("the name of the test"))
-        .env("SIM_REPLAY", token)
-        .output();
-    String::from_utf8_lossy(&output.expect("it starts").stderr).into_owned()
-}
-
-pub(crate) fn nothing(_: &Node) -> Result<(), AddServiceError> {
-    Ok(())
-}
-
-#[track_caller]
-pub(crate) fn assert_says(text: &str, parts: &[&str]) {
-    for part in parts {
-        assert!(text.contains(part), "the report should say {part:?}:\n{text}");
-    }
-}
+use chinwag_tests::reports::{assert_says, is_replay, nothing, replay, report};
 
 /// What every report of a run that is not repeated asks its author to look for.
-const LOOK_FOR: [&str; 5] = [
+const LOOK_FOR: [&str; 6] = [
+    "`chinwag_sim::simulate_system!()",
     "Something outside of the seed changes the run",
     "the order of a HashMap",
     "the real clock",
@@ -327,4 +294,34 @@ fn a_panic_of_a_services_end_is_reported() {
         world.run_for(secs(1)).await;
     });
     assert_says(&text, &["seed 0 fails: test: its file is still open", "mistakes.rs:"]);
+}
+
+/// The warnings bypass the capture of output, so a child process prints them.
+#[test]
+fn a_fault_that_cannot_happen_gets_a_warning() {
+    type Case = (&'static str, fn(&World));
+    let cases: [Case; 7] = [
+        ("at 100s never begins, because the run ends first", |it| it.at(secs(100)).kill(0)),
+        ("because `calm` ends all faults first", |world| {
+            world.at(world.now() + secs(1)).kill(0);
+            _ = world.calm();
+        }),
+        ("at 0ns is in the past", |world| world.at(secs(0)).pause(1)),
+        ("`loss 5` at", |world| world.now_goes_wrong().loss(5.0)),
+        ("has a host on both sides", |world| world.now_goes_wrong().partition([0, 1], [1])),
+        ("names a host that does not exist", |world| world.now_goes_wrong().partition([1], [2])),
+        ("", |world| world.now_goes_wrong().partition([0], [1])),
+    ];
+    if is_replay() {
+        return check(0..1, |world| async move {
+            world.cluster(2, nothing).await;
+            cases[usize::try_from(world.seed()).expect("it is small")].1(&world);
+            world.run_for(secs(2)).await;
+        });
+    }
+    for (seed, (warning, _)) in cases.into_iter().enumerate() {
+        let text = replay(&seed.to_string());
+        assert_says(&text, &[warning, "did not fail"]);
+        assert_eq!(text.matches("warning: ").count(), usize::from(!warning.is_empty()), "{text}");
+    }
 }

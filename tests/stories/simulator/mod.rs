@@ -12,5 +12,13 @@ mod protocol;
 mod register;
 mod suite;
 mod swarms;
+#[cfg(tokio_unstable)]
 mod with_tokio;
 mod without_tokio;
+
+#[cfg(not(tokio_unstable))]
+#[test]
+#[ignore = "your own compiler flags lack `--cfg tokio_unstable`"]
+fn with_tokio() {
+    chinwag_sim::check(0..1, |world| async move { world.use_tokio().await });
+}

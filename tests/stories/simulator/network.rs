@@ -13,8 +13,8 @@ use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
 use futures_lite::future::zip;
 
-use super::mistakes::{assert_says, nothing, replay, report, token_of};
 use crate::echo::{Echo, Who};
+use chinwag_tests::reports::{assert_says, nothing, replay, report, token_of};
 
 #[message(name = "download", reply = Raw)]
 struct Download;

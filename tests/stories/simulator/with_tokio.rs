@@ -5,7 +5,10 @@
 mod actor;
 mod failures;
 mod golden;
+#[cfg(target_os = "linux")]
+mod like_linux;
 mod processes;
+mod races;
 mod sockets;
 mod tasks;
 

@@ -2,15 +2,18 @@
 //! API.
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Mutex, mpsc};
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use tokio::runtime::{Builder, Handle, RngSeed, RuntimeMetrics, event_loop};
+use tokio::task::coop;
 
 use crate::base::panics::{self, Panic};
-use crate::base::pool::lock;
+use crate::base::pool::{isolated, lock};
+use crate::base::system;
 
 /// A seeded tokio runtime whose clock, tasks and blocking jobs advance only when it is told so.
 pub(crate) struct EventLoop {
@@ -24,16 +27,26 @@ pub(crate) struct EventLoop {
     gate: Option<mpsc::Sender<()>>,
     waker: Arc<Mutex<Option<Waker>>>,
     panic: Arc<Mutex<Option<Panic>>>,
+    /// Whether the next task that is polled has no budget.
+    preempts: Arc<AtomicBool>,
 }
 
 impl EventLoop {
     pub(crate) fn new(seed: u64) -> Self {
         let (waker, panic) = (Arc::new(Mutex::new(None)), Arc::new(Mutex::new(None)));
         let (woken, first_panic) = (waker.clone(), panic.clone());
-        let runtime = paused()
+        let (set_quietness, set_system) = (panics::inherit_quietness(), system::inherit());
+        let preempts = Arc::new(AtomicBool::new(false));
+        let preempts_task = preempts.clone();
+        let mut builder = paused();
+        builder
             .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
             .max_blocking_threads(1)
-            .on_thread_start(panics::inherit_quietness())
+            .on_thread_start(move || {
+                set_quietness();
+                set_system();
+            })
+            .on_before_task_poll(move |_| preempt_if(&preempts_task))
             .on_work_available(move || lock(&woken).iter().for_each(Waker::wake_by_ref))
             // A task that ends after a panic has most likely ended by it. `unhandled_panic` would
             // be exact, but loses the message, and drops all tasks while their sockets are open.
@@ -41,11 +54,13 @@ impl EventLoop {
                 if let Some(panic) = panics::take_last() {
                     lock(&first_panic).get_or_insert(panic);
                 }
-            })
-            .build_event_loop()
+            });
+        // tokio's clock starts at std's reading, and `tick` then adds all of the host's time.
+        let runtime = system::at_zero(|| builder.build_event_loop())
             .expect("a runtime without I/O needs nothing from the system");
         let (metrics, runtime) = (runtime.handle().metrics(), Some(runtime));
-        let mut new = Self { runtime, metrics, now: Instant::ZERO, gate: None, waker, panic };
+        let mut new =
+            Self { runtime, metrics, now: Instant::ZERO, gate: None, waker, panic, preempts };
         new.run_blocking_jobs(Duration::MAX);
         new
     }
@@ -55,13 +70,22 @@ impl EventLoop {
         *lock(&self.waker) = Some(waker);
     }
 
+    /// Sets whether the next task or `call` yields at its first operation of tokio.
+    pub(super) fn preempt_next(&self, preempts: bool) {
+        self.preempts.store(preempts, Relaxed);
+    }
+
     /// Moves the clock to `now`, and runs `work` in the runtime's context. `work` has the budget of
     /// a tokio task, so that a loop over a channel that is always ready yields.
     pub(super) fn call<T>(&mut self, now: Instant, work: impl FnOnce() -> T) -> T {
         if now != self.now {
             self.tick(now, 0, || ());
         }
-        self.runtime().handle().block_on(async { work() })
+        let preempts = self.preempts.clone();
+        self.runtime().handle().block_on(async {
+            preempt_if(&preempts);
+            work()
+        })
     }
 
     /// Moves the clock to `now`, runs `work` in the runtime's context, fires the due timers, and
@@ -106,7 +130,7 @@ impl EventLoop {
             _ = ended.recv();
         });
         self.gate = Some(gate);
-        started.recv_timeout(timeout).is_ok()
+        system::unsimulated(|| started.recv_timeout(timeout).is_ok())
     }
 
     fn runtime(&mut self) -> &mut event_loop::EventLoop {
@@ -127,12 +151,15 @@ impl Drop for EventLoop {
 /// Makes a runtime that has shut down the current one, until the result is dropped. Code outside of
 /// living processes finds that runtime, so a `tokio::spawn` in a `Drop` neither panics nor runs.
 pub(crate) fn enter_ended_runtime() -> impl Sized {
+    // It is built on another thread, where its maps do not change the order of the run's maps.
     static ENDED: LazyLock<Handle> = LazyLock::new(|| {
-        let runtime =
-            paused().build().expect("a runtime without I/O needs nothing from the system");
-        let handle = runtime.handle().clone();
-        runtime.shutdown_background();
-        handle
+        isolated(|| {
+            let runtime =
+                paused().build().expect("a runtime without I/O needs nothing from the system");
+            let handle = runtime.handle().clone();
+            runtime.shutdown_background();
+            handle
+        })
     });
     ENDED.enter()
 }
@@ -140,6 +167,18 @@ pub(crate) fn enter_ended_runtime() -> impl Sized {
 /// Returns whether the calling code runs in a task of tokio.
 pub(crate) fn is_in_tokio_task() -> bool {
     tokio::task::try_id().is_some()
+}
+
+/// If `preempts` is set, uses up the current task's cooperative budget. No unit may be left, because
+/// a task yields only at the operation after its last one.
+fn preempt_if(preempts: &AtomicBool) {
+    if preempts.swap(false, Relaxed) {
+        for _ in (0..u8::MAX).take_while(|_| coop::has_budget_remaining()) {
+            if let Poll::Ready(unit) = coop::poll_proceed(&mut Context::from_waker(Waker::noop())) {
+                unit.made_progress();
+            }
+        }
+    }
 }
 
 fn paused() -> Builder {

@@ -27,6 +27,10 @@ impl EventLoop {
         match self.0 {}
     }
 
+    pub(super) fn preempt_next(&self, _: bool) {
+        match self.0 {}
+    }
+
     pub(super) fn call<T>(&mut self, _: Instant, _: impl FnOnce() -> T) -> T {
         match self.0 {}
     }

@@ -2,14 +2,13 @@
 
 use std::io::ErrorKind;
 
-use super::Packet;
 use super::{Conn, Phase};
 use crate::node::state::State;
 
 impl State {
-    /// Closes all listeners and connection ends of `host` after its process has died. Peers get a
-    /// reset only if `sends_reset` is set.
-    pub(in crate::node) fn close_streams_of(&mut self, host: u32, sends_reset: bool) {
+    /// Closes all listeners and connection ends of `host` after its process has died. If the host
+    /// still `has_power`, its kernel closes them as the process would have.
+    pub(in crate::node) fn close_streams_of(&mut self, host: u32, has_power: bool) {
         // A test may wait on a socket of this process.
         self.unblock_streams(host);
         let ports: Vec<u16> =
@@ -24,29 +23,13 @@ impl State {
         }
         for (id, end) in ends {
             let Some(conn) = self.conns.get_mut(&id) else { continue };
-            let is_other_gone = conn.ends[1 - end].phase == Phase::Gone;
-            if conn.ends[end].phase == Phase::Gone
-                || (end == 1 && conn.ends[1].phase == Phase::Opening && !sends_reset)
-            {
-                continue;
+            match conn.ends[end].phase {
+                Phase::Gone => {}
+                Phase::Opening if end == 1 && !has_power => {}
+                _ if has_power || conn.is_dial_under_way() => self.drop_end(id, end),
+                _ if conn.ends[1 - end].phase == Phase::Gone => drop(self.conns.remove(&id)),
+                _ => conn.ends[end].phase = Phase::Gone,
             }
-            conn.ends[end].phase = Phase::Gone;
-            if is_other_gone {
-                self.conns.remove(&id);
-            } else if sends_reset {
-                self.send_packet(id, end, Packet::Reset);
-            }
-        }
-    }
-
-    /// Closes the open connection ends of `host` as a process does that exits in order.
-    pub(in crate::node) fn drop_streams_of(&mut self, host: u32) {
-        self.unblock_streams(host);
-        let ends =
-            self.conns.iter().flat_map(|(&id, conn)| [0, 1].map(|end| (id, end, &conn.ends[end])));
-        let held = ends.filter(|(.., state)| state.host == host && state.phase == Phase::Held);
-        for (id, end) in held.map(|(id, end, _)| (id, end)).collect::<Vec<_>>() {
-            self.drop_end(id, end);
         }
     }
 

@@ -82,12 +82,13 @@ impl State {
         }
     }
 
-    /// Sends a reset from the closed `end`, and discards its data in flight, as a kernel discards
-    /// its send buffer.
+    /// Sends a reset from the closed `end`. The bytes that it has sent still arrive. As in a kernel,
+    /// those in its send buffer are lost, and none is retransmitted.
     pub(super) fn reset_from(&mut self, id: u64, end: usize) {
+        let is_stuck = self.conns.get(&id).is_some_and(|conn| self.is_stuck(conn, end, false));
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let pipe = &mut conn.pipes[end];
-        pipe.under_way.retain(|sent| !matches!(sent.packet, Packet::Data(..) | Packet::End));
+        pipe.discard_unsent(|sent| !is_stuck && sent.leaves_at <= self.now && sent.losses == 0);
         if pipe.under_way.is_empty() {
             pipe.scheduled_at = None;
         }
@@ -155,7 +156,10 @@ impl State {
             .host_states
             .get(from as usize)
             .is_some_and(|host_state| host_state.conditions.is_blocked());
-        let is_cut = from != to && self.network.is_stream_cut(from, to, is_open);
+        // A listener gets a connection only after a handshake, which needs both directions.
+        let is_cut = from != to
+            && (self.network.is_stream_cut(from, to, is_open)
+                || is_open && self.network.is_stream_cut(to, from, false));
         is_cut || is_silent || conn.is_forgotten || (there.is_off && !conn.is_proxied)
     }
 

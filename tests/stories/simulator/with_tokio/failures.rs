@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::actor::{Version, in_the_simulator, on_real_sockets};
 use super::on;
-use crate::simulator::mistakes::{assert_says, nothing, replay, report, token_of};
+use chinwag_tests::reports::{assert_says, nothing, replay, report, token_of};
 
 #[message(name = "nap")]
 struct Nap;

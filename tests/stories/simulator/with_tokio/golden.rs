@@ -6,7 +6,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 
 use super::on;
-use crate::simulator::mistakes::{nothing, replay, report};
+use chinwag_tests::reports::{is_replay, nothing, replay, report};
 
 /// Has faults of its own, one of them by `choose`, and a swarm. It always fails, so that the report
 /// lists them.
@@ -31,7 +31,7 @@ async fn story(world: World) {
 
 #[test]
 fn tokens_give_the_same_faults() {
-    if std::env::var_os("SIM_REPLAY").is_some() {
+    if is_replay() {
         report(0..1, story);
         return; // This is a replay, and `check` has printed its report.
     }

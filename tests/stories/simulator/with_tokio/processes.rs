@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::on;
-use crate::simulator::mistakes::nothing;
+use chinwag_tests::reports::nothing;
 
 /// Starts a tokio task that counts every 10 ms. It holds a clone of the counter while it exists.
 async fn count_on(node: &Node) -> Arc<AtomicU32> {

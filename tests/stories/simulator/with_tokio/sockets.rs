@@ -36,7 +36,7 @@ async fn echo(stream: &mut TcpStream) -> Result<u32, ErrorKind> {
 }
 
 #[test]
-fn a_stream_waits_in_a_partition_and_is_reset_by_a_kill() {
+fn a_stream_waits_in_a_partition_and_ends_with_a_kill() {
     twice_with_tokio(0..2, |world| async move {
         let (nodes, _) = world.cluster_of(2, serve).await;
         let mut stream = connect(&nodes[0], "node1:80").await.expect("it listens");
@@ -51,7 +51,7 @@ fn a_stream_waits_in_a_partition_and_is_reset_by_a_kill() {
         assert_eq!(second.read(&mut [0]).await.expect("it ends in order"), 0);
 
         world.now_goes_wrong().kill(1);
-        assert_eq!(echo(&mut stream).await, Err(ErrorKind::ConnectionReset));
+        assert_eq!(echo(&mut stream).await, Err(ErrorKind::UnexpectedEof));
         assert_eq!(connect(&nodes[0], "node1:80").await.err(), Some(ErrorKind::ConnectionRefused));
         world.shut_down(0).await; // its sockets are no leak of the node
     });

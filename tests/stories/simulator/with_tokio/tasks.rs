@@ -11,7 +11,7 @@ use tokio::time::{Instant, interval, sleep, timeout};
 
 use super::on;
 use crate::echo::{Echo, Hang, Who};
-use crate::simulator::mistakes::nothing;
+use chinwag_tests::reports::nothing;
 
 #[test]
 fn timers_follow_the_clock_of_their_host_to_the_millisecond() {

@@ -1,0 +1,181 @@
+//! The system's clocks and randomness as a run sees them, in a program that has
+//! [`simulate_system!`](crate::simulate_system).
+//!
+//! libc's functions can be called under any lock. So they read only the small [`System`] of their
+//! thread, into which the engine copies a host's clocks before it runs that host's code.
+
+#[cfg_attr(
+    not(all(
+        target_os = "linux",
+        target_env = "gnu",
+        target_arch = "x86_64",
+        target_pointer_width = "64",
+        not(target_feature = "crt-static"),
+        not(miri)
+    )),
+    path = "system/unsupported.rs"
+)]
+pub mod overrides;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chinwag_core::rng::mix;
+use chinwag_core::time::{Instant, Now};
+
+use super::clock::HostClock;
+use super::pool::lock;
+
+/// Gives each simulated host its own system clocks and seeded randomness. Write it once in a test
+/// binary, and never in a real program.
+///
+/// In a story, `std::time`, `HashMap`, `rand` and random UUIDs then depend only on the seed, also
+/// inside libraries. Clock faults reach them. Threads outside a run keep the real clocks and real
+/// randomness, and so do threads that a story starts, other than by `spawn_blocking`.
+///
+/// The macro replaces libc's `clock_gettime`, `clock_nanosleep`, `nanosleep`, `getrandom` and
+/// `syscall`. That works on x86-64 Linux with a dynamically linked glibc. Elsewhere the macro does
+/// nothing, and the report of a run that does not repeat says so.
+///
+/// - Time stands still while a task runs. So that no code hangs, `thread::sleep`, an expired wait
+///   on a `Condvar` and a busy loop move the host's system clocks ahead. Those then stand still
+///   until virtual time has caught up. The wait on a `Condvar` also takes its real time.
+/// - Keys that are generated in a run are predictable.
+/// - A replay runs the story twice, because the first run of a process fills lazy statics.
+/// - [`check_bytes`](crate::check_bytes) runs on the caller's thread, where `HashMap` and `rand`
+///   keep their state from one input to the next. Only the clocks repeat there.
+#[macro_export]
+macro_rules! simulate_system {
+    () => {
+        $crate::__override_libc!();
+    };
+}
+
+/// The number of clock readings in one poll after which each takes a microsecond.
+const FREE_READINGS: u32 = 10_000;
+
+thread_local! {
+    /// Whether libc's functions answer from `SYSTEM`. It has no destructor, so it can be read while
+    /// the thread ends.
+    static IS_SIMULATED: Cell<bool> = const { Cell::new(false) };
+    static SYSTEM: RefCell<Option<Arc<Mutex<System>>>> = const { RefCell::new(None) };
+}
+
+/// The clocks and random streams of one run.
+#[derive(Debug)]
+pub struct System {
+    seed: u64,
+    /// The host whose code runs, or `None` for the story.
+    current: Option<u32>,
+    now: Now,
+    /// The clock readings since the engine last entered a host.
+    readings: u32,
+    hosts: BTreeMap<Option<u32>, Host>,
+}
+
+#[derive(Debug)]
+struct Host {
+    /// The monotonic time to which sleeps have moved the host's clocks.
+    floor: Instant,
+    draws: u64,
+}
+
+impl System {
+    /// Runs `act` on this thread's system. Returns `None` if the thread is not part of a run.
+    pub fn with<T>(act: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        if !IS_SIMULATED.get() {
+            return None;
+        }
+        // The lock and the allocator may call libc too.
+        unsimulated(|| SYSTEM.try_with(|it| Some(act(&mut lock(it.borrow().as_ref()?)))).ok()?)
+    }
+
+    /// Returns the readings of the current host's monotonic clock and wall clock.
+    pub fn read(&mut self) -> (Duration, Duration) {
+        self.readings = self.readings.saturating_add(1);
+        if self.readings > FREE_READINGS {
+            self.sleep(Duration::from_micros(1));
+        }
+        let Now { mono, wall } = self.now;
+        let ahead = self.host().floor.since(mono);
+        (mono.since(Instant::ZERO) + ahead, Duration::from_nanos(wall.as_nanos()) + ahead)
+    }
+
+    /// Moves the current host's clocks ahead.
+    pub fn sleep(&mut self, time: Duration) {
+        let (now, host) = (self.now.mono, self.host());
+        host.floor = host.floor.max(now) + time;
+    }
+
+    /// Fills `bytes` from the current host's stream. They are no choices of the run, which shrinking
+    /// would turn into zeros.
+    pub fn fill(&mut self, bytes: &mut [u8]) {
+        let stream = mix(mix(!self.seed) ^ self.current.map_or(u64::MAX, u64::from));
+        let host = self.host();
+        for chunk in bytes.chunks_mut(8) {
+            host.draws += 1;
+            chunk.copy_from_slice(&mix(stream ^ mix(host.draws)).to_le_bytes()[..chunk.len()]);
+        }
+    }
+
+    fn new(seed: u64) -> Self {
+        let now = HostClock::right().read(0);
+        Self { seed, current: None, now, readings: 0, hosts: BTreeMap::new() }
+    }
+
+    fn host(&mut self) -> &mut Host {
+        self.hosts.entry(self.current).or_insert(Host { floor: Instant::ZERO, draws: 0 })
+    }
+}
+
+/// Runs `work` with the system of a new run, if the program has the macro.
+pub(crate) fn simulated<T>(seed: u64, work: impl FnOnce() -> T) -> T {
+    SYSTEM.set(Some(Arc::new(Mutex::new(System::new(seed)))));
+    with_flag(overrides::are_linked(), work)
+}
+
+/// Runs `work` with the real clocks and randomness.
+pub(crate) fn unsimulated<T>(work: impl FnOnce() -> T) -> T {
+    with_flag(false, work)
+}
+
+fn with_flag<T>(is_simulated: bool, work: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            IS_SIMULATED.set(self.0);
+        }
+    }
+
+    let _restore = Restore(IS_SIMULATED.replace(is_simulated));
+    work()
+}
+
+/// Makes `host` the current one. `now` reads its clocks.
+pub(crate) fn enter(host: Option<u32>, now: impl FnOnce() -> Now) {
+    System::with(|system| (system.current, system.now, system.readings) = (host, now(), 0));
+}
+
+/// Runs `work` with the monotonic clock at zero.
+#[cfg(runs_tokio)]
+pub(crate) fn at_zero<T>(work: impl FnOnce() -> T) -> T {
+    let saved = System::with(|system| std::mem::replace(system, System::new(mix(system.seed))));
+    let done = work();
+    if let Some(saved) = saved {
+        System::with(|system| *system = saved);
+    }
+    done
+}
+
+/// Returns a function that makes another thread share this thread's system.
+#[cfg(runs_tokio)]
+pub(crate) fn inherit() -> impl Fn() {
+    let (system, is_simulated) = (SYSTEM.with_borrow(Clone::clone), IS_SIMULATED.get());
+    move || {
+        SYSTEM.set(system.clone());
+        IS_SIMULATED.set(is_simulated);
+    }
+}

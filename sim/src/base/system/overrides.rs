@@ -1,0 +1,224 @@
+//! The replacements of libc's functions. On a thread of a run they answer from its [`System`], and
+//! elsewhere they call libc's own. This is the simulator's only unsafe code.
+//!
+//! The macro exports them under libc's names. It is no Cargo feature, because Cargo could unify a
+//! feature into a real program.
+
+#![expect(unsafe_code, reason = "these functions take the place of C functions")]
+#![expect(clippy::missing_safety_doc, reason = "each has the contract of its manual page")]
+
+use std::ffi::{c_int, c_long, c_uint, c_void};
+use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering::Relaxed};
+use std::time::Duration;
+
+pub use libc::timespec;
+
+use super::{System, unsimulated};
+
+pub(crate) const ADVICE: &str = "Write `chinwag_sim::simulate_system!();` once in this test binary, \
+    so that std's hash maps, clocks and randomness follow the seed.";
+
+static ARE_LINKED: AtomicBool = AtomicBool::new(false);
+
+/// Exports the functions of this module under their names.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __override_libc {
+    () => {
+        const _: () = {
+            use $crate::system::overrides::timespec;
+            $crate::__override_libc! {
+                clock_gettime(clock: i32, time: *mut timespec) -> i32;
+                clock_nanosleep(clock: i32, flags: i32, time: *const timespec, left: *mut timespec)
+                    -> i32;
+                nanosleep(time: *const timespec, left: *mut timespec) -> i32;
+                getrandom(bytes: *mut u8, len: usize, flags: u32) -> isize;
+                syscall(number: i64, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize)
+                    -> i64;
+            }
+        };
+    };
+    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)+) => {$(
+        #[unsafe(no_mangle)]
+        unsafe extern "C" fn $name($($argument: $type),*) -> $result {
+            // SAFETY: Both functions have the contract of the one in libc.
+            unsafe { $crate::system::overrides::$name($($argument),*) }
+        }
+    )+};
+}
+
+/// Returns libc's own function `$name`, which must have the type `$type`. The cache is no
+/// `OnceLock`, because waiting for one calls `syscall`.
+macro_rules! original {
+    ($name:literal as $type:ty) => {{
+        static ADDRESS: AtomicPtr<c_void> = AtomicPtr::new(std::ptr::null_mut());
+        if ADDRESS.load(Relaxed).is_null() {
+            ADDRESS.store(libc::dlsym(libc::RTLD_NEXT, $name.as_ptr()), Relaxed);
+        }
+        std::mem::transmute::<*mut c_void, Option<$type>>(ADDRESS.load(Relaxed))
+            .expect("glibc has had all these functions since version 2.25")
+    }};
+}
+
+/// Returns whether the program has the macro.
+#[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "the reading is not used")]
+pub(crate) fn are_linked() -> bool {
+    unsimulated(std::time::Instant::now);
+    ARE_LINKED.load(Relaxed)
+}
+
+/// Reads a clock of the current host.
+pub unsafe fn clock_gettime(clock: c_int, time: *mut timespec) -> c_int {
+    type Function = unsafe extern "C" fn(c_int, *mut timespec) -> c_int;
+    if !ARE_LINKED.load(Relaxed) {
+        ARE_LINKED.store(true, Relaxed);
+    }
+    let Some(now) = read(clock) else {
+        // SAFETY: The type is that of the manual page, and the arguments are the caller's.
+        return unsafe { original!(c"clock_gettime" as Function)(clock, time) };
+    };
+    // SAFETY: The caller passes a pointer that is valid for writes.
+    unsafe { time.write(to_timespec(now)) };
+    0
+}
+
+/// Moves the current host's clocks ahead, without waiting.
+pub unsafe fn clock_nanosleep(
+    clock: c_int,
+    flags: c_int,
+    time: *const timespec,
+    left: *mut timespec,
+) -> c_int {
+    type Function = unsafe extern "C" fn(c_int, c_int, *const timespec, *mut timespec) -> c_int;
+    // SAFETY: The caller passes a pointer that is valid for reads.
+    let Some(span) = (unsafe { span_of(time, clock, flags & libc::TIMER_ABSTIME != 0) }) else {
+        // SAFETY: The type is that of the manual page, and the arguments are the caller's.
+        return unsafe { original!(c"clock_nanosleep" as Function)(clock, flags, time, left) };
+    };
+    System::with(|system| system.sleep(span));
+    0
+}
+
+/// Moves the current host's clocks ahead, without waiting.
+pub unsafe fn nanosleep(time: *const timespec, left: *mut timespec) -> c_int {
+    type Function = unsafe extern "C" fn(*const timespec, *mut timespec) -> c_int;
+    // SAFETY: The caller passes a pointer that is valid for reads.
+    let Some(span) = (unsafe { span_of(time, libc::CLOCK_MONOTONIC, false) }) else {
+        // SAFETY: The type is that of the manual page, and the arguments are the caller's.
+        return unsafe { original!(c"nanosleep" as Function)(time, left) };
+    };
+    System::with(|system| system.sleep(span));
+    0
+}
+
+/// Draws bytes from the current host's stream.
+pub unsafe fn getrandom(bytes: *mut u8, len: usize, flags: c_uint) -> isize {
+    type Function = unsafe extern "C" fn(*mut u8, usize, c_uint) -> isize;
+    // SAFETY: The caller passes `len` writable bytes, and the type is that of the manual page.
+    unsafe {
+        fill(bytes, len).unwrap_or_else(|| original!(c"getrandom" as Function)(bytes, len, flags))
+    }
+}
+
+/// Handles two system calls that crates make directly: `getrandom`, and a futex's timed wait.
+///
+/// libc's function is variadic. On x86-64, variadic integers travel like fixed ones, and glibc also
+/// reads six words however many were passed.
+pub unsafe fn syscall(
+    number: c_long,
+    a: usize,
+    b: usize,
+    c: usize,
+    d: usize,
+    e: usize,
+    f: usize,
+) -> c_long {
+    type Function = unsafe extern "C" fn(c_long, ...) -> c_long;
+    // SAFETY: The type is that of the manual page. The arguments are the caller's, except that
+    // `timed_wait` replaces one valid pointer to a time with another.
+    let call = |d: usize| unsafe { original!(c"syscall" as Function)(number, a, b, c, d, e, f) };
+    let result = match number {
+        // SAFETY: The first two arguments are those of `getrandom`.
+        libc::SYS_getrandom => unsafe { fill(a as *mut u8, b) }.map(|len| len as c_long),
+        #[expect(clippy::cast_possible_truncation, reason = "the caller has passed an `int`")]
+        // SAFETY: These are the operation and the timeout of a futex call.
+        libc::SYS_futex => unsafe { timed_wait(b as c_int, d as *const timespec, call) },
+        _ => None,
+    };
+    result.unwrap_or_else(|| call(d))
+}
+
+/// If `operation` is a timed wait in a run, calls `wait` with the address of an equally long real
+/// timeout, since another thread may end the wait. If it expires, moves the host's clocks ahead.
+unsafe fn timed_wait(
+    operation: c_int,
+    timeout: *const timespec,
+    wait: impl Fn(usize) -> c_long,
+) -> Option<c_long> {
+    let is_deadline = match operation & libc::FUTEX_CMD_MASK {
+        libc::FUTEX_WAIT => false,
+        libc::FUTEX_WAIT_BITSET => true,
+        _ => return None,
+    };
+    let is_wall = operation & libc::FUTEX_CLOCK_REALTIME != 0;
+    let clock = if is_wall { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
+    // SAFETY: For these two operations, the timeout is null or valid for reads.
+    let span = unsafe { span_of(timeout, clock, is_deadline) }?;
+    let mut start = to_timespec(Duration::ZERO);
+    if is_deadline {
+        // SAFETY: `start` is valid for writes.
+        unsimulated(|| unsafe { clock_gettime(clock, &raw mut start) });
+    }
+    let real = to_timespec(to_duration(start)?.saturating_add(span));
+    let result = wait(&raw const real as usize);
+    if result < 0 && std::io::Error::last_os_error().raw_os_error() == Some(libc::ETIMEDOUT) {
+        System::with(|system| system.sleep(span));
+        // SAFETY: The thread's `errno` is always valid. Taking a lock may have changed it.
+        unsafe { libc::__errno_location().write(libc::ETIMEDOUT) };
+    }
+    Some(result)
+}
+
+/// In a run, fills the `len` writable `bytes` and returns their number. An empty request, with which
+/// crates probe for the call, is left to the system.
+unsafe fn fill(bytes: *mut u8, len: usize) -> Option<isize> {
+    let count = isize::try_from(len).ok().filter(|count| *count > 0)?;
+    System::with(|system| {
+        // SAFETY: The bytes are writable, and are initialised before they form a slice.
+        system.fill(unsafe {
+            bytes.write_bytes(0, len);
+            std::slice::from_raw_parts_mut(bytes, len)
+        });
+        count
+    })
+}
+
+/// In a run, returns how long a wait for `time` lasts. That must be null or valid for reads.
+unsafe fn span_of(time: *const timespec, clock: c_int, is_deadline: bool) -> Option<Duration> {
+    let now = read(clock)?;
+    // SAFETY: The caller vouches for the pointer.
+    let time = to_duration(*unsafe { time.as_ref() }?)?;
+    Some(if is_deadline { time.saturating_sub(now) } else { time })
+}
+
+/// In a run, reads `clock`, unless it counts CPU time.
+fn read(clock: c_int) -> Option<Duration> {
+    let (monotonic, wall) = System::with(System::read)?;
+    match clock {
+        libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => Some(wall),
+        libc::CLOCK_MONOTONIC
+        | libc::CLOCK_MONOTONIC_COARSE
+        | libc::CLOCK_MONOTONIC_RAW
+        | libc::CLOCK_BOOTTIME => Some(monotonic),
+        _ => None,
+    }
+}
+
+fn to_duration(time: timespec) -> Option<Duration> {
+    Some(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
+}
+
+fn to_timespec(time: Duration) -> timespec {
+    let tv_sec = time.as_secs().try_into().unwrap_or(i64::MAX);
+    timespec { tv_sec, tv_nsec: time.subsec_nanos().into() }
+}

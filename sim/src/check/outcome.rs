@@ -1,0 +1,93 @@
+//! The result of one run of a story.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::base::trace::TraceHash;
+use crate::base::trace::record::Record;
+use crate::checker::Violation;
+use crate::fault::{Fault, Mistake, Scheduled};
+
+/// The number of the first fault that a swarm (random plan) draws. The faults that the test
+/// schedules itself count from 0, so their numbers are the same for every seed.
+pub(super) const SWARM_FIRST: usize = 1_000;
+
+/// The identity of a failure, by which two failing runs are compared. See [`Failed::what`].
+pub(super) type FailureKey = (&'static str, Option<String>);
+
+/// The failure of one run of a test.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Failed {
+    /// The violated oracle, or the oracle name `test` if the test itself failed.
+    pub(super) violation: Violation,
+    /// The file, line and column of the panic, if the failure is one.
+    pub(super) place: Option<String>,
+    /// The virtual time of the failure, in nanoseconds.
+    pub(super) at: u64,
+}
+
+impl Failed {
+    /// Returns the failure for two runs of one seed that differ. `at` is the virtual time at which
+    /// the first ended, in nanoseconds.
+    pub(super) fn of_two_runs(at: u64) -> Self {
+        let detail = "two runs of this seed were not the same".into();
+        Self { violation: Violation { oracle: "determinism", detail }, place: None, at }
+    }
+
+    /// Returns whether the failure is only that two runs of one seed differed.
+    pub(super) fn is_of_two_runs(&self) -> bool {
+        self.violation.oracle == "determinism"
+    }
+
+    /// Returns whether the failure is that a blocking job did not end.
+    pub(super) fn is_of_blocking_job(&self) -> bool {
+        self.violation.oracle == "blocking"
+    }
+
+    /// Returns the key that is equal for two runs with the same failure: the oracle, and either the
+    /// panic's location or the description of the wait that timed out.
+    pub(super) fn what(self) -> FailureKey {
+        let Violation { oracle, detail } = self.violation;
+        let waits = || detail.split(':').next().filter(|_| oracle == "test").map(str::to_owned);
+        (oracle, self.place.or_else(waits))
+    }
+}
+
+impl fmt::Display for Failed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let at = std::time::Duration::from_nanos(self.at).as_secs_f64();
+        write!(f, "{}\n  at {at:.6} s of virtual time", self.violation)?;
+        self.place.iter().try_for_each(|place| write!(f, ", {place}"))
+    }
+}
+
+/// The result of one run of a test.
+#[derive(Clone, Debug, Default)]
+pub(super) struct StoryOutcome {
+    /// The failure, if there was one.
+    pub(super) failed: Option<Failed>,
+    /// The hash of all events of the run.
+    pub(super) hash: TraceHash,
+    /// The faults that were scheduled, by number. Those that the replay token omits are absent.
+    pub(super) faults: BTreeMap<usize, Scheduled>,
+    /// The records of the run, or none if it was not traced.
+    pub(super) trace: Vec<Record>,
+    /// The last lines of the run's log.
+    pub(super) lines: Vec<String>,
+    /// The number of hosts, including spare ones.
+    pub(super) nodes: usize,
+    /// The virtual time at which the run ended, in nanoseconds.
+    pub(super) ended_at: u64,
+    /// The warnings about the test's own faults.
+    pub(super) warnings: Vec<(Mistake, String)>,
+}
+
+impl StoryOutcome {
+    /// Returns whether a fault that the test has scheduled itself loses packets.
+    pub(super) fn has_own_loss(&self) -> bool {
+        self.faults.range(..SWARM_FIRST).any(|(_, own)| match own.timed.fault {
+            Fault::Link { quality, .. } => quality.loss > 0 || quality.burst.is_some(),
+            _ => false,
+        })
+    }
+}

@@ -1,0 +1,67 @@
+//! Faults that cannot happen as they are written. A test with one passes without testing anything,
+//! so each gets a warning.
+
+use std::fmt;
+
+use super::{Fault, Plan};
+
+/// The reason why a fault cannot happen as it is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Mistake {
+    AfterTheEnd,
+    AfterTheCalm,
+    InThePast,
+    Probability,
+    OnBothSides,
+    UnknownHost,
+}
+
+impl Mistake {
+    /// Returns the mistake in `fault` itself, whatever its time, in a world of `hosts` hosts.
+    pub(crate) fn of(fault: &Fault, hosts: usize) -> Option<Self> {
+        let (from, to) = fault.sides();
+        match fault {
+            _ if from.iter().chain(&to).any(|host| *host as usize >= hosts) => {
+                Some(Self::UnknownHost)
+            }
+            Fault::Cut { .. } | Fault::Flap { .. } => {
+                from.iter().any(|host| to.contains(host)).then_some(Self::OnBothSides)
+            }
+            Fault::Link { quality: it, .. } => {
+                [it.loss, it.duplicate, it.reorder, it.corrupt, it.truncate, it.half_open, it.reset]
+                    .into_iter()
+                    .chain(it.burst.into_iter().flatten())
+                    .any(|millionths| millionths > 1_000_000)
+                    .then_some(Self::Probability)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the warning for `fault`, which is due `at` nanoseconds after the start.
+    pub(crate) fn warning(self, fault: impl fmt::Display, at: u64) -> String {
+        let what = match self {
+            Self::AfterTheEnd => "never begins, because the run ends first",
+            Self::AfterTheCalm => "never begins, because `calm` ends all faults first",
+            Self::InThePast => {
+                "is in the past when it is added: `at` counts from the world's start"
+            }
+            Self::Probability => "has a probability outside of 0 to 1",
+            Self::OnBothSides => "has a host on both sides",
+            Self::UnknownHost => "names a host that does not exist: hosts are numbered from 0",
+        };
+        format!("the fault `{fault}` at {:?} {what}", std::time::Duration::from_nanos(at))
+    }
+}
+
+impl Plan {
+    /// Returns a warning for each fault that cannot happen as it is written, in a run of `hosts`
+    /// hosts that lasts for `span` nanoseconds.
+    #[doc(hidden)]
+    pub fn warnings(&self, hosts: usize, span: u64) -> impl Iterator<Item = String> {
+        self.faults.iter().filter_map(move |timed| {
+            let late = (timed.at >= span).then_some(Mistake::AfterTheEnd);
+            Some(Mistake::of(&timed.fault, hosts).or(late)?.warning(&timed.fault, timed.at))
+        })
+    }
+}
