@@ -23,7 +23,7 @@ jobs:
           # The releases are built from the history.
           fetch-depth: 0
       - name: Toolchains
-        run: .github/toolchains stable
+        run: .github/toolchains tested
       - uses: actions/cache@v5
         with:
           path: |
@@ -53,7 +53,7 @@ jobs:
         run: git config --global core.autocrlf false
       - uses: actions/checkout@v6
       - name: Toolchains
-        run: .github/toolchains stable
+        run: .github/toolchains tested
       - name: The quickstart
         run: cargo run --example quickstart
       - name: The quick suite

@@ -28,34 +28,33 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
         run: >
-          cargo test --locked --release -p chinwag-store --lib lying
+          cargo test --locked --profile whole -p chinwag-store --lib lying
           -- --include-ignored
       - name: The store under the swarm, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
         run: >
-          cargo test --locked --release -p chinwag-tests --test store swarm::
+          cargo test --locked --profile whole -p chinwag-tests --test store swarm::
           -- --include-ignored
       - name: The store under an operator that makes several changes at once, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
         run: >
-          cargo test --locked --release -p chinwag-tests --test store operator::
+          cargo test --locked --profile whole -p chinwag-tests --test store operator::
           -- --include-ignored
       - name: Well-behaved programs, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}199
         run: >
-          cargo test --locked --release -p chinwag-tests --test calls program::nothing_is_refused
+          cargo test --locked --profile whole -p chinwag-tests --test calls program::nothing_is_refused
           -- --include-ignored
       - name: A write-ahead log under power cuts
-        run: cargo run --locked --release -p chinwag-sim --example wal
+        run: cargo run --locked --profile whole -p chinwag-sim --example wal
       - name: Raft, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
-          CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS: true
         run: >
-          cargo test --locked --release
+          cargo test --locked --profile whole
           -p chinwag-tests --test raft -- --include-ignored clients_see admission:: failover::
           acknowledged_entries histories::
       - name: The promises of calls and messages, on fresh seeds
@@ -80,7 +79,7 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}049
           QUEUE_ROLLOUTS: 10
-        run: cargo test --locked --release -p queue -- --ignored
+        run: cargo test --locked --profile whole -p queue -- --ignored
       - name: The oracle of leases, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499

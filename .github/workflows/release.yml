@@ -22,13 +22,13 @@ jobs:
           # `.ci/compat` builds the releases from the history.
           fetch-depth: 0
       - name: Toolchains
-        run: .github/toolchains stable
+        run: .github/toolchains tested
       - name: Tools
         run: .github/tools cargo-deny
       - name: The tag, the version and the changelog agree
         run: .ci/release check "$GITHUB_REF_NAME"
       - name: Everything that has to hold
-        run: .ci/run
+        run: .ci/run --all
       - name: Publish
         run: .ci/release publish "$GITHUB_REF_NAME"
         env:

@@ -83,8 +83,6 @@ pub mod tools;
 pub mod udp;
 mod watchdog;
 
-#[cfg(test)]
-mod tests;
 
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -184,11 +182,19 @@ fn on_a_thread(limit: Duration, work: Box<dyn FnOnce() + Send>) {
 
 /// Defines a `#[test]` for every case, in modules named like this crate's. The argument is an
 /// expression that creates the [`Host`].
+///
+/// `suite!(ignore = "slow", host)` marks each test with that `#[ignore]`.
 #[macro_export]
 macro_rules! suite {
+    (ignore = $reason:literal, $host:expr) => {
+        $crate::suite!(@[ignore = $reason] $host);
+    };
     ($host:expr) => {
+        $crate::suite!(@[cfg(true)] $host);
+    };
+    (@[$attribute:meta] $host:expr) => {
         $crate::cases! {
-            $host;
+            @[$attribute] $host;
             timers {
                 a_timer_fires_when_its_time_has_come_and_stays_so
                 a_timer_can_be_moved_earlier
@@ -341,7 +347,7 @@ macro_rules! suite {
             }
         }
         $crate::ending_cases! {
-            $host;
+            @[$attribute] $host;
             a_timer_yields_after_its_runtime_has_ended
             a_program_with_looping_tasks_ends
         }
@@ -352,11 +358,15 @@ macro_rules! suite {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! cases {
-    ($host:expr; $($part:ident { $($case:ident)* })*) => {
+    ($host:expr; $($rest:tt)*) => {
+        $crate::cases! { @[cfg(true)] $host; $($rest)* }
+    };
+    (@[$attribute:meta] $host:expr; $($part:ident { $($case:ident)* })*) => {
         $(mod $part {
             #[allow(unused_imports, reason = "the host may be named by a path")]
             use super::*;
             $(#[test]
+            #[$attribute]
             fn $case() {
                 $crate::run(|| $host, $crate::$part::$case);
             })*
@@ -368,11 +378,15 @@ macro_rules! cases {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! ending_cases {
-    ($host:expr; $($case:ident)*) => {
+    ($host:expr; $($rest:tt)*) => {
+        $crate::ending_cases! { @[cfg(true)] $host; $($rest)* }
+    };
+    (@[$attribute:meta] $host:expr; $($case:ident)*) => {
         mod endings {
             #[allow(unused_imports, reason = "the host may be named by a path")]
             use super::*;
             $(#[test]
+            #[$attribute]
             fn $case() {
                 $crate::run_ending(|| $host, $crate::endings::$case);
             })*

@@ -8,5 +8,5 @@ mod in_clear {
 }
 
 mod encrypted {
-    chinwag_conformance::suite!(crate::hosts::host(true));
+    chinwag_conformance::suite!(ignore = "slow", crate::hosts::host(true));
 }

@@ -26,9 +26,9 @@ mod on_the_global_executor {
 }
 
 mod encrypted {
-    chinwag_conformance::suite!(crate::hosts::global(true));
+    chinwag_conformance::suite!(ignore = "slow", crate::hosts::global(true));
 }
 
 mod on_an_executor_of_its_own {
-    chinwag_conformance::suite!(crate::Own(std::sync::Arc::default()));
+    chinwag_conformance::suite!(ignore = "slow", crate::Own(std::sync::Arc::default()));
 }

@@ -40,11 +40,11 @@ fn encrypted() -> OnTokio {
 }
 
 mod on_one_thread {
-    chinwag_conformance::suite!(super::super::one_thread());
+    chinwag_conformance::suite!(ignore = "slow", super::super::one_thread());
 }
 
 mod on_threads {
-    chinwag_conformance::suite!(super::super::threads());
+    chinwag_conformance::suite!(ignore = "slow", super::super::threads());
 }
 
 mod encrypted {

@@ -15,7 +15,7 @@ fn cases(source: &str) -> impl Iterator<Item = String> {
 
 #[test]
 fn every_case_is_in_the_suite() {
-    let list = include_str!("lib.rs").split_once("            $host;\n").expect("the list").1;
+    let list = include_str!("../../src/lib.rs").split_once("] $host;\n").expect("the list").1;
     let listed: BTreeSet<&str> =
         list.split("};").next().expect("its end").split_whitespace().collect();
     let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).expect("a folder");
