@@ -3,6 +3,9 @@
 //!
 //! Each server publishes its gRPC address as metadata. [`channel_to_members`] feeds tonic's balanced
 //! channel from the view. The service here is gRPC's health check, because that needs no `protoc`.
+//!
+//! That channel avoids no broken server: a live member gets its share of calls even if its gRPC
+//! server has stopped. So await `node.leave()` before you stop the server.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -18,6 +21,9 @@ use tonic_health::pb::health_client::HealthClient;
 /// The metadata entry with the URI of a member's gRPC server.
 const GRPC: &str = "grpc";
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The silence after which a connection is probed, and the wait for the answer. Without it, calls to
+/// a host that has lost power would wait for [`TIMEOUT`].
+const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// Returns a channel that balances its calls over the other live members with a gRPC server. While
 /// there is none, calls wait.
@@ -37,7 +43,12 @@ fn channel_to_members(node: &Node) -> Channel {
             let gone = known.keys().filter(|key| !live.contains_key(*key));
             let mut due = Vec::from_iter(gone.cloned().map(Change::Remove));
             for (key, uri) in live.iter().filter(|(key, _)| !known.contains_key(*key)) {
-                due.push(Change::Insert(key.clone(), Endpoint::from(uri.clone()).timeout(TIMEOUT)));
+                let endpoint = Endpoint::from(uri.clone())
+                    .timeout(TIMEOUT)
+                    .connect_timeout(KEEP_ALIVE)
+                    .http2_keep_alive_interval(KEEP_ALIVE)
+                    .keep_alive_timeout(KEEP_ALIVE);
+                due.push(Change::Insert(key.clone(), endpoint));
             }
             for change in due {
                 let Ok(()) = changes.send(change).await else { return };

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use chinwag_tokio::{CallInfo, Code, Context, Interceptor, Node, Outgoing, Role, Status, service};
 use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator as _};
-use opentelemetry::trace::{Status as SpanStatus, TracerProvider as _};
+use opentelemetry::trace::{Status as SpanStatus, TraceContextExt as _, TracerProvider as _};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider, SpanData};
 use tracing::{Instrument as _, Span, debug_span, field, info_span};
@@ -17,34 +17,51 @@ use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::{Identity, Layer as _, SubscriberExt as _};
 
-/// Gives each call and each handler a span, and links the two through the call's headers.
+/// Gives each call and each handler in a trace a span, and links the two through the call's headers.
+/// It starts no trace, or each heartbeat of Raft and the leases would be one.
 struct Tracing;
 
 impl Interceptor for Tracing {
     fn span(&self, call: &mut CallInfo) -> Option<Span> {
+        let (propagator, is_client) =
+            (TraceContextPropagator::new(), call.role() == Role::Outbound);
+        let parent = match is_client {
+            true => opentelemetry::Context::current(),
+            false => {
+                propagator.extract_with_context(&opentelemetry::Context::new(), &Carrier(call))
+            }
+        };
+        if !parent.span().span_context().is_valid() {
+            return None;
+        }
+        let method = format!("{}/{}", call.service(), call.method());
         let span = info_span!(
             "rpc",
-            otel.name = format!("{}/{}", call.service(), call.method()),
-            otel.kind = if call.role() == Role::Outbound { "client" } else { "server" },
+            otel.name = method,
+            otel.kind = if is_client { "client" } else { "server" },
+            rpc.system.name = "chinwag",
+            rpc.method = method,
             peer = call.peer().get(),
             status = field::Empty, // chinwag records a failure's code here
         );
-        let propagator = TraceContextPropagator::new();
-        match call.role() {
-            Role::Outbound => propagator.inject_context(&span.context(), &mut Carrier(call)),
-            Role::Inbound => {
-                let no_trace = opentelemetry::Context::new();
-                // This fails only if no subscriber exports the span.
-                _ = span.set_parent(propagator.extract_with_context(&no_trace, &Carrier(call)));
-            }
+        // This fails only if no subscriber exports the span.
+        _ = span.set_parent(parent);
+        if is_client {
+            propagator.inject_context(&span.context(), &mut Carrier(call));
         }
         Some(span)
     }
 
     fn after(&self, _: &CallInfo, result: Result<(), &Status>, _: Duration) {
-        // If a filter has disabled the call's span, the current one is the program's own.
+        // If the call has no span, the current one is the program's own.
         let span = Span::current();
-        if let (Err(status), Some("rpc")) = (result, span.metadata().map(|it| it.name())) {
+        if span.metadata().is_none_or(|it| it.name() != "rpc") {
+            return;
+        }
+        let code = result.map_or_else(|status| format!("{:?}", status.code), |()| "Ok".into());
+        span.set_attribute("rpc.status_code", code.clone());
+        if let Err(status) = result {
+            span.set_attribute("error.type", code);
             span.set_status(SpanStatus::error(status.to_string()));
         }
     }
@@ -55,8 +72,12 @@ struct Carrier<'a>(&'a mut CallInfo);
 
 impl Injector for Carrier<'_> {
     fn set(&mut self, key: &str, value: String) {
-        // If the headers are full, the call goes without its trace.
-        _ = self.0.headers_mut().push(key, value.as_bytes());
+        // A reader takes the first header of a name, so an earlier one must go.
+        let old = std::mem::take(self.0.headers_mut());
+        for (key, value) in old.iter().filter(|it| it.0 != key).chain([(key, value.as_bytes())]) {
+            // If the headers are full, the call goes without its trace.
+            _ = self.0.headers_mut().push(key, value);
+        }
     }
 }
 
@@ -126,6 +147,7 @@ async fn trace_an_order(set_up: fn(&Node)) -> Result<Vec<SpanData>, Box<dyn Erro
         node.wait_for(|view| view.live() == 3, Duration::from_secs(60)).await?;
     }
     let shop = ShopClient(nodes[0].client(2).timeout(Duration::from_secs(60)));
+    shop.reserve().await?; // outside of any trace
     // The inner span is not exported, and must not split the trace.
     let order = async { shop.order().instrument(debug_span!("details")).await };
     order.instrument(info_span!("checkout")).await?;
@@ -174,5 +196,33 @@ checkout (Internal)
       shop/notify (Client)
         shop/notify (Server)
 ";
-    assert_eq!(render(&trace_an_order(add_tracing).await.unwrap()), expected);
+    let spans = trace_an_order(add_tracing).await.unwrap();
+    assert_eq!((&*render(&spans), spans.len()), (expected, expected.lines().count()));
+    let failed = spans.iter().find(|span| span.name == "shop/gift").unwrap();
+    for (key, value) in [
+        ("rpc.system.name", "chinwag"),
+        ("rpc.method", "shop/gift"),
+        ("rpc.status_code", "AppError"),
+        ("error.type", "AppError"),
+    ] {
+        let has =
+            |it: &opentelemetry::KeyValue| it.key.as_str() == key && it.value.as_str() == value;
+        assert!(failed.attributes.iter().any(has), "{key} in {failed:?}");
+    }
+
+    /// Stands for a proxy that copies the headers of another request.
+    struct OldParent;
+
+    impl Interceptor for OldParent {
+        fn span(&self, call: &mut CallInfo) -> Option<Span> {
+            Carrier(call).set("traceparent", format!("00-{:032x}-{:016x}-01", 7, 7));
+            None
+        }
+    }
+
+    let with_old_parent = |node: &Node| {
+        node.add_interceptor(Role::Outbound, OldParent);
+        add_tracing(node);
+    };
+    assert_eq!(render(&trace_an_order(with_old_parent).await.unwrap()), expected);
 }

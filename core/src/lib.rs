@@ -79,6 +79,7 @@
 //! [driver]: https://github.com/chinwag-rs/chinwag/blob/main/examples/custom_driver.rs
 #![no_std]
 #![forbid(unsafe_code)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 extern crate alloc;
 

@@ -2,6 +2,7 @@
 //!
 #![doc = include_str!("../README.md")]
 #![deny(unsafe_code)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 /// The guide to the simulator: how to test services, which faults exist, and how it works.
 ///

@@ -13,6 +13,7 @@ mod leave;
 mod limited;
 mod mailbox;
 mod outcomes;
+mod porting;
 mod program;
 mod progress;
 mod reconnect;

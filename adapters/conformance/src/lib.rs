@@ -83,7 +83,6 @@ pub mod tools;
 pub mod udp;
 mod watchdog;
 
-
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::resume_unwind;

@@ -111,6 +111,8 @@
 //! This crate is the part of chinwag that is asynchronous and the same on every runtime. The
 //! protocol is in [`protocol`]; a runtime is behind [`runtime::Runtime`].
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 #[forbid(unsafe_code)]
 mod base;
 #[forbid(unsafe_code)]
@@ -239,6 +241,7 @@ pub mod client {
     pub use crate::call::tower::TowerClient;
     pub use crate::link::replaced::Replaced;
     pub use crate::link::stream_halves::Chunk;
+    pub use crate::node::node_or_guest::NodeOrGuest;
 }
 
 /// The traits that `#[message]` implements, other body formats, and checks of layouts.

@@ -8,6 +8,7 @@
 //! the events. [`guide`] shows how services are written, called and tested, and
 //! [`chinwag`] has the whole map.
 #![forbid(unsafe_code)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 /// The main README's example, compiled and run.
 #[cfg(doctest)]

@@ -149,15 +149,35 @@ impl Topology {
     #[must_use]
     pub fn part(&self, before: Option<&Self>, mut is_in: impl FnMut(NodeId) -> bool) -> Self {
         let has_local = self.has_local && is_in(self.local);
-        let candidates = self.zones.iter().flat_map(|zone| {
+        self.derive(before, has_local, self.candidates().filter(|member| is_in(member.id)))
+    }
+
+    /// Returns a topology in which the local node is selected like any member, if it
+    /// [counts](Self::has_local) in this one. Loads and cursors are those of a [`part`](Self::part).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn including_local(&self, before: Option<&Self>) -> Self {
+        let local = self.has_local.then(|| (self.local, self.local_data_center()).into());
+        self.derive(before, false, self.candidates().chain(local))
+    }
+
+    fn candidates(&self) -> impl Iterator<Item = Candidate<'_>> {
+        self.zones.iter().flat_map(|zone| {
             let of_zone = self.members[zone.range()].iter();
             of_zone.map(|member| Candidate {
                 id: member.id,
                 data_center: &zone.name,
                 rtt: member.rtt,
             })
-        });
-        let members: Vec<_> = candidates.filter(|member| is_in(member.id)).collect();
+        })
+    }
+
+    fn derive<'a>(
+        &self,
+        before: Option<&Self>,
+        has_local: bool,
+        members: impl Iterator<Item = Candidate<'a>>,
+    ) -> Self {
         let local_dc = self.local_data_center();
         let local = (self.local, has_local);
         let mut part = Self::build((before, self.seed), self.version, local, local_dc, members);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proc_macro2::{TokenStream, TokenTree};
 use quote::{ToTokens, quote};
 use syn::ext::IdentExt;
-use syn::{Attribute, Error, Generics, Ident, Path, Result, Signature, Visibility};
+use syn::{Attribute, Error, Generics, Ident, Path, Result, Signature, Type, Visibility};
 
 use super::attributes::take_cases;
 use super::call::Call;
@@ -66,6 +66,15 @@ impl Block {
             }
         }
         !cases.is_empty()
+    }
+
+    /// Returns whether `ty` uses a generic parameter of the block.
+    pub(super) fn has_parameter_in(&self, ty: &Type) -> bool {
+        let mut names = BTreeSet::new();
+        add_local_names(ty.to_token_stream(), &mut names);
+        let types = self.generics.type_params().map(|it| &it.ident);
+        let mut parameters = types.chain(self.generics.const_params().map(|it| &it.ident));
+        parameters.any(|parameter| names.contains(&parameter.unraw().to_string()))
     }
 
     pub(super) fn refuse(&mut self, error: Error) {

@@ -78,6 +78,9 @@ impl Call {
         if let ReturnType::Type(_, output) = &signature.output {
             call.read_output(block, output);
         }
+        if call.wire.name.is_some() {
+            check_fixed_types(block, signature, call.wire.reply.as_ref())?;
+        }
         let is_unit = |reply: &Type| matches!(bare(reply), Type::Tuple(it) if it.elems.is_empty());
         let answers = call.inference.is_none() && !call.wire.reply.iter().all(is_unit);
         if call.is_one_way && (call.wire.is_streaming() || answers) {
@@ -292,4 +295,18 @@ fn marker_type(block: &Block, function: &Ident) -> Type {
     }
     let marker = format_ident!("{name}", span = function.span());
     parse_quote!(#marker)
+}
+
+/// Refuses a request or `reply` that depends on a parameter of the block. The generated method stands
+/// outside of the block, and has one fingerprint.
+fn check_fixed_types(block: &Block, signature: &Signature, reply: Option<&Type>) -> Result<()> {
+    let inputs = signature.inputs.iter().filter_map(|input| match input {
+        FnArg::Typed(input) => Some(&*input.ty),
+        FnArg::Receiver(_) => None,
+    });
+    let why = "the messages of a method cannot depend on a generic parameter: take and return \
+               `Bytes` and encode the value yourself, or put `#[service]` on an `impl` block for \
+               one concrete type";
+    let generic = inputs.chain(reply).find(|ty| block.has_parameter_in(ty));
+    generic.map_or(Ok(()), |ty| Err(Error::new_spanned(ty, why)))
 }

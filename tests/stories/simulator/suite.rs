@@ -45,11 +45,17 @@ impl Host for Virtual {
 }
 
 mod benign {
-    chinwag_conformance::suite!(ignore = "slow", super::super::Virtual::new(super::super::Tape::default()));
+    chinwag_conformance::suite!(
+        ignore = "slow",
+        super::super::Virtual::new(super::super::Tape::default())
+    );
 }
 
 mod encrypted {
-    chinwag_conformance::suite!(ignore = "slow", super::super::Virtual::encrypted(super::super::Seeded::new(4)));
+    chinwag_conformance::suite!(
+        ignore = "slow",
+        super::super::Virtual::encrypted(super::super::Seeded::new(4))
+    );
 }
 
 mod seeded {

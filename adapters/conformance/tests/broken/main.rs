@@ -115,7 +115,10 @@ faults! {
 
 /// Without a fault, the wrapper must pass the whole suite.
 mod without_a_fault {
-    chinwag_conformance::suite!(ignore = "slow", crate::runtime::Broken::new(crate::fault::Fault::None));
+    chinwag_conformance::suite!(
+        ignore = "slow",
+        crate::runtime::Broken::new(crate::fault::Fault::None)
+    );
 }
 
 /// Every case of the runtime contract must detect a fault. The cases for nodes build on them.

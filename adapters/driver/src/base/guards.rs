@@ -96,6 +96,7 @@ impl WorkGuard {
     /// Waits until the handlers have ended and every guard that awaits [`WorkGuard::drained`] is
     /// dropped, even an earlier one. It is for a resource that their holders may use, such as a
     /// lease. No part of `drain_timeout` is reserved for it.
+    #[doc(hidden)]
     pub async fn drained_late(&self) {
         let is_turn = |guards: &GuardTable| {
             let others = guards.summary();

@@ -1,13 +1,12 @@
 //! [`Group`]: the members that satisfy a condition.
 
-use std::cell::LazyCell;
 use std::fmt;
 use std::sync::Arc;
 
 use chinwag_core::membership::Member;
 use chinwag_core::select::{Consistency, Picks, Rendezvous, SelectError, Topology};
 
-use crate::base::rotation::Rotation;
+use crate::base::rotation::{MethodRotations, Rotation};
 use crate::serve::shared::Shared;
 use crate::stats::meter::ByName;
 
@@ -27,7 +26,7 @@ struct Parts {
     is_in: Box<dyn Fn(&Member) -> bool + Send + Sync>,
     members: Rotation,
     /// The rotations of balanced calls, by service and method.
-    by_method: ByName<ByName<Rotation>>,
+    by_method: ByName<ByName<MethodRotations>>,
 }
 
 impl Group {
@@ -42,13 +41,19 @@ impl Group {
     /// Returns the current members of the group, by data centre. [`Topology::has_local`] says
     /// whether this node is one of them.
     pub fn topology(&self) -> Arc<Topology> {
-        let (view, members) = (&self.shared.view, LazyCell::new(|| self.shared.view.members()));
-        self.parts.members.of(&view.topology(), |id| members.get(id).is_some_and(&self.parts.is_in))
+        let all = self.shared.view.topology();
+        self.parts.members.of(&all, |before| {
+            let members = self.shared.view.members();
+            all.part(before, |id| members.get(id).is_some_and(&self.parts.is_in))
+        })
     }
 
-    /// Returns [`Group::topology`] with the cursors of one method's balanced calls.
-    pub(super) fn topology_of(&self, service: &'static str, method: &'static str) -> Arc<Topology> {
-        self.parts.by_method.of(service).of(method).of(&self.topology(), |_| true)
+    pub(super) fn rotations(
+        &self,
+        service: &'static str,
+        method: &'static str,
+    ) -> &MethodRotations {
+        self.parts.by_method.of(service).of(method)
     }
 
     /// Chooses members of the group with the node's selector, never this node itself. A majority

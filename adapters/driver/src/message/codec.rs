@@ -95,6 +95,15 @@ impl<T, C> Encoded<T, C> {
         Arc::unwrap_or_clone(self.value)
     }
 
+    /// Returns the value, which need not be `Clone`.
+    ///
+    /// # Errors
+    /// Returns `self` if the value is shared. A received value is shared only with its clones.
+    pub fn try_into_inner(self) -> Result<T, Self> {
+        let Self { value, _charged, codec } = self;
+        Arc::try_unwrap(value).map_err(|value| Self { value, _charged, codec })
+    }
+
     /// Returns the shared pointer to the value, without cloning the value.
     pub fn into_arc(self) -> Arc<T> {
         self.value

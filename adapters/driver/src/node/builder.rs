@@ -183,6 +183,12 @@ impl<R> Builder<R> {
         self
     }
 
+    /// Adds [seeds](Builder::seeds) by their addresses.
+    #[must_use]
+    pub fn seed_addrs(self, addrs: impl IntoIterator<Item = SocketAddr>) -> Self {
+        self.seeds(addrs.into_iter().map(|addr| addr.to_string()))
+    }
+
     /// Adds a function that returns addresses to join through, in addition to [`Builder::seeds`].
     /// It might query an orchestrator's API, for example. `name` identifies it in the log.
     #[must_use]

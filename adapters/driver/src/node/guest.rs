@@ -99,6 +99,11 @@ impl Guest {
         GuestBuilder::new(seeds)
     }
 
+    /// Returns a [builder](Guest::builder) whose seeds are addresses.
+    pub fn builder_at(seeds: impl IntoIterator<Item = SocketAddr>) -> GuestBuilder<OnRuntime> {
+        Self::builder(seeds.into_iter().map(|addr| addr.to_string()))
+    }
+
     pub(super) fn new(node: Node) -> Self {
         Self { node }
     }
@@ -136,6 +141,14 @@ impl Guest {
     /// Returns a client for the service `S` of the member `peer`, like [`Node::client`].
     pub fn client<S: Service>(&self, peer: impl Into<NodeId>) -> Client<S> {
         self.node.client(peer)
+    }
+
+    /// Returns a client for the member that advertises `addr`, like [`Node::client_at`].
+    ///
+    /// # Errors
+    /// `Unavailable` if the view has no such member.
+    pub fn client_at<S: Service>(&self, addr: SocketAddr) -> Result<Client<S>, Status> {
+        self.node.client_at(addr)
     }
 
     /// Returns a client for the service `S` that selects a member for each call, like

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chinwag_core::id::{Epoch, NodeId};
+use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_core::time::{Instant, Now};
 
@@ -133,6 +134,21 @@ impl Node {
     /// turns when their calls wait for capacity.
     pub fn client<S: Service>(&self, peer: impl Into<NodeId>) -> Client<S> {
         Client::new(self.target(peer.into()))
+    }
+
+    /// Returns a [client](Node::client) for the live member that advertises `addr`, which may be
+    /// this node. The client stays with that member's id, so ask again for each call if a process
+    /// can restart there under another id.
+    ///
+    /// # Errors
+    /// `Unavailable` if the view has no such member.
+    pub fn client_at<S: Service>(&self, addr: SocketAddr) -> Result<Client<S>, Status> {
+        let members = self.members();
+        // An earlier process at that address stays in the view until it is found dead.
+        let member = members.all().filter(|it| it.addr == addr).max_by_key(|it| it.epoch);
+        let unknown =
+            || Status::unsent(Code::Unavailable, format!("no live member advertises {addr}"));
+        member.map(|member| self.client(member.id)).ok_or_else(unknown)
     }
 
     /// Returns a client for the service `S` that asks the node's selector for a member on each

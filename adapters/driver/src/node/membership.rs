@@ -32,6 +32,7 @@ impl Node {
     }
 
     /// Returns the latest member list. This is an alias of [`Node::members`].
+    #[doc(hidden)]
     pub fn view(&self) -> Members {
         self.members()
     }

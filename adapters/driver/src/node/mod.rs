@@ -17,6 +17,7 @@ pub(crate) mod leave;
 mod leaver_view;
 mod member_file;
 pub(crate) mod membership;
+pub(crate) mod node_or_guest;
 pub mod on;
 mod own_address;
 pub(crate) mod readiness;

@@ -98,6 +98,11 @@ impl<R: Ambient> Guest<R> {
     pub fn builder<T: Into<String>>(seeds: impl IntoIterator<Item = T>) -> GuestBuilder<R> {
         GuestBuilder::new(seeds)
     }
+
+    /// Returns a [builder](Self::builder) whose seeds are addresses.
+    pub fn builder_at(seeds: impl IntoIterator<Item = SocketAddr>) -> GuestBuilder<R> {
+        Self::builder(seeds.into_iter().map(|addr| addr.to_string()))
+    }
 }
 
 /// A deprecated alias of [`Node`].

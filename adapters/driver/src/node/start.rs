@@ -105,7 +105,7 @@ impl<R> Builder<R> {
                 bound,
                 cluster,
                 security,
-                rpc: Arc::new(self.rpc),
+                rpc: Arc::new(self.rpc.clamped()),
                 clock,
                 seeds,
                 held_max: self.held_max,

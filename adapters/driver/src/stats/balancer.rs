@@ -97,7 +97,8 @@ impl Balancer {
     /// Records the start of a call. Forgets the members that are not in `view`, the whole cluster.
     pub(crate) fn begin(&mut self, now: Instant, member: NodeId, view: &Topology) {
         if std::mem::replace(&mut self.version, view.version()) != view.version() {
-            self.members.retain(|id, record| record.open > 0 || view.load(*id).is_some());
+            let is_member = |id| id == view.local() || view.load(id).is_some();
+            self.members.retain(|id, record| record.open > 0 || is_member(*id));
         }
         let record = self.members.entry(member).or_default();
         // Failures say nothing about a member that has not been called for long.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chinwag_core::rpc::Code;
 use chinwag_core::time::Instant;
 
-use crate::base::rotation::Rotation;
+use crate::base::rotation::MethodRotations;
 use crate::base::runtime::Runtime;
 use crate::base::sharded::Sharded;
 use crate::stats::balancer::Balancer;
@@ -27,8 +27,8 @@ pub(crate) struct Meter {
     errors: [Count; CODES],
     /// The recent balanced calls to each member.
     pub(crate) balancer: Mutex<Balancer>,
-    /// The rotation of balanced calls that are not restricted to a group.
-    pub(crate) rotation: Rotation,
+    /// The rotations of balanced calls that are not restricted to a group.
+    pub(crate) rotations: MethodRotations,
 }
 
 #[derive(Debug)]

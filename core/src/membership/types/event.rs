@@ -242,6 +242,14 @@ impl Snapshot {
         &self.members
     }
 
+    /// Returns all live members, sorted by id. The local node is among them if [`live`](Self::live)
+    /// counts it.
+    pub fn all(&self) -> impl Iterator<Item = &Member> {
+        let (below, above) =
+            self.members.split_at(self.members.partition_point(|it| it.id < self.local.id));
+        below.iter().chain(self.local.state.is_live().then_some(&self.local)).chain(above)
+    }
+
     /// Returns the number of live members, including this node unless it has left or is in
     /// quarantine.
     pub fn live(&self) -> usize {

@@ -382,3 +382,16 @@ fn s5_11_5_a_stream_is_notified_of_room_that_a_call_leaves_which_is_over_before_
     assert!(matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream));
     assert_eq!(pair.a.send(now, stream, b"x".into(), &[]), Ok(()));
 }
+
+#[test]
+fn a_default_follows_the_field_that_bounds_it_and_an_error_states_the_range() {
+    let large = Config { message_len_max: 32 << 20, stream_window: 8 << 20, ..Config::default() };
+    assert_eq!(large.validate(), Ok(()));
+    for (config, rule) in [
+        (Config { request_budget: 48 << 20, ..large.clone() }, "two messages of `message_len_max`"),
+        (Config { fragment_len: 20_001, ..large }, "it must be a multiple of 16"),
+    ] {
+        let text = alloc::format!("{}", config.validate().unwrap_err());
+        assert!(text.contains(rule), "{text}");
+    }
+}

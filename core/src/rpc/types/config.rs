@@ -129,7 +129,7 @@ pub struct Config {
     /// Bytes of the peer's requests and one-way messages over 8 KiB that may be in memory,
     /// including those that handlers keep: ..=1 GiB, and at least twice the sum of
     /// `message_len_max` (rounded up to a multiple of 16) and 128. Default 64 MiB: four of the
-    /// largest messages, or thousands of 10 KB.
+    /// largest messages, or thousands of 10 KB. The default grows to fit `message_len_max`.
     ///
     /// Nested calls may exceed it by one message for each depth up to 7, so that they cannot
     /// deadlock. The same number of bytes limits the one-way messages queued for the peer.
@@ -168,9 +168,11 @@ pub struct Config {
     /// MiB. One round trip after the first such response, its credit becomes unlimited.
     pub response_window: u32,
     /// Has no effect.
+    #[doc(hidden)]
     #[deprecated(note = "answers have no window; `answers_out_max` bounds their memory")]
     pub response_window_max: u32,
     /// Has no effect.
+    #[doc(hidden)]
     #[deprecated(note = "an answer is kept until it is taken")]
     pub answer_wait_max: Duration,
 
@@ -302,41 +304,21 @@ impl Config {
     /// # Errors
     /// Names the first field that is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        let c = self.clamped();
+        let (clamped, default) = (self.clamped(), Self::default());
+        // A field that is left at its default grows with the fields on which its range depends.
+        let wrong = RANGES
+            .iter()
+            .find(|it| !(it.is_equal)(self, &clamped) && !(it.is_equal)(self, &default));
         let spoken = super::sizes::STREAM_VERSION_MIN..=super::sizes::STREAM_VERSION_MAX;
-        let checks = [
-            ("in_flight_max", c.in_flight_max == self.in_flight_max),
-            ("message_len_max", c.message_len_max == self.message_len_max),
-            ("headers_len_max", c.headers_len_max == self.headers_len_max),
-            ("request_budget", c.request_budget == self.request_budget),
-            ("stream_reserve_max", c.stream_reserve_max == self.stream_reserve_max),
-            ("stream_pool_max", c.stream_pool_max == self.stream_pool_max),
-            ("stream_window", c.stream_window == self.stream_window),
-            ("stream_window_max", c.stream_window_max == self.stream_window_max),
-            ("response_window", c.response_window == self.response_window),
-            ("waiting_calls_max", c.waiting_calls_max == self.waiting_calls_max),
-            ("waiting_len_max", c.waiting_len_max == self.waiting_len_max),
-            ("room_wait_max", c.room_wait_max == self.room_wait_max),
-            ("methods_max", c.methods_max == self.methods_max),
-            ("outbound_len_max", c.outbound_len_max == self.outbound_len_max),
-            ("answers_out_max", c.answers_out_max == self.answers_out_max),
-            ("events_max", c.events_max == self.events_max),
-            ("recv_len", c.recv_len == self.recv_len),
-            ("transmit_len_max", c.transmit_len_max == self.transmit_len_max),
-            ("fragment_len", c.fragment_len == self.fragment_len),
-            ("interleaved_max", c.interleaved_max == self.interleaved_max),
-            ("hello_timeout", c.hello_timeout == self.hello_timeout),
-            ("keepalive_calls", c.keepalive_calls == self.keepalive_calls),
-            ("keepalive_idle", c.keepalive_idle == self.keepalive_idle),
-            ("keepalive_timeout", c.keepalive_timeout == self.keepalive_timeout),
-            ("drain_timeout", c.drain_timeout == self.drain_timeout),
-            ("version_min", spoken.contains(&self.version_min)),
-            ("version_max", c.version_max == self.version_max && spoken.contains(&c.version_max)),
-        ];
-        match checks.iter().find(|(_, is_in_range)| !is_in_range) {
-            Some(&(field, _)) => Err(ConfigError { field }),
-            None => Ok(()),
-        }
+        let field = match wrong {
+            Some(range) => range.field,
+            None if !spoken.contains(&self.version_min) => "version_min",
+            None if !(self.version_min..=*spoken.end()).contains(&self.version_max) => {
+                "version_max"
+            }
+            None => return Ok(()),
+        };
+        Err(ConfigError { field })
     }
 
     /// Returns the most bytes of memory that a peer can make a connection hold (`docs/protocol.md`
@@ -423,7 +405,9 @@ impl Config {
 
     /// Returns this configuration with every value clamped to its range. Timers are at least 1 ms,
     /// so that a timer that fires always moves time forward.
-    pub(crate) fn clamped(&self) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn clamped(&self) -> Self {
         let at_least = |timer: Duration| timer.max(Duration::from_millis(1));
         let message_len_max = self.message_len_max.clamp(1_024, MESSAGE_LEN_CEILING);
         let stream_window = self.stream_window.clamp(WINDOW_FLOOR, WINDOW_CEILING / 4);
@@ -462,6 +446,51 @@ impl Config {
     }
 }
 
+/// The range to which [`Config::clamped`] limits one field.
+struct FieldRange {
+    field: &'static str,
+    text: &'static str,
+    is_equal: fn(&Config, &Config) -> bool,
+}
+
+macro_rules! ranges {
+    ($($field:ident: $text:literal,)*) => {
+        &[$(FieldRange {
+            field: stringify!($field),
+            text: $text,
+            is_equal: |one, other| one.$field == other.$field,
+        }),*]
+    };
+}
+
+const RANGES: &[FieldRange] = ranges! {
+    in_flight_max: "1 to 16,384",
+    message_len_max: "1 KiB to 128 MiB",
+    headers_len_max: "256 bytes to 32 KiB",
+    request_budget: "at most 1 GiB, and hold two messages of `message_len_max` plus 143 bytes each",
+    stream_reserve_max: "64 KiB to 1 GiB",
+    stream_pool_max: "at most 1 GiB",
+    stream_window: "16 KiB to 16 MiB",
+    stream_window_max: "`stream_window` to 1 GiB",
+    response_window: "16 KiB to 64 MiB",
+    waiting_calls_max: "1 to 1,048,576",
+    waiting_len_max: "at least 64 KiB",
+    room_wait_max: "at least 1 ms",
+    methods_max: "at least 1",
+    outbound_len_max: "at least 64 KiB",
+    answers_out_max: "at least 64 KiB",
+    events_max: "at least 16",
+    recv_len: "32 KiB to 1 MiB",
+    transmit_len_max: "4 KiB to 16 MiB",
+    fragment_len: "a multiple of 16, from 16 KiB to 1 MiB",
+    interleaved_max: "1 to 4",
+    hello_timeout: "at least 1 ms",
+    keepalive_calls: "at least 1 ms",
+    keepalive_idle: "at least 1 ms",
+    keepalive_timeout: "at least 1 ms",
+    drain_timeout: "at least 1 ms",
+};
+
 /// A value of a [`Config`] is out of its range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConfigError {
@@ -472,7 +501,9 @@ pub struct ConfigError {
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "rpc: `{}` is out of its range", self.field)?;
-        if self.field.starts_with("version_") {
+        if let Some(range) = RANGES.iter().find(|range| range.field == self.field) {
+            write!(f, ": it must be {}", range.text)?;
+        } else if self.field.starts_with("version_") {
             let (min, max) = (super::sizes::STREAM_VERSION_MIN, super::sizes::STREAM_VERSION_MAX);
             write!(f, ": this build speaks the versions {min} to {max}")?;
         }

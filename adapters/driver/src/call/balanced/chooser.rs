@@ -35,6 +35,7 @@ pub(super) struct Chooser<'a> {
     shared: &'a Shared,
     selector: Option<&'a dyn NodeSelector>,
     group: Option<&'a Group>,
+    includes_local: bool,
     request: &'a OutboundRequest,
     meter: &'a Meter,
 }
@@ -58,6 +59,7 @@ impl<'a> Chooser<'a> {
             shared: &client.target.shared,
             selector: client.selector.as_deref(),
             group: client.group.as_ref(),
+            includes_local: client.includes_local,
             request,
             meter: client.target.meter(request),
         }
@@ -84,7 +86,7 @@ impl<'a> Chooser<'a> {
     ) -> Option<NodeId> {
         loop {
             match self.choose(tried, |_| true) {
-                Some(first) if !self.shared.links.is_connected(first) => {
+                Some(first) if !self.is_connected(first) => {
                     // Boxed, so that this rare path does not enlarge the future of every call.
                     return Some(Box::pin(self.choose_reachable(first, tried, deadline)).await);
                 }
@@ -100,8 +102,7 @@ impl<'a> Chooser<'a> {
         let Some(preference) = preference else { return selected };
         let (now, on) = (self.now(), self.topology());
         let usable = |others: &mut dyn Iterator<Item = NodeId>| {
-            let is_usable =
-                |id: &NodeId| !tried.contains(id) && self.shared.links.is_connected(*id);
+            let is_usable = |id: &NodeId| !tried.contains(id) && self.is_connected(*id);
             let mut usable = Picks::new();
             usable.extend(others.take(COMPARED_MAX).filter(is_usable));
             usable.into_iter()
@@ -127,10 +128,17 @@ impl<'a> Chooser<'a> {
     /// Returns the members that may be called. Each method rotates through them by itself, or two
     /// methods that alternate would each reach only every second member.
     fn topology(&self) -> Arc<Topology> {
+        let &OutboundRequest { service, method, .. } = self.request;
         match self.group {
-            Some(group) => group.topology_of(self.request.service, self.request.method),
-            None => self.meter.rotation.of(&self.shared.view.topology(), |_| true),
+            Some(group) => {
+                group.rotations(service, method).of(&group.topology(), self.includes_local)
+            }
+            None => self.meter.rotations.of(&self.shared.view.topology(), self.includes_local),
         }
+    }
+
+    fn is_connected(&self, member: NodeId) -> bool {
+        self.shared.node.is_at(member) || self.shared.links.is_connected(member)
     }
 
     fn with_selector<T>(&self, ask: impl FnOnce(&dyn NodeSelector) -> T) -> T {
@@ -172,7 +180,7 @@ impl<'a> Chooser<'a> {
                 self.dial_others(now);
             }
             let mut is_worth_trying = |member| {
-                let Some(to) = self.destination(member) else { return false };
+                let Some(to) = self.destination(member) else { return shared.node.is_at(member) };
                 let reach = links.reach(now, to);
                 if reach < best.0 {
                     best = (reach, member);
@@ -202,9 +210,10 @@ impl<'a> Chooser<'a> {
         }
     }
 
+    /// Returns where to dial `member`, or `None` if it is gone or is this node.
     fn destination(&self, member: NodeId) -> Option<Destination> {
         let addr = self.shared.view.members().get(member)?.addr;
-        Some(Destination::new(addr, Some(member)))
+        (!self.shared.node.is_at(member)).then(|| Destination::new(addr, Some(member)))
     }
 
     /// Returns the selector's first choice that is not in `passed` and for which `accepts` returns
@@ -269,7 +278,7 @@ impl<'a> Chooser<'a> {
         let choice = self.search(tried, |member| {
             let reach = self.destination(member).map(|to| links.reach(node.runtime.now(), to));
             member != full
-                && matches!(reach, Some(Reach::Connected | Reach::Untried))
+                && (node.is_at(member) || matches!(reach, Some(Reach::Connected | Reach::Untried)))
                 && links.find(member).is_none_or(|link| !link.has_waiting_calls())
         });
         if let Some(Choice::Healthy(member)) = choice { Some(member) } else { None }

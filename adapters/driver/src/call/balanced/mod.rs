@@ -91,6 +91,7 @@ pub struct Balanced<S> {
     selector: Option<Arc<dyn NodeSelector>>,
     /// The group of members that may be called. `None` means all members.
     group: Option<Group>,
+    includes_local: bool,
     attempts: u32,
     budget: Arc<RetryBudget>,
     service: PhantomData<fn() -> S>,
@@ -106,6 +107,7 @@ impl<S: Service> Balanced<S> {
             target: Target { is_balanced: true, ..target },
             selector: None,
             group: None,
+            includes_local: false,
             attempts: RETRY_ATTEMPTS_DEFAULT,
             budget: Arc::default(),
             service: PhantomData,
@@ -130,6 +132,14 @@ impl<S: Service> Balanced<S> {
     #[must_use]
     pub fn among(mut self, group: &Group) -> Self {
         self.group = Some(group.clone());
+        self
+    }
+
+    /// Lets the selector choose this node too, like any member of its data centre. With
+    /// [`among`](Balanced::among), the node must be in the group. It changes nothing on a guest.
+    #[must_use]
+    pub fn including_local(mut self) -> Self {
+        self.includes_local = true;
         self
     }
 
@@ -308,6 +318,7 @@ impl<S> Clone for Balanced<S> {
             target: self.target.clone(),
             selector: self.selector.clone(),
             group: self.group.clone(),
+            includes_local: self.includes_local,
             attempts: self.attempts,
             budget: self.budget.clone(),
             service: PhantomData,

@@ -1,0 +1,17 @@
+use chinwag_tokio::codec::Json;
+use chinwag_tokio::service;
+
+struct Cache<T>(T);
+
+#[service(name = "cache")]
+impl<T: Clone + Send + Sync + 'static> Cache<T> {
+    #[method(name = "put")]
+    async fn put(&self, _: Json<T>) {}
+
+    #[method(name = "get")]
+    async fn get(&self) -> Json<T> {
+        Json::new(self.0.clone())
+    }
+}
+
+fn main() {}
