@@ -105,10 +105,11 @@ impl WorkGuard {
         self.await_turn(GuardKind::Late, is_turn).await;
     }
 
-    /// Waits like [`WorkGuard::drained`], and also until no [late](Self::drained_late) guard is
-    /// held, or the reserved end of `drain_timeout` begins. While a late guard is held, earlier
-    /// guards act first. It is for an extension that sends what others have written, such as the
-    /// store. Its holder must not keep a lease meanwhile, because this waits for the lease's end.
+    /// Waits like [`WorkGuard::drained`], and also until the node's leases have ended, or the
+    /// reserved end of `drain_timeout` begins. While a lease is held, earlier guards act first.
+    ///
+    /// It is for an extension that sends what others have written, such as the store. Its holder
+    /// must not keep a lease meanwhile, because this waits for the lease's end.
     pub async fn drained_last(&self) {
         let is_turn = |guards: &GuardTable| {
             let latest =
