@@ -3,8 +3,9 @@
 //! # Where to look
 //!
 //! [`Admin`] is the extension, and [`Administration`] the service that it adds. The messages of the
-//! service are questions ([`Describe`], [`ListEvents`], [`ListGone`], [`Count`], [`ListKeys`]) and
-//! commands ([`Leave`], [`Evict`], [`InstallKey`], [`UseKey`], [`RemoveKey`], [`ForgetReplica`]).
+//! service are questions ([`GetStatus`], [`Describe`], [`ListEvents`], [`ListGone`], [`Count`],
+//! [`ListKeys`]) and commands ([`Leave`], [`Evict`], [`InstallKey`], [`UseKey`], [`RemoveKey`],
+//! [`ForgetReplica`], [`SetVoters`], [`TakeBackup`]).
 //!
 //! The extension does not start, stop or supervise processes, and it keeps nothing on disk.
 #![forbid(unsafe_code)]
@@ -12,7 +13,9 @@
 mod answers;
 mod history;
 mod messages;
+mod raft;
 mod service;
+mod status;
 mod store;
 
 pub use answers::{
@@ -22,7 +25,9 @@ pub use messages::{
     Count, Describe, Evict, ForgetReplica, InstallKey, Leave, ListEvents, ListGone, ListKeys,
     RemoveKey, UseKey,
 };
+pub use raft::{BackupTaken, SetVoters, TakeBackup};
 pub use service::Administration;
+pub use status::{ConditionReport, GetStatus, NodeStatus, PartReport};
 
 use std::sync::Arc;
 

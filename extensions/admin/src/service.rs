@@ -15,6 +15,8 @@ use crate::messages::{
     Count, Describe, Evict, ForgetReplica, InstallKey, Leave, ListEvents, ListGone, ListKeys,
     RemoveKey, UseKey,
 };
+use crate::raft::{SetVoters, TakeBackup};
+use crate::status::{GetStatus, NodeStatus};
 
 /// The RPC service that [`Admin`] adds to a node. Call it through a client of this type:
 /// `guest.client::<Administration>(id)`.
@@ -35,7 +37,7 @@ impl Administration {
 
     /// Returns the node if its `Admin` setting and security mode allow commands. Otherwise, or if
     /// the node has ended, returns an error with the reason.
-    fn commanded(&self) -> Result<Node, Status> {
+    pub(crate) fn commanded(&self) -> Result<Node, Status> {
         let node = self.node()?;
         let refusal = match self.admin {
             Admin::Open => return Ok(node),
@@ -50,7 +52,7 @@ impl Administration {
     }
 }
 
-fn refused(why: &dyn fmt::Display) -> Status {
+pub(crate) fn refused(why: &dyn fmt::Display) -> Status {
     Status::new(Code::AppError, why.to_string())
 }
 
@@ -65,6 +67,7 @@ impl Service for Administration {
         methods.add::<Describe>().add::<ListEvents>().add::<ListGone>().add::<Count>();
         methods.add::<Leave>().add::<Evict>().add::<ForgetReplica>();
         methods.add::<ListKeys>().add::<InstallKey>().add::<UseKey>().add::<RemoveKey>();
+        methods.add::<GetStatus>().add::<SetVoters>().add_stream::<TakeBackup>();
     }
 }
 
@@ -92,6 +95,12 @@ impl Handler<ListGone> for Administration {
 impl Handler<Count> for Administration {
     async fn handle(&self, _: &Context, _: View<Count>) -> Result<Counts, Status> {
         Ok(Counts::new(&self.node()?))
+    }
+}
+
+impl Handler<GetStatus> for Administration {
+    async fn handle(&self, _: &Context, _: View<GetStatus>) -> Result<NodeStatus, Status> {
+        Ok(NodeStatus::of(&self.node()?))
     }
 }
 

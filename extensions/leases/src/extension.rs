@@ -57,6 +57,7 @@ impl ClusterExtension for LeasesExtension {
         let monitor = Monitor::new(node, shared.clone())?;
         node.add_service(Voting(shared.clone()))?;
         node.add_service(Operator(shared.clone()))?;
+        node.parts().add("leases", &shared);
         node.spawn(monitor.run(node.condition("leases"), node.watch()));
         if let Ok(guard) = node.work_guard("leases") {
             node.spawn(leave::run(shared.clone(), guard));

@@ -35,6 +35,7 @@ mod service;
 mod set;
 mod shared;
 mod slots;
+mod status;
 mod task;
 
 pub use client::SlotClient;

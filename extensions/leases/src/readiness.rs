@@ -62,6 +62,9 @@ impl Survey {
             Err(status) if status.code == Code::UnknownService => {
                 format!("voter {id}: it has not added the extension `Leases`")
             }
+            Err(_) if *id != local && shared.member(*id).is_none() => {
+                format!("voter {id}: it is not a live member")
+            }
             Err(status) => format!("voter {id}: {status}"),
         });
         let lists = lock(&shared.quorum).lists().clone();
@@ -210,11 +213,12 @@ impl Monitor {
             let why = "a lease needs a majority of each until all nodes have the same";
             warn!(target: LOG, %local, "the nodes have different voters, {lists:?}: {why}");
         }
-        let states = || answers.values().flatten();
+        let granting = answers.iter().filter(|(_, it)| matches!(it, Ok(VoterState::Ready)));
         self.lists.set(lists.len() as u64);
         self.voters.set(answers.len() as u64);
-        self.answering.set(states().count() as u64);
-        self.ready.set(states().filter(|state| **state == VoterState::Ready).count() as u64);
+        self.answering.set(answers.values().flatten().count() as u64);
+        self.ready.set(granting.clone().count() as u64);
+        *lock(&self.shared.granting) = granting.map(|(id, _)| *id).collect();
         let before = std::mem::take(&mut self.problems);
         for (id, answer) in answers {
             let problem = match (answer, before.get(id).copied()) {

@@ -42,6 +42,8 @@ pub(crate) struct Shared {
     pub(crate) voter: Mutex<Option<Voter>>,
     pub(crate) reached: Mutex<BTreeSet<NodeId>>,
     pub(crate) quorum: Mutex<Quorum>,
+    /// The voters that granted new leases when they were last asked.
+    pub(crate) granting: Mutex<BTreeSet<NodeId>>,
     /// The run of each voter that has turned out to know only the messages of release 0.1.3.
     pub(crate) legacy_voters: Mutex<BTreeMap<NodeId, Epoch>>,
     lanes: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
@@ -67,6 +69,7 @@ impl Shared {
             voter: Mutex::default(),
             reached: Mutex::default(),
             quorum: Quorum::new(term, voters.clone()).into(),
+            granting: Mutex::default(),
             runtime,
             voters,
             term,

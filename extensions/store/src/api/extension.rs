@@ -133,6 +133,7 @@ impl ClusterExtension for StoreExtension {
             return Err(OpenError::Metadata(error));
         }
         replica.report_to(node);
+        node.parts().add("store", &replica);
         node.spawn(metrics::export(replica.clone(), node));
         let runtime = node.runtime();
         let proposer = Proposer::new(shared.clone(), runtime.rng());

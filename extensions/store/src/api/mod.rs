@@ -4,4 +4,5 @@ pub(crate) mod extension;
 mod failure;
 pub(crate) mod keyspace;
 pub mod operator;
+mod status;
 pub(crate) mod store;

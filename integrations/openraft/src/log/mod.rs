@@ -8,6 +8,7 @@
 
 mod error;
 mod file;
+mod image;
 mod journal;
 mod offline;
 mod originals;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::PoisonError;
 
+use chinwag::part::Backup;
 use futures_lite::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::LogIdOptionExt;
@@ -31,6 +32,11 @@ impl<S: StateMachine> Replicated<S> {
     /// See [`BackupError`]. It looks for a leader for two election timeouts, or up to eight if
     /// members are silent. It waits two more for a replica that is behind.
     pub async fn backup(&self, path: impl Into<PathBuf>) -> Result<u64, BackupError> {
+        Ok(self.backup_to(Some(path.into())).await?.index)
+    }
+
+    /// Writes a backup to `path`. Without one, the result holds the file's bytes.
+    pub(super) async fn backup_to(&self, path: Option<PathBuf>) -> Result<Backup, BackupError> {
         let replica = self.router.local().ok_or(BackupError::NoReplica)?;
         let member = replica.member.get().ok_or(BackupError::NoReplica)?;
         let (log, runtime) = (&replica.shared.log, member.node.runtime());
@@ -48,14 +54,19 @@ impl<S: StateMachine> Replicated<S> {
             (Mark::Owner, owner(replica.shared.name, runtime.id())?),
             (Mark::Purged, encode(&last)?),
         ];
-        Files::of(log).create(path.into(), marks, stored::<S>(&copy.meta, data)?).await?;
-        if !survey.has_leader() {
+        let (snapshot, mut backup) = (stored::<S>(&copy.meta, data)?, Backup::default());
+        (backup.index, backup.is_confirmed) = (last.index, survey.has_leader());
+        match path {
+            Some(path) => Files::of(log).create(path, marks, snapshot).await?,
+            None => backup.file = log.image(marks, snapshot).await?,
+        }
+        if !backup.is_confirmed {
             tracing::warn!(
                 target: TARGET, group = S::NAME, shard = member.shard, index = last.index,
                 "no leader with a majority has answered, so the backup may lack the latest writes"
             );
         }
-        Ok(last.index)
+        Ok(backup)
     }
 }
 

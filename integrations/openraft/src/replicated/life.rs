@@ -26,6 +26,7 @@ use super::machine::StateMachine;
 use super::metrics::GroupMetrics;
 use super::monitor::Monitor;
 use super::non_voters::{ask_silent_leader, drop_gone_learners};
+use super::operator::Operator;
 use super::peers::{Origin, Peers};
 use super::quorum_loss::pause_heartbeats;
 use super::service::{MemberOf, Replica};
@@ -88,6 +89,8 @@ pub(super) struct Life<S: StateMachine> {
     pub(super) signals: Arc<Signals>,
     /// The replica's part in the readiness of its node.
     pub(super) condition: Condition,
+    /// Keeps the replica in its node's list of parts.
+    pub(super) _operator: Arc<Operator<S>>,
 }
 
 /// Reports `Stopped` to the handles when the node ends and drops this task.

@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use chinwag::{Counter, Gauge, MetricError, Node};
 
 use super::name::GroupName;
+use super::wire::Ids;
 
 /// The node's metrics, which all its replicas share.
 #[derive(Clone)]
@@ -94,6 +95,8 @@ pub(super) struct GroupMetrics {
     leaderless: Gauge,
     differing: Gauge,
     entries_behind: Gauge,
+    voters: Gauge,
+    voters_answering: Gauge,
 }
 
 impl GroupMetrics {
@@ -124,7 +127,21 @@ impl GroupMetrics {
                 "chinwag_raft_group_entries_behind",
                 "Entries that the slowest replica lacks, if this Raft replica leads.",
             )?,
+            voters: gauge("chinwag_raft_group_voters", "Voters in this Raft replica's log.")?,
+            voters_answering: gauge(
+                "chinwag_raft_group_voters_answering",
+                "Voters that answer this Raft replica if it leads with a majority, else 0.",
+            )?,
         })
+    }
+
+    /// Counts the voters. Of the two `sets` of a change, it takes the one with fewer to spare.
+    pub(super) fn set_voters(&self, sets: &[Ids], silent: &Ids) {
+        let counts = sets.iter().map(|set| (set.len(), set.difference(silent).count()));
+        let weakest = counts.min_by_key(|(all, answering)| answering.saturating_sub(all / 2));
+        let (all, answering) = weakest.unwrap_or_default();
+        self.voters.set(all as u64);
+        self.voters_answering.set(answering as u64);
     }
 
     pub(super) fn set(&self, sample: Sample) {

@@ -31,6 +31,7 @@ mod metrics;
 mod monitor;
 mod name;
 mod non_voters;
+mod operator;
 mod peers;
 mod quorum_loss;
 mod recovery;
@@ -55,6 +56,7 @@ use self::founders::Founders;
 use self::life::{Life, Signals};
 pub use self::machine::StateMachine;
 use self::metrics::{GroupMetrics, Metrics};
+use self::operator::Operator;
 use self::peers::{Origin, Peers};
 pub use self::recovery::{BackupError, Recovered};
 use self::router::{Router, Routers};
@@ -147,6 +149,8 @@ impl<S: StateMachine> Replicated<S> {
         let signals = Arc::new(Signals { shard_condition, ..Signals::default() });
         let handle =
             Self::new(Origin::Node(node.downgrade()), voters.clone(), Arc::downgrade(&replica));
+        let operator = Arc::new(Operator(handle.clone()));
+        node.parts().add(format!("raft {name}"), &operator);
         let life = Life {
             node: node.downgrade(),
             replica,
@@ -155,6 +159,7 @@ impl<S: StateMachine> Replicated<S> {
             log,
             signals: signals.clone(),
             condition,
+            _operator: operator,
         };
         node.spawn(life.run(state, config, series));
         signals.until_started().await?;

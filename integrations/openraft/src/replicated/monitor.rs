@@ -15,6 +15,7 @@ use super::bridge::Types;
 use super::leader::{Leader, behind, unheard_for};
 use super::machine::StateMachine;
 use super::metrics::{GroupMetrics, Sample};
+use super::operator::silent_voters;
 use super::service::MemberOf;
 use super::shared::Shared;
 use super::wire::{Ballot, Ids};
@@ -99,6 +100,8 @@ impl<S: StateMachine> Monitor<S> {
         };
         self.shared.metrics.replace(std::mem::replace(&mut self.published, sample), sample);
         self.series.set(sample);
+        let silent = if leads { silent_voters(&metrics, silence_max) } else { voters };
+        self.series.set_voters(metrics.membership_config.get_joint_config(), &silent);
 
         if let Some(rival) = self.shared.rivals.leader().filter(|_| has_leader) {
             self.condition.set_failed(rivals::complaint(rival));

@@ -1,0 +1,15 @@
+//! The state of the leases for `chinwag status`.
+
+use chinwag::part::{Part, PartStatus};
+
+use crate::shared::{Shared, lock};
+
+impl Part for Shared {
+    fn status(&self) -> Option<PartStatus> {
+        let (lists, mut status) = (lock(&self.quorum).lists().clone(), PartStatus::default());
+        status.voters = lists.iter().map(|it| it.0.iter().map(|id| id.get()).collect()).collect();
+        let (granting, voters) = (lock(&self.granting), lists.iter().flat_map(|it| &it.0));
+        status.missing = voters.filter(|id| !granting.contains(id)).map(|id| id.get()).collect();
+        Some(status)
+    }
+}

@@ -1,0 +1,55 @@
+//! The state of the store for `chinwag status`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chinwag::NodeId;
+use chinwag::part::{Part, PartStatus};
+
+use crate::replica::Replica;
+use crate::roster::census::Census;
+
+/// The delay from which purges are reported as stopped although no replica is absent.
+const OVERDUE_MAX: Duration = Duration::from_secs(600);
+
+impl Part for Replica {
+    fn status(&self) -> Option<PartStatus> {
+        let mut status = self.census(status).ok()?;
+        if status.warnings.is_empty() && self.purge_overdue() > OVERDUE_MAX {
+            status.warnings.push(("purges have stopped on".into(), vec![self.me.get()]));
+        }
+        if self.is_joining() {
+            let (documents, tombstones) = self.held();
+            let wanted = self.counters().source_keys;
+            status.lag = Some(wanted.saturating_sub((documents + tombstones) as u64));
+        }
+        Some(status)
+    }
+}
+
+fn status(census: &Census<'_>) -> PartStatus {
+    let (roster, mut status) = (census.roster(), PartStatus::default());
+    let live = census.peers.iter().map(|peer| peer.id).chain([census.state.me]);
+    let voters = match roster.exists() {
+        true => ids(roster.voters().keys().copied()),
+        false => ids(live.chain(census.missing())),
+    };
+    // A replica that is alone makes its roster when it first needs one.
+    if !census.is_alone() {
+        status.missing = &voters - &ids(census.voting());
+    }
+    status.voters = vec![voters];
+    status.voters_min = census.config.counted_min() as u64;
+    status.version = (roster.id().number, 0);
+    status.shrinks = true;
+    let absent = ids(census.missing().into_iter().chain(census.pending_hand_overs()));
+    if !absent.is_empty() {
+        let warning = "purges have stopped, waiting for";
+        status.warnings.push((warning.into(), Vec::from_iter(absent)));
+    }
+    status
+}
+
+fn ids(nodes: impl IntoIterator<Item = NodeId>) -> BTreeSet<u64> {
+    nodes.into_iter().map(NodeId::get).collect()
+}

@@ -1,0 +1,72 @@
+//! [`Operator`]: a replica's side of the commands `chinwag status` and `chinwag raft`.
+
+use std::time::Duration;
+
+use chinwag::part::{Backup, Command, Part, PartStatus};
+use chinwag::{Code, Status};
+use openraft::async_runtime::WatchReceiver;
+use openraft::{Instant as _, RaftMetrics};
+
+use super::Replicated;
+use super::bridge::Types;
+use super::leader::behind;
+use super::machine::StateMachine;
+use super::wire::Ids;
+
+/// The handle through which the extension `Admin` reaches this node's replica.
+pub(super) struct Operator<S: StateMachine>(pub(super) Replicated<S>);
+
+impl<S: StateMachine> Part for Operator<S> {
+    fn status(&self) -> Option<PartStatus> {
+        let (replica, runtime) = (self.0.router.local()?, &self.0.router.peers.runtime);
+        let (standing, shared, id) = (replica.answer(), &replica.shared, runtime.id().get());
+        let mut status = PartStatus::default();
+        status.needs_leader = true;
+        status.voters = standing.voters;
+        // A replica that has lost its file is of no use until it has copied the log again.
+        if shared.is_outside() || standing.progress.is_none_or(|it| it.last < it.floor) {
+            status.missing.insert(id);
+        }
+        let Some(member) = replica.member.get() else { return Some(status) };
+        let metrics = member.raft.metrics().borrow_watched().clone();
+        if let Some(voters_entry) = metrics.membership_config.log_id() {
+            let term = standing.progress.and_then(|it| it.last).map_or(0, |it| it.leader.term);
+            status.version = (term, voters_entry.index + 1);
+        } else {
+            status.voters = replica.standing(|it| it.voters.clone());
+        }
+        if standing.leads {
+            status.leader = Some(id);
+            status.missing = silent_voters(&metrics, shared.silence_max);
+            status.lag = behind(&metrics).into_values().max();
+        } else if !shared.is_outside() {
+            let is_heard = shared.hears_leader(runtime.now().mono);
+            status.leader = metrics.current_leader.filter(|leader| is_heard && *leader != id);
+            if standing.differs {
+                status.warnings.push(("the state differs from the leader's on".into(), vec![id]));
+            }
+        }
+        Some(status)
+    }
+
+    fn set_voters(&self, voters: Ids, timeout: Duration) -> Command<'_, ()> {
+        Box::pin(async move { self.0.timeout(timeout).set_voters(voters).await })
+    }
+
+    fn backup(&self) -> Command<'_, Backup> {
+        Box::pin(async {
+            let backup = self.0.backup_to(None).await;
+            backup.map_err(|why| Status::new(Code::AppError, why.to_string()))
+        })
+    }
+}
+
+/// Returns the voters that have not answered `leader` within `silence_max`.
+pub(super) fn silent_voters<S: StateMachine>(
+    leader: &RaftMetrics<Types<S>>,
+    silence_max: Duration,
+) -> Ids {
+    let silence = |id: &u64| Some(leader.heartbeat.as_ref()?.get(id)?.as_ref()?.elapsed());
+    let others = leader.membership_config.voter_ids().filter(|id| *id != leader.id);
+    others.filter(|id| silence(id).is_none_or(|it| it >= silence_max)).collect()
+}
