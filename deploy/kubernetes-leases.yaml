@@ -1,7 +1,7 @@
 # A program with leases: three voters in a StatefulSet, and any number of workers in a Deployment,
 # whose pods cannot vote because their ids change. Name your image twice below. Its program reads
-# NODE_ID (a worker has none, and takes its host's name), VOTERS and SEEDS, and answers /ready by
-# `Node::readiness`. docs/sharding.md explains it. kubernetes.yaml shows how to add the secret.
+# NODE_ID (a worker has none, and takes its host's name), VOTERS and SEEDS, and answers /live and
+# /ready as examples/queue does. See docs/sharding.md, and kubernetes.yaml for adding the secret.
 apiVersion: v1
 kind: Service
 metadata:
@@ -52,6 +52,10 @@ spec:
             - { name: SEEDS, value: "voters:7001" }
           # An update stops the next voter only after this one grants leases again.
           # It does not wait for a voter with a lower number, so begin only while all are ready.
+          livenessProbe:
+            httpGet: { path: /live, port: 8001 }
+            periodSeconds: 10
+            failureThreshold: 6
           readinessProbe:
             httpGet: { path: /ready, port: 8001 }
             periodSeconds: 2
@@ -87,6 +91,10 @@ spec:
           env:
             - { name: VOTERS, value: "1,2,3" }
             - { name: SEEDS, value: "voters:7001" }
+          livenessProbe:
+            httpGet: { path: /live, port: 8001 }
+            periodSeconds: 10
+            failureThreshold: 6
           readinessProbe:
             httpGet: { path: /ready, port: 8001 }
             periodSeconds: 2

@@ -79,7 +79,7 @@ spec:
             - { name: node-udp, containerPort: 7001, protocol: UDP }
             - { name: http, containerPort: 8001 }
           livenessProbe:
-            httpGet: { path: /health, port: http }
+            httpGet: { path: /live, port: http }
             periodSeconds: 10
             failureThreshold: 6
           readinessProbe:

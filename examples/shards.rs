@@ -52,16 +52,23 @@ struct Settings {
     ip: Option<IpAddr>, // takes the place of the one in `listen`
     http: SocketAddr,
     secret: Option<PathBuf>, // a file; without one, nothing is encrypted
-    seeds: Vec<String>,
+    seeds: Seeds,
     membership: chinwag::Config,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(untagged, expecting = "a list of seeds, or one text with commas between them")]
+enum Seeds {
+    List(Vec<String>),
+    Text(String),
 }
 
 fn settings(file: &str) -> Result<Settings, config::ConfigError> {
     let variables = config::Environment::with_prefix("SHARDS").prefix_separator("_");
-    let variables = variables.separator("__").try_parsing(true).list_separator(",");
-    let variables = variables.with_list_parse_key("seeds");
-    let file = config::File::with_name(file);
-    config::Config::builder().add_source(file).add_source(variables).build()?.try_deserialize()
+    // Variables stay text until a field asks for a number. `try_parsing` would turn a large id, or
+    // the name `1.10`, into a float.
+    let sources = config::Config::builder().add_source(config::File::with_name(file));
+    sources.add_source(variables.separator("__")).build()?.try_deserialize()
 }
 
 /// The reason why a node rejected a request.
@@ -270,7 +277,10 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     }
     let (stop, stopped) = async_channel::bounded(1);
     ctrlc::set_handler(move || _ = stop.try_send(()))?; // SIGTERM, too
-    let seeds = seeds.into_iter().filter(|seed| !seed.is_empty()); // allows `SHARDS_SEEDS=`
+    let seeds = match seeds {
+        Seeds::List(list) => list,
+        Seeds::Text(text) => vec![text], // the builder splits it
+    };
     let mut node = chinwag_tokio::Node::builder(id, listen).config(membership).seeds(seeds);
     if let Some(file) = secret {
         node = node.secret(Secret::from_file(file)?);

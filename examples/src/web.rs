@@ -1,9 +1,9 @@
-//! A node's HTTP endpoints, on hyper: `/metrics` for Prometheus, `/health` and `/ready` for an
+//! A node's HTTP endpoints, on hyper: `/metrics` for Prometheus, `/live` and `/ready` for an
 //! orchestrator, and the program's own routes.
 //!
-//! `/health` and `/ready` follow [`Node::health`], and give its reason. Restart a node that is not
-//! healthy, and send requests to one that is ready. A node that lost its network is healthy and not
-//! ready, because a restart would not help it.
+//! `/live` and `/ready` follow [`Node::health`], and give its reason. Restart a node that is not
+//! live, and send requests to one that is ready. A node that lost its network is live and not
+//! ready, because a restart would not help it. `/health` is an older name for `/live`.
 
 use std::convert::Infallible;
 use std::io;
@@ -79,8 +79,8 @@ fn of_node(node: &WeakNode, path: &str) -> Option<Answer> {
     };
     let health = node.health();
     Some(match path {
-        "/health" if health.is_live() => answer(StatusCode::OK, "healthy\n"),
-        "/health" => answer(StatusCode::SERVICE_UNAVAILABLE, format!("{health}\n")),
+        "/live" | "/health" if health.is_live() => answer(StatusCode::OK, "healthy\n"),
+        "/live" | "/health" => answer(StatusCode::SERVICE_UNAVAILABLE, format!("{health}\n")),
         "/ready" if health.is_ready() => answer(StatusCode::OK, "ready\n"),
         "/ready" => answer(StatusCode::SERVICE_UNAVAILABLE, format!("not ready\n{health}\n")),
         "/metrics" => {

@@ -65,7 +65,7 @@ fn run(settings: impl IntoIterator<Item = (String, String)>) -> String {
     stderr.read_line(&mut said).expect("text");
     assert!(said.contains(&ip), "{said}");
     let http = said.trim().rsplit_once("http://").unwrap_or_else(|| panic!("{said}")).1;
-    for path in ["/health", "/ready"] {
+    for path in ["/live", "/ready"] {
         let mut stream = TcpStream::connect(http).expect("it listens");
         write!(stream, "GET {path} HTTP/1.0\r\n\r\n").expect("sent");
         let mut answer = String::new();

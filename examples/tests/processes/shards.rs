@@ -78,11 +78,17 @@ struct Process {
 
 impl Process {
     fn start(id: u32, seeds: &str) -> Self {
+        Self::start_in("shards", id.into(), seeds)
+    }
+
+    fn start_in(cluster: &str, id: u64, seeds: &str) -> Self {
         let settings = concat!(env!("CARGO_MANIFEST_DIR"), "/shards.toml");
         let mut child = Command::new(env!("CARGO_BIN_EXE_chinwag-shards"))
             .arg(settings)
             .env("SHARDS_ID", id.to_string())
             .envs([("SHARDS_LISTEN", "127.0.0.1:0"), ("SHARDS_HTTP", "127.0.0.1:0")])
+            .env("SHARDS_MEMBERSHIP__CLUSTER", cluster)
+            .envs([("SHARDS_ID_FROM_HOST", "false"), ("SHARDS_MEMBERSHIP__LEAVE_ACKS", "2")])
             .env("SHARDS_SEEDS", seeds)
             .stderr(Stdio::piped())
             .spawn()
@@ -143,10 +149,10 @@ async fn a_process_answers_the_tool_and_is_not_healthy_once_it_is_evicted() {
     let admin = other.client::<chinwag_admin::Administration>(1).timeout(secs(90));
     let counts = admin.call(&chinwag_admin::Count).await.expect("it has the extension");
     assert!(counts.totals.iter().any(|total| total.0 == "chinwag_ready"));
-    assert_eq!(process.ask("GET", "/health", b"").0, 200);
+    assert_eq!(process.ask("GET", "/live", b"").0, 200);
     other.evict(1).expect("it is a member");
     wait_until("it is not healthy", || process.ask("GET", "/health", b"").0 == 503);
-    for path in ["/health", "/ready"] {
+    for path in ["/live", "/health", "/ready"] {
         let (status, reason) = process.ask("GET", path, b"");
         assert!(status == 503 && String::from_utf8_lossy(&reason).contains("evicted"), "{path}");
     }
@@ -185,4 +191,13 @@ fn of_three_processes_one_is_killed_and_comes_back() {
         assert!(two.child.0.wait().expect("a child").success(), "it leaves in good order");
         wait_until("all keys are there", || has_all(&one) && has_all(&three));
     }
+}
+
+#[tokio::test]
+async fn variables_that_look_like_floats_keep_their_values() {
+    let id = 12_345_678_901_234_567_891;
+    let process = Process::start_in("1.10", id, "");
+    let guest = chinwag_tokio::Guest::builder([process.node.clone()]).cluster("1.10");
+    let guest = guest.connect().await.expect("the cluster has this name");
+    assert_eq!(guest.members().members()[0].id.get(), id);
 }

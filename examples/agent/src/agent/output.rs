@@ -153,12 +153,20 @@ fn in_line(fields: &Map<String, Value>, gap: &str) -> String {
             value => _ = write!(text, "{gap}{key}={value}"),
         }
     }
-    text
+    // Peers choose their metadata and their messages.
+    chinwag::text::printable(&text)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_peer_moves_no_cursor_and_begins_no_line() {
+        let member = json!({ "metadata": { "a\n": "\u{1b}[2J" } });
+        let answer = json!({ "reply": "members", "text": "\r", "members": [member] });
+        assert_eq!(in_words(&answer), "  members  text=�\n    members:  metadata={a�=�[2J}");
+    }
 
     #[test]
     fn an_event_in_words_starts_with_its_time_and_name() {
