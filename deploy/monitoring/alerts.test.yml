@@ -124,3 +124,42 @@ tests:
         exp_samples:
           - { labels: '{alertname="ChinwagCertificateExpiresSoon", instance="c"}', value: 1 }
           - { labels: '{alertname="ChinwagCertificateExpired", instance="d"}', value: 1 }
+
+  # Cases that the tool's drill on real processes lacks. Each job is one.
+  - interval: 1m
+    input_series:
+      - { series: 'chinwag_raft_group_voters{job="shards", instance="a", group="kv", shard="1"}', values: '3x70' }
+      - { series: 'chinwag_raft_group_voters_answering{job="shards", instance="a", group="kv", shard="1"}', values: '0x70' }
+      - { series: 'chinwag_raft_group_voters{job="shards", instance="a", group="kv", shard="2"}', values: '3x70' }
+      - { series: 'chinwag_raft_group_voters_answering{job="shards", instance="a", group="kv", shard="2"}', values: '2x70' }
+      - { series: 'chinwag_raft_group_voters{job="shards", instance="a", group="kv", shard="3"}', values: '3x70' }
+      - { series: 'chinwag_raft_group_voters_answering{job="shards", instance="a", group="kv", shard="3"}', values: '3x70' }
+      - { series: 'chinwag_raft_group_voters{job="shards", instance="a", group="kv", shard="4"}', values: '1x70' }
+      - { series: 'chinwag_raft_group_voters_answering{job="shards", instance="a", group="kv", shard="4"}', values: '1x70' }
+      - { series: 'chinwag_raft_group_voters{job="old leader", instance="a", group="kv"}', values: '3x70' }
+      - { series: 'chinwag_raft_group_voters_answering{job="old leader", instance="a", group="kv"}', values: '0x70' }
+      - { series: 'chinwag_raft_group_leading{job="old leader", instance="a", group="kv"}', values: '0x70' }
+      - { series: 'chinwag_raft_replicas_leading{job="old leader", instance="b"}', values: '1x70' }
+      - { series: 'chinwag_raft_group_voters{job="all down", instance="a", group="kv"}', values: '1x30 stale' }
+      - { series: 'chinwag_raft_group_voters_answering{job="all down", instance="a", group="kv"}', values: '1x30 stale' }
+      - { series: 'up{job="all down", instance="a"}', values: '1x30 0x40' }
+      - { series: 'chinwag_leases_voters{job="one left", instance="a"}', values: '3x70' }
+      - { series: 'chinwag_leases_voters_ready{job="one left", instance="a"}', values: '3x70' }
+      - { series: 'chinwag_leases_voters{job="one left", instance="b"}', values: '3x70' }
+      - { series: 'chinwag_leases_voters_ready{job="one left", instance="b"}', values: '1x70' }
+      - { series: 'chinwag_ready{job="one left", instance="b"}', values: '1x70' }
+      - { series: 'chinwag_store_voters{job="half", instance="a"}', values: '4x70' }
+      - { series: 'chinwag_store_voters_missing{job="half", instance="a"}', values: '0x30 2x40' }
+      - { series: 'chinwag_raft_replicas_differing{job="differs", instance="a"}', values: '1x70' }
+      - { series: 'chinwag_store_purge_overdue_seconds{job="overdue", instance="a"}', values: '700+60x70' }
+    promql_expr_test:
+      - expr: count by (job, alertname, part) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples:
+          - { labels: '{job="shards", alertname="ChinwagMajorityLost", part="raft kv shard 1"}', value: 1 }
+          - { labels: '{job="shards", alertname="ChinwagNoSpareVoter", part="raft kv shard 2"}', value: 1 }
+          - { labels: '{job="all down", alertname="ChinwagMajorityLost", part="raft kv"}', value: 1 }
+          - { labels: '{job="one left", alertname="ChinwagMajorityLost", part="leases"}', value: 1 }
+          - { labels: '{job="half", alertname="ChinwagMajorityLost", part="store"}', value: 1 }
+          - { labels: '{job="differs", alertname="ChinwagRaftReplicasDiffer"}', value: 1 }
+          - { labels: '{job="overdue", alertname="ChinwagPurgesStopped"}', value: 1 }

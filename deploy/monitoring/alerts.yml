@@ -87,7 +87,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has not been ready for ten minutes"
-          description: "Its readiness probe, or Node::health, gives the reason."
+          description: "chinwag status gives the reason."
 
       - alert: ChinwagDialsFail
         expr: rate(chinwag_dials_failed_total[5m]) - rate(chinwag_seed_dials_failed_total[5m]) > 0.05
@@ -129,3 +129,82 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} has expired"
           description: "Peers refuse its connections. Renew it, and reload the files."
+
+  # A part is the store, the leases or one Raft group, named as in `chinwag status`.
+  - name: chinwag parts
+    rules:
+      # The voters that may still be lost, as each node sees it. Below 0 there is no majority.
+      - record: instance_part:chinwag:spare_voters
+        expr: chinwag_leases_voters_ready - floor((chinwag_leases_voters > 0) / 2) - 1
+        labels: { part: leases }
+      - record: instance_part:chinwag:spare_voters
+        expr: ceil((chinwag_store_voters > 0) / 2) - chinwag_store_voters_missing - 1
+        labels: { part: store }
+      # Only a leader counts the voters that answer. One of release 0.1.5 does not, so the others
+      # say nothing while such a node leads.
+      - record: instance_part:chinwag:spare_voters
+        expr: >-
+          label_replace(label_join(
+            chinwag_raft_group_voters_answering - floor(chinwag_raft_group_voters / 2) - 1
+            unless (chinwag_raft_group_leading{shard=""} == 0 and on (job) (
+              chinwag_raft_replicas_leading > 0 unless on (job, instance) chinwag_raft_group_leading)),
+          "part", " shard ", "group", "shard"), "part", "raft $1", "part", "(.*?)( shard )?")
+
+      # A node that has left or is cut off knows less, so it counts only if no other has the part.
+      - record: part:chinwag:spare_voters
+        expr: >-
+          max by (job, part) (instance_part:chinwag:spare_voters and on (job, instance) (
+            chinwag_ready == 1 or chinwag_raft_replicas_leading > 0))
+          or max by (job, part) (instance_part:chinwag:spare_voters)
+
+      # The second half is for a part whose nodes are all down, so that none reports it.
+      - alert: ChinwagMajorityLost
+        expr: >-
+          part:chinwag:spare_voters < 0
+          or (last_over_time(part:chinwag:spare_voters[1h]) unless part:chinwag:spare_voters
+            and on (job) up == 0)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.part }} of {{ $labels.job }} has no working majority"
+          description: "It cannot serve. chinwag status names the missing voters: start them."
+
+      # A part with one or two voters never has a spare one, and raises no alert.
+      - alert: ChinwagNoSpareVoter
+        expr: >-
+          part:chinwag:spare_voters == 0 and on (job, part) (
+            instance_part:chinwag:spare_voters{part="leases"} and ignoring (part) chinwag_leases_voters > 2
+            or instance_part:chinwag:spare_voters{part="store"} and ignoring (part) chinwag_store_voters > 2
+            or instance_part:chinwag:spare_voters and ignoring (part) chinwag_raft_group_voters_answering > 1
+              and ignoring (part) chinwag_raft_group_voters > 2)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.part }} of {{ $labels.job }} stops if one more voter is lost"
+          description: "Stop no further node. chinwag status names the missing voters: start or replace them."
+
+      - alert: ChinwagConditionUnmet
+        expr: chinwag_condition_ready == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.condition }} is not ready on {{ $labels.instance }}"
+          description: "chinwag status gives the reason."
+
+      - alert: ChinwagRaftReplicasDiffer
+        expr: chinwag_raft_replicas_differing > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A Raft replica on {{ $labels.instance }} has another state than its leader"
+          description: "chinwag status names the group. Its apply is probably not deterministic: docs/raft.md."
+
+      - alert: ChinwagPurgesStopped
+        expr: >-
+          group by (job) (chinwag_store_hand_overs_pending > 0 or chinwag_store_voters_missing > 0
+            or chinwag_store_purge_overdue_seconds > 600)
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The store of {{ $labels.job }} has been unable to purge tombstones for an hour"
+          description: "chinwag status names the absent replicas. Start each, or run chinwag store forget ID if it is gone for good."

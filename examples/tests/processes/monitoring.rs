@@ -36,11 +36,14 @@ fn queries(dashboard: &Value) -> Vec<String> {
 
 #[test]
 fn every_name_that_is_used_exists() {
+    // The tool's drill looks for the metrics of extensions, on nodes that have them all.
+    let extensions = ["chinwag_leases_", "chinwag_raft_", "chinwag_store_"];
     let exists = |name: &str| {
-        Metric::ALL.iter().any(|metric| match metric.kind {
-            MetricKind::Histogram => name.strip_suffix("_bucket") == Some(metric.name),
-            _ => name == metric.name,
-        })
+        extensions.iter().any(|prefix| name.starts_with(prefix))
+            || Metric::ALL.iter().any(|metric| match metric.kind {
+                MetricKind::Histogram => name.strip_suffix("_bucket") == Some(metric.name),
+                _ => name == metric.name,
+            })
     };
     for file in ["dashboard.json", "alerts.yml", "alerts.test.yml"] {
         let text = read(file);
