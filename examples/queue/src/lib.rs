@@ -13,13 +13,16 @@ use chinwag_leases::{Lease, Leases, Slots};
 use chinwag_openraft::{RedbLog, Replicated};
 use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
 use chinwag_store::{Keyspace, Storage, Store, StoreExtension};
-use futures_lite::future::or;
+use futures_lite::future::{Boxed, or};
 use tokio::sync::Mutex;
 
 use crate::jobs::{Command, Jobs};
 
 /// Any error of the start.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// The future of [`Queue::start`].
+pub type Starting = Boxed<Result<Arc<Queue>, Error>>;
 
 /// The nodes that vote for Raft and for leases. Further nodes only work.
 const VOTERS: [u64; 3] = [1, 2, 3];
@@ -81,8 +84,22 @@ impl Queue {
     ///
     /// # Errors
     /// An extension does not start, or the node leaves before it is ready.
-    pub async fn start(node: &Node, log: RedbLog, disk: impl Storage) -> Result<Arc<Self>, Error> {
-        let store = node.add_extension(StoreExtension::new(disk).replicas_at_least(3)).await?;
+    pub fn start(node: &Node, log: RedbLog, disk: impl Storage) -> Starting {
+        Self::start_boxed(node.clone(), log, StoreExtension::new(disk))
+    }
+
+    /// Has no type parameter and hides its future, so that only this crate compiles openraft.
+    #[inline(never)]
+    fn start_boxed(node: Node, log: RedbLog, store: StoreExtension) -> Starting {
+        Box::pin(async move { Self::assemble(&node, log, store).await })
+    }
+
+    async fn assemble(
+        node: &Node,
+        log: RedbLog,
+        store: StoreExtension,
+    ) -> Result<Arc<Self>, Error> {
+        let store = node.add_extension(store.replicas_at_least(3)).await?;
         let leases = node.add_extension(Leases::voters(VOTERS)).await?;
         let queue = Arc::new(Self {
             jobs: Replicated::start(node, VOTERS, log, Jobs::default()).await?,

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chinwag_admin::Admin;
 use chinwag_openraft::RedbLog;
 use chinwag_store::RedbStorage;
 use chinwag_tokio::{Nearest, Node, OPENMETRICS_END, OPENMETRICS_TYPE, Secret};
@@ -12,26 +13,43 @@ use queue::{Error, Queue};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal;
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{ParseError, Targets};
 use tracing_subscriber::prelude::*;
 
 /// One node of a job queue. The nodes 1, 2 and 3 vote.
+// Each value is named after its variable, so that an error names both ways to give it.
 #[derive(Parser)]
 struct Settings {
-    #[arg(long, env = "QUEUE_ID")]
+    #[arg(long, env = "QUEUE_ID", value_name = "QUEUE_ID")]
     id: u64,
-    #[arg(long, env = "QUEUE_LISTEN")]
+    #[arg(long, env = "QUEUE_LISTEN", value_name = "QUEUE_LISTEN")]
     listen: SocketAddr,
-    #[arg(long, env = "QUEUE_SEEDS")]
+    #[arg(long, env = "QUEUE_SEEDS", value_name = "QUEUE_SEEDS")]
     seeds: String,
-    #[arg(long, env = "QUEUE_SECRET_FILE")]
+    #[arg(
+        long,
+        env = "QUEUE_SECRET_FILE",
+        value_name = "QUEUE_SECRET_FILE",
+        hide_env_values = true
+    )]
     secret_file: PathBuf,
-    #[arg(long, env = "QUEUE_DATA")]
+    #[arg(long, env = "QUEUE_DATA", value_name = "QUEUE_DATA")]
     data: PathBuf,
-    #[arg(long, env = "QUEUE_HTTP")]
+    #[arg(long, env = "QUEUE_HTTP", value_name = "QUEUE_HTTP")]
     http: SocketAddr,
-    #[arg(long, env = "QUEUE_LOG", default_value = "info,openraft=error")]
+    #[arg(long, env = "QUEUE_LOG", default_value = "info,openraft=error", value_parser = filter)]
     log: Targets,
+}
+
+/// Parses a log filter. Quotes and spaces would become part of a target, and hide its lines.
+#[expect(clippy::print_stderr, reason = "the log would not show it")]
+fn filter(typed: &str) -> Result<Targets, ParseError> {
+    let bare = typed.replace(|it: char| !it.is_ascii_graphic() || it == '"' || it == '\'', "");
+    let filter: Targets = bare.trim_matches(',').parse()?;
+    if filter.default_level().is_none() {
+        eprintln!("warning: the log filter {bare:?} has no level such as `info` for other targets");
+    }
+    Ok(filter)
 }
 
 #[tokio::main]
@@ -49,6 +67,7 @@ async fn main() -> Result<(), Error> {
     let builder = Node::builder(id, listen).cluster("queue").seeds([seeds]).selector(Nearest);
     let node = builder.secret(Secret::from_file(secret_file)?).start().await?;
     node.condition("queue"); // it waits until the extensions have added their own conditions
+    node.add_extension(Admin::default()).await?; // for the tool `chinwag`
     let serve = async {
         Queue::start(&node, log, disk).await?;
         std::future::pending().await

@@ -4,15 +4,17 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chinwag_tokio::KeyId;
-use clap::{Parser, Subcommand};
+use chinwag_tokio::{KeyId, text};
+use clap::error::{ContextKind, ErrorKind};
+use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::members::State;
+use crate::output;
 use crate::who::Who;
 
-const EXIT_CODES: &str = "Exit codes: 0 done, 1 the cluster or a member refused, 2 the command \
-                          line is wrong, 3 no member answered.";
+const EXIT_CODES: &str = "Exit codes: 0 done, 1 the cluster or a member refused, or a part \
+                          cannot serve, 2 the command line is wrong, 3 no member answered.";
 
 /// Inspects and changes a running chinwag cluster.
 ///
@@ -28,6 +30,48 @@ pub(crate) struct Args {
     pub(crate) cluster: Cluster,
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+impl Args {
+    /// Parses the command line and the environment, or ends the process with an error.
+    pub(crate) fn read() -> Self {
+        Self::try_parse().unwrap_or_else(|error| {
+            // clap blames the flag also for a value that came from its variable.
+            let blamed = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+            let blamed = blamed.as_deref().and_then(|it| it.split(' ').next());
+            match empty_variables().iter().find(|(flag, _)| Some(&**flag) == blamed) {
+                Some((_, why)) => clap::Error::raw(ErrorKind::InvalidValue, format!("{why}\n")),
+                None => error,
+            }
+            .exit()
+        })
+    }
+
+    /// Warns of the values that may explain a failure to connect.
+    pub(crate) fn warn_of_typos(&self) {
+        let empty = empty_variables().into_iter().map(|(_, why)| why);
+        empty.chain(text::cluster_warning(&self.cluster.name)).for_each(|it| output::warn(&it));
+    }
+}
+
+/// Returns each flag whose variable is set but empty, with a sentence that says so.
+fn empty_variables() -> Vec<(String, String)> {
+    let command = Args::command();
+    let all = command.get_arguments().filter_map(|arg| arg.get_long().zip(arg.get_env()));
+    let empty = all.filter(|(_, name)| std::env::var_os(name).is_some_and(|it| it.is_empty()));
+    let described = empty.map(|(flag, name)| {
+        (format!("--{flag}"), format!("{} is empty: give it a value, or unset it", name.display()))
+    });
+    described.collect()
+}
+
+/// Parses a duration, and warns if it is in months.
+pub(crate) fn duration(typed: &str) -> Result<Duration, humantime::DurationError> {
+    let time = humantime::parse_duration(typed)?;
+    if let Some(warning) = text::month_warning(typed, time) {
+        output::warn(&warning);
+    }
+    Ok(time)
 }
 
 /// Which cluster, and how to get in.
@@ -56,6 +100,7 @@ pub(crate) struct Cluster {
     pub(crate) name: String,
     /// The file with the cluster's secret, if it has one; repeat it while the secret is changed
     #[arg(long = "secret", global = true, value_name = "FILE", env = "CHINWAG_SECRET_FILE")]
+    #[arg(hide_env_values = true)] // it may be the secret itself, by mistake
     pub(crate) secrets: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) certificate: Certificate,
@@ -65,7 +110,7 @@ pub(crate) struct Cluster {
         global = true,
         value_name = "TIME",
         default_value = "5s",
-        value_parser = humantime::parse_duration
+        value_parser = duration
     )]
     pub(crate) timeout: Duration,
 }
@@ -79,6 +124,7 @@ pub(crate) struct Certificate {
     pub(crate) cert: Option<PathBuf>,
     /// The certificate's private key
     #[arg(long = "key", global = true, value_name = "FILE", env = "CHINWAG_KEY_FILE")]
+    #[arg(hide_env_values = true)]
     pub(crate) private_key: Option<PathBuf>,
     /// The roots that the certificates of members have to lead to
     #[arg(long, global = true, value_name = "FILE", env = "CHINWAG_CA_FILE")]
@@ -103,6 +149,12 @@ pub(crate) struct Certificate {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Show whether the members, Raft, the store and the leases can serve, and if not, why
+    Status {
+        /// Judge as if these members had stopped, separated by commas
+        #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = Who::listed)]
+        without: Vec<Who>,
+    },
     /// List the members, and the latest that died or left
     Members {
         /// List all members in these states, separated by commas
@@ -113,7 +165,7 @@ pub(crate) enum Command {
     Watch,
     /// Show the members and their calls live in the terminal, until `q`
     Top,
-    /// Show the members, who calls whom, and events live on a local web page, until ctrl-C
+    /// Show the status, the members, their calls and events live on a local web page, until ctrl-C
     Serve {
         /// The address to serve the page on
         #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7080")]
@@ -167,6 +219,9 @@ pub(crate) enum Command {
         /// List only the slots of the lease with this name
         lease: Option<String>,
     },
+    /// List or change the voters of a Raft group, or back it up
+    #[command(subcommand)]
+    Raft(crate::raft::Raft),
     /// List the replicas of the store, or forget one that is gone for good
     #[command(subcommand)]
     Store(crate::store::Store),
@@ -210,8 +265,6 @@ pub(crate) enum Keys {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     #[test]

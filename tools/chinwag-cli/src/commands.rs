@@ -15,6 +15,8 @@ use crate::members::silent;
 use crate::names::{Names, title_of};
 use crate::output::{self, Table, moment};
 use crate::session::{Answered, Failure, Session, any_answered};
+use crate::status::part::Part;
+use crate::status::warn_of_loss;
 use crate::who::{Found, Who};
 
 /// How long a leave may take: a node waits for calls in flight for up to 30 s.
@@ -147,6 +149,7 @@ fn method_row(method: &MethodCounts) -> [String; 9] {
 
 pub(crate) async fn evict(session: &Session, who: &Who) -> Result<(), Failure> {
     let (member, view) = (who.any(session).await?, session.guest.members());
+    warn_of_loss(session, &member, Part::lose).await;
     let mut failure =
         Failure::Refused(format!("there is no other member to put node {member} out"));
     for other in view.members().iter().filter(|other| other.id != member.id) {
@@ -163,6 +166,7 @@ pub(crate) async fn evict(session: &Session, who: &Who) -> Result<(), Failure> {
 pub(crate) async fn leave(session: &Session, who: &Who) -> Result<(), Failure> {
     let member = who.live(session)?;
     let member = Found { id: member.id, name: member.name().to_owned() };
+    warn_of_loss(session, &member, Part::leave).await;
     let asked = session.ask(member.id, &Leave).await;
     asked.map_err(|status| Failure::of(&member.to_string(), &status))?;
     is_gone(session, &member, LEAVE_TIMEOUT, ["has", "left"]).await

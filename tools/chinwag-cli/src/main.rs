@@ -10,9 +10,11 @@ mod load;
 mod members;
 mod names;
 mod output;
+mod raft;
 mod scene;
 mod serve;
 mod session;
+mod status;
 mod store;
 mod top;
 mod watch;
@@ -21,14 +23,14 @@ mod who;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser as _};
+use clap::CommandFactory as _;
 use tokio::runtime::Runtime;
 
 use args::{Args, Command, Keys};
 use session::{Failure, Session};
 
 fn main() -> ExitCode {
-    let args = Args::parse();
+    let args = Args::read();
     let ended = Runtime::new().map_err(Failure::System).and_then(|runtime| {
         let ended = runtime.block_on(run(args));
         // A hung DNS look-up blocks a thread, and must not delay the exit.
@@ -63,8 +65,9 @@ async fn run(args: Args) -> Result<(), Failure> {
         Command::Top => top::check_terminal()?,
         _ => {}
     }
-    let session = Session::begin(&args).await?;
+    let session = Session::begin(&args).await.inspect_err(|_| args.warn_of_typos())?;
     match args.command {
+        Command::Status { without } => status::run(&session, &without).await,
         Command::Members { states } => members::list(&session, &states).await,
         Command::Watch => watch::run(&session).await,
         Command::Top => top::run(&session).await,
@@ -78,6 +81,7 @@ async fn run(args: Args) -> Result<(), Failure> {
             commands::call(&session, &member, (service, method), body).await
         }
         Command::Leases { lease } => leases::run(&session, lease.as_deref()).await,
+        Command::Raft(command) => raft::run(&session, command).await,
         Command::Store(command) => store::run(&session, command).await,
         Command::Keys(Keys::List) => keys::list(&session).await,
         Command::Keys(Keys::Install { file }) => keys::install(&session, &file).await,

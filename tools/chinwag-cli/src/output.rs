@@ -3,6 +3,7 @@
 use std::io::{self, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
 
+pub(crate) use chinwag_tokio::text::printable;
 use ratatui::text::Span;
 use serde_json::Value;
 
@@ -59,13 +60,20 @@ pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
     out.write_all(bytes).and_then(|()| out.flush()).map_err(Failure::System)
 }
 
-/// Replaces the characters that would affect the text around `text`. Members choose their names
-/// and metadata, and must not move the cursor, begin a line or turn the direction of writing.
-pub(crate) fn printable(text: &str) -> String {
-    let is_direction_mark = |c| matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let is_unsafe =
-        |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') || is_direction_mark(c);
-    text.replace(is_unsafe, "\u{fffd}")
+/// Prints a warning on stderr. A closed stderr must not stop the command.
+pub(crate) fn warn(warning: &str) {
+    let _ = writeln!(io::stderr(), "warning: {}", printable(warning));
+}
+
+/// Cuts the middle out of a name that is wider than `width_max`. Pods differ only at their ends.
+pub(crate) fn shorten(name: &str, width_max: usize) -> String {
+    if width(name) <= width_max {
+        return name.to_owned();
+    }
+    let cuts = || name.char_indices().map(|(at, _)| name.split_at(at));
+    let start = cuts().map(|it| it.0).take_while(|start| width(start) < width_max / 2).last();
+    let end = cuts().rev().map(|it| it.1).take_while(|end| width(end) <= width_max / 2).last();
+    format!("{}…{}", start.unwrap_or_default(), end.unwrap_or_default())
 }
 
 /// Returns the number of columns that `text` takes in a terminal.

@@ -17,6 +17,8 @@ use crate::gone::{self, death};
 use crate::load::{Flow, Load, Looks};
 use crate::names::{Names, order};
 use crate::session::{Answered, Session, is_answer, reason};
+use crate::status::screen::Screen;
+use crate::status::survey::Survey;
 
 /// The interval between polls of the members' counters.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -39,6 +41,8 @@ pub(crate) struct Scene {
     pub(crate) cluster: String,
     /// The time of this host, in milliseconds since 1970.
     pub(crate) now_ms: u64,
+    /// The tables of `chinwag status`, or `None` before the first poll.
+    pub(crate) status: Option<Screen>,
     /// The live members, in the order of [`order`].
     pub(crate) members: Vec<SceneMember>,
     /// The members that died or left, the latest first.
@@ -58,6 +62,7 @@ pub(crate) struct SceneMember {
     pub(crate) state: String,
     pub(crate) addr: String,
     pub(crate) data_center: String,
+    pub(crate) metadata: BTreeMap<String, String>,
     /// The start of its run, or its end if it is gone, in milliseconds since 1970.
     pub(crate) since_ms: u64,
     /// The member's load, or `None` until it has answered two polls.
@@ -84,6 +89,7 @@ pub(crate) struct Change {
 struct Look {
     begun: Now,
     answers: Vec<Answered<Counts>>,
+    status: Screen,
     /// The former members, or `None` if no member reported them.
     gone: Option<Vec<GoneMember>>,
 }
@@ -130,7 +136,12 @@ async fn look(session: Session, looks: mpsc::Sender<Look>) {
         // An empty list may mean unknown: older releases send guests no former members.
         let is_known = !gone.is_empty() || asked.iter().any(|answered| answered.result.is_ok());
         let gone = is_known.then_some(gone);
-        if looks.send(Look { begun, answers, gone }).await.is_err() {
+        let failed = answers.iter().filter_map(|answered| {
+            Some((answered.member.id.get(), answered.result.as_ref().err()?.clone()))
+        });
+        let survey = Survey::take_except(&session, failed.collect()).await;
+        let status = Screen::new(&survey, &survey.parts(), &session.names());
+        if looks.send(Look { begun, answers, status, gone }).await.is_err() {
             return;
         }
     }
@@ -196,7 +207,8 @@ impl Observer {
         self.scene.events.truncate(EVENTS_MAX);
     }
 
-    fn add_look(&mut self, Look { begun, answers, gone }: Look) {
+    fn add_look(&mut self, Look { begun, answers, status, gone }: Look) {
+        self.scene.status = Some(status);
         self.loads.clear();
         self.scene.calls.clear();
         self.scene.is_reached = answers.iter().any(|answer| match &answer.result {
@@ -273,6 +285,7 @@ impl SceneMember {
             state: member.state.to_string(),
             addr: member.addr.to_string(),
             data_center: member.data_center().into(),
+            metadata: member.metadata.iter().map(|(key, it)| (key.into(), it.into())).collect(),
             since_ms,
             load: None,
             error: None,

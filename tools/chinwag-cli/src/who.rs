@@ -21,6 +21,11 @@ pub(crate) struct Found {
 }
 
 impl Who {
+    /// Parses an entry of a list, which may have spaces after its commas.
+    pub(crate) fn listed(entry: &str) -> Result<Self, &'static str> {
+        entry.trim().parse()
+    }
+
     /// Returns the live member.
     pub(crate) fn live(&self, session: &Session) -> Result<Member, Failure> {
         let view = session.guest.members();

@@ -34,6 +34,7 @@ impl Process {
             .env("QUEUE_ID", id.to_string())
             .env("QUEUE_LISTEN", addrs[id - 1].to_string())
             .env("QUEUE_HTTP", http.to_string())
+            .env("QUEUE_LOG", "\"info, openraft=error\" ") // as a file of variables may have it
             .env("QUEUE_SEEDS", seeds)
             .env("QUEUE_SECRET_FILE", folder.join("secret"))
             .env("QUEUE_DATA", folder.join(id.to_string()))
@@ -104,6 +105,7 @@ async fn roll_out(rollouts: usize) -> Vec<String> {
     let mut processes = [1, 2, 3].map(|id| Process::start(id, &addrs, folder));
     join_all(processes.iter().map(Process::ready)).await;
     let read_log = |id| fs::read_to_string(folder.join(format!("{id}.log"))).expect("a log");
+    assert!(read_log(1).contains("node starts"), "there is a log");
     // A node that starts before its seeds warns of them, which is no part of a rollout.
     let start_lens = [1, 2, 3].map(|id| (id, read_log(id).len()));
 

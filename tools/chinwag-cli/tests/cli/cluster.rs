@@ -10,7 +10,7 @@ use chinwag_tokio::{Bytes, Config, Node, Raw, Secret, service};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 /// A timeout that is long enough for a busy host.
 pub(crate) const GENEROUS: Duration = Duration::from_secs(60);
@@ -136,7 +136,19 @@ pub(crate) async fn failure(command: Command) -> (i32, String) {
     (output.status.code().expect("an exit code"), error.to_owned())
 }
 
-fn texts(output: &Output) -> (String, String) {
+/// Repeats `attempt` until it succeeds. Panics with its last error if that takes too long.
+pub(crate) async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + 2 * GENEROUS;
+    loop {
+        match attempt().await {
+            Ok(value) => return value,
+            Err(why) => assert!(Instant::now() < deadline, "{why}"),
+        }
+        sleep(Duration::from_millis(250)).await;
+    }
+}
+
+pub(crate) fn texts(output: &Output) -> (String, String) {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
     (text(&output.stdout), text(&output.stderr))
 }

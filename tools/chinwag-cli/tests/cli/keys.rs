@@ -155,6 +155,10 @@ async fn the_tool_gets_into_a_cluster_with_certificates() {
         let output = ended(with(&[args, &["--ca", &ca]].concat())).await;
         assert!(output.status.success(), "{output:?}");
     }
+    let no_domain = ["members", "-s", &seeds, "--cert", &cert, "--key", &key, "--ca", &ca];
+    let (_, why) = failure(tool(&no_domain)).await;
+    let parts = ["spiffe://chinwag/chinwag/ID", "example.org/chinwag/99", "trust domain"];
+    assert!(parts.iter().all(|part| why.contains(part)), "{why}");
     for (args, part) in [(&["members"][..], "`--ca`"), (&["members", "--ca", &key], "99.key")] {
         let (exit, line) = failure(with(args)).await;
         assert_eq!((exit, line.contains(part)), (2, true), "{line}");

@@ -4,15 +4,20 @@ mod browser;
 mod cluster;
 #[cfg(unix)]
 mod descriptors;
+#[cfg(unix)]
+mod drill;
 mod fleet;
 mod keys;
 mod leases;
 mod pods;
+mod raft;
 mod serve;
+mod status;
 mod store;
 mod terminal;
 mod timeouts;
 mod top;
+mod typed;
 
 use std::process::Stdio;
 

@@ -8,7 +8,7 @@ use chinwag_admin::Admin;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
-use tokio::process::Child;
+use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
 use crate::browser::Browser;
@@ -17,7 +17,11 @@ use crate::pods::{fleet, pod};
 
 /// Starts `serve` on a free port, and returns the process and the page's URL.
 async fn serve(cluster: &Cluster) -> (Child, String) {
-    let mut command = cluster.command(&["serve", "--listen", "127.0.0.1:0", "--json"]);
+    serve_with(|args| cluster.command(args)).await
+}
+
+pub(crate) async fn serve_with(tool: impl Fn(&[&str]) -> Command) -> (Child, String) {
+    let mut command = tool(&["serve", "--listen", "127.0.0.1:0", "--json"]);
     let mut server = command.stdout(Stdio::piped()).spawn().expect("started");
     let mut lines = BufReader::new(server.stdout.take().expect("it is piped")).lines();
     let line = timeout(GENEROUS, lines.next_line()).await.expect("a line in time");
@@ -97,14 +101,23 @@ async fn the_page_shows_long_names_whole() {
     let names = "[...document.querySelectorAll('#members button')]";
     let pods = [0, 1, 2].map(pod).join(",");
     browser.shows(&format!("{names}.map(name => name.innerText).join() === '{pods}'")).await;
-    for width in [1_300, 400] {
+    cluster.nodes[0].set_metadata_entry("role", &"database".repeat(20)).expect("it fits");
+    cluster.nodes[0].condition("cache".repeat(30)).set_waiting("cold".repeat(50));
+    browser.evaluate(&format!("{names}[0].click()")).await;
+    browser.shows("document.getElementById('facts').innerText.includes('role=database')").await;
+    browser.shows("document.getElementById('health').innerText.includes('coldcold')").await;
+    fits_each_screen(&mut browser).await;
+}
+
+/// Checks that no name is cut off, and that neither the page nor a table scrolls sideways.
+pub(crate) async fn fits_each_screen(browser: &mut Browser) {
+    for width in [1_300, 1_000, 400] {
         let screen =
             json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false });
         browser.call("Emulation.setDeviceMetricsOverride", screen).await;
-        browser
-            .shows(&format!("{names}.every(name => name.scrollWidth <= name.clientWidth)"))
-            .await;
-        browser.shows("document.documentElement.scrollWidth <= innerWidth").await;
+        let boxes = "[...document.querySelectorAll('html, section, .scroll, button')]";
+        let fit = format!("{boxes}.every(box => box.scrollWidth <= box.clientWidth)");
+        browser.shows(&format!("innerWidth === {width} && {fit}")).await;
     }
 }
 

@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, GENEROUS};
 use crate::terminal::Terminal;
 
 /// Opens a store on each node, writes one document, and closes the third store.
-async fn two_of_three(cluster: &Cluster) -> Vec<Store> {
+pub(crate) async fn two_of_three(cluster: &Cluster) -> Vec<Store> {
     let mut stores = Vec::new();
     for node in &cluster.nodes {
         let extension = StoreExtension::new(MemoryStorage::new()).timeout(GENEROUS);

@@ -1,0 +1,90 @@
+//! `status`: whether each part of the cluster can serve, and if not, why.
+
+pub(crate) mod part;
+pub(crate) mod screen;
+pub(crate) mod survey;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use self::part::{Ids, Part};
+use self::screen::Screen;
+use self::survey::{MemberState, Survey};
+use crate::names::Names;
+use crate::output;
+use crate::session::{Failure, Session};
+use crate::who::{Found, Who};
+
+/// The longest time by which a silent member delays a `leave` or an `evict`.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) async fn run(session: &Session, without: &[Who]) -> Result<(), Failure> {
+    let (survey, names) = (Survey::take(session).await, session.names());
+    let (mut parts, mut stopped) = (survey.parts(), Ids::new());
+    for who in without {
+        let id = who.any(session).await?.id.get();
+        // A mistyped name must not pass as a node that nothing needs.
+        if !survey.knows(id) && !parts.iter().any(|part| part.voters().contains(&id)) {
+            who.live(session)?;
+        }
+        parts.iter_mut().for_each(|part| part.lose(id));
+        stopped.insert(id);
+    }
+    let screen = Screen::new(&survey, &parts, &names);
+    if session.json {
+        let members = survey.members.iter().map(|(id, state)| member_json(*id, state, &names));
+        let parts = parts.iter().map(|part| part_json(part, &names));
+        members.chain(parts).try_for_each(|line| output::json(&line))?;
+    } else {
+        screen.print()?;
+    }
+    match screen.failure {
+        None => Ok(()),
+        Some(why) if stopped.is_empty() => Err(Failure::Refused(why)),
+        Some(why) => {
+            let stopped = names.list(&Vec::from_iter(stopped));
+            Err(Failure::Refused(format!("without {stopped}: {why}")))
+        }
+    }
+}
+
+/// Warns of the parts that lose their majority when `depart` takes `member` out of them.
+pub(crate) async fn warn_of_loss(session: &Session, member: &Found, depart: fn(&mut Part, u64)) {
+    let mut session = session.clone();
+    session.timeout = session.timeout.min(WARNING_TIMEOUT);
+    let (mut parts, id) = (Survey::take(&session).await.parts(), member.id.get());
+    parts.retain(|part| part.may_have_majority() && part.may_count_on(id));
+    parts.iter_mut().for_each(|part| depart(part, id));
+    parts.retain(|part| part.spare().is_none());
+    let (unsure, lost): (Vec<_>, Vec<_>) = parts.iter().partition(|it| it.may_have_majority());
+    for (parts, verb) in [(lost, "is"), (unsure, "may be")] {
+        if !parts.is_empty() {
+            let parts = screen::titles(parts.iter().map(|part| &*part.name));
+            output::warn(&format!("without node {member}, there {verb} no majority for {parts}"));
+        }
+    }
+}
+
+fn member_json(id: u64, state: &MemberState, names: &Names) -> Value {
+    let unmet = state
+        .unmet()
+        .map(|(name, state, reason)| json!({ "name": name, "state": state, "reason": reason }));
+    let line = json!({
+        "kind": "member", "id": id, "state": state.name(), "reason": state.reason(),
+        "unmet": unmet.collect::<Value>(),
+    });
+    names.annotate(line, &["id"])
+}
+
+fn part_json(part: &Part, names: &Names) -> Value {
+    let line = json!({
+        "kind": "part", "part": part.name, "state": part.state().name(),
+        "can_serve": part.state().can_serve(), "leader": part.leader, "voters": part.voters(),
+        "answering": part.answering, "unknown": part.unknown, "spare": part.spare(),
+        "lag": part.lag, "detail": screen::detail(part, names),
+    });
+    names.annotate(line, &["leader", "voters", "answering", "unknown"])
+}

@@ -1,0 +1,133 @@
+//! [`Survey`]: the status of every member, as each has reported it.
+
+use std::collections::BTreeMap;
+
+use chinwag_admin::{GetStatus, NodeStatus};
+use chinwag_tokio::{Code, Status};
+
+use super::part::{Evidence, Ids, Part};
+use crate::session::{Session, is_answer, reason};
+
+pub(crate) struct Survey {
+    /// The live members and the dead ones.
+    pub(crate) members: BTreeMap<u64, MemberState>,
+    pub(super) left: Ids,
+}
+
+/// The status of a member, or the reason why there is none.
+pub(crate) enum MemberState {
+    Reported(NodeStatus),
+    /// The member answers, but cannot report.
+    Unknown(String),
+    /// The member is live in the view, and does not answer.
+    Silent(String),
+    Dead(String),
+}
+
+impl Survey {
+    pub(crate) async fn take(session: &Session) -> Self {
+        Self::take_except(session, Vec::new()).await
+    }
+
+    /// Asks all members but those that have just `failed` to answer another question.
+    pub(crate) async fn take_except(session: &Session, failed: Vec<(u64, Status)>) -> Self {
+        let failed = failed.into_iter().map(|(id, status)| (id, MemberState::of(Err(status))));
+        let (mut members, mut left) = (BTreeMap::from_iter(failed), Ids::new());
+        let ask = |id| session.ask(id, &GetStatus);
+        for it in session.visit(|id| !members.contains_key(&id.get()), ask).await {
+            members.insert(it.member.id.get(), MemberState::of(it.result));
+        }
+        let (view, names) = (session.guest.members(), session.names());
+        for member in view.gone().iter().map(|gone| &gone.member) {
+            match member.death.as_ref().map(|death| names.name_observers(&death.to_string())) {
+                Some(cause) => _ = members.insert(member.id.get(), MemberState::Dead(cause)),
+                None => _ = left.insert(member.id.get()),
+            }
+        }
+        Self { members, left }
+    }
+
+    pub(super) fn knows(&self, id: u64) -> bool {
+        self.members.contains_key(&id) || self.left.contains(&id)
+    }
+
+    /// Returns the members that answer, but cannot report.
+    pub(crate) fn unknown(&self) -> Ids {
+        let unknown = self.members.iter().filter(|(_, it)| matches!(it, MemberState::Unknown(_)));
+        unknown.map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the parts that have voters, and the conditions that no member meets.
+    pub(crate) fn parts(&self) -> Vec<Part> {
+        let mut all = BTreeMap::<&str, Evidence<'_>>::new();
+        for (&id, state) in &self.members {
+            let MemberState::Reported(status) = state else { continue };
+            for part in &status.parts {
+                all.entry(&part.name).or_default().reports.insert(id, part);
+            }
+            for condition in &status.conditions {
+                all.entry(&condition.name).or_default().conditions.insert(id, condition);
+            }
+        }
+        all.retain(|_, it| !it.reports.is_empty() || it.is_ready_nowhere());
+        let unknown = self.unknown();
+        let mut parts = Vec::from_iter(all.iter().map(|(name, it)| Part::new(name, it, &unknown)));
+        parts.sort_by(|a, b| split_shard(&a.name).cmp(&split_shard(&b.name)));
+        parts
+    }
+}
+
+/// Splits the name of a part or a condition, such as `raft kv shard 7`, at its shard.
+pub(crate) fn split_shard(name: &str) -> (&str, Option<u64>) {
+    match name.rsplit_once(" shard ").map(|(group, shard)| (group, shard.parse())) {
+        Some((group, Ok(shard))) => (group, Some(shard)),
+        _ => (name, None),
+    }
+}
+
+impl MemberState {
+    pub(super) fn of(answer: Result<NodeStatus, Status>) -> Self {
+        match answer {
+            Ok(status) => Self::Reported(status),
+            Err(status) if status.code == Code::UnknownMethod => {
+                Self::Unknown("it runs 0.1.5 or earlier, which reports no status".into())
+            }
+            Err(status) if is_answer(&status) => Self::Unknown(reason(&status)),
+            Err(status) => Self::Silent(reason(&status)),
+        }
+    }
+
+    pub(super) fn is_healthy(&self) -> bool {
+        matches!(self, Self::Reported(NodeStatus { problem: None, .. }))
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.is_healthy() && self.unmet().next().is_none()
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Reported(_) if self.is_ready() => "ready",
+            Self::Reported(_) => "unready",
+            Self::Unknown(_) => "unknown",
+            Self::Silent(_) => "silent",
+            Self::Dead(_) => "dead",
+        }
+    }
+
+    pub(super) fn reason(&self) -> Option<&str> {
+        match self {
+            Self::Reported(status) => status.problem.as_deref(),
+            Self::Unknown(why) | Self::Silent(why) | Self::Dead(why) => Some(why),
+        }
+    }
+
+    /// Returns the name, the state and the reason of each condition that is not met.
+    pub(super) fn unmet(&self) -> impl Iterator<Item = (&str, &'static str, &str)> {
+        let all = if let Self::Reported(status) = self { &status.conditions[..] } else { &[] };
+        all.iter().filter_map(|it| {
+            let state = if it.has_failed { "failed" } else { "waiting" };
+            Some((&*it.name, state, it.reason.as_deref()?))
+        })
+    }
+}

@@ -1,0 +1,85 @@
+use chinwag_admin::{ConditionReport, NodeStatus, PartReport};
+use chinwag_tokio::{Code, Status};
+
+use super::*;
+
+/// The report of a Raft replica that has these voters, and hears node 1 as its leader.
+fn raft(sets: &[&[u64]]) -> PartReport {
+    let (name, voters) = ("raft kv".into(), sets.iter().map(|set| set.to_vec()).collect());
+    PartReport { name, voters, needs_leader: true, leader: Some(1), ..PartReport::default() }
+}
+
+fn reports(parts: impl IntoIterator<Item = PartReport>) -> MemberState {
+    MemberState::Reported(NodeStatus { parts: Vec::from_iter(parts), ..NodeStatus::default() })
+}
+
+fn fails(code: Code) -> MemberState {
+    MemberState::of(Err(Status::new(code, "")))
+}
+
+/// Returns the screen for members with the ids 1, 2 and so on.
+fn screen(members: impl IntoIterator<Item = MemberState>, names: &Names) -> Screen {
+    let survey = Survey { members: (1..).zip(members).collect(), left: Ids::new() };
+    Screen::new(&survey, &survey.parts(), names)
+}
+
+#[test]
+fn a_part_is_judged_from_all_reports() {
+    let three = || raft(&[&[1, 2, 3]]);
+    let (up, old) = (|| reports([three()]), || fails(Code::UnknownMethod));
+    let silent = || fails(Code::DeadlineExceeded);
+    let lacking = |id| reports([PartReport { missing: vec![id], ..three() }]);
+    let joint = || reports([raft(&[&[1, 2, 3], &[1, 4, 5]])]);
+    let newer = || reports([PartReport { version: (1, 0), leader: Some(3), ..raft(&[&[3]]) }]);
+    let too_few = || reports([PartReport { voters_min: 3, ..raft(&[&[1]]) }]);
+    let broken = || {
+        let (name, reason) = ("raft kv".into(), Some("its disk is full".into()));
+        let conditions = vec![ConditionReport { name, reason, has_failed: true }];
+        MemberState::Reported(NodeStatus { conditions, ..NodeStatus::default() })
+    };
+    for (members, row) in [
+        ([up(), up(), up()], "ok|1|3/3|1||"),
+        ([up(), up(), silent()], "degraded|1|2/3|0||missing: 3"),
+        ([up(), up(), reports([])], "degraded|1|2/3|0||missing: 3"),
+        ([lacking(3), up(), up()], "degraded|1|2/3|0||missing: 3"),
+        ([up(), up(), lacking(3)], "degraded|1|2/3|0||missing: 3"),
+        ([up(), silent(), silent()], "down|1|1/3|||no majority; missing: 2, 3"),
+        ([silent(), up(), up()], "down||2/3|0||no leader; missing: 1"),
+        ([old(), up(), up()], "degraded|1|2/3|0||unknown: 1"),
+        ([up(), old(), old()], "unknown|1|1/3|||too few voters report; unknown: 2, 3"),
+        ([joint(), joint(), joint()], "down|1|3/5|||no majority; missing: 4, 5"),
+        ([up(), up(), newer()], "ok|3|1/1|0||"),
+        ([too_few(), reports([]), reports([])], "down|1|1/3|||no majority"),
+        ([broken(), broken(), broken()], "down|||||ready on no node"),
+    ] {
+        let screen = screen(members, &Names::default());
+        assert_eq!(screen.parts.rows[0][1..].join("|"), row);
+        assert_eq!(screen.failure.is_none(), row.starts_with("ok") || row.starts_with("degraded"));
+    }
+}
+
+#[test]
+fn nodes_that_cannot_report_are_never_healthy() {
+    let screen = screen([Code::UnknownMethod, Code::UnknownService].map(fails), &Names::default());
+    assert!(screen.members.rows.iter().all(|row| row[1] == "unknown"));
+    assert!(screen.failure.is_some());
+}
+
+#[test]
+fn hundreds_of_shards_with_long_names_take_a_few_short_rows() {
+    let shard = |number: u64| PartReport {
+        name: format!("raft kv shard {number}"),
+        missing: if number == 70 { vec![2, 3] } else { Vec::new() },
+        leader: Some(1 + number % 3),
+        ..raft(&[&[1, 2, 3]])
+    };
+    let mut names = Names::default();
+    names.add(2.into(), "checkout-service-in-europe-7d9f8b6c4-x2k9q");
+    let screen = screen([(); 3].map(|()| reports((0..256).map(shard))), &names);
+    let rows = Vec::from_iter(screen.parts.rows.iter().map(|row| row[..4].join("|")));
+    let down = "raft kv shard 70|down|checkout-…b6c4-x2k9q|1/3";
+    assert_eq!(rows, [down, "raft kv shards 0-69,71-255|ok|3 nodes|3/3"]);
+    assert_eq!(screen.failure.as_deref(), Some("raft kv shard 70 cannot serve"));
+    let even = Vec::from_iter((0..256).step_by(2).map(|number| shard(number).name));
+    assert_eq!(screen::titles(even.iter().map(|it| &**it)), "raft kv shards 0,2,4 +125");
+}

@@ -1,0 +1,155 @@
+//! An outage of five processes of `queue`, as the tool, its page and Prometheus see it. The nodes
+//! 1 to 3 vote for Raft and the leases, and all five for the store.
+
+mod processes;
+mod prometheus;
+
+use std::io::{self, Write as _};
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use self::processes::{IDS, Queues};
+use self::prometheus::{check, promtool};
+use crate::browser::Browser;
+use crate::cluster::{ended, eventually, texts};
+use crate::serve::{fits_each_screen, serve_with};
+
+const HEALTHY: [&str; 3] = ["ok 3/3", "ok 3/3", "ok 5/5"];
+
+/// How long each state lasts for Prometheus, in seconds. It exceeds the wait of every alert.
+const LASTING: usize = 65 * 60;
+
+async fn start() -> Option<Queues> {
+    let has_promtool = promtool().arg("--version").output().await.is_ok();
+    let Some(mut queues) = Queues::new().filter(|_| has_promtool) else {
+        let _ = writeln!(io::stderr(), "skipped: the drill needs promtool, and `queue` built");
+        return None;
+    };
+    IDS.into_iter().for_each(|id| queues.start(id));
+    parts_are(&queues, HEALTHY).await;
+    Some(queues)
+}
+
+/// Waits until the leases, Raft and the store have these states and voters. Checks the exit code.
+async fn parts_are(queues: &Queues, expected: [&str; 3]) {
+    let code = eventually(async || {
+        let output = ended(queues.tool(&["status", "--json"])).await;
+        let (out, err) = texts(&output);
+        let lines = out.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+        let parts = lines.filter(|line| line["kind"] == "part").map(|part| {
+            let count = |key| part[key].as_array().expect("ids").len();
+            let state = part["state"].as_str().expect("text");
+            format!("{state} {}/{}", count("answering"), count("voters"))
+        });
+        let parts = Vec::from_iter(parts);
+        let fits = parts.len() == 3 && parts.iter().zip(expected).all(|(a, b)| a.starts_with(b));
+        fits.then_some(output.status.code()).ok_or(out + &err)
+    });
+    assert_eq!(code.await, Some(expected.iter().any(|it| it.starts_with("down")).into()));
+}
+
+async fn status_says(queues: &Queues, text: &str) {
+    eventually(async || {
+        let (screen, _) = texts(&ended(queues.tool(&["status"])).await);
+        screen.contains(text).then_some(()).ok_or(screen)
+    })
+    .await;
+}
+
+/// Waits until the metrics, if they stayed as they are, would fire exactly these alerts.
+async fn alerts_are(queues: &Queues, expected: &[&str]) {
+    eventually(async || check(&[(queues.scrape().await, LASTING)], expected).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn each_outage_is_named_and_fires_its_alerts() {
+    let Some(mut queues) = start().await else { return };
+    prometheus::assert_has_all_metrics(&queues.page(1).await);
+    alerts_are(&queues, &[]).await;
+
+    queues.stop(3, Signal::KILL).await;
+    parts_are(&queues, ["degraded 2/3", "degraded 2/3", "degraded 4/5"]).await;
+    let minority = ["NoSpareVoter leases", "NoSpareVoter raft queue.jobs", "PurgesStopped"];
+    alerts_are(&queues, &minority).await;
+
+    queues.stop(2, Signal::KILL).await;
+    parts_are(&queues, ["down 1/3", "down 1/3", "degraded 3/5"]).await;
+    status_says(&queues, "no majority; missing: 2, 3").await;
+    status_says(&queues, "on 1: the replica hears no leader").await;
+    let majority = [
+        "MajorityLost leases",
+        "MajorityLost raft queue.jobs",
+        "ConditionUnmet leases",
+        "ConditionUnmet raft queue.jobs",
+        "NoSpareVoter store",
+        "PurgesStopped",
+    ];
+    alerts_are(&queues, &majority).await;
+    the_page_shows_the_outage(&queues).await;
+    let mut backup = queues.tool(&["raft", "backup", "queue.jobs", "rescued"]);
+    backup.current_dir(&queues.folder);
+    let (out, err) = texts(&ended(backup).await);
+    assert!(out.contains("up to entry") && err.contains("may lack the latest"), "{out}{err}");
+
+    queues.start(2);
+    queues.start(3);
+    parts_are(&queues, HEALTHY).await;
+    queues.stop(5, Signal::KILL).await;
+    parts_are(&queues, ["ok 3/3", "ok 3/3", "degraded 4/5"]).await;
+    status_says(&queues, "purges have stopped, waiting for 5").await;
+    alerts_are(&queues, &["PurgesStopped"]).await;
+
+    for args in [&["store", "forget", "5"][..], &["stats", "1"], &["keys", "list"]] {
+        eventually(async || {
+            let output = ended(queues.tool(args)).await;
+            output.status.success().then_some(()).ok_or(texts(&output).1)
+        })
+        .await;
+    }
+    parts_are(&queues, ["ok 3/3", "ok 3/3", "ok 4/4"]).await;
+    alerts_are(&queues, &[]).await;
+}
+
+async fn the_page_shows_the_outage(queues: &Queues) {
+    let Some(mut browser) = Browser::start() else { return };
+    let (_server, url) = serve_with(|args| queues.tool(args)).await;
+    browser.open(&url).await;
+    for text in ["leases, raft queue.jobs cannot serve", "missing: 2, 3", "hears no leader"] {
+        let top = "document.querySelector('main > :first-child')?.innerText";
+        browser.shows(&format!("{top}.includes('{text}')")).await;
+    }
+    fits_each_screen(&mut browser).await;
+}
+
+/// For Prometheus, each node is down for two and a half minutes, and takes half a minute to start.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_orderly_rollout_fires_no_alert() {
+    let Some(mut queues) = start().await else { return };
+    let mut history = vec![(settled(&queues).await, 600)];
+    for id in IDS {
+        queues.stop(id, Signal::TERM).await;
+        history.push((queues.scrape().await, 30));
+        let voters = if id <= 3 { "degraded 2/3" } else { "ok 3/3" };
+        parts_are(&queues, [voters, voters, ""]).await;
+        history.push((settled(&queues).await, 120));
+        queues.start(id);
+        history.push((queues.scrape().await, 30));
+        parts_are(&queues, HEALTHY).await;
+        history.push((settled(&queues).await, 30));
+    }
+    check(&history, &[]).await.unwrap_or_else(|why| panic!("{why}"));
+}
+
+/// Returns the metrics once the nodes agree. A passing moment must not be stretched to minutes.
+async fn settled(queues: &Queues) -> prometheus::Scrape {
+    eventually(async || {
+        let history = [(queues.scrape().await, 150)];
+        check(&history, &[]).await?;
+        let [(scrape, _)] = history;
+        Ok(scrape)
+    })
+    .await
+}
