@@ -209,14 +209,17 @@ pub(super) async fn query_state<S: StateMachine>(
     member: &MemberOf<S>,
     query: S::Query,
 ) -> Result<Outcome<S::Answer>, Status> {
-    let answered = member.raft.with_state_machine(|machine| {
-        let answer = caught("query", || machine.state().query(query));
-        Box::pin(std::future::ready(answer))
+    // openraft's `with_state_machine` would log an error whenever a caller has given up.
+    let (answer, answered) = tokio::sync::oneshot::channel();
+    let asked = member.raft.external_state_machine_request(|machine| {
+        let _may_have_given_up = answer.send(caught("query", || machine.state().query(query)));
+        Box::pin(std::future::ready(()))
     });
+    let _drops_the_sender_if_stopped = asked.await;
     match answered.await {
         Ok(Ok(answer)) => Ok(Outcome::Done(answer)),
         Ok(Err(panic)) => Err(Status::new(Code::Internal, panic.to_string())),
-        Err(stopped) => Ok(Outcome::NotNow(stopped.to_string())),
+        Err(_) => Ok(Outcome::NotNow("the replica has stopped".into())),
     }
 }
 
