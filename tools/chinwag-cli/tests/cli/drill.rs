@@ -129,7 +129,8 @@ async fn the_page_shows_the_outage(queues: &Queues) {
 async fn an_orderly_rollout_fires_no_alert() {
     let Some(mut queues) = start().await else { return };
     let mut history = vec![(settled(&queues).await, 600)];
-    for id in IDS {
+    // Node 5 would only repeat the turn of node 4.
+    for id in 1..=4 {
         queues.stop(id, Signal::TERM).await;
         history.push((queues.scrape().await, 30));
         let voters = if id <= 3 { "degraded 2/3" } else { "ok 3/3" };

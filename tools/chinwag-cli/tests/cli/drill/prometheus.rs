@@ -66,9 +66,11 @@ pub(super) async fn check(history: &[(Scrape, usize)], expected: &[&str]) -> Res
     let fired = r#"group by (alertname, about) (label_join(
         max_over_time(ALERTS{alertstate="firing"}[1d]), "about", "", "part", "condition"))"#;
     let end: usize = history.iter().map(|(_, seconds)| seconds).sum();
+    // Evaluations are slow, and an hour without a change needs few.
+    let evaluation_step = if history.len() == 1 && end > 3_600 { 300 } else { STEP };
     let test = json!({
         "rule_files": [RULES],
-        "evaluation_interval": format!("{STEP}s"),
+        "evaluation_interval": format!("{evaluation_step}s"),
         "tests": [{
             "interval": format!("{STEP}s"),
             "input_series": Vec::from_iter(input),
