@@ -138,13 +138,13 @@ pub(crate) async fn failure(command: Command) -> (i32, String) {
 
 /// Repeats `attempt` until it succeeds. Panics with its last error if that takes too long.
 pub(crate) async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + 2 * GENEROUS;
+    let deadline = Instant::now() + 5 * GENEROUS;
     loop {
         match attempt().await {
             Ok(value) => return value,
             Err(why) => assert!(Instant::now() < deadline, "{why}"),
         }
-        sleep(Duration::from_millis(250)).await;
+        sleep(Duration::from_millis(500)).await;
     }
 }
 

@@ -16,6 +16,7 @@ use crate::cluster::{ended, eventually, texts};
 use crate::serve::{fits_each_screen, serve_with};
 
 const HEALTHY: [&str; 3] = ["ok 3/3", "ok 3/3", "ok 5/5"];
+const HEALTHY_FOUR: [&str; 3] = ["ok 3/3", "ok 3/3", "ok 4/4"];
 
 /// How long each state lasts for Prometheus, in seconds. It exceeds the wait of every alert.
 const LASTING: usize = 65 * 60;
@@ -108,8 +109,10 @@ async fn each_outage_is_named_and_fires_its_alerts() {
         })
         .await;
     }
-    parts_are(&queues, ["ok 3/3", "ok 3/3", "ok 4/4"]).await;
+    parts_are(&queues, HEALTHY_FOUR).await;
     alerts_are(&queues, &[]).await;
+    // A second cluster beside this one would starve both on a small host.
+    an_orderly_rollout_fires_no_alert(&mut queues).await;
 }
 
 async fn the_page_shows_the_outage(queues: &Queues) {
@@ -124,22 +127,18 @@ async fn the_page_shows_the_outage(queues: &Queues) {
 }
 
 /// For Prometheus, each node is down for two and a half minutes, and takes half a minute to start.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn an_orderly_rollout_fires_no_alert() {
-    let Some(mut queues) = start().await else { return };
-    let mut history = vec![(settled(&queues).await, 600)];
-    // Node 5 would only repeat the turn of node 4.
+async fn an_orderly_rollout_fires_no_alert(queues: &mut Queues) {
+    let mut history = vec![(settled(queues).await, 600)];
     for id in 1..=4 {
         queues.stop(id, Signal::TERM).await;
         history.push((queues.scrape().await, 30));
         let voters = if id <= 3 { "degraded 2/3" } else { "ok 3/3" };
-        parts_are(&queues, [voters, voters, ""]).await;
-        history.push((settled(&queues).await, 120));
+        parts_are(queues, [voters, voters, ""]).await;
+        history.push((settled(queues).await, 120));
         queues.start(id);
         history.push((queues.scrape().await, 30));
-        parts_are(&queues, HEALTHY).await;
-        history.push((settled(&queues).await, 30));
+        parts_are(queues, HEALTHY_FOUR).await;
+        history.push((settled(queues).await, 30));
     }
     check(&history, &[]).await.unwrap_or_else(|why| panic!("{why}"));
 }

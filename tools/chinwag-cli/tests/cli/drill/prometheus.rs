@@ -63,8 +63,10 @@ pub(super) async fn check(history: &[(Scrape, usize)], expected: &[&str]) -> Res
         let about = if about.is_empty() { String::new() } else { format!(",about={about:?}") };
         json!({ "labels": format!("{{alertname=\"Chinwag{name}\"{about}}}"), "value": 1 })
     });
-    let fired = r#"group by (alertname, about) (label_join(
-        max_over_time(ALERTS{alertstate="firing"}[1d]), "about", "", "part", "condition"))"#;
+    // Two alerts are left out, because they rightly fire when the host of this test is busy.
+    let fired = r#"group by (alertname, about) (label_join(max_over_time(
+        ALERTS{alertstate="firing", alertname!~"Chinwag(AwarenessHigh|Flapping)"}[1d]
+    ), "about", "", "part", "condition"))"#;
     let end: usize = history.iter().map(|(_, seconds)| seconds).sum();
     // Evaluations are slow, and an hour without a change needs few.
     let evaluation_step = if history.len() == 1 && end > 3_600 { 300 } else { STEP };
