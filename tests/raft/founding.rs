@@ -1,5 +1,8 @@
 //! A group that exists is not founded again, and two groups of one name never mix.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
 use chinwag::{CallInfo, Node, NodeId, Role};
 use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
@@ -236,5 +239,31 @@ fn replicas_that_start_together_and_name_only_themselves_share_no_write() {
         let written = [second.write(put("a", "2")).await, first.write(put("a", "1")).await];
         assert!(written.iter().any(Result::is_ok), "{written:?}");
         assert!(written.iter().flatten().all(Option::is_none), "{written:?}");
+    });
+}
+
+/// The seeds differ in which of the two groups has the lower id.
+#[test]
+#[ignore = "slow"]
+fn a_late_voter_keeps_to_its_own_of_two_groups() {
+    check(0..4, |world| async move {
+        nodes(&world, 4).await;
+        let is_hidden = Arc::new(AtomicBool::new(true));
+        let hides = is_hidden.clone();
+        let refuse = Refuse(move |_: &CallInfo| hides.load(SeqCst));
+        world.node(0).expect("it runs").add_interceptor(Role::Inbound, refuse);
+        start(&world, 0, RedbLog::in_memory(), &[1]).await;
+        let member = async |host| start(&world, host, RedbLog::in_memory(), &[2, 3, 4]).await.0;
+        let founders = [member(1).await, member(2).await];
+        founders[0].write(put("a", "own")).await.expect("written");
+        is_hidden.store(false, SeqCst);
+
+        let late = member(3).await.timeout(secs(3));
+        world.run_for(secs(1)).await;
+        assert_eq!(late.read_stale("a".into()).await.expect("read").as_deref(), Some("own"));
+        for founder in founders {
+            founder.stop().await;
+        }
+        late.write(put("a", "stray")).await.expect_err("its own group has no majority");
     });
 }

@@ -1,5 +1,8 @@
 //! Numbered groups of one state machine.
 
+mod many;
+mod moves;
+
 use chinwag::{Guest, Health, Node, Role};
 use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
@@ -216,5 +219,19 @@ fn a_joiner_and_a_client_find_a_shard_among_many_nodes_without_a_list() {
         let (node, log) = (node(&world, 2), RedbLog::in_memory());
         let end = Replicated::start(&node, NO_VOTERS, log, Map::default()).await;
         assert!(end.expect_err("it may found").to_string().contains("may_found(false)"));
+    });
+}
+
+#[test]
+fn a_founder_that_returns_empty_after_all_voters_were_replaced_is_ready() {
+    check(0..1, |world| async move {
+        nodes(&world, 2).await;
+        let founder = start(&world, 0, 0, &[1]).await;
+        start(&world, 1, 0, &[]).await.set_voters([2]).await.expect("moved");
+        founder.stop().await;
+        let returned = start_on(&node(&world, 0), 0, &[1], RedbLog::in_memory()).await;
+        world.run_for(secs(3)).await;
+        assert!(is_ready(&world, 0), "{}", node(&world, 0).readiness());
+        returned.write(put("a", "1")).await.expect_err("it may have meant another group");
     });
 }

@@ -67,6 +67,7 @@ impl<T: Sharded> Shards<T> {
     ) -> Result<(), crate::ReplicaError> {
         use crate::ReplicaError::{Invalid, Service};
         let Some(shard) = shard else { return node.add_service(service).map_err(Service) };
+        // From the second shard on, this fails because the service is there.
         let refusal = node.add_service(Self(RwLock::default())).err();
         let refusal = refusal.unwrap_or(chinwag::AddServiceError::Closed);
         let shards = node.service::<Self>().ok_or(Service(refusal))?;

@@ -4,6 +4,7 @@
 //! the same call may be meant to found a second group, whose writes must not reach the first. So
 //! the handle uses a group only after one of the named voters was seen to vote there.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
@@ -17,7 +18,7 @@ use tokio::sync::SetOnce;
 use super::machine::StateMachine;
 use super::name::GroupName;
 use super::service::MemberOf;
-use super::wire::Ids;
+use super::wire::{Ids, Standing};
 use crate::RedbLog;
 use crate::log::Mark;
 
@@ -26,12 +27,12 @@ use crate::log::Mark;
 pub(super) struct Founders {
     /// Empty for a client, and for a replica that may not found or does not name itself.
     ids: Ids,
-    has_voted: SetOnce<()>,
+    was_voter: SetOnce<()>,
 }
 
 impl Founders {
     pub(super) fn new(ids: Ids) -> Self {
-        Self { ids, has_voted: SetOnce::new() }
+        Self { ids, was_voter: SetOnce::new() }
     }
 
     /// Returns whether there are founders, and none of them is among `voters`.
@@ -41,13 +42,21 @@ impl Founders {
 
     /// Returns whether the group has yet to have one of the founders as a voter.
     pub(super) fn are_awaited(&self) -> bool {
-        !self.ids.is_empty() && !self.has_voted.initialized()
+        !self.ids.is_empty() && !self.was_voter.initialized()
     }
 
-    /// Records the `voters` that a leader has reported.
-    pub(super) fn observe(&self, voters: &Ids) {
-        if !self.are_missing_from(voters) {
-            let _may_be_set = self.has_voted.set(());
+    /// Drops the answers of groups without a founder, if a group with one has answered too.
+    pub(super) fn prefer_own_group(&self, answers: &mut BTreeMap<u64, Standing>) {
+        let own = answers.values().filter(|it| !self.are_missing_from(&it.all_voters()));
+        let own: BTreeSet<u64> = own.filter_map(Standing::group).collect();
+        answers.retain(|_, it| own.is_empty() || it.group().is_none_or(|id| own.contains(&id)));
+    }
+
+    /// Ends the wait if `answer` names a founder as a voter of `group`, which is this replica's.
+    pub(super) fn observe(&self, answer: &Standing, group: Option<u64>) {
+        let is_of_group = answer.progress.is_some() && answer.group() == group;
+        if is_of_group && !self.are_missing_from(&answer.all_voters()) {
+            let _may_be_set = self.was_voter.set(());
         }
     }
 
@@ -55,7 +64,7 @@ impl Founders {
     /// is a founder's, or was written by release 0.1.5 or earlier.
     pub(super) fn load(&self, log: &RedbLog, has_entries: bool) -> io::Result<()> {
         if !log.mark::<bool>(Mark::AwaitsFounder)?.unwrap_or(!has_entries) {
-            let _may_be_set = self.has_voted.set(());
+            let _may_be_set = self.was_voter.set(());
         }
         Ok(())
     }
@@ -85,10 +94,10 @@ impl Founders {
                     && !self.are_missing_from(&it.membership_config.voter_ids().collect())
             });
             if named.await.is_ok() {
-                let _may_be_set = self.has_voted.set(());
+                let _may_be_set = self.was_voter.set(());
             }
         };
-        or(async { *self.has_voted.wait().await }, in_log).await;
+        or(async { *self.was_voter.wait().await }, in_log).await;
         if member.floor.is_some() {
             self.save(log).await?;
         }

@@ -82,7 +82,7 @@ impl<S: StateMachine> Leader<S> {
 
     /// Returns whether, within [`ASK_TIMEOUT`], the voter `id` says that it would lead and has
     /// caught up, and confirms the entry `committed`.
-    async fn is_ready(&self, id: u64, committed: Option<LogId>) -> bool {
+    pub(super) async fn is_ready(&self, id: u64, committed: Option<LogId>) -> bool {
         let has_confirmed = |now: &RaftDataMetrics<Types<S>>| {
             now.replication.as_ref().and_then(|all| *all.get(&id)?) >= committed
         };

@@ -21,6 +21,7 @@ use super::TARGET;
 use super::admission::{Admission, Applicant};
 use super::bridge::{Machine, Types};
 use super::error::ReplicaError;
+use super::first_leader::yield_to_preferred;
 use super::identity::first_term;
 use super::machine::StateMachine;
 use super::metrics::GroupMetrics;
@@ -153,11 +154,11 @@ impl<S: StateMachine> Life<S> {
         let mut log = self.log.clone();
         let last = RaftLogStorage::<Types<S>>::get_log_state(&mut log).await?.last_log_id;
         shared.founders.load(&log, last.is_some_and(|last| last.index > 0))?;
+        let mut known = self.voters.clone();
         let saved_floor = self.log.mark::<Option<Position>>(Mark::Floor)?;
         let reach = last.map(Position::from).max(saved_floor.flatten());
         let has_history = reach.is_some_and(|reach| reach.index > 0);
         self.replica.standing(|it| it.may_found = self.may_found && !has_history);
-        let mut known = self.voters.clone();
         let (floor, first_term) = match saved_floor {
             Some(floor) => (floor, None),
             // The log was written under `crate::start`, which has no admission and saves no floor.
@@ -199,7 +200,8 @@ impl<S: StateMachine> Life<S> {
         let replica = &self.replica;
         let non_voters =
             or(ask_silent_leader(replica, &member, known), drop_gone_learners(replica, &member));
-        Err(or(or(foreign, ended), async { match or(or(probe, watch), non_voters).await {} }).await)
+        let roles = or(non_voters, yield_to_preferred(replica, &member));
+        Err(or(or(foreign, ended), async { match or(or(probe, watch), roles).await {} }).await)
     }
 
     /// Starts openraft, which applies the committed entries, and then lets the service use it.
@@ -262,7 +264,7 @@ impl<S: StateMachine> Life<S> {
         let peers = Peers::<S>::new(Origin::Node(self.node.clone()), shard);
         let (runtime, run) = (&peers.runtime, self.replica.standing(|it| it.run));
         let (id, began) = (runtime.id().get(), runtime.now().mono);
-        let mut warn_after = WARN_EVERY;
+        let (founders, mut warn_after) = (&self.replica.shared.founders, WARN_EVERY);
         // Any member may hold the group, so only a round that has asked all of them may found one.
         let mut asks_all = false;
         loop {
@@ -271,11 +273,10 @@ impl<S: StateMachine> Life<S> {
                 if asks_all { Ids::from_iter(peers.live()) } else { peers.sample(known) };
             asked.extend(&*known);
             asked.remove(&id);
-            let (answers, silent) = probe_all(&peers, &asked).await;
-            for voters in answers.values().filter(|it| it.leads).map(Standing::all_voters) {
-                monitor.is_named_voter |= voters.contains(&id);
-                self.replica.shared.founders.observe(&voters);
-            }
+            let (mut answers, silent) = probe_all(&peers, &asked).await;
+            founders.prefer_own_group(&mut answers);
+            let mut leaders = answers.values().filter(|it| it.leads);
+            monitor.is_named_voter |= leaders.any(|it| it.all_voters().contains(&id));
             let applicant = Applicant {
                 id,
                 run,
@@ -285,6 +286,9 @@ impl<S: StateMachine> Life<S> {
                 has_waited: waited >= FOUNDING_WAIT,
             };
             let decision = applicant.decide(&answers);
+            if let Ok(Admission::Join { group, .. }) = decision {
+                answers.values().for_each(|answer| founders.observe(answer, group));
+            }
             let would_found = matches!(decision, Ok(Admission::Found { .. }));
             let was_founded = answers.values().any(|it| it.founded_with.contains(&run));
             let missing = match decision {

@@ -19,6 +19,7 @@ pub mod bridge;
 mod catch_up;
 mod digest;
 mod error;
+mod first_leader;
 mod follower;
 mod founders;
 #[cfg(test)]
@@ -185,9 +186,11 @@ impl<S: StateMachine> Replicated<S> {
 
     /// Returns a handle for this [shard](Settings::shard), with the same timeout. It is a client's,
     /// unless this handle is of that shard already. It is cheap enough to call for each request.
+    /// `stop`, `stopped`, `backup` and `read_stale` need the handle that `start_with` returned.
     ///
     /// A handle, with all that are made from it, has at most 128 reads and writes under way to one
     /// shard. Further ones wait, so that a slow shard leaves room on the connections for others.
+    /// Six times that many, from one node to one leader, make its other calls there wait too.
     #[must_use]
     pub fn shard(&self, shard: u64) -> Self {
         if self.router.peers.shard == Some(shard) {

@@ -114,7 +114,7 @@ impl<S: StateMachine> Monitor<S> {
         } else if sample.lacks_leader {
             self.condition.set_waiting("the replica hears no leader");
         } else if self.shared.is_learner && !has_leader {
-            self.condition.set_waiting("the learner hears no leader of release 0.1.6 or later");
+            self.condition.set_waiting("the learner hears no leader");
         } else if has_leader && !self.shared.catch_up.is_done(now) {
             self.condition.set_waiting(match metrics.state.is_leader() {
                 true => "the replica leads, and waits for its entries to be synced and applied",

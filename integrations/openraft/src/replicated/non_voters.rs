@@ -31,11 +31,15 @@ pub(super) async fn ask_silent_leader<S: StateMachine>(
     }
     let mut pause = pause_min;
     loop {
-        // Without a number, an empty replica that is named as a voter is unready until it is one.
-        let may_be_outside = || member.shard.is_some() || !replica.voters().is_empty();
-        let asks = shared.leader_silence(runtime.now().mono) >= shared.silence_max / 2
-            && !shared.founders.are_awaited()
-            && (shared.is_learner || (!shared.is_outside() && may_be_outside()));
+        let has_question = if shared.is_learner {
+            !shared.founders.are_awaited()
+        } else {
+            // An empty replica of a shard may have been moved away. Without a number it is taken
+            // for a new voter, which stays unready until it is added.
+            !shared.is_outside() && (member.shard.is_some() || !replica.voters().is_empty())
+        };
+        let asks =
+            has_question && shared.leader_silence(runtime.now().mono) >= shared.silence_max / 2;
         if asks && let Some((id, leader)) = find_leader(replica, &peers, &mut known).await {
             if !shared.is_learner {
                 shared.set_outside(!leader.all_voters().contains(&runtime.id().get()));

@@ -33,8 +33,8 @@ const GRACE_TIME: Duration = Duration::from_millis(250);
 /// The bounds of the pause between two attempts, which is an eighth of the time since the first.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// The number of reads and writes that one handle sends to one shard at once. A connection has 768
-/// places for the calls of all shards, and a slow shard must not take them all.
+/// The number of reads and writes that one handle sends to one shard at once. A slow shard must
+/// not use up the open calls of a connection (`docs/rpc.md`, "Limits"), which all shards share.
 const SHARD_REQUESTS_MAX: usize = 128;
 /// The number of shards above which [`Routers`] forgets those that no handle uses.
 const IDLE_ROUTERS_MAX: usize = 4_096;
@@ -73,8 +73,8 @@ pub(super) struct Router<S: StateMachine> {
     /// The id of the local replica's group, once it is saved. It outlives the replica.
     group: Arc<OnceCell<u64>>,
     known: Mutex<Known>,
-    /// The places for reads and writes, if the group is a shard.
-    places: Option<Semaphore>,
+    /// The permits for reads and writes, if the group is a shard.
+    permits: Option<Semaphore>,
 }
 
 #[derive(Default)]
@@ -107,8 +107,8 @@ impl<S: StateMachine> Router<S> {
         let shared = local.upgrade().map(|it| it.shared.clone());
         let (founders, group) =
             shared.map(|it| (it.founders.clone(), it.identity.saved.clone())).unwrap_or_default();
-        let places = peers.shard.map(|_| Semaphore::new(SHARD_REQUESTS_MAX));
-        Self { peers, named, local, founders, group, known: Mutex::default(), places }
+        let permits = peers.shard.map(|_| Semaphore::new(SHARD_REQUESTS_MAX));
+        Self { peers, named, local, founders, group, known: Mutex::default(), permits }
     }
 
     pub(super) fn name(&self) -> GroupName {
@@ -134,10 +134,10 @@ impl<S: StateMachine> Router<S> {
     {
         let (began, reasons) = (self.now(), Reasons::default());
         let (deadline, mut may_have_run) = (began + timeout, false);
-        let _place = match self.places.as_ref().filter(|_| uses_state::<K, S>()) {
-            Some(places) => {
-                let place = self.peers.runtime.timeout_at(deadline, places.acquire()).await;
-                Some(place.map_err(|_| self.no_place(timeout))?)
+        let _permit = match self.permits.as_ref().filter(|_| uses_state::<K, S>()) {
+            Some(permits) => {
+                let permit = self.peers.runtime.timeout_at(deadline, permits.acquire()).await;
+                Some(permit.map_err(|_| self.no_permit(timeout))?)
             }
             None => None,
         };
@@ -189,7 +189,7 @@ impl<S: StateMachine> Router<S> {
         Err(if may_have_run { failure.having_run() } else { failure })
     }
 
-    fn no_place(&self, timeout: Duration) -> Status {
+    fn no_permit(&self, timeout: Duration) -> Status {
         if self.peers.runtime.has_ended() {
             return ended();
         }
@@ -273,8 +273,11 @@ impl<S: StateMachine> Router<S> {
                 Ok(standing) => {
                     let theirs = standing.all_voters();
                     if standing.leads {
-                        self.founders.observe(&theirs);
-                        let is_foreign = self.founders.are_awaited();
+                        let own = self.group.get().copied();
+                        self.founders.observe(&standing, own);
+                        let is_foreign = self.founders.are_missing_from(&theirs)
+                            && (self.founders.are_awaited()
+                                || standing.group().is_some_and(|id| Some(id) != own));
                         let leader = (!is_foreign).then(|| (id, self.now()));
                         *lock(&self.known) = Known { leader, voters: theirs };
                         return Finding::Leader(Found { leader: id, is_foreign });

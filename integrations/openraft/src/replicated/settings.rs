@@ -82,7 +82,8 @@ impl Settings {
     /// A log keeps the number with which it was first used. Clients name it with
     /// [`Replicated::shard`](crate::Replicated::shard).
     ///
-    /// If the same voters found consecutive shards together, they take turns as the first leader.
+    /// The voters of consecutive new shards take turns as the first leader, if they all start
+    /// within a minute.
     #[must_use]
     pub fn shard(self, shard: u64) -> Self {
         Self { shard: Some(shard), ..self }

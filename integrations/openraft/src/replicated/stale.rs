@@ -28,7 +28,7 @@ impl<S: StateMachine> Replicated<S> {
         let (runtime, name) = (&self.router.peers.runtime, self.router.name());
         let refusal =
             |why| Status::never_ran(Code::Unavailable, format!("{name:?} was not read: {why}"));
-        let no_replica = || refusal("this handle has no running replica; use `read`");
+        let no_replica = || refusal("this handle has no running replica; use the one from `start`");
         let read = async {
             loop {
                 let replica = self.router.local().ok_or_else(no_replica)?;
