@@ -2,25 +2,25 @@
 #![allow(clippy::print_stdout, reason = "it is a command")]
 
 mod backups;
+mod client;
 mod measure;
 mod old_file;
+mod serve;
 
 use std::error::Error;
-use std::net::SocketAddr;
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chinwag_openraft::{LogFault, RedbLog, Replicated, Settings};
-use chinwag_tokio::error::ConnectError;
-use chinwag_tokio::{Config, Guest, Node};
+use chinwag_openraft::Replicated;
 use clap::Parser;
 use raft_kv::{Command, Kv};
-use tokio::time::Instant;
-use tracing_subscriber::filter::Targets;
-use tracing_subscriber::prelude::*;
 
-use crate::backups::{Backups, BackupsClient};
+use crate::backups::BackupsClient;
+use crate::client::Client;
 
+/// The key of the metadata entry in which a node states its number of shards.
+const SHARDS_KEY: &str = "shards";
 const CLUSTER: &str = "raft-kv";
 const VOTERS: [u64; 3] = [1, 2, 3];
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -29,26 +29,19 @@ type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 /// A linearizable key/value service with three replicas.
 #[derive(Parser)]
+struct Args {
+    /// Hashes the keys to this many Raft groups. Give every node the same number, at every start.
+    /// Other commands learn it from the nodes.
+    #[arg(long, global = true, value_parser = clap::value_parser!(u64).range(1..=4_096))]
+    shards: Option<u64>,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(clap::Subcommand)]
 enum Action {
-    /// Runs a replica, and prints its address. Warnings go to stderr.
-    Serve {
-        /// 1, 2 or 3.
-        #[arg(value_parser = clap::value_parser!(u64).range(1..=3))]
-        id: u64,
-        listen: SocketAddr,
-        /// The address of another replica.
-        #[arg(long)]
-        seed: Vec<String>,
-        /// The replica's file. Without one, its log is in memory.
-        #[arg(long)]
-        data: Option<PathBuf>,
-        /// Does not take a refused connection for a death, so that Raft's timeouts come first.
-        #[arg(long)]
-        no_refusals: bool,
-        /// Never founds a group. Give it to every replica once the group exists.
-        #[arg(long)]
-        join: bool,
-    },
+    /// Runs a node, and prints its address. Warnings go to stderr.
+    Serve(serve::Serve),
     /// Writes a key, and prints its earlier value.
     Put { seed: String, key: String, value: String },
     /// Prints the value of a key.
@@ -58,13 +51,23 @@ enum Action {
         seed: String,
         #[arg(required = true)]
         ids: Vec<u64>,
+        /// The number of the group, if the nodes have `--shards`.
+        #[arg(long)]
+        shard: Option<u64>,
     },
     /// Has the running replica `id` write a backup beside its file, and prints the backup's path.
-    Backup { seed: String, id: u64 },
+    Backup {
+        seed: String,
+        id: u64,
+        /// The number of the group, if the nodes have `--shards`.
+        #[arg(long)]
+        shard: Option<u64>,
+    },
     /// Makes a new group from a backup or from a stopped replica's file, and prints the term and
-    /// the index of its last entry. The new file `to` is for the replica `id`, the only voter.
+    /// the index of its last entry. The new file `to` is for the replica `id`, the only voter. For
+    /// shard 5 of 16, it must be `5-of-16` in the directory of `--data`.
     Recover {
-        #[arg(value_parser = clap::value_parser!(u64).range(1..=3))]
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
         from: PathBuf,
         to: PathBuf,
@@ -85,85 +88,50 @@ enum Action {
         #[arg(long, default_value_t = 5)]
         rounds: u16,
     },
+    /// Measures several numbers of groups: idle, under writes, after a kill and during a leave.
+    Scaling(measure::Scaling),
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    match Action::parse() {
-        Action::Serve { id, listen, seed, data, no_refusals, join } => {
-            let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
-            let filter: Targets = "error,chinwag::raft=warn".parse()?;
-            tracing_subscriber::registry().with(lines).with(filter).init();
-            let log = open(data.clone()).await?;
-            let config = Config { refusals: !no_refusals, ..Config::lan() };
-            let builder = Node::builder(id, listen).cluster(CLUSTER).config(config);
-            let node = builder.seeds(seed).start().await?;
-            let settings = Settings::default().may_found(!join);
-            let kv = Replicated::start_with(&node, VOTERS, log, Kv::default(), settings).await?;
-            node.add_service(Backups { kv: kv.clone(), data })?;
-            println!("{}", node.local_addr());
-            return Err(kv.stopped().await.into());
-        }
+    let Args { shards, action } = Args::parse();
+    let shards = shards.and_then(NonZeroU64::new);
+    match action {
+        Action::Serve(serve) => serve.run(shards).await?,
         Action::Put { seed, key, value } => {
-            let (_guest, kv) = connect([seed]).await?;
+            let kv = Client::connect([seed], shards).await?.group_of(&key);
             println!("{}", kv.write(put(&key, &value)).await?.unwrap_or_default());
         }
         Action::Get { seed, key } => {
-            let (_guest, kv) = connect([seed]).await?;
+            let kv = Client::connect([seed], shards).await?.group_of(&key);
             println!("{}", kv.read(key).await?.ok_or("there is no such key")?);
         }
-        Action::Voters { seed, ids } => {
-            let (_guest, kv) = connect_when_listening(&seed).await?;
-            kv.set_voters(ids).await?;
+        Action::Voters { seed, ids, shard } => {
+            Client::when_listening(&seed, shards).await?.group(shard)?.set_voters(ids).await?;
         }
-        Action::Backup { seed, id } => {
-            let (guest, _) = connect([seed]).await?;
-            println!("{}", BackupsClient(guest.client(id).timeout(PATIENCE)).take().await?);
+        Action::Backup { seed, id, shard } => {
+            let client = Client::connect([seed], shards).await?;
+            let _exists = client.group(shard)?;
+            let backups = BackupsClient(client.guest.client(id).timeout(PATIENCE));
+            let path = match shard {
+                Some(shard) => backups.take_shard(shard).await?,
+                None => backups.take().await?,
+            };
+            println!("{path}");
         }
         Action::Recover { id, from, to } => {
             let end = Replicated::recover(from, to, id, Kv::default()).await?;
             let warning = if end.was_catching_up { " (the source had not caught up)" } else { "" };
             println!("{} {}{warning}", end.term, end.index);
         }
+        _ if shards.is_some() => return Err("measure shards with `scaling --groups`".into()),
+        Action::Scaling(scaling) => scaling.run().await?,
         Action::Failover { kills } => measure::failover(kills).await?,
         Action::Throughput { folder, seconds, rounds } => {
             measure::throughput(&folder, Duration::from_secs(seconds), rounds).await?;
         }
     }
     Ok(())
-}
-
-async fn open(data: Option<PathBuf>) -> Result<RedbLog> {
-    let Some(path) = data else { return Ok(RedbLog::in_memory()) };
-    match RedbLog::open(&path).await {
-        Err(error) if matches!(error.fault, LogFault::NotALog) => {
-            old_file::convert(&path).await?;
-            Ok(RedbLog::open(path).await?)
-        }
-        opened => Ok(opened?),
-    }
-}
-
-async fn connect(seeds: impl IntoIterator<Item = String>) -> Result<(Guest, Replicated<Kv>)> {
-    let guest = Guest::builder(seeds).cluster(CLUSTER).connect().await?;
-    let kv = Replicated::guest(&guest, VOTERS).timeout(PATIENCE);
-    Ok((guest, kv))
-}
-
-/// Connects to a replica that may have been started a moment ago, as in a recovery.
-async fn connect_when_listening(seed: &str) -> Result<(Guest, Replicated<Kv>)> {
-    let began = Instant::now();
-    loop {
-        match connect([seed.to_owned()]).await {
-            Err(error)
-                if matches!(error.downcast_ref(), Some(ConnectError::Unreachable(_)))
-                    && began.elapsed() < PATIENCE =>
-            {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-            connected => return connected,
-        }
-    }
 }
 
 fn put(key: &str, value: &str) -> Command {

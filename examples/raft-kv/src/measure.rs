@@ -1,6 +1,8 @@
 //! The measurements of `docs/benchmarks.md`, on three processes of this program.
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "it measures real time")]
 
+mod scaling;
+
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -10,7 +12,9 @@ use chinwag_openraft::Replicated;
 use raft_kv::Kv;
 use tokio::task::JoinSet;
 
-use crate::{PATIENCE, Result, VOTERS, connect, put};
+pub(crate) use self::scaling::Scaling;
+use crate::client::Client;
+use crate::{PATIENCE, Result, VOTERS, put};
 
 /// Prints the times from `kill -9` of the leader to the next write.
 pub(crate) async fn failover(kills: u16) -> Result<()> {
@@ -28,7 +32,8 @@ pub(crate) async fn failover(kills: u16) -> Result<()> {
 
 async fn kill_leader(flags: &[&str]) -> Result<Duration> {
     let mut replicas = start(flags, None)?;
-    let (guest, kv) = connect(replicas.iter().map(|it| it.addr.clone())).await?;
+    let client = Client::connect(replicas.iter().map(|it| it.addr.clone()), None).await?;
+    let (kv, guest) = (client.group(None)?, client.guest);
     write(&kv).await?;
     // Every replica learns of the leader, and the kill falls anywhere between two heartbeats.
     guest.sleep(Duration::from_millis(1_000 + guest.runtime().seed() % 300)).await;
@@ -56,7 +61,7 @@ async fn write(kv: &Replicated<Kv>) -> Result<()> {
 pub(crate) async fn throughput(folder: &Path, time: Duration, rounds: u16) -> Result<()> {
     let folder = tempfile::tempdir_in(folder)?;
     let replicas = start(&[], Some(folder.path()))?;
-    let (_guest, kv) = connect(replicas.iter().map(|it| it.addr.clone())).await?;
+    let kv = Client::connect(replicas.iter().map(|it| it.addr.clone()), None).await?.group(None)?;
     write(&kv).await?;
     let database = redb::Database::create(folder.path().join("bare"))?;
     for _ in 0..rounds {
@@ -107,17 +112,7 @@ async fn writes_per_second(kv: &Replicated<Kv>, clients: u32, time: Duration) ->
 fn start(flags: &[&str], folder: Option<&Path>) -> Result<Vec<Replica>> {
     let mut replicas: Vec<Replica> = Vec::new();
     for id in VOTERS {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args(["serve", &id.to_string(), "127.0.0.1:0"]).args(flags);
-        command.args(replicas.iter().flat_map(|replica| ["--seed", &replica.addr]));
-        if let Some(folder) = folder {
-            command.arg("--data").arg(folder.join(id.to_string()));
-        }
-        let process = command.stdout(Stdio::piped()).spawn()?;
-        let mut replica = Replica { id, addr: String::new(), process };
-        let mut lines = BufReader::new(replica.process.stdout.take().ok_or("no output")?).lines();
-        replica.addr = lines.next().ok_or("a replica did not start")??;
-        replicas.push(replica);
+        replicas.push(Replica::start(id, flags, folder, &replicas)?);
     }
     Ok(replicas)
 }
@@ -127,6 +122,22 @@ struct Replica {
     id: u64,
     addr: String,
     process: Child,
+}
+
+impl Replica {
+    fn start(id: u64, flags: &[&str], folder: Option<&Path>, seeds: &[Self]) -> Result<Self> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["serve", &id.to_string(), "127.0.0.1:0"]).args(flags);
+        command.args(seeds.iter().flat_map(|replica| ["--seed", &replica.addr]));
+        if let Some(folder) = folder {
+            command.arg("--data").arg(folder.join(id.to_string()));
+        }
+        let process = command.stdout(Stdio::piped()).spawn()?;
+        let mut replica = Self { id, addr: String::new(), process };
+        let mut lines = BufReader::new(replica.process.stdout.take().ok_or("no output")?).lines();
+        replica.addr = lines.next().ok_or("a replica did not start")??;
+        Ok(replica)
+    }
 }
 
 impl Drop for Replica {

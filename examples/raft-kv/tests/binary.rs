@@ -136,3 +136,52 @@ fn a_backup_revives_a_group_that_has_lost_all_its_files() {
     replicas.remove(0);
     assert_eq!(run(&["get", &replicas[0].1, "colour"]).trim(), "green");
 }
+
+/// The move of the guide. The key `colour` is in shard 2 of 4, and `shape` is in another.
+#[test]
+#[ignore = "slow"]
+fn a_shard_moves_to_another_node_with_only_its_keys() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = |name| folder.path().join(name).to_str().expect("text").to_owned();
+    let mut replicas = serve(&["1", "2", "3", "4"], folder.path(), &["--shards", "4"]);
+    let (last, seed) = replicas.pop().expect("four");
+    put(&seed, "colour", "green");
+    put(&seed, "shape", "other");
+    let refuses = |arguments: &[&str], text| {
+        let error = try_run(arguments).expect_err("it is refused");
+        assert!(error.contains(text), "{error}");
+    };
+    refuses(&["--shards", "5", "get", &seed, "colour"], "has 4, this command has 5");
+    refuses(&["voters", &seed, "4"], "from 0 to 3");
+    refuses(&["voters", &seed, "--shard", "4", "4"], "from 0 to 3");
+    run(&["voters", &seed, "--shard", "2", "4"]);
+    assert_eq!(run(&["get", &seed, "shape"]).trim(), "other");
+    drop(replicas);
+    assert_eq!(run(&["get", &seed, "colour"]).trim(), "green");
+
+    let backup = run(&["backup", &seed, "4", "--shard", "2"]);
+    let bytes = std::fs::read(backup.trim()).expect("a backup");
+    let holds = |text| String::from_utf8_lossy(&bytes).contains(text);
+    assert!(holds("green") && !holds("shape"));
+    drop(last);
+    for entry in folder.path().join("kv.4").read_dir().expect("listed") {
+        let path = entry.expect("a file").path();
+        if !backup.contains(path.file_name().and_then(|it| it.to_str()).expect("text")) {
+            std::fs::write(path, "damaged").expect("written");
+        }
+    }
+    let alone = serve(&["4"], folder.path(), &["--shards", "4", "--join"]);
+    assert_eq!(run(&["get", &alone[0].1, "colour"]).trim(), "green", "the others are damaged");
+    let again = ["serve", "4", "127.0.0.1:0", "--data", &file("kv.4"), "--shards", "8"];
+    refuses(&again, "made with `--shards 4`");
+    refuses(&again[..5], "needs `--shards`");
+}
+
+#[test]
+#[ignore = "slow"]
+#[cfg(target_os = "linux")]
+fn the_measurement_of_many_groups_runs_to_its_end() {
+    let folder = env!("CARGO_TARGET_TMPDIR");
+    let output = run(&["scaling", folder, "--groups", "3", "--idle", "1", "--seconds", "1"]);
+    assert!(output.contains("all have leaders after") && output.contains("leaves in"), "{output}");
+}

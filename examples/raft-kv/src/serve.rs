@@ -1,0 +1,127 @@
+//! `raft-kv serve`: a node with one replica of each group.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::num::NonZeroU64;
+use std::path::{Path, PathBuf};
+
+use chinwag_admin::Admin;
+use chinwag_openraft::{LogFault, RedbLog, Replicated, Settings};
+use chinwag_tokio::{Config, Node};
+use futures_util::future::join_all;
+use raft_kv::Kv;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
+
+use crate::backups::Backups;
+use crate::{CLUSTER, Result, SHARDS_KEY, VOTERS, old_file};
+
+#[derive(clap::Args)]
+pub(crate) struct Serve {
+    /// 1, 2 or 3 for the first voters. Any other node holds no keys until it is made a voter.
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    id: u64,
+    listen: SocketAddr,
+    /// The address of another node.
+    #[arg(long)]
+    seed: Vec<String>,
+    /// The replica's file, or with `--shards` a directory for them. Without it, logs are in memory.
+    #[arg(long)]
+    data: Option<PathBuf>,
+    /// Does not take a refused connection for a death, so that Raft's timeouts come first.
+    #[arg(long)]
+    no_refusals: bool,
+    /// Never founds a group. Give it to every node once the groups exist.
+    #[arg(long)]
+    join: bool,
+}
+
+impl Serve {
+    /// Serves until all replicas have failed. Each failure is logged when it happens.
+    pub(crate) async fn run(self, shards: Option<NonZeroU64>) -> Result<()> {
+        let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+        let filter: Targets = "error,chinwag::raft=warn".parse()?;
+        tracing_subscriber::registry().with(lines).with(filter).init();
+        let files = self.files(shards)?;
+        let logs = join_all(files.values().cloned().map(open)).await;
+
+        let config = Config { refusals: !self.no_refusals, ..Config::lan() };
+        let mut builder = Node::builder(self.id, self.listen).cluster(CLUSTER).config(config);
+        if let Some(count) = shards {
+            builder = builder.metadata_entry(SHARDS_KEY, &count.to_string());
+        }
+        let node = builder.seeds(self.seed).start().await?;
+        // This example has no secret, so any caller can read all keys and change the voters anyway.
+        node.add_extension(Admin::Open).await?;
+
+        let settings = Settings::default().may_found(!self.join);
+        let started = join_all(files.keys().zip(logs).map(async |(shard, log)| {
+            let settings = shard.map_or(settings, |shard| settings.shard(shard));
+            Result::Ok(Replicated::start_with(&node, VOTERS, log?, Kv::default(), settings).await?)
+        }));
+        let mut started = started.await;
+        if started.iter().all(Result::is_err) {
+            return started.swap_remove(0).map(drop);
+        }
+        let (mut groups, mut backups) = (Vec::new(), BTreeMap::new());
+        for ((shard, file), started) in files.into_iter().zip(started) {
+            match started {
+                Ok(kv) => {
+                    backups.extend(file.map(|file| (shard, (kv.clone(), file))));
+                    groups.push(kv);
+                }
+                // One damaged file must not keep the other shards down.
+                Err(error) => {
+                    tracing::error!(shard, "{error}");
+                    let name = format!("file of shard {}", shard.unwrap_or_default());
+                    node.condition(name).set_failed(error.to_string());
+                }
+            }
+        }
+        node.add_service(Backups(backups))?;
+        println!("{}", node.local_addr());
+        Err(join_all(groups.iter().map(Replicated::stopped)).await.swap_remove(0).into())
+    }
+
+    /// Returns the file of each group, by its shard.
+    fn files(&self, shards: Option<NonZeroU64>) -> Result<BTreeMap<Option<u64>, Option<PathBuf>>> {
+        let Some(count) = shards else { return Ok([(None, self.data.clone())].into()) };
+        if let Some(folder) = &self.data {
+            prepare(folder, count)
+                .map_err(|why| format!("the directory {}: {why}", folder.display()))?;
+        }
+        let file = |shard| self.data.as_ref().map(|it| it.join(format!("{shard}-of-{count}")));
+        Ok((0..count.get()).map(|shard| (Some(shard), file(shard))).collect())
+    }
+}
+
+/// Creates `folder`, or checks that its files are of `count` shards.
+fn prepare(folder: &Path, count: NonZeroU64) -> Result<()> {
+    if folder.is_file() {
+        return Err("it is a file, as of a node without `--shards`".into());
+    }
+    std::fs::create_dir_all(folder)?;
+    chinwag::text::sync_folder_of(folder)?;
+    for file in folder.read_dir()? {
+        let name = file?.file_name();
+        let found = name.to_str().and_then(|it| it.split_once("-of-")?.1.parse::<u64>().ok());
+        if let Some(found) = found.filter(|&found| found != count.get()) {
+            return Err(format!("it was made with `--shards {found}`, which cannot change").into());
+        }
+    }
+    Ok(())
+}
+
+async fn open(file: Option<PathBuf>) -> Result<RedbLog> {
+    let Some(path) = file else { return Ok(RedbLog::in_memory()) };
+    if path.is_dir() {
+        return Err(format!("{} is a directory, which needs `--shards`", path.display()).into());
+    }
+    match RedbLog::open(&path).await {
+        Err(error) if matches!(error.fault, LogFault::NotALog) => {
+            old_file::convert(&path).await?;
+            Ok(RedbLog::open(path).await?)
+        }
+        opened => Ok(opened?),
+    }
+}
