@@ -1,16 +1,17 @@
-//! `cargo bench -p chinwag-benches --bench store`: 10,000 small documents put on three replicas
-//! that all acknowledge, in memory and durable; with `--features peers` beside datacake's store.
-//! Then the bootstrap of a new replica with 100,000 and with 1,000,000 keys. About two minutes.
+//! `cargo bench -p chinwag-benches --bench store`: reads and writes on three processes, beside
+//! the `valkey-server` on `PATH`. Then puts that three replicas acknowledge, with
+//! `--features peers` beside datacake's store. Then watchers, and the bootstrap of a new replica
+//! with 100,000 and with 1,000,000 keys. About four minutes.
 //! `-- --quick` for one round of fewer documents; `-- --json FILE` for every value.
 
 use std::error::Error;
 
 use chinwag_benches::args::Common;
-use chinwag_benches::store::{Plan, bootstrap, run};
+use chinwag_benches::store::{Plan, bootstrap, processes, run, watches};
 use clap::Parser;
 
 #[derive(Parser)]
-#[command(about = "Small documents put on three replicas on loopback, at `All`")]
+#[command(about = "Reads and writes of small documents on three replicas on loopback")]
 struct Args {
     /// Rounds of all cells [default: 5; --quick: 1]
     #[arg(long)]
@@ -23,11 +24,18 @@ struct Args {
 }
 
 fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
+    processes::serve_if_replica()?;
     let Args { rounds, keys, common } = Args::parse();
     let is_quick = common.quick || common.test;
     let rounds = rounds.unwrap_or(if is_quick { 1 } else { 5 }).max(1);
     let keys =
         keys.unwrap_or_else(|| if is_quick { vec![10_000] } else { vec![100_000, 1_000_000] });
-    common.report(vec![run(&Plan { rounds, is_quick })?, bootstrap::run(&keys)?]);
+    let plan = Plan { rounds, is_quick };
+    common.report(vec![
+        processes::run(&plan)?,
+        run(&plan)?,
+        watches::run(&plan)?,
+        bootstrap::run(&keys)?,
+    ]);
     Ok(())
 }

@@ -9,6 +9,8 @@ pub mod bootstrap;
 mod contenders;
 #[cfg(feature = "peers")]
 mod datacake;
+pub mod processes;
+pub mod watches;
 
 use std::error::Error;
 use std::future::Future;

@@ -1,0 +1,149 @@
+//! Single reads and writes on three processes, beside Valkey with two replicas.
+
+mod chinwag;
+mod valkey;
+
+use std::process::Child;
+use std::time::Duration;
+
+use chinwag_core::rng::Rng;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+pub use self::chinwag::serve_if_replica;
+use super::{Fault, Plan};
+use crate::table::{Better, Role, Table};
+
+const VALUE: [u8; 100] = [b'v'; 100];
+const TASKS_MAX: usize = 64;
+
+const ABOUT: &str = "Three processes on loopback hold 100,000 keys of 16 bytes and values of 100. \
+    Each task reads or overwrites one random key at a time. chinwag's tasks run in the first \
+    replica, at `Quorum`. Valkey's run in a fourth process, with a connection each and no \
+    pipelining. Its reads ask only the primary, and its writes `WAIT` for one of two replicas; \
+    durable ones also use `appendfsync always` and `WAITAOF`. Contended puts go to ten keys, which \
+    the second replica keeps writing too.";
+const NO_VALKEY: &str = "Valkey was not measured: there is no `valkey-server` on `PATH`.";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Medium {
+    Memory,
+    Disk,
+}
+
+#[derive(Clone, Copy)]
+enum Operation {
+    Put,
+    Get,
+}
+
+/// The heading of each column, its operation and its number of tasks.
+const COLUMNS: [(&str, Operation, usize); 4] = [
+    ("puts, 64 tasks", Operation::Put, TASKS_MAX),
+    ("puts, one task", Operation::Put, 1),
+    ("gets, 64 tasks", Operation::Get, TASKS_MAX),
+    ("gets, one task", Operation::Get, 1),
+];
+const CONTENDED_KEYS: u64 = 10;
+
+/// One task's access to a store.
+trait Client: Send + 'static {
+    /// Fails unless a put has two copies, or a get finds [`VALUE`].
+    fn run(
+        &mut self,
+        operation: Operation,
+        key: &str,
+    ) -> impl Future<Output = Result<(), Fault>> + Send;
+}
+
+/// A child process that is killed when it is dropped.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _has_ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Runs the measurements of `plan` and returns their table. The program must begin with
+/// [`serve_if_replica`], because it is started again for the other replicas.
+///
+/// # Errors
+/// When a contender does not start, or one of its operations fails.
+pub fn run(plan: &Plan) -> Result<Table, Fault> {
+    tokio::runtime::Runtime::new()?.block_on(measure(plan))
+}
+
+#[expect(clippy::print_stderr, reason = "the printed table has no notes")]
+async fn measure(plan: &Plan) -> Result<Table, Fault> {
+    let (keys, millis) = if plan.is_quick { (1_000, 50) } else { (100_000, 1_000) };
+    let (time, version) = (Duration::from_millis(millis), valkey::version());
+    let mut table = Table::new(
+        "store-single",
+        "Reads and writes on three processes",
+        "operations a second",
+        Better::Higher,
+    )
+    .about(ABOUT)
+    .base("chinwag, in memory");
+    if version.is_none() {
+        eprintln!("{NO_VALKEY}");
+        table = table.about(&format!("{ABOUT} {NO_VALKEY}"));
+    }
+    for (medium, role, label) in
+        [(Medium::Memory, Role::Main, "in memory"), (Medium::Disk, Role::Chinwag, "durable")]
+    {
+        let (mut ours, name) =
+            (chinwag::Cluster::start(medium, keys).await?, format!("chinwag, {label}"));
+        let theirs = match &version {
+            Some(version) => Some((
+                valkey::Cluster::start(medium, keys).await?,
+                format!("Valkey {version}, {label}"),
+            )),
+            None => None,
+        };
+        // The contenders alternate, so that a slowdown of the host affects both.
+        for (column, operation, tasks) in COLUMNS.repeat(plan.rounds) {
+            table
+                .cell(role, &name, column)
+                .push(rate(ours.clients(tasks), operation, keys, time).await?);
+            if let Some((theirs, name)) = &theirs {
+                let rate = rate(theirs.clients(tasks).await?, operation, keys, time).await?;
+                table.cell(Role::Peer, name, column).push(rate);
+            }
+        }
+        ours.contend()?;
+        for _ in 0..plan.rounds {
+            let rate = rate(ours.clients(TASKS_MAX), Operation::Put, CONTENDED_KEYS, time).await?;
+            table.cell(role, &name, "contended puts").push(rate);
+        }
+        ours.stop().await;
+    }
+    Ok(table)
+}
+
+/// Runs a task for each client for `time`, and returns their operations a second.
+async fn rate(
+    clients: Vec<impl Client>,
+    operation: Operation,
+    keys: u64,
+    time: Duration,
+) -> Result<f64, Fault> {
+    let (begun, mut tasks) = (Instant::now(), JoinSet::new());
+    for (mut client, seed) in clients.into_iter().zip(0..) {
+        tasks.spawn(async move {
+            let (mut rng, mut count) = (Rng::new(seed), 0);
+            while count == 0 || begun.elapsed() < time {
+                client.run(operation, &key(rng.below_u64(keys))).await?;
+                count += 1;
+            }
+            Ok(count)
+        });
+    }
+    let count = tasks.join_all().await.into_iter().sum::<Result<u64, Fault>>()?;
+    Ok(count as f64 / begun.elapsed().as_secs_f64())
+}
+
+fn key(number: u64) -> String {
+    format!("key:{number:012}")
+}
