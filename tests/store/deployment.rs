@@ -15,7 +15,7 @@ use chinwag_store::{
 };
 use futures_util::future::join_all;
 
-use super::cluster::{Disk, Disks, id};
+use super::cluster::{Disk, Disks, contents, id};
 
 /// What a deployment is like.
 #[derive(Clone, Copy)]
@@ -26,12 +26,13 @@ pub(crate) struct Shape {
     pub(crate) configure: fn(StoreExtension) -> StoreExtension,
     /// Returns the data centre of a host.
     pub(crate) site: fn(u32) -> &'static str,
+    pub(crate) preset: fn() -> Config,
 }
 
 impl Shape {
     /// Returns a deployment in one data centre, with the default settings.
     pub(crate) const fn new(replicas: u32, hosts: u32) -> Self {
-        Self { replicas, hosts, configure: |it| it, site: |_| "here" }
+        Self { replicas, hosts, configure: |it| it, site: |_| "here", preset: Config::lan }
     }
 }
 
@@ -130,7 +131,7 @@ impl Deployment {
             });
             Ok::<(), Infallible>(())
         };
-        world.cluster_with(nodes as usize, Config::lan(), configure, boot).await;
+        world.cluster_with(nodes as usize, (shape.preset)(), configure, boot).await;
         deployment
     }
 
@@ -172,6 +173,22 @@ impl Deployment {
     /// Returns the state of the replica `of` as the replica on `host` sees it.
     pub(crate) fn state(&self, host: u32, of: u32) -> Option<ReplicaState> {
         self.running(host)?.roster().get(&id_of(of)).copied()
+    }
+
+    /// Returns whether the guide's check allows deleting the disk of `host`.
+    pub(crate) fn may_delete_disk(&self, host: u32) -> bool {
+        let stores: Vec<_> = (0..self.hosts).filter_map(|at| self.running(at)).collect();
+        stores.iter().all(|store| {
+            let state = store.roster().get(&id_of(host)).copied();
+            matches!(state, Some(ReplicaState::Left | ReplicaState::Removed))
+                && !store.pending_hand_overs().contains(&id_of(host))
+        })
+    }
+
+    /// Returns the versions of the tombstones on the disk of `host`.
+    pub(crate) fn tombstones(&self, host: u32) -> impl Iterator<Item = Version> + use<> {
+        let documents = contents(&self.disks.of(id_of(host))).into_values();
+        documents.filter(Document::is_tombstone).map(|it| it.version)
     }
 
     /// Starts a process on each host that has none.

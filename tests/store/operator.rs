@@ -11,6 +11,8 @@
 //! | a write is lost | each acknowledged write of any level reaches every replica |
 //! | a loss is not named | forgetting the last holder of a write logs a warning |
 //! | purges stay blocked | in the end, every tombstone is purged |
+//! | a tombstone stays | while hosts keep dying, no voter keeps one for twice `forget_after` |
+//! | a version has two values | each of several concurrent writes gets its own version |
 //! | a site is skipped | an `EachQuorum` write reaches each site that is not abandoned |
 //! | a leave ends the majority | two replicas write at `Quorum` beside a site that is stopped |
 //! | forget returns early | while a majority is live, `forget` returns after the removal |
@@ -39,6 +41,7 @@
 //!   loss is excused.
 
 mod changes;
+mod deaths;
 mod excuses;
 mod faults;
 mod sites;

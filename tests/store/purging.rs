@@ -1,10 +1,31 @@
 //! Purges while replicas die and are replaced (PROTOCOL.md §6.5, §6.10).
 
-use chinwag_sim::{check, secs};
+use std::time::Duration;
+
+use chinwag::Config;
+use chinwag::Consistency::{All, None as Local, Quorum};
+use chinwag_sim::{World, check, millis, secs};
+use chinwag_store::ReplicaState::{Away, Joining, Left, Ready};
+use chinwag_store::StoreExtension;
 
 use crate::cluster::id;
-use crate::deployment::{Deployment, End, Shape};
+use crate::departures::{MINUTE, leave, narrow, write};
+use crate::deployment::{Deployment, End, Shape, id_of};
 use crate::keeping::{purges, purging_soon};
+
+const FORGET_AFTER: Duration = secs(300);
+
+fn forgetting_soon(extension: StoreExtension) -> StoreExtension {
+    purging_soon(extension).forget_after(FORGET_AFTER)
+}
+
+/// Kills the replica on `dead`, and adds one on `new` once `witness` has seen that.
+async fn replace(deployment: &Deployment, dead: u32, new: u32, witness: u32) {
+    deployment.down([dead], End::Crash).await;
+    deployment.sees(witness, 1).await;
+    deployment.up([new]).await;
+    deployment.ready([new]).await;
+}
 
 #[test]
 fn gauges_show_that_purges_have_stopped() {
@@ -23,4 +44,178 @@ fn gauges_show_that_purges_have_stopped() {
         deployment.store(0).forget(id(2)).await.expect("it is dead");
         deployment.until(secs(5), "the gauges fall", || gauges() == [0; 3]).await;
     });
+}
+
+/// At the faster pace, no replica that has received a confirmation lives until the purge.
+#[test]
+#[ignore = "slow"]
+fn tombstones_are_purged_although_some_replica_is_always_pending() {
+    for (pace, deaths, restarts) in [(215, 4, false), (215, 4, true), (50, 14, false)] {
+        check(0..1, |world| async move {
+            let shape = Shape { configure: forgetting_soon, ..Shape::new(3, 3 + deaths) };
+            let (deployment, mut deletes) = (Deployment::start(&world, shape).await, Vec::new());
+            for dead in 0..deaths {
+                let (next, voters) = (world.now() + secs(pace), dead + 1..dead + 4);
+                replace(&deployment, dead, dead + 3, dead + 1).await;
+                for host in voters.clone().filter(|_| restarts) {
+                    deployment.down([host], End::Leave).await;
+                    deployment.up([host]).await;
+                    deployment.ready([host]).await;
+                }
+                while world.now() < next {
+                    let deleted =
+                        deployment.keyspace(dead + 1).delete(deletes.len() as u64, Quorum).await;
+                    deletes.push((deleted.expect("all vote").version, world.now()));
+                    world.run_for(secs(5)).await;
+                    let oldest = voters.clone().flat_map(|it| deployment.tombstones(it)).min();
+                    let (_, since) =
+                        deletes.iter().find(|it| Some(it.0) == oldest).expect("one waits");
+                    assert!(
+                        world.now() - *since < FORGET_AFTER * 5 / 4,
+                        "a tombstone of {since:?} stays"
+                    );
+                }
+            }
+        });
+    }
+}
+
+/// The tombstone of "late" is older than one that host 1 has confirmed, but host 1 never had it.
+#[test]
+#[ignore = "slow"]
+fn a_pending_replica_holds_back_exactly_the_tombstones_that_it_lacks() {
+    check(0..2, |world| async move {
+        let shape = Shape { configure: forgetting_soon, ..Shape::new(3, 5) };
+        let deployment = Deployment::start(&world, shape).await;
+        let (keyspace, keys) = (deployment.keyspace(2), ["late", "confirmed", "missed"]);
+        keyspace.put_many(keys.map(|key| (key, "x")), All).await.expect("all are there");
+        cut_off(&deployment, 0).await;
+        deployment.keyspace(0).delete("late", Local).await.expect("local");
+        replace(&deployment, 0, 3, 2).await;
+        keyspace.delete("confirmed", All).await.expect("all are there");
+        world.run_for(MINUTE).await;
+        cut_off(&deployment, 1).await;
+        deployment.keyspace(1).put("only here", "x", Local).await.expect("local");
+        replace(&deployment, 1, 4, 2).await;
+        keyspace.delete("missed", All).await.expect("all are there");
+        deployment.up([0]).await;
+        world.run_for(MINUTE).await;
+        let held = keyspace.documents(keys, Local).await.expect("local");
+        deployment.up([1]).await;
+        world.run_for(MINUTE).await;
+        let found = keyspace.get_many(keys, All).await.expect("all are there");
+        assert_eq!(found, [None, None, None], "a deleted key returns");
+        assert_eq!(Vec::from_iter(held.iter().map(Option::is_some)), [true, false, true]);
+        assert_eq!((keyspace.len(), deployment.tombstones(2).count()), (1, 0));
+    });
+}
+
+async fn cut_off(deployment: &Deployment, host: u32) {
+    deployment.split(&[host], secs(30));
+    deployment.world.run_for(millis(1)).await;
+}
+
+/// Returns three voters, and a fourth replica that has copied only the key "later".
+async fn with_a_copying_replica(world: &World) -> Deployment {
+    let shape = Shape { configure: purging_soon, ..Shape::new(3, 4) };
+    let deployment = Deployment::start(world, shape).await;
+    write(&deployment, 0, 1_000, All).await;
+    let first = deployment.store(0).keyspace("a").expect("a name");
+    first.put("later", "x", All).await.expect("all are there");
+    world.now_goes_wrong().lasting(secs(20)).fault(narrow(&[0, 1, 2], &[3], 50_000));
+    deployment.up([3]).await;
+    world.run_for(secs(5)).await;
+    assert_eq!((deployment.state(0, 3), deployment.store(3).stats().documents), (Some(Joining), 1));
+    deployment
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_new_replica_that_dies_while_it_copies_stops_purges_only_if_it_took_a_write() {
+    for writes in [false, true] {
+        check(0..1, |world| async move {
+            let deployment = with_a_copying_replica(&world).await;
+            deployment.down([3], End::Crash).await;
+            deployment.up([3]).await;
+            world.run_for(secs(3)).await;
+            if writes {
+                deployment.keyspace(3).put("later", "x", Local).await.expect("local");
+                world.run_for(secs(1)).await;
+            }
+            deployment.down([3], End::Crash).await;
+            deployment.sees(0, 2).await;
+            let first = deployment.store(0).keyspace("a").expect("a name");
+            first.delete("later", All).await.expect("all voters are there");
+            assert_eq!(purges(&deployment, 0).await, !writes);
+            assert_eq!(deployment.may_delete_disk(3), !writes);
+            deployment.up([3]).await;
+            deployment.ready([3]).await;
+            world.run_for(secs(30)).await;
+            assert_eq!([0, 3].map(|host| deployment.store(host).stats().documents), [1_000; 2]);
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_disk_of_a_leaver_may_go_only_after_its_hand_over() {
+    check(0..2, |world| async move {
+        let deployment =
+            Deployment::start(&world, Shape { preset: Config::wan, ..Shape::new(4, 4) }).await;
+        deployment.split(&[3], 2 * MINUTE);
+        world.run_for(millis(1)).await;
+        write(&deployment, 3, 5, Local).await;
+        deployment.down([3], End::Leave).await;
+        assert!(!deployment.within(2 * MINUTE, || deployment.may_delete_disk(3)).await);
+        deployment.up([3]).await;
+        deployment.ready([3]).await;
+        deployment.down([3], End::Leave).await;
+        deployment.until(MINUTE, "the disk may go", || deployment.may_delete_disk(3)).await;
+        assert_eq!(deployment.keyspace(0).len(), 5);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_replica_stays_pending_after_a_forget_was_lost_with_the_majority() {
+    check(0..2, |world| async move {
+        let shape = Shape { configure: purging_soon, ..Shape::new(3, 4) };
+        let deployment = Deployment::start(&world, shape).await;
+        replace(&deployment, 2, 3, 0).await;
+        cut_off(&deployment, 0).await;
+        deployment.store(1).forget(id(2)).await.expect("it is dead");
+        deployment.down([1, 3], End::Crash).await;
+        deployment.sees(0, 0).await;
+        let survivor = deployment.store(0);
+        for id in [survivor.missing(), survivor.pending_hand_overs()].concat() {
+            survivor.forget(id).await.expect("it is dead");
+        }
+        assert_eq!(survivor.pending_hand_overs(), []);
+        assert!(purges(&deployment, 0).await);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_host_is_replaced_that_has_left_and_died_soon_after_its_restart() {
+    for life in [1, 10, 60, 500] {
+        check(0..2, |world| async move {
+            let shape = Shape { configure: purging_soon, ..Shape::new(3, 4) };
+            let deployment = Deployment::start(&world, shape).await;
+            leave(&deployment, 2, 0).await;
+            deployment.up([2]).await;
+            world.run_for(millis(life)).await;
+            deployment.down([2], End::Crash).await;
+            let is_absent = || matches!(deployment.state(0, 2), Some(Away | Left));
+            deployment.until(MINUTE, "it is absent", is_absent).await;
+            deployment.up([3]).await;
+            deployment.ready([3]).await;
+            deployment.store(0).forget(id_of(2)).await.expect("it is dead");
+            assert!(purges(&deployment, 0).await);
+            assert_eq!(
+                (deployment.state(0, 3), deployment.store(0).missing()),
+                (Some(Ready), vec![])
+            );
+        });
+    }
 }

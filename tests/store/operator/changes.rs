@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 
 use super::super::cluster::contents;
 use super::super::deployment::{End, id_of};
+use super::deaths::DEATHS;
 use super::sites::host_of;
 use super::{HOSTS, LONG, Operator, REPLICAS_MAX};
 
@@ -27,6 +28,10 @@ pub(super) enum Change {
     EmptyDisk,
     /// A host dies, and a new one is added to its site.
     ReplaceHost,
+    /// Several hosts are replaced in turn, and none is forgotten.
+    RepeatedDeaths,
+    /// A new replica dies while it joins, and returns later.
+    InterruptedJoin,
     /// All disks move to nodes with new ids, and the old ids are forgotten.
     NewIds,
     /// Half of the hosts or more die at once, and are forgotten on one replica.
@@ -38,12 +43,13 @@ pub(super) enum Change {
 }
 
 impl Change {
-    pub(super) const KINDS: usize = 13;
+    pub(super) const KINDS: usize = 15;
 
     /// Returns whether the change starts replicas that have no data.
     pub(super) const fn has_empty_disks(self) -> bool {
         use Change::{EmptyDisk, LongAbsence, ReplaceHost, Rollout, ScaleOut, StartApart};
         matches!(self, Rollout | ScaleOut | StartApart | EmptyDisk | ReplaceHost | LongAbsence)
+            || matches!(self, Self::RepeatedDeaths | Self::InterruptedJoin)
     }
 }
 
@@ -57,6 +63,8 @@ impl Operator {
             (Change::EmptyDisk, count >= 2),
             (Change::LongAbsence, count >= 3 && unused > 0),
             (Change::ReplaceHost, count >= 3 && unused >= 5),
+            (Change::RepeatedDeaths, count >= 3 && unused >= DEATHS),
+            (Change::InterruptedJoin, count < REPLICAS_MAX && unused > 0),
             (Change::Rollout, unused >= count),
             (Change::NewIds, unused >= count),
             (Change::ScaleOut, count < REPLICAS_MAX && unused >= 4),
@@ -104,7 +112,9 @@ impl Operator {
             Change::Forget => self.shrink(self.draw(&[1, 2, REPLICAS_MAX]).min(spare), end).await,
             Change::RestartAll => self.restart_all(end).await,
             Change::EmptyDisk => self.empty_disk(end).await,
-            Change::ReplaceHost => self.replace_host().await,
+            Change::ReplaceHost => self.replace_host(self.some(1)[0], &[0, 3_000, 10_000]).await,
+            Change::RepeatedDeaths => self.lose_hosts_repeatedly().await,
+            Change::InterruptedJoin => self.interrupt_join().await,
             Change::NewIds => self.change_ids().await,
             Change::LoseMajority => {
                 self.lose_majority(self.draw(&[self.count().div_ceil(2), spare])).await;
@@ -243,11 +253,10 @@ impl Operator {
         self.start(&[host]).await;
     }
 
-    async fn replace_host(&self) {
-        let host = self.some(1)[0];
+    pub(super) async fn replace_host(&self, host: u32, after_millis: &[u64]) {
         self.deployment.within(2 * LONG, || self.is_whole()).await;
         self.stop(&[host], End::Crash).await;
-        self.pause(&[0, 3_000, 10_000]).await;
+        self.pause(after_millis).await;
         while (self.site)(self.unused.get()) != (self.site)(host) {
             self.unused.set(self.unused.get() + 1);
         }
@@ -333,7 +342,7 @@ impl Operator {
         self.start(&hosts).await;
     }
 
-    async fn add(&self, count: usize) {
+    pub(super) async fn add(&self, count: usize) {
         let hosts: Vec<u32> = (self.unused.get()..).take(count).collect();
         self.unused.set(self.unused.get() + u32::try_from(count).expect("few"));
         let is_empty = |host: &&u32| contents(&self.deployment.disks.of(id_of(**host))).is_empty();
@@ -341,7 +350,7 @@ impl Operator {
         self.start(&hosts).await;
     }
 
-    async fn start(&self, hosts: &[u32]) {
+    pub(super) async fn start(&self, hosts: &[u32]) {
         self.note(&format!("start {hosts:?}"));
         self.note_changing(hosts);
         self.users.note_started(hosts);
@@ -349,7 +358,7 @@ impl Operator {
         self.deployment.up(hosts.iter().copied()).await;
     }
 
-    async fn stop(&self, hosts: &[u32], end: End) {
+    pub(super) async fn stop(&self, hosts: &[u32], end: End) {
         self.note(&format!("{end:?} {hosts:?}"));
         self.note_departure(hosts);
         self.take_out(hosts);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use chinwag::Consistency::Quorum;
-use chinwag_store::{Document, Key, Keyspace, Store, Version, WriteError};
+use chinwag_store::{Bytes, Document, Key, Keyspace, Store, Version, WriteError};
 
 use super::super::cluster::contents;
 use super::super::deployment::{Deployment, id_of};
@@ -14,8 +14,12 @@ use super::sites::host_of;
 /// Users write one of so many latest keys. A later write therefore seldom hides a lost one.
 const RECENT: u32 = 3;
 
-/// The oracle that holds even beside a second store.
+/// The most reads and writes that begin at once on one replica, which runs them as a group.
+const CONCURRENT_MAX: u32 = 4;
+
+// The oracles that hold even beside a second store.
 const MISSES_ITS_OWN: &str = "a read misses a write: its own replica has acknowledged it";
+const TWO_VALUES: &str = "a version has two values";
 
 #[derive(Clone, Default)]
 pub(super) struct Users(Arc<Mutex<Record>>);
@@ -24,6 +28,8 @@ pub(super) struct Users(Arc<Mutex<Record>>);
 struct Record {
     /// The latest acknowledged write of each key.
     acknowledged: BTreeMap<u64, Acknowledged>,
+    /// The value of each write that was acknowledged or read, by its key and version.
+    values: BTreeMap<(u64, Version), Option<Bytes>>,
     /// The hosts that acknowledged each write, unless the operator has stopped them since.
     holders: BTreeSet<(u32, Version)>,
     /// The version of the latest delete that may have happened; `None` while it is not known.
@@ -80,6 +86,14 @@ impl Record {
         self.violations.entry(oracle).or_insert(what);
     }
 
+    fn judge_value(&mut self, key: u64, Document { version, value }: &Document) {
+        let known = self.values.entry((key, *version)).or_insert_with(|| value.clone());
+        if known != value {
+            let what = format!("key {key} at {version} is {known:?} and {value:?}");
+            self.violations.entry(TWO_VALUES).or_insert(what);
+        }
+    }
+
     /// Judges a write that began during the partition `number`.
     fn judge_write(&mut self, host: u32, number: u32) {
         let Some(split) = self.split.as_mut().filter(|it| it.number == number) else { return };
@@ -95,7 +109,8 @@ impl Users {
         self.0.lock().expect("whole")
     }
 
-    /// Begins a read on each replica and, less often, a write or a delete.
+    /// Begins a read on each replica and, less often, a write or a delete. Sometimes a replica
+    /// begins several at once.
     pub(super) fn act(&self, deployment: &Deployment, round: u32) {
         let world = &deployment.world;
         for host in 0..deployment.hosts {
@@ -104,15 +119,19 @@ impl Users {
             };
             let (latest, keyspace) = (round / 4, store.keyspace("k").expect("a name"));
             let recent = || u64::from(latest.saturating_sub(world.choose(RECENT)));
-            // A read repairs what it finds, so few of them read everything.
-            let keys = if world.choose(8) == 0 { self.keys() } else { vec![recent()] };
-            let (users, reader) = (self.clone(), keyspace.clone());
-            node.spawn(async move { _ = users.read(&reader, host, keys).await });
-            let (users, key, what) = (self.clone(), recent(), world.choose(8));
-            if what < 4 {
-                node.spawn(async move {
-                    _ = users.write(&keyspace, (key, host, round), what == 0).await;
-                });
+            let count = if world.choose(8) == 0 { CONCURRENT_MAX } else { 1 };
+            for round in (round * CONCURRENT_MAX..).take(count as usize) {
+                // A read repairs what it finds, so few of them read everything.
+                let keys = if world.choose(8) == 0 { self.keys() } else { vec![recent()] };
+                let (users, reader) = (self.clone(), keyspace.clone());
+                node.spawn(async move { _ = users.read(&reader, host, keys).await });
+                let (users, key, what) = (self.clone(), recent(), world.choose(8));
+                if what < 4 || count > 1 {
+                    let keyspace = keyspace.clone();
+                    node.spawn(async move {
+                        _ = users.write(&keyspace, (key, host, round), what == 0).await;
+                    });
+                }
             }
         }
     }
@@ -133,6 +152,7 @@ impl Users {
         let found = keyspace.documents(keys.clone(), Quorum).await;
         let found = found.map_err(|error| format!("host {host} cannot read: {error}"))?;
         for ((key, due), found) in keys.into_iter().zip(due).zip(found) {
+            found.iter().for_each(|found| self.record().judge_value(key, found));
             due.inspect(|due| self.record().judge_read(host, key, *due, found.as_ref()));
         }
         Ok(())
@@ -146,12 +166,13 @@ impl Users {
         is_delete: bool,
     ) -> Result<(), String> {
         let split = self.record().split.as_ref().map(|split| split.number);
+        let value = Bytes::from(format!("{round} by {host}"));
         let result = if is_delete {
             self.record().deletes.insert(write, None);
             self.record().deleted_lately.insert(write);
             keyspace.delete(key, Quorum).await
         } else {
-            keyspace.put(key, format!("{round} by {host}"), Quorum).await
+            keyspace.put(key, value.clone(), Quorum).await
         };
         let mut record = self.record();
         match &result {
@@ -164,6 +185,7 @@ impl Users {
         }
         let written = result.map_err(|error| format!("host {host} cannot write: {error}"))?;
         let version = written.version;
+        record.judge_value(key, &Document { version, value: (!is_delete).then_some(value) });
         // The first replica is the writer, which need not be a voter.
         record.holders.extend(written.replicas[1..].iter().map(|id| (host_of(*id), version)));
         if record.acknowledged.get(&key).is_none_or(|latest| latest.version < version) {
@@ -227,7 +249,7 @@ impl Users {
     /// Drops the findings that a second store explains. All keys are read again afterwards.
     pub(super) fn excuse_findings(&self) {
         let mut record = self.record();
-        record.violations.retain(|oracle, _| *oracle == MISSES_ITS_OWN);
+        record.violations.retain(|oracle, _| [MISSES_ITS_OWN, TWO_VALUES].contains(oracle));
         record.due_at_ready.clear();
     }
 

@@ -17,7 +17,7 @@ use crate::sync::proposer::Proposer;
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 use crate::sync::spread::Spread;
-use crate::sync::{departure, metrics, upkeep};
+use crate::sync::{collector, departure, metrics, upkeep};
 
 /// The builder of a replica. `node.add_extension(StoreExtension::new(storage)).await?` starts the
 /// replica and returns its [`Store`].
@@ -73,7 +73,8 @@ impl StoreExtension {
     /// Sets how long an absent replica is waited for. Default one week.
     ///
     /// Until then a voter counts for quorums, and blocks all purges. A removed replica that has not
-    /// handed over its documents blocks them too. [`Store::forget`] ends the wait sooner.
+    /// handed over its documents blocks those of the tombstones that it may lack.
+    /// [`Store::forget`] ends the wait sooner.
     #[must_use]
     pub fn forget_after(mut self, time: Duration) -> Self {
         self.config.forget_after = time;
@@ -140,6 +141,8 @@ impl ClusterExtension for StoreExtension {
         node.spawn(async move { _ = Janitor::new(replica).run().await });
         node.spawn(Exchanger::new(shared.clone(), runtime.rng(), watch, wakeups).run());
         node.spawn(async move { _ = proposer.run().await });
+        let collecting = collector::run(shared.clone());
+        node.spawn(async move { _ = collecting.await });
         // `work_guard` fails only if the node is already leaving.
         if let Ok(guard) = node.work_guard("chinwag-store") {
             let shared = shared.clone();

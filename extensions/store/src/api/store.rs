@@ -71,9 +71,12 @@ impl Store {
     /// in ascending order. Each may hold writes that no other replica has. Ask a replica that
     /// stays, because a closed store knows none.
     ///
-    /// No tombstone is purged meanwhile. Start such a replica again to save its writes, or
+    /// No tombstone that such a replica may lack is purged. Start it again to save its writes, or
     /// [`forget`](Self::forget) it to give them up. A replica that is still leaving is listed until
     /// its hand-over ends.
+    ///
+    /// A replica that stops while it is cut off still seems live for a while, and is not listed.
+    /// So first wait until [`roster`](Self::roster) shows it as left or removed.
     pub fn pending_hand_overs(&self) -> Vec<NodeId> {
         self.shared.replica.census(|census| census.pending_hand_overs()).unwrap_or_default()
     }

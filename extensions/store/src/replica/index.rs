@@ -148,6 +148,14 @@ impl Index {
         self.tombstones.iter().take(max)
     }
 
+    /// Returns the tombstones that follow `after`, oldest first.
+    pub(crate) fn tombstones_after(
+        &self,
+        after: Option<(Version, Key)>,
+    ) -> impl Iterator<Item = &(Version, Key)> {
+        self.tombstones.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
+    }
+
     /// Returns the hash sum and the number of the entries in `range`.
     pub(crate) fn sum(&self, range: Range) -> Sum {
         if range.depth <= KEPT_DEPTH {

@@ -27,7 +27,7 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
 use crate::model::config::Config;
-use crate::model::document::{Document, Entry};
+use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
 use crate::model::limits::{
     BATCH_LEN_MAX, BATCH_MAX, KEYSPACES_MAX, STAMP_SENT_MAX, TAKEN_LEN_MAX,
@@ -41,6 +41,7 @@ use crate::replica::wire::{Doc, Invalid, Origin, OriginClaim, ReadTurn, Ticket};
 use crate::roster::census::Heard;
 use crate::roster::claims::{Bounds, later};
 use crate::roster::clocks::Clocks;
+use crate::roster::receipts::Receipts;
 use crate::roster::state::State;
 use crate::storage::any::{AnyStorage, Closed, Opened, StorageError};
 
@@ -91,6 +92,8 @@ pub(crate) struct Replica {
     /// The latest status that each other replica has reported about itself.
     heard: Mutex<BTreeMap<NodeId, Heard>>,
     clocks: Mutex<Clocks>,
+    /// No other lock is taken while this one is held.
+    pub(crate) receipts: Mutex<Receipts>,
     /// Whether the node's metadata should have the entry `store`, which marks the node as a
     /// replica.
     is_advertised: Mutex<bool>,
@@ -164,6 +167,7 @@ impl Replica {
             config,
             heard: Mutex::default(),
             clocks: Mutex::default(),
+            receipts: Mutex::default(),
             is_advertised: Mutex::default(),
             is_ready: AtomicBool::new(false),
             stir: Notify::new(),
@@ -381,6 +385,24 @@ impl Replica {
     ) -> Vec<Entry> {
         let after = after.map(|key| (hash_of(key), key.clone()));
         self.index(keyspace, |index| index.keys(range, after.as_ref(), max))
+    }
+
+    /// Returns the tombstones of `keyspace` up to the stamp `last`, oldest first, in batches.
+    pub(crate) fn tombstones(
+        &self,
+        keyspace: &str,
+        last: Timestamp,
+    ) -> impl Iterator<Item = Vec<(Key, Version)>> {
+        let mut after = None;
+        std::iter::from_fn(move || {
+            let batch: Vec<_> = self.index(keyspace, |index| {
+                let old = index.tombstones_after(after.clone()).take_while(|it| it.0.stamp <= last);
+                old.take(BATCH_MAX).map(|(version, key)| (key.clone(), *version)).collect()
+            });
+            let (key, version) = batch.last()?.clone();
+            after = Some((version, key));
+            Some(batch)
+        })
     }
 
     /// Returns the number of documents and the number of tombstones, over all keyspaces.

@@ -88,7 +88,8 @@ async fn has_purged_up_to(
 
 impl Replica {
     /// Begins and saves the term of this start. `written` is the greatest stamp of the replica's
-    /// own documents, which belong to earlier terms even if the clock is behind now.
+    /// own documents, which belong to earlier terms even if the clock is behind now. A new replica
+    /// waits for [`Self::become_keeper`], unless it has such documents.
     pub(super) async fn begin_term(
         &self,
         node: &Node,
@@ -96,9 +97,21 @@ impl Replica {
     ) -> Result<(), StorageError> {
         let after = Timestamp::from_raw(written.get().saturating_add(1));
         let mut state = State::clone(&self.state());
-        state.begin_term(after.max(Timestamp::at(node.now().wall)));
+        if !state.is_new() || after > Timestamp::at(node.now().wall) {
+            state.begin_term(after.max(Timestamp::at(node.now().wall)));
+        }
         self.storage()?.save_mark(keeping::MARK, state.keeping.to_mark(state.ledger.floor)).await?;
         *lock(&self.state) = Arc::new(state);
+        Ok(())
+    }
+
+    /// Saves the first term of a new replica, which is about to take a write or to ask for a vote.
+    pub(crate) async fn become_keeper(&self) -> Result<(), Failure> {
+        if lock(&self.state).is_new() {
+            let wall = self.node()?.now().wall;
+            // The future is boxed, because it is rare and would enlarge that of every write.
+            Box::pin(self.amend(|state| state.begin_first_term(wall))).await?;
+        }
         Ok(())
     }
 

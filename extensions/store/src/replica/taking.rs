@@ -157,6 +157,7 @@ impl Replica {
         values: Vec<(Key, Option<Bytes>)>,
         kept: impl FnOnce(&[(Key, Document)]) -> T,
     ) -> Result<Kept<T>, WriteError> {
+        self.become_keeper().await?;
         let _gate = self.enter(keyspace).await?;
         // The gate is held, so no purge happens between taking the turn and reading the index.
         let origin = (self.origin(None)?, self.badge());

@@ -15,9 +15,9 @@ use crate::model::range::Range;
 use crate::replica::index::{Contents, Listed};
 use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, StampClaim, TurnClaim};
 pub(crate) use crate::roster::claims::{Invalid, ReadTurn};
-use crate::roster::keepers::KeepersClaim;
+use crate::roster::keepers::{KeepersClaim, Seat};
 use crate::roster::ledger::{AbsenceClaim, LedgerClaim};
-use crate::roster::{Roster, RosterClaim};
+use crate::roster::{Roster, RosterClaim, StorageId};
 
 /// The sender information in every message with documents, not yet validated. The receiver uses it
 /// to refuse documents that could revive purged keys.
@@ -206,8 +206,32 @@ pub(crate) struct Confirmed {
 pub(crate) struct Purge {
     pub(crate) keyspace: String,
     pub(crate) tombstones: Vec<Named>,
-    /// For each voter, the lowest turn (sequence number) that its messages may have from now on.
+    /// For each keeper, the lowest turn (sequence number) that its messages may have from now on.
     pub(crate) turns: Vec<(u64, TurnClaim)>,
+}
+
+/// A request to say which of these tombstones a keeper holds (PROTOCOL.md §6.5.8). The reply is
+/// `None` if the receiver neither is that keeper nor has receipts of it.
+#[message(name = "receipts", reply = Option<ReceiptsReply>, idempotent)]
+pub(crate) struct AskReceipts {
+    pub(crate) id: u64,
+    pub(crate) storage: u64,
+    pub(crate) keyspace: String,
+    pub(crate) tombstones: Vec<Named>,
+}
+
+#[message]
+pub(crate) struct ReceiptsReply {
+    /// For each tombstone, whether the keeper has durably held it or something newer.
+    pub(crate) are_held: Vec<bool>,
+    /// A turn that the keeper took while it held them.
+    pub(crate) turn: TurnClaim,
+}
+
+impl ArchivedAskReceipts {
+    pub(crate) fn keeper(&self) -> Seat {
+        Seat { id: NodeId::new(self.id.to_native()), storage: StorageId(self.storage.to_native()) }
+    }
 }
 
 /// A request to merge the caller's list of keepers, and to reply with the result (PROTOCOL.md
@@ -365,6 +389,10 @@ impl Doc {
 }
 
 impl Named {
+    pub(crate) fn all_of(entries: &[(Key, Version)]) -> Vec<Self> {
+        entries.iter().map(|(key, version)| Self::new(key, Some(*version))).collect()
+    }
+
     pub(crate) fn new(key: &Key, version: Option<Version>) -> Self {
         Self {
             key: key.as_bytes().to_vec(),

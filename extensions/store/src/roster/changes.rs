@@ -7,6 +7,7 @@ use chinwag::NodeId;
 use chinwag::protocol::time::WallTime;
 
 use super::census::{Census, Peer};
+use super::keeping::BEFORE_UPGRADE;
 use super::{Change, Lineage, Roster, Voter};
 use crate::model::limits::ROSTER_MAX;
 
@@ -225,6 +226,13 @@ impl Census<'_> {
         }
         let can_vote = |id: &NodeId| !self.is_live(*id) && !self.is_gone(*id);
         if !self.voting().is_empty() || roster.voters().keys().any(can_vote) {
+            return None;
+        }
+        let is_new = |peer: &Peer<'_>| {
+            peer.heard.and_then(|it| it.badge.suffix).is_some_and(|it| it.term == BEFORE_UPGRADE)
+        };
+        if self.peers.iter().any(is_new) {
+            // It begins its first term as soon as it sees that there is no voter.
             return None;
         }
         let peers = new_peers().map(|peer| (peer.id, peer.voter()));

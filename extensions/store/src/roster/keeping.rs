@@ -1,6 +1,7 @@
 //! [`Keeping`]: a replica's saved list of keepers, and the entries that the replica makes in it
 //! (PROTOCOL.md §6.10).
 
+use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
 
 use super::badge::Badge;
@@ -14,7 +15,7 @@ use crate::model::limits::GENERATION_MAX;
 pub(crate) const MARK: &str = "v1.keepers";
 
 /// The term that stands for a storage's time under versions up to 0.1.4, which have no list.
-const BEFORE_UPGRADE: u64 = 1;
+pub(super) const BEFORE_UPGRADE: u64 = 1;
 
 /// The most terms whose starts a replica remembers.
 const TERMS_MAX: usize = 256;
@@ -46,7 +47,7 @@ impl State {
         self.keeping.keepers.merge(vec![(self.own_seat(), record)]);
     }
 
-    /// Returns the keepers outside the roster. They cannot confirm a purge, so they hold it back.
+    /// Returns the keepers outside the roster. A purge needs their receipts.
     pub(crate) fn unseated_keepers(&self) -> impl Iterator<Item = (Seat, Record)> {
         self.keepers().open().filter(|(seat, _)| !self.roster().seats(seat.id, seat.storage))
     }
@@ -77,6 +78,19 @@ impl State {
         terms.drain(..terms.len().saturating_sub(TERMS_MAX));
         self.note_own(Record::of_term(number));
         self.advance_unsettled();
+    }
+
+    /// Returns whether the storage has had no term. It has then neither taken a write nor asked
+    /// for a vote, so no purge has to wait for it (PROTOCOL.md §6.10.1).
+    pub(crate) fn is_new(&self) -> bool {
+        self.join.is_joining && self.keeping.terms.is_empty() && !self.own_record().is_open()
+    }
+
+    /// Makes a new replica a keeper. Does nothing for any other.
+    pub(crate) fn begin_first_term(&mut self, wall: WallTime) {
+        if self.is_new() {
+            self.begin_term(Timestamp::at(wall));
+        }
     }
 
     /// Once the own record's unsettled term is handed over or released, names the next one.

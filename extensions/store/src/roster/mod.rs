@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`Roster`] | the numbered list of voters on which replicas agree |
 //! | [`keepers::Keepers`] | the replicas for which purges wait, voters or not |
+//! | [`receipts::Receipts`] | the tombstones that each keeper is known to hold |
 //! | [`state::State`] | one replica's saved state, and its Paxos acceptor rules |
 //! | [`badge::Badge`] | the sender's phase, storage id and roster id in a message header |
 //! | [`census::Census`] | the saved state and live replicas; decides quorums and roster changes |
@@ -19,6 +20,7 @@ pub(crate) mod join;
 pub(crate) mod keepers;
 pub(crate) mod keeping;
 pub(crate) mod ledger;
+pub(crate) mod receipts;
 mod release;
 mod removal;
 pub(crate) mod state;

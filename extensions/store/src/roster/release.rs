@@ -20,7 +20,10 @@ impl Census<'_> {
         if is_current && self.has_only_earlier_voters() {
             // They can remove this replica and purge, and no list would tell of it.
             state.keeping.keepers.release(|seat, _| seat.id == self.state.me);
-        } else if !state.own_record().is_open() && !state.own_record().has_handed_over() {
+        } else if !state.is_new()
+            && !state.own_record().is_open()
+            && !state.own_record().has_handed_over()
+        {
             state.begin_term(Timestamp::at(wall));
         } else if is_current && state.is_voting() && self.lacks_admission() {
             state.note_admission();

@@ -214,10 +214,12 @@ impl State {
     }
 
     /// Confirms a purge of tombstones by raising the floor (the greatest purged timestamp) to
-    /// `horizon`. Returns `false` and changes nothing unless the replica votes in the roster
-    /// `under`, and knows no keeper outside it.
-    pub(crate) fn handle_confirm(&mut self, under: RosterId, horizon: Timestamp) -> bool {
-        let is_confirmed = self.votes_under(under) && self.unseated_keepers().next().is_none();
+    /// `horizon`. Returns `false` and changes nothing unless the replica is a voter, and holds the
+    /// roster and the keepers of the `janitor`, which has checked their receipts.
+    pub(crate) fn handle_confirm(&mut self, janitor: &Badge, horizon: Timestamp) -> bool {
+        // A janitor of 0.1.4 or earlier knows no keepers.
+        let has_checked = janitor.suffix.is_some() || self.unseated_keepers().next().is_none();
+        let is_confirmed = self.is_voting() && self.agrees(janitor) && has_checked;
         if is_confirmed {
             self.raise_floor(horizon);
         }

@@ -155,7 +155,8 @@ fn a_ballot_is_promised_once_and_binds_until_the_next_roster() {
     assert!(!state.handle_prepare(under, 7) && state.handle_prepare(next.id(), 1));
     state.start_joining();
     assert!(
-        !state.handle_prepare(next.id(), 2) && !state.handle_confirm(next.id(), Timestamp::MAX)
+        !state.handle_prepare(next.id(), 2)
+            && !state.handle_confirm(&state.badge(true, &Config::default()), Timestamp::MAX)
     );
 }
 

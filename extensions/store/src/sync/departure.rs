@@ -141,6 +141,8 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
         }
         let now = replica.node()?.now().wall;
         let noted = replica.amend(|state| {
+            // A later write must not make a new replica a keeper again.
+            state.begin_first_term(now);
             // A replica withholds its old documents until it learns that it is intact.
             let has_sent_all = before.is_intact() || !state.is_intact();
             has_sent_all.then(|| state.note_hand_over(Timestamp::at(now)))

@@ -1,15 +1,16 @@
-//! [`Janitor`]: purges old tombstones once every voter has confirmed them (PROTOCOL.md §6.5).
+//! [`Janitor`]: purges old tombstones once every keeper has confirmed them (PROTOCOL.md §6.5).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chinwag::protocol::time::{WallTime, nanos};
 use chinwag::{NodeId, Timestamp};
+use futures_lite::future::yield_now;
 use futures_util::future::join_all;
 
 use crate::model::document::Version;
 use crate::model::key::Key;
-use crate::model::limits::BATCH_MAX;
+use crate::model::lock;
 use crate::replica::wire::{ArchivedTicket, Confirm, Named, Purge, ReadTurn};
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::Badge;
@@ -29,6 +30,9 @@ pub(crate) struct Janitor {
 
 /// The keys and versions of a batch of tombstones from one keyspace.
 type Tombstones = Vec<(Key, Version)>;
+
+/// The turn from which the messages of each keeper reflect a batch of tombstones.
+type Turns = BTreeMap<NodeId, ReadTurn>;
 
 impl Janitor {
     pub(crate) const fn new(replica: Arc<Replica>) -> Self {
@@ -67,25 +71,32 @@ impl Janitor {
     /// lowest id. Each keyspace gets as many batches as it needs, to keep up with deletes. Once the
     /// round has lasted a `purge_interval`, each remaining keyspace gets only one batch.
     async fn round(&self) -> Result<(), Failure> {
-        let mut now = self.replica.node()?.now();
+        let now = self.replica.node()?.now();
         let until = now.mono + self.replica.config.purge_interval;
         let age = nanos(self.replica.config.purge_after);
         let before = Timestamp::at(WallTime::from_nanos(now.wall.as_nanos().saturating_sub(age)));
         for keyspace in self.replica.keyspaces() {
-            let mut has_more = true;
-            while has_more && self.is_first() {
-                let tombstones = self.candidates(&keyspace, before);
+            let mut is_complete = true;
+            for mut tombstones in
+                self.replica.tombstones(&keyspace, before).take_while(|_| self.is_first())
+            {
+                let (state, count) = (self.replica.state(), tombstones.len());
+                let Some(turns) = self.keep_receipted(&state, &keyspace, &mut tombstones) else {
+                    is_complete = false;
+                    break;
+                };
+                is_complete &= tombstones.len() == count;
                 if tombstones.is_empty() {
+                    yield_now().await;
+                } else if self.purge(&state, &keyspace, &tombstones, turns).await.is_none() {
+                    // The next round retries with fresh state.
+                    is_complete = false;
+                    break;
+                } else if self.replica.node()?.now().mono >= until {
                     break;
                 }
-                has_more = tombstones.len() == BATCH_MAX && now.mono < until;
-                // After a failure, the next round retries with fresh state.
-                if self.purge(&keyspace, &tombstones).await.is_none() {
-                    self.replica.counters().purges_failed += 1;
-                    has_more = false;
-                }
-                now = self.replica.node()?.now();
             }
+            self.replica.counters().purges_failed += u64::from(!is_complete);
         }
         Ok(())
     }
@@ -96,44 +107,64 @@ impl Janitor {
         self.replica.census(is_first).unwrap_or(false)
     }
 
-    /// Returns up to `BATCH_MAX` of the oldest tombstones of `keyspace` stamped at or before
-    /// `before`.
-    fn candidates(&self, keyspace: &str, before: Timestamp) -> Tombstones {
-        self.replica.index(keyspace, |index| {
-            let oldest = index.oldest_tombstones(BATCH_MAX);
-            let old = oldest.take_while(|(version, _)| version.stamp <= before);
-            old.map(|(version, key)| (key.clone(), *version)).collect()
-        })
+    /// Keeps those `tombstones` of which each keeper outside the roster has given a receipt, and
+    /// returns the turns of these keepers. Returns `None` if one has given no receipt at all.
+    fn keep_receipted(
+        &self,
+        state: &State,
+        keyspace: &str,
+        tombstones: &mut Tombstones,
+    ) -> Option<Turns> {
+        let (receipts, mut turns) = (lock(&self.replica.receipts), Turns::new());
+        for (keeper, _) in state.unseated_keepers() {
+            let held = receipts.get(&keeper)?;
+            tombstones.retain(|tombstone| held.contains(keyspace, tombstone));
+            let turn = turns.entry(keeper.id).or_default();
+            *turn = held.turn.max(*turn);
+        }
+        Some(turns)
     }
 
-    /// Purges one batch in two phases: every voter confirms the tombstones under the same roster,
-    /// and then all remove them. Returns `None` if a voter is absent, a keeper has no vote, a
-    /// replica of an earlier release is live, or a step fails.
-    async fn purge(&self, keyspace: &str, tombstones: &Tombstones) -> Option<()> {
+    /// Purges one batch in two phases: every voter confirms the tombstones under the roster and
+    /// keepers of `state`, and then all remove them. `turns` has those of the other keepers.
+    /// Returns `None` if a voter is absent, a live replica is joining or of an earlier release, or
+    /// a step fails.
+    async fn purge(
+        &self,
+        state: &State,
+        keyspace: &str,
+        tombstones: &Tombstones,
+        mut turns: Turns,
+    ) -> Option<()> {
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
-        let (replica, state) = (&self.replica, self.replica.state());
+        let (replica, badge) = (&self.replica, state.badge(true, &self.replica.config));
         let (roster, me) = (state.roster(), replica.me);
         let are_all_there = |census: &Census<'_>| {
-            census.voting().len() == roster.voters().len() && !census.has_old_peers()
+            census.voting().len() == roster.voters().len()
+                && census.peers.iter().all(|peer| census.votes(peer) && !peer.is_old)
         };
         if !replica.census(are_all_there).ok()? {
             return None;
         }
         // This replica confirms like every other voter: it holds the tombstones durably, and its
         // later messages get later turns.
-        if !replica.amend(|state| state.handle_confirm(roster.id(), horizon)).await.ok()? {
+        if !replica.amend(|state| state.handle_confirm(&badge, horizon)).await.ok()? {
             return None;
         }
-        let mut turns = BTreeMap::from([(me, replica.turn().ok()?)]);
+        turns.insert(me, replica.turn().ok()?);
         let (origin, name) = (replica.origin(None).ok()?, keyspace.to_owned());
-        let message =
-            Confirm { origin, keyspace: name, tombstones: named(tombstones), without: Vec::new() };
+        let message = Confirm {
+            origin,
+            keyspace: name,
+            tombstones: Named::all_of(tombstones),
+            without: Vec::new(),
+        };
         let others = || roster.voters().keys().copied().filter(|id| *id != me);
-        let confirmed = join_all(others().map(|id| self.confirm(id, &message, &state))).await;
+        let confirmed = join_all(others().map(|id| self.confirm(id, &message, state))).await;
         for (id, turn) in others().zip(confirmed) {
             turns.insert(id, turn?);
         }
-        self.forget(keyspace, tombstones, &turns).await
+        self.forget(keyspace, tombstones, &turns, others().collect()).await
     }
 
     /// Asks the voter `node` to confirm the tombstones, retrying once if the request was stale.
@@ -156,23 +187,23 @@ impl Janitor {
         (counts && reply.body.is_held).then(|| reply.body.origin.turn.of_answer())
     }
 
-    /// Tells all voters to remove the confirmed `tombstones`, and then removes them locally.
+    /// Tells the voters `others` to remove the confirmed `tombstones`, and then removes them locally.
     /// Returns `None` if any voter failed. An exchange later brings that voter's tombstones back
     /// here, and they are purged again.
     async fn forget(
         &self,
         keyspace: &str,
         tombstones: &[(Key, Version)],
-        turns: &BTreeMap<NodeId, ReadTurn>,
+        turns: &Turns,
+        others: Vec<NodeId>,
     ) -> Option<()> {
         let message = Purge {
             keyspace: keyspace.to_owned(),
-            tombstones: named(tombstones),
+            tombstones: Named::all_of(tombstones),
             turns: turns.iter().map(|(node, turn)| (node.get(), (*turn).into())).collect(),
         };
         let node = self.replica.node().ok()?;
-        let others = turns.keys().filter(|node| **node != self.replica.me);
-        let notified = join_all(others.map(|&other| {
+        let notified = join_all(others.into_iter().map(|other| {
             let client = node.client::<StoreService>(other).timeout(self.replica.config.timeout);
             let message = &message;
             async move { client.call(message).await }
@@ -182,8 +213,4 @@ impl Janitor {
         let purged = self.replica.purge(keyspace, tombstones.to_vec(), turns).await.ok()?;
         (purged.is_some() && are_notified).then_some(())
     }
-}
-
-fn named(tombstones: &[(Key, Version)]) -> Vec<Named> {
-    tombstones.iter().map(|(key, version)| Named::new(key, Some(*version))).collect()
 }

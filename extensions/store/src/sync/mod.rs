@@ -2,6 +2,7 @@
 //! purging tombstones and agreeing on the roster.
 
 mod acceptor;
+pub(crate) mod collector;
 pub(crate) mod departure;
 mod evidence;
 pub(crate) mod exchange;

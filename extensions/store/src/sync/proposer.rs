@@ -99,6 +99,9 @@ impl Proposer {
             return self.found(drawn).await;
         }
         let Some((change, next)) = proposal else { return Ok(idle) };
+        if matches!(change, Change::Seat(..)) {
+            replica.become_keeper().await?;
+        }
         let removes = if let Change::Remove(id) = change { Some(id) } else { None };
         if std::mem::replace(&mut self.under, under) != under {
             (self.ballot, self.failures) = (0, 0);
@@ -131,6 +134,7 @@ impl Proposer {
             }
         }
         self.founds_since = None;
+        replica.become_keeper().await?;
         replica.adopt(&roster).await.map(|()| None)
     }
 

@@ -15,9 +15,9 @@ use crate::model::range::Range;
 use crate::replica::members;
 use crate::replica::taking::Sender;
 use crate::replica::wire::{
-    self, Agree, Agreed, ArchivedOriginClaim, Compare, Compared, Confirm, Confirmed, Doc, Fetch,
-    Fetched, Invalid, MergeKeepers, Motion, OriginClaim, Purge, Read, ReadReply, Replicate,
-    ReplicateReply, Roots, RootsReply, Scan, Scanned,
+    self, Agree, Agreed, ArchivedOriginClaim, AskReceipts, Compare, Compared, Confirm, Confirmed,
+    Doc, Fetch, Fetched, Invalid, MergeKeepers, Motion, OriginClaim, Purge, Read, ReadReply,
+    ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned,
 };
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::{self, Badge};
@@ -25,10 +25,10 @@ use crate::roster::claims::Bounds;
 use crate::roster::keepers::KeepersClaim;
 use crate::roster::ledger::{self, LedgerClaim};
 use crate::storage::any::StorageError;
-use crate::sync::acceptor;
 use crate::sync::evidence::RequestId;
 use crate::sync::peers::{NOT_A_REPLICA, unsent};
 use crate::sync::shared::Shared;
+use crate::sync::{acceptor, collector};
 
 /// The RPC service that handles requests from other replicas.
 pub(crate) struct StoreService {
@@ -43,6 +43,7 @@ impl Service for StoreService {
         methods.add::<Replicate>().add::<Read>();
         methods.add::<Roots>().add::<Compare>().add::<Fetch>().add::<Scan>();
         methods.add::<Confirm>().add::<Purge>().add::<Agree>().add::<MergeKeepers>();
+        methods.add::<AskReceipts>();
     }
 }
 
@@ -290,14 +291,13 @@ impl StoreService {
     /// returns whether it did. The sender `janitor` and this replica must vote in the same roster,
     /// and no replica of an earlier release may be live (PROTOCOL.md §6.5.3).
     async fn confirm(&self, janitor: Sender, horizon: Timestamp) -> Result<bool, Failure> {
-        let Some(holder) = janitor.badge.holder else { return Ok(false) };
         let may_ask = self.replica.census(|census| {
             janitor.badge.counts_in(census.roster(), janitor.id)
-                && census.state.agrees(&janitor.badge)
+                && janitor.badge.holder.is_some()
                 && !census.has_old_peers()
         })?;
         Ok(may_ask
-            && self.replica.amend(|state| state.handle_confirm(holder.roster, horizon)).await?)
+            && self.replica.amend(|state| state.handle_confirm(&janitor.badge, horizon)).await?)
     }
 }
 
@@ -347,6 +347,23 @@ impl Handler<MergeKeepers> for StoreService {
     }
 }
 
+impl Handler<AskReceipts> for StoreService {
+    async fn handle(
+        &self,
+        cx: &Context,
+        asked: View<AskReceipts>,
+    ) -> Result<Option<ReceiptsReply>, Status> {
+        let bounds = self.admit(cx)?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
+        self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
+        let reply = collector::answer(&self.replica, asked.keeper(), keyspace, &tombstones)?;
+        // The badge is taken last, so its list has the writer of every document that was replaced.
+        self.show_badge(cx)?;
+        Ok(reply)
+    }
+}
+
 impl Handler<Purge> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Purge>) -> Result<(), Status> {
         let bounds = self.admit_live(cx)?;
@@ -354,8 +371,11 @@ impl Handler<Purge> for StoreService {
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
         let turns = self.replica.checked(wire::turns(&asked.turns))?;
         let state = self.replica.state();
-        let is_known =
-            |node| self.replica.is_live(node) || state.ledger.members.contains_key(&node);
+        let is_known = |node| {
+            self.replica.is_live(node)
+                || state.ledger.members.contains_key(&node)
+                || state.keepers().records().any(|(it, _)| it.id == node)
+        };
         if !turns.iter().all(|(node, _)| is_known(*node)) {
             return Err(self.replica.refuse("a node of a turn"));
         }

@@ -1,0 +1,42 @@
+//! [`Receipts`]: the tombstones that each keeper is known to hold, and which may therefore be
+//! purged in its absence (PROTOCOL.md §6.5.8).
+//!
+//! Each receipt names one tombstone. A stamp could not stand for all older ones, because a replica
+//! that returns can bring an old tombstone which the keeper has never seen.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chinwag::protocol::id::fnv1a;
+
+use super::claims::ReadTurn;
+use super::keepers::Seat;
+use crate::model::document::Version;
+use crate::model::key::Key;
+use crate::model::range::{hash_of, sum_of};
+
+/// The receipts of all keepers. They are not saved: losing one only delays a purge.
+pub(crate) type Receipts = BTreeMap<Seat, Held>;
+
+/// The tombstones that one keeper has durably held, or replaced by something newer.
+#[derive(Debug, Default)]
+pub(crate) struct Held {
+    pub(crate) tombstones: BTreeSet<TombstoneId>,
+    /// The keeper's turn from which its messages have no document that these tombstones delete.
+    pub(crate) turn: ReadTurn,
+}
+
+/// A hash of a tombstone's keyspace, key and version, like those that exchanges compare.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TombstoneId(u64);
+
+impl TombstoneId {
+    pub(crate) fn of(keyspace: &str, (key, version): &(Key, Version)) -> Self {
+        Self(sum_of(hash_of(key) ^ fnv1a(keyspace.as_bytes()), *version))
+    }
+}
+
+impl Held {
+    pub(crate) fn contains(&self, keyspace: &str, tombstone: &(Key, Version)) -> bool {
+        self.tombstones.contains(&TombstoneId::of(keyspace, tombstone))
+    }
+}

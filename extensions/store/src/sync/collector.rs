@@ -1,0 +1,150 @@
+//! Collects receipts while purges wait, so that a voter which dies meanwhile holds back only the
+//! tombstones that it lacks (PROTOCOL.md §6.5.8).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chinwag::protocol::time::Instant;
+use chinwag::{Code, NodeId, Status, Timestamp};
+use futures_lite::future::yield_now;
+use futures_util::future::join_all;
+
+use super::service::StoreService;
+use super::shared::{Shared, UPKEEP_EVERY};
+use crate::model::document::Version;
+use crate::model::key::Key;
+use crate::model::lock;
+use crate::replica::wire::{AskReceipts, Named, ReceiptsReply};
+use crate::replica::{Failure, Replica};
+use crate::roster::badge::Badge;
+use crate::roster::census::Census;
+use crate::roster::keepers::Seat;
+use crate::roster::receipts::TombstoneId;
+
+/// How often in each `forget_after` a voter is asked. The first time comes when a purge is overdue
+/// by one such period, so that restarts and short outages cause no traffic.
+const ROUNDS: u32 = 16;
+
+/// A keeper, and a live voter that is this keeper or may have its receipts.
+type Source = (Seat, NodeId);
+
+/// Asks each source as soon as it appears, and then periodically, until the store is closed.
+pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
+    let (replica, period) =
+        (&*shared.replica, (shared.config.forget_after / ROUNDS).max(UPKEEP_EVERY));
+    let mut not_before = BTreeMap::<Source, Instant>::new();
+    loop {
+        let (stirred, now, state) =
+            (replica.stirred(), replica.node()?.now().mono, replica.state());
+        let overdue = replica.purge_overdue();
+        lock(&replica.receipts)
+            .retain(|it, _| !overdue.is_zero() && state.keepers().record(*it).is_open());
+        not_before.retain(|_, time| now < *time);
+        let mut due = if overdue >= period && state.is_voting() {
+            replica.census(sources)?
+        } else {
+            Vec::new()
+        };
+        due.retain(|source| !not_before.contains_key(source));
+        let results = join_all(due.iter().map(|source| collect(replica, *source))).await;
+        if results.iter().any(Result::is_ok) {
+            drop_outdated(replica).await;
+        }
+        for (source, result) in due.iter().zip(results) {
+            // Releases up to 0.1.5 give no receipts.
+            let has_failed = result.is_err_and(|status| status.code != Code::UnknownMethod);
+            not_before.insert(*source, now + if has_failed { UPKEEP_EVERY } else { period });
+        }
+
+        shared.pause(stirred, now + UPKEEP_EVERY).await?;
+    }
+}
+
+/// Pairs each live voter with itself, and with each absent keeper.
+fn sources(census: &Census<'_>) -> Vec<Source> {
+    let voters = || {
+        census
+            .voting_peers()
+            .filter(|peer| peer.heard.is_some_and(|it| census.state.agrees(&it.badge)))
+    };
+    let pairs = census
+        .state
+        .keepers()
+        .open()
+        .flat_map(|(keeper, _)| voters().map(move |it| (keeper, it.id)));
+    pairs.filter(|(keeper, voter)| keeper.id == *voter || !census.is_live(keeper.id)).collect()
+}
+
+/// Asks `voter` for the receipts of `keeper` that the local replica lacks.
+async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Status> {
+    let client = replica.node()?.client::<StoreService>(voter).timeout(replica.config.timeout);
+    let last = Timestamp::at(replica.node()?.now().wall);
+    for keyspace in replica.keyspaces() {
+        for mut batch in replica.tombstones(&keyspace, last) {
+            if let Some(held) = lock(&replica.receipts).get(&keeper) {
+                batch.retain(|tombstone| !held.contains(&keyspace, tombstone));
+            }
+            if batch.is_empty() {
+                yield_now().await;
+                continue;
+            }
+            let (id, storage, tombstones) =
+                (keeper.id.get(), keeper.storage.0, Named::all_of(&batch));
+            let question = AskReceipts { id, storage, keyspace: keyspace.clone(), tombstones };
+            let reply = client.request::<AskReceipts>(&question).send().await?;
+            let Some(receipts) = reply.body.as_ref() else { return Ok(()) };
+            if receipts.are_held.len() != batch.len() {
+                return Err(replica.refuse("the number of receipts"));
+            }
+            // The voter may be the only one that knows of a further keeper.
+            if !replica.state().agrees(&replica.checked(Badge::of(&reply.headers))?) {
+                return Err(Status::new(
+                    Code::AppError,
+                    "it holds another roster or other keepers",
+                ));
+            }
+            let confirmed =
+                batch.iter().zip(receipts.are_held.iter()).filter(|(_, is_held)| **is_held);
+            let mut all = lock(&replica.receipts);
+            let held = all.entry(keeper).or_default();
+            held.tombstones.extend(confirmed.map(|(it, _)| TombstoneId::of(&keyspace, it)));
+            held.turn = held.turn.max(receipts.turn.of_third());
+        }
+    }
+    Ok(())
+}
+
+/// Drops the receipts of the tombstones that were purged or overwritten.
+async fn drop_outdated(replica: &Replica) {
+    let mut present = BTreeSet::new();
+    for keyspace in replica.keyspaces() {
+        for batch in replica.tombstones(&keyspace, Timestamp::MAX) {
+            present.extend(batch.iter().map(|it| TombstoneId::of(&keyspace, it)));
+            yield_now().await;
+        }
+    }
+    for held in lock(&replica.receipts).values_mut() {
+        held.tombstones = &held.tombstones & &present;
+    }
+}
+
+/// Says which of `tombstones` `keeper` holds: from the index if that is the local voter, and
+/// otherwise from its receipts.
+pub(super) fn answer(
+    replica: &Replica,
+    keeper: Seat,
+    keyspace: &str,
+    tombstones: &[(Key, Version)],
+) -> Result<Option<ReceiptsReply>, Failure> {
+    let state = replica.state();
+    if keeper == state.own_seat() && state.is_voting() {
+        let are_held = replica.index(keyspace, |index| {
+            tombstones.iter().map(|(key, version)| index.version(key) >= Some(*version)).collect()
+        });
+        return Ok(Some(ReceiptsReply { are_held, turn: replica.turn()?.into() }));
+    }
+    Ok(lock(&replica.receipts).get(&keeper).map(|held| ReceiptsReply {
+        are_held: tombstones.iter().map(|it| held.contains(keyspace, it)).collect(),
+        turn: held.turn.into(),
+    }))
+}
