@@ -1,7 +1,10 @@
 //! [`Key`]: the name of a document within a keyspace.
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 
 use chinwag::Bytes;
 
@@ -9,13 +12,23 @@ use crate::model::limits::KEY_LEN_MAX;
 
 /// The key of a document: 1 to [`KEY_LEN_MAX`] bytes, ordered lexicographically. A `u64` is encoded
 /// as eight big-endian bytes, so that numbers keep their order.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Key(Bytes);
+#[derive(Clone, PartialEq, Eq)]
+pub struct Key(Repr);
+
+/// The longest key that needs no allocation. With it, a [`Key`] has 32 bytes.
+const INLINE_MAX: usize = 30;
+
+#[derive(Clone, PartialEq, Eq)]
+enum Repr {
+    /// The bytes after `len` are zero.
+    Short {
+        len: u8,
+        bytes: [u8; INLINE_MAX],
+    },
+    Long(Arc<[u8]>),
+}
 
 impl Key {
-    /// The smallest possible key: one zero byte.
-    pub(crate) const LEAST: Self = Self(Bytes::from_static(&[0]));
-
     /// Creates a key from a copy of `bytes`. A key stays in memory as long as its document exists,
     /// so it must not keep alive a larger buffer that `bytes` is a slice of.
     ///
@@ -26,28 +39,64 @@ impl Key {
     }
 
     fn copied(bytes: &[u8]) -> Result<Self, KeyError> {
-        if (1..=KEY_LEN_MAX).contains(&bytes.len()) {
-            Ok(Self(Bytes::copy_from_slice(bytes)))
-        } else {
-            Err(KeyError { len: bytes.len() })
+        match bytes.len() {
+            len @ 1..=INLINE_MAX => {
+                let mut padded = [0; INLINE_MAX];
+                padded[..len].copy_from_slice(bytes);
+                Ok(Self(Repr::Short {
+                    len: u8::try_from(len).expect("it is short"),
+                    bytes: padded,
+                }))
+            }
+            len if len == 0 || len > KEY_LEN_MAX => Err(KeyError { len }),
+            _ => Ok(Self(Repr::Long(bytes.into()))),
         }
     }
 
     /// Returns the bytes of the key.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        match &self.0 {
+            Repr::Short { len, bytes } => &bytes[..usize::from(*len)],
+            Repr::Long(bytes) => bytes,
+        }
     }
 
     /// Decodes the key as a big-endian `u64`. Returns `None` unless the key has exactly eight
     /// bytes.
     pub fn as_u64(&self) -> Option<u64> {
-        Some(u64::from_be_bytes(self.0[..].try_into().ok()?))
+        Some(u64::from_be_bytes(self.as_bytes().try_into().ok()?))
+    }
+}
+
+impl Ord for Key {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        // Most comparisons end within 16 bytes, and one integer compares faster than a slice.
+        let head = |key: &Self| match &key.0 {
+            Repr::Short { bytes, .. } => bytes.first_chunk().copied().map(u128::from_be_bytes),
+            Repr::Long(bytes) => bytes.first_chunk().copied().map(u128::from_be_bytes),
+        };
+        head(self).cmp(&head(other)).then_with(|| self.as_bytes().cmp(other.as_bytes()))
+    }
+}
+
+impl PartialOrd for Key {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for Key {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.as_bytes().hash(state);
     }
 }
 
 impl From<u64> for Key {
     fn from(number: u64) -> Self {
-        Self(Bytes::copy_from_slice(&number.to_be_bytes()))
+        Self::copied(&number.to_be_bytes()).expect("eight bytes are a key")
     }
 }
 
@@ -107,13 +156,13 @@ impl TryFrom<&str> for Key {
 /// A key compares and hashes like its bytes, so maps can be searched with a byte slice.
 impl Borrow<[u8]> for Key {
     fn borrow(&self) -> &[u8] {
-        &self.0
+        self.as_bytes()
     }
 }
 
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Key({})", self.0.escape_ascii())
+        write!(f, "Key({})", self.as_bytes().escape_ascii())
     }
 }
 
@@ -128,6 +177,19 @@ pub struct KeyError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_of_any_length_compare_like_their_bytes() {
+        let of_len = |len| {
+            [(0, 0), (0, 1), (1, 0), (255, 255)]
+                .map(|(most, last)| [vec![most; len], vec![last]].concat())
+        };
+        let all = [0, 1, 14, 15, 16, INLINE_MAX - 1, INLINE_MAX, 99].map(of_len).concat();
+        for (a, b) in all.iter().flat_map(|a| all.iter().map(move |b| (a, b))) {
+            let [first, second] = [a, b].map(|it| Key::copied(it).expect("a key"));
+            assert_eq!((first.cmp(&second), first == second), (a.cmp(b), a == b), "{a:?} {b:?}");
+        }
+    }
 
     /// Otherwise a short key in the index would keep a whole request's buffer in memory.
     #[test]

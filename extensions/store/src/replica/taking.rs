@@ -92,7 +92,9 @@ impl Replica {
             return Ok(ReplicateReply::Full);
         }
         let held = |key: &Key| self.index(keyspace, |index| index.version(key));
-        let newer = documents.iter().filter(|(key, it)| held(key) > Some(it.version)).count();
+        let newer = self.index(keyspace, |index| {
+            documents.iter().filter(|(key, it)| index.version(key) > Some(it.version)).count()
+        });
         let (count, state) = (documents.len(), self.state());
         if let Some(floor) = state.floor_for(from.id, &from.badge, from.origin.cleansed) {
             // Tombstones are always accepted, because they cannot revive a deleted key.

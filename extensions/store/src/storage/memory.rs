@@ -79,11 +79,12 @@ impl Storage for MemoryStorage {
         let mut held = self.held();
         let stored = held.keyspaces.entry(keyspace.to_owned()).or_default();
         for (key, document) in documents {
-            if stored.get(&key).is_none_or(|stored| stored.version < document.version) {
-                dropped.extend(stored.remove_entry(&key));
-                stored.insert(key, document);
-            } else {
-                dropped.push((key, document));
+            match stored.get_mut(&key) {
+                Some(old) if old.version < document.version => {
+                    dropped.push(std::mem::replace(old, document))
+                }
+                Some(_) => dropped.push(document),
+                None => _ = stored.insert(key, document),
             }
         }
         drop(held);

@@ -135,10 +135,11 @@ impl Handler<Read> for StoreService {
         let questions = self.replica.checked(wire::questions(&asked.keys, &bounds))?;
         let origin = self.replica.origin(None)?;
         self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
-        let held = |key: &Key| self.replica.index(keyspace, |index| index.version(key));
+        let held: Vec<_> = self
+            .replica
+            .index(keyspace, |index| questions.iter().map(|(key, _)| index.version(key)).collect());
         let (mut newer, mut older) = (Vec::new(), Vec::new());
-        for ((key, version), at) in questions.iter().zip(0_u32..) {
-            let held = held(key);
+        for (((key, version), held), at) in questions.iter().zip(held).zip(0_u32..) {
             if held > *version {
                 newer.push((at, key.clone()));
             } else if held < *version {

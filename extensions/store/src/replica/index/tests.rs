@@ -1,7 +1,10 @@
+use std::collections::BTreeMap;
+
 use chinwag::protocol::rng::Rng;
 use chinwag::{NodeId, Timestamp};
 
 use super::*;
+use crate::model::range::sum_of;
 
 fn entry(key: u64, stamp: u64, is_tombstone: bool) -> Entry {
     let version = Version { stamp: Timestamp::from_raw(stamp), node: NodeId::new(1) };
@@ -41,8 +44,9 @@ fn sums_are_those_of_the_entries() {
     assert!(oldest.is_sorted() && oldest.len() == tombstones);
     let mut fresh = Index::default();
     model.values().for_each(|entry| fresh.put(entry.clone()));
-    assert_eq!(fresh.sums, index.sums);
-    for depth in 0..=KEPT_DEPTH + 2 {
+    assert_eq!(fresh.list(Range::ALL), index.list(Range::ALL));
+    assert!(index.prefixed(&[]).eq(model.values().filter(|it| !it.is_tombstone).map(|it| &it.key)));
+    for depth in 0..=DEPTH_MAX {
         let mut total = Sum::default();
         let ranges: BTreeSet<Range> =
             model.keys().map(|key| Range::around(hash_of(key), depth)).collect();
@@ -69,7 +73,7 @@ fn an_index_that_is_purged_is_as_new() {
         assert!(!index.purge(&Key::from(key), entry(key, 200, true).version));
         assert!(index.purge(&Key::from(key), entry(key, key + 1, true).version));
     }
-    assert!(index.is_empty() && index.sums.is_empty() && index.tombstones.is_empty());
+    assert!(index.is_empty() && index.documents.is_empty() && index.tombstones.is_empty());
     assert_eq!(index.contents(Range::ALL), Contents::Listed(Vec::new()));
 }
 
@@ -111,5 +115,19 @@ fn keys_are_given_in_parts() {
         }
         assert_eq!(keys.len() as u64, index.sum(range).count);
         assert!(keys.iter().map(|entry| hash_of(&entry.key)).is_sorted());
+    }
+}
+
+#[test]
+fn keys_with_one_hash_stay_apart() {
+    for hash in [0, 0x1234_5678_9abc_def0, u64::MAX] {
+        let (mut tree, entries) =
+            (Tree::default(), Vec::from_iter((0..200).map(|key| entry(key, 7, false))));
+        for entry in entries.iter().rev() {
+            assert_eq!(tree.replace(0, (hash, &entry.key), Some(entry.clone())), None);
+        }
+        assert!(entries.iter().all(|it| tree.get(hash, &it.key) == Some(it)));
+        assert!(tree.between(0, u64::MAX).map(|it| &it.1).eq(&entries));
+        assert_eq!(tree.sum(Range::one(hash)).count, 200);
     }
 }
