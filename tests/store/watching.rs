@@ -152,3 +152,21 @@ fn a_mirror_never_goes_back_and_ends_equal() {
         );
     });
 }
+
+#[test]
+fn watchers_of_nested_prefixes_get_exactly_their_keys() {
+    check(0..1, |world| async move {
+        let keyspace = Deployment::start(&world, Shape::new(1, 1)).await.keyspace(0);
+        let prefixes = ["", "a", "a", "aa", "aab", "ab", "abcd", "b", "bb"];
+        let keys = ["0", "a", "aaa", "aac", "ab", "abc", "abd", "ac", "ba", "c"];
+        let watchers = prefixes.map(|prefix| keyspace.watch(prefix));
+        keyspace.put_many(keys.map(|key| (key, "x")), Local).await.expect("local");
+        for (prefix, early) in prefixes.into_iter().zip(watchers) {
+            for mut watcher in [early, keyspace.watch(prefix)] {
+                let due =
+                    keys.iter().filter(|key| key.starts_with(prefix)).map(|key| format!("{key}=x"));
+                assert_eq!(drain(&world, &mut watcher).await, Vec::from_iter(due));
+            }
+        }
+    });
+}

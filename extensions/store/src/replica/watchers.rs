@@ -13,14 +13,15 @@ use super::shelf::Shelf;
 use crate::model::key::Key;
 use crate::model::lock;
 
-/// The subscriptions of all watchers of a replica.
+/// The subscriptions of all watchers of a replica, by keyspace.
 #[derive(Default)]
-pub(super) struct Watchers(Mutex<Vec<Weak<Interest>>>);
+pub(super) struct Watchers(Mutex<BTreeMap<Arc<str>, ByPrefix>>);
+
+type ByPrefix = BTreeMap<Vec<u8>, Vec<Weak<Interest>>>;
 
 /// One watcher's subscription to a key prefix in a keyspace, with its undelivered keys.
 pub(crate) struct Interest {
     keyspace: Arc<str>,
-    prefix: Vec<u8>,
     pending: Mutex<Pending>,
     /// Notified when a key becomes pending, and when the store is closed.
     pub(crate) waker: Notify,
@@ -50,29 +51,68 @@ pub(crate) struct Turn {
     pub(crate) is_initial: bool,
 }
 
-/// The subscriptions to one keyspace, collected so that changes to its index are recorded in them.
-pub(super) struct Watching(Vec<Arc<Interest>>);
+/// The subscriptions to one keyspace, in which changes to its index are recorded.
+pub(super) struct Watching<'a> {
+    by_prefix: &'a ByPrefix,
+    /// The watchers to wake once the index is unlocked.
+    to_wake: Vec<Arc<Interest>>,
+}
 
 impl Watchers {
-    fn of(&self, is_wanted: impl Fn(&Interest) -> bool) -> Vec<Arc<Interest>> {
-        lock(&self.0).iter().filter_map(Weak::upgrade).filter(|it| is_wanted(it)).collect()
+    /// Adds a subscription, and drops those that have ended.
+    fn add(&self, prefix: &[u8], interest: &Arc<Interest>) {
+        let mut all = lock(&self.0);
+        all.retain(|_, by_prefix| {
+            by_prefix.retain(|_, interests| {
+                interests.retain(|it| it.strong_count() > 0);
+                !interests.is_empty()
+            });
+            !by_prefix.is_empty()
+        });
+        let by_prefix = all.entry(interest.keyspace.clone()).or_default();
+        by_prefix.entry(prefix.to_vec()).or_default().push(Arc::downgrade(interest));
     }
 
     pub(super) fn wake_all(&self) {
-        self.of(|_| true).iter().for_each(|interest| interest.waker.notify_one());
+        let all: Vec<_> = lock(&self.0)
+            .values()
+            .flat_map(BTreeMap::values)
+            .flatten()
+            .filter_map(Weak::upgrade)
+            .collect();
+        all.iter().for_each(|interest| interest.waker.notify_one());
     }
 }
 
+/// Returns the subscriptions whose prefix begins `key`.
+fn interested(by_prefix: &ByPrefix, key: &Key) -> Vec<Arc<Interest>> {
+    let (mut rest, mut found) = (key.as_bytes(), Vec::new());
+    // Each prefix of `rest` that is watched is also a prefix of the last entry up to `rest`.
+    while let Some((prefix, interests)) =
+        by_prefix.range::<[u8], _>((Bound::Unbounded, Bound::Included(rest))).next_back()
+    {
+        rest = &rest[..prefix.iter().zip(rest).take_while(|(a, b)| a == b).count()];
+        if rest.len() == prefix.len() {
+            found.extend(interests.iter().filter_map(Weak::upgrade));
+            let Some((_, shorter)) = rest.split_last() else { break };
+            rest = shorter;
+        }
+    }
+    found
+}
+
 impl Interest {
-    fn note(&self, key: &Key, had_document: bool, has_document: bool) {
+    /// Records a change of `key`. Returns whether the watcher may be waiting for it.
+    fn note(&self, key: &Key, had_document: bool, has_document: bool) -> bool {
         let pending = &mut *lock(&self.pending);
-        if !key.as_bytes().starts_with(&self.prefix) || pending.initial.contains(key) {
-            return;
+        if pending.initial.contains(key) {
+            return false;
         }
         let had_document = pending.ahead.remove(key) || had_document;
         if !*pending.changed.entry(key.clone()).or_insert(had_document) && !has_document {
             pending.changed.remove(key);
         }
+        pending.changed.len() == 1
     }
 
     /// Records that the watcher found no document for `key` in the storage, so it needs no later
@@ -88,32 +128,37 @@ impl Interest {
     }
 }
 
-impl Watching {
+impl Watching<'_> {
     /// Applies `change` to `index`, and queues `key` for the watchers if its document has changed.
     pub(super) fn change<T>(
-        &self,
+        &mut self,
         index: &mut Index,
         key: &Key,
         change: impl FnOnce(&mut Index) -> T,
     ) -> T {
-        if self.0.is_empty() {
+        let interests = interested(self.by_prefix, key);
+        if interests.is_empty() {
             return change(index);
         }
         let before = index.document(key);
         let (result, after) = (change(index), index.document(key));
         if before != after {
-            self.0.iter().for_each(|it| it.note(key, before.is_some(), after.is_some()));
+            let waiting =
+                interests.into_iter().filter(|it| it.note(key, before.is_some(), after.is_some()));
+            self.to_wake.extend(waiting);
         }
         result
     }
 
     /// Replaces `index` with `new`, and queues for the watchers each key whose document differs.
-    pub(super) fn replace(&self, index: &mut Index, new: Index) {
-        for interest in &self.0 {
-            for key in index.prefixed(&interest.prefix).chain(new.prefixed(&interest.prefix)) {
+    pub(super) fn replace(&mut self, index: &mut Index, new: Index) {
+        for (prefix, interests) in self.by_prefix {
+            for key in index.prefixed(prefix).chain(new.prefixed(prefix)) {
                 let (before, after) = (index.document(key), new.document(key));
                 if before != after {
-                    interest.note(key, before.is_some(), after.is_some());
+                    let live = interests.iter().filter_map(Weak::upgrade);
+                    self.to_wake
+                        .extend(live.filter(|it| it.note(key, before.is_some(), after.is_some())));
                 }
             }
         }
@@ -129,11 +174,8 @@ impl Replica {
         self.index(&keyspace.clone(), |index| {
             let initial = index.prefixed(prefix).cloned().collect();
             let pending = Mutex::new(Pending { initial, ..Pending::default() });
-            let (prefix, waker) = (prefix.to_vec(), Notify::new());
-            let interest = Arc::new(Interest { keyspace, prefix, pending, waker });
-            let mut interests = lock(&self.watchers.0);
-            interests.retain(|interest| interest.strong_count() > 0);
-            interests.push(Arc::downgrade(&interest));
+            let interest = Arc::new(Interest { keyspace, pending, waker: Notify::new() });
+            self.watchers.add(prefix, &interest);
             interest
         })
     }
@@ -160,14 +202,15 @@ impl Replica {
     pub(super) fn watched<T>(
         &self,
         keyspace: &str,
-        change: impl FnOnce(&mut Shelf, &Watching) -> T,
+        change: impl FnOnce(&mut Shelf, &mut Watching<'_>) -> T,
     ) -> T {
-        let (result, watching) = self.shelf(keyspace, |shelf| {
-            let watching = Watching(self.watchers.of(|interest| *interest.keyspace == *keyspace));
-            (change(shelf, &watching), watching)
+        let (result, to_wake) = self.shelf(keyspace, |shelf| {
+            let (all, none) = (lock(&self.watchers.0), ByPrefix::new());
+            let mut watching =
+                Watching { by_prefix: all.get(keyspace).unwrap_or(&none), to_wake: Vec::new() };
+            (change(shelf, &mut watching), watching.to_wake)
         });
-        let has_news = |interest: &&Arc<Interest>| !lock(&interest.pending).changed.is_empty();
-        watching.0.iter().filter(has_news).for_each(|interest| interest.waker.notify_one());
+        to_wake.iter().for_each(|interest| interest.waker.notify_one());
         result
     }
 }
