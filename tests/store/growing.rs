@@ -67,7 +67,8 @@ fn a_storage_that_stalls_piles_up_nothing() {
 #[test]
 fn writes_that_nobody_polls_keep_no_room() {
     check(0..1, |world| async move {
-        let stores = Stores::start(&world, 1, |_| MemoryStorage::new(), quick).await;
+        let stores =
+            Stores::start(&world, 1, |node| Disk::new(MemoryStorage::new(), node), quick).await;
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
         let value = chinwag::Bytes::from(vec![7; VALUE_LEN_MAX]);
         let put = |_| Box::pin(keyspace.put(1, value.clone(), Consistency::None));

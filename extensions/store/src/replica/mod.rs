@@ -57,8 +57,8 @@ pub(crate) struct Replica {
     clock: Clock,
     /// The open storage, or `None` once the store is closed.
     storage: Arc<Mutex<Option<Arc<Opened>>>>,
-    /// Whether a storage read has ever returned `Pending`. From then on, reads run in node tasks.
-    has_read_waited: AtomicBool,
+    /// Whether the storage has ever returned `Pending`. From then on, it is called in node tasks.
+    has_storage_waited: AtomicBool,
     /// A channel that closes when the storage has been dropped.
     is_dropped: Receiver<()>,
     /// Whether the latest storage call failed. Only the first failure in a row is logged.
@@ -149,7 +149,7 @@ impl Replica {
             node: node.downgrade(),
             clock: node.clock(),
             storage: Arc::new(Mutex::new(Some(storage))),
-            has_read_waited: AtomicBool::new(false),
+            has_storage_waited: AtomicBool::new(false),
             is_dropped,
             has_failed: AtomicBool::new(false),
             failure: Mutex::default(),
@@ -296,7 +296,7 @@ impl Replica {
         keys: Vec<Key>,
     ) -> Result<Vec<Option<Document>>, StorageError> {
         let keyspace = keyspace.to_owned();
-        self.read(move |storage| storage.get(keyspace, keys)).await
+        self.call(move |storage| storage.get(keyspace, keys)).await
     }
 
     /// Reads up to `max` entries (keys and versions) after the key `after` from the storage, in key
@@ -308,7 +308,7 @@ impl Replica {
         max: usize,
     ) -> Result<Vec<Entry>, StorageError> {
         let keyspace = keyspace.to_owned();
-        self.read(move |storage| storage.scan(keyspace, after, max)).await
+        self.call(move |storage| storage.scan(keyspace, after, max)).await
     }
 
     /// Reads the documents of a prefix of `keys`: as many as fit into one message, and at least

@@ -100,7 +100,9 @@ impl Replica {
         if !state.is_new() || after > Timestamp::at(node.now().wall) {
             state.begin_term(after.max(Timestamp::at(node.now().wall)));
         }
-        self.storage()?.save_mark(keeping::MARK, state.keeping.to_mark(state.ledger.floor)).await?;
+        // This also shows, before the first write, whether the storage waits.
+        let mark = state.keeping.to_mark(state.ledger.floor);
+        self.call(|storage| storage.save_mark(keeping::MARK, mark)).await?;
         *lock(&self.state) = Arc::new(state);
         Ok(())
     }

@@ -142,7 +142,7 @@ impl Replica {
             work.await
         };
         if let Ok(room) = self.room.clone().try_acquire_many_owned(len) {
-            return self.to_the_end(holding(room)).await;
+            return self.now_or_to_the_end(holding(room)).await;
         }
         // Wait in a node task: a caller that stops polling would block the semaphore's queue.
         let replica = self.clone();

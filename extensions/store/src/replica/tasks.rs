@@ -1,8 +1,8 @@
 //! Work that runs in tasks of the node, so that it does not depend on a caller's future.
 
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll, Waker};
 
+use chinwag::Node;
 use chinwag::runtime::BoxFuture;
 use futures_lite::future::or;
 use futures_util::FutureExt as _;
@@ -12,27 +12,43 @@ use crate::model::lock;
 use crate::storage::any::{Closed, Opened, StorageError};
 
 impl Replica {
-    /// Runs `read` on the storage, and counts a failure. Once any read has had to wait, reads run
+    /// Runs `call` on the storage, and counts a failure. Once any call has had to wait, calls run
     /// in node tasks: a caller's future that held the storage would keep its file open after the
     /// node has ended.
-    pub(super) async fn read<T: Send + 'static>(
+    pub(super) async fn call<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&Opened) -> BoxFuture<Result<T, StorageError>> + Send + 'static,
+        call: impl FnOnce(&Opened) -> BoxFuture<Result<T, StorageError>> + Send + 'static,
     ) -> Result<T, StorageError> {
         let (storage, closed) = (self.storage.clone(), || StorageError::new(Closed));
-        let mut reading = Box::pin(async move {
+        let mut calling = Box::pin(async move {
             let storage = lock(&storage).clone()?;
-            Some(read(&storage).await)
+            Some(call(&storage).await)
         });
-        if !self.has_read_waited.load(Ordering::Relaxed) {
-            if let Poll::Ready(read) =
-                reading.as_mut().poll(&mut Context::from_waker(Waker::noop()))
-            {
-                return self.counted(read.ok_or_else(closed)?);
+        if !self.has_storage_waited() {
+            if let Some(result) = calling.as_mut().now_or_never() {
+                return self.counted(result.ok_or_else(closed)?);
             }
-            self.has_read_waited.store(true, Ordering::Relaxed);
+            self.has_storage_waited.store(true, Ordering::Relaxed);
         }
-        self.counted(self.while_wanted(reading).await.ok().flatten().ok_or_else(closed)?)
+        self.counted(self.while_wanted(calling).await.ok().flatten().ok_or_else(closed)?)
+    }
+
+    pub(crate) fn has_storage_waited(&self) -> bool {
+        self.has_storage_waited.load(Ordering::Relaxed)
+    }
+
+    /// Runs `work` like [`Self::to_the_end`], but without a task if it does not have to wait.
+    pub(super) async fn now_or_to_the_end<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let (node, mut work) = (self.node()?, Box::pin(work));
+        if !self.has_storage_waited()
+            && let Some(done) = node.runtime().enter(|| work.as_mut().now_or_never())
+        {
+            return Ok(done);
+        }
+        detach(node, work).await
     }
 
     /// Runs `work` in a node task and returns its result. The work continues while the caller's
@@ -58,11 +74,20 @@ impl Replica {
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, Failure> {
-        let (sender, receiver) = async_channel::bounded(1);
-        self.node()?.spawn(async move {
-            // This fails only if the caller has stopped waiting.
-            let _ = sender.try_send(work.await);
-        });
-        receiver.recv().await.map_err(|_| Failure::Closed)
+        detach(self.node()?, work).await
     }
+}
+
+/// Runs `work` in a task of `node`, and waits for its result without keeping the node alive.
+async fn detach<T: Send + 'static>(
+    node: Node,
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<T, Failure> {
+    let (sender, receiver) = async_channel::bounded(1);
+    node.spawn(async move {
+        // This fails only if the caller has stopped waiting.
+        let _ = sender.try_send(work.await);
+    });
+    drop(node);
+    receiver.recv().await.map_err(|_| Failure::Closed)
 }

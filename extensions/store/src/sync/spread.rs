@@ -16,6 +16,13 @@ use crate::replica::{Failure, Replica};
 use crate::sync::peers;
 use crate::sync::service::StoreService;
 
+/// The least time from one small batch to the next for the same peer. Without it, each write of a
+/// sequential writer would cause a call of its own.
+const PACE: Duration = Duration::from_millis(2);
+
+/// The number of keys from which a batch is worth a call at once.
+const BATCH_MIN: usize = 128;
+
 /// The background replication state: a queue of keys to send to each peer, and the peers with which
 /// an exchange (a full comparison) is requested.
 pub(crate) struct Spread {
@@ -124,13 +131,19 @@ impl Spread {
     /// and requests an exchange instead.
     async fn work(&self, replica: &Replica, peer: NodeId) {
         while let Some((keyspace, keys)) = self.next_batch(peer) {
-            let count = keys.len();
+            // The keyspaces that wait now share one pause.
+            let is_last = lock(&self.queues).get(&peer).is_none_or(Queue::is_empty);
+            let (count, begun) = (keys.len(), replica.runtime().now().mono);
             match self.send(replica, peer, &keyspace, keys).await {
                 Ok(()) => replica.counters().spread += count as u64,
                 Err(_) => {
                     let left = lock(&self.queues).remove(&peer).map_or(0, |queue| queue.len());
                     return self.shed(replica, peer, count + left);
                 }
+            }
+            let waiting = lock(&self.queues).get(&peer).map_or(0, Queue::len);
+            if is_last && count.max(waiting) < BATCH_MIN {
+                replica.runtime().sleep_until(begun + PACE).await;
             }
         }
     }
