@@ -7,6 +7,7 @@ mod departures;
 mod deployment;
 mod distance;
 mod golden;
+mod grouping;
 mod growing;
 mod joining;
 mod keeping;

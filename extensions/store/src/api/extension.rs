@@ -124,7 +124,7 @@ impl ClusterExtension for StoreExtension {
         let shared = Arc::new(Shared::new(replica.clone(), Arc::new(spread), node.now().mono));
         let watch = node.watch();
         node.add_service(StoreService::new(shared.clone())).map_err(OpenError::Service)?;
-        let store = Store { shared: shared.clone() };
+        let store = Store { shared: shared.clone(), groups: Arc::default() };
         if let Err(error) = node.add_service(Operator { store: store.clone() }) {
             node.remove_service::<StoreService>();
             return Err(OpenError::Service(error));

@@ -1,5 +1,6 @@
 //! [`Keyspace`]: reads and writes a named set of documents.
 
+mod grouping;
 mod looking;
 mod reading;
 mod watching;
@@ -13,9 +14,10 @@ use chinwag::{Bytes, Consistency, Status};
 use crate::model::document::Document;
 use crate::model::key::IntoKey;
 use crate::model::limits::BATCH_MAX;
-use crate::replica::error::{LimitError, ReadError, WriteError};
+use crate::replica::error::{LimitError, ReadError, TooFew, WriteError};
 use crate::sync::shared::Shared;
 
+pub(crate) use grouping::Groups;
 pub use looking::Page;
 pub use watching::{Update, Watcher};
 pub use writing::Written;
@@ -27,12 +29,13 @@ pub use writing::Written;
 #[derive(Clone)]
 pub struct Keyspace {
     shared: Arc<Shared>,
+    groups: Arc<Groups>,
     name: Arc<str>,
 }
 
 impl Keyspace {
-    pub(crate) fn new(shared: Arc<Shared>, name: &str) -> Self {
-        Self { shared, name: name.into() }
+    pub(crate) fn new(shared: Arc<Shared>, groups: Arc<Groups>, name: &str) -> Self {
+        Self { shared, groups, name: name.into() }
     }
 
     /// Returns the name of the keyspace.
@@ -52,7 +55,7 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Written, WriteError> {
         let key = key.into_key().map_err(LimitError::from)?;
-        self.write(vec![(key, Some(value.into()))], level).await
+        self.write_one((key, Some(value.into())), level).await
     }
 
     /// Writes several values. The local replica stores them atomically; on other replicas some may
@@ -81,7 +84,7 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Written, WriteError> {
         let key = key.into_key().map_err(LimitError::from)?;
-        self.write(vec![(key, None)], level).await
+        self.write_one((key, None), level).await
     }
 
     /// Deletes several keys, with the same atomicity as [`Keyspace::put_many`].
@@ -108,8 +111,7 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Option<Bytes>, ReadError> {
         let key = key.into_key().map_err(LimitError::from)?;
-        let documents = self.read(vec![key], level).await?;
-        Ok(documents.into_iter().flatten().find_map(|document| document.value))
+        Ok(self.read_one(key, level).await?.and_then(|document| document.value))
     }
 
     /// Returns the values of `keys` in the same order, with `None` for an absent or deleted key.
@@ -145,6 +147,11 @@ impl fmt::Debug for Keyspace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keyspace").field("name", &self.name).finish_non_exhaustive()
     }
+}
+
+/// Returns whether a replica has refused a batch, which may be due to only one of its keys.
+fn is_refusal(few: &TooFew) -> bool {
+    few.failures.iter().any(|(_, status)| status.code == chinwag::Code::AppError)
 }
 
 fn refused(why: &str) -> Status {

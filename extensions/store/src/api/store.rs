@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use chinwag::{Node, NodeId, Service};
 
-use super::keyspace::Keyspace;
+use super::keyspace::{Groups, Keyspace};
 use super::operator::Operator;
 use crate::model::limits::KEYSPACE_LEN_MAX;
 use crate::model::stats::Stats;
@@ -23,6 +23,7 @@ use crate::sync::shared::Shared;
 #[derive(Clone)]
 pub struct Store {
     pub(crate) shared: Arc<Shared>,
+    pub(super) groups: Arc<Groups>,
 }
 
 impl Store {
@@ -35,7 +36,7 @@ impl Store {
         if !(1..=KEYSPACE_LEN_MAX).contains(&name.len()) {
             return Err(LimitError::Keyspace(name.len()));
         }
-        Ok(Keyspace::new(self.shared.clone(), name))
+        Ok(Keyspace::new(self.shared.clone(), self.groups.clone(), name))
     }
 
     /// Returns the sorted names of the keyspaces in which the local replica holds a document or a

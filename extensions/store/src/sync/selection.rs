@@ -30,6 +30,7 @@ pub(crate) enum Access {
 }
 
 /// The plan for one attempt at a read or write: which replicas to ask, and which answers count.
+#[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) quota: Quota,
     pub(crate) counted: Counted,

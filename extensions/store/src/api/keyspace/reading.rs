@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Consistency, Node, NodeId, Status};
+use futures_util::future::join_all;
 
-use super::{Keyspace, refused};
+use super::{Keyspace, is_refusal, refused};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::replica::Failure;
@@ -67,6 +68,29 @@ impl Keyspace {
             }
             plan = Box::pin(plan_by(until)).await.map_err(ReadError::Select)?;
         }
+    }
+
+    /// Reads the keys of several callers as one batch, and returns a result for each.
+    pub(super) async fn read_each(
+        &self,
+        keys: Vec<Key>,
+        level: Consistency,
+    ) -> Vec<Result<Option<Document>, ReadError>> {
+        let runtime = self.shared.replica.runtime();
+        let until = runtime.now().mono + self.shared.config.timeout;
+        let error = match self.read(keys.clone(), level).await {
+            Ok(documents) => return documents.into_iter().map(Ok).collect(),
+            Err(error) => error,
+        };
+        let may_be_one_key = match &error {
+            ReadError::Replicas(few) => is_refusal(few),
+            other => matches!(other, ReadError::Storage(_)),
+        };
+        if !may_be_one_key || keys.len() == 1 || runtime.now().mono >= until {
+            return vec![Err(error); keys.len()];
+        }
+        let alone = |key| async move { Ok(self.read(vec![key], level).await?.pop().flatten()) };
+        join_all(keys.into_iter().map(alone)).await
     }
 
     /// Makes one attempt to read `keys` from the replicas that `plan` selects, by the deadline
@@ -140,7 +164,7 @@ impl Reading<'_> {
     /// locally. If `is_remote` is set, returns them instead, provided that `peer` is a voter. Keys
     /// that are older on `peer` are queued for sending to it (PROTOCOL.md §6.3.5).
     async fn ask(&self, peer: NodeId) -> Result<Answer, Status> {
-        let Self { keyspace: Keyspace { shared, name }, node, plan, until, asked, .. } = *self;
+        let Self { keyspace: Keyspace { shared, name, .. }, node, plan, until, asked, .. } = *self;
         let (client, replica) = (node.client::<StoreService>(peer).until(until), &shared.replica);
         let (begun, mut answer, mut at) = (node.now().mono, Answer::default(), 0);
         while at < asked.len() {
@@ -179,7 +203,7 @@ impl Reading<'_> {
         if documents.is_empty() {
             return Ok(());
         }
-        let Keyspace { shared, name } = self.keyspace;
+        let Keyspace { shared, name, .. } = self.keyspace;
         shared.replica.counters().repaired += documents.len() as u64;
         match shared.replica.take(from, name, documents).await? {
             ReplicateReply::Kept { .. } => Ok(()),

@@ -117,7 +117,7 @@ impl Watcher {
 
 /// Reads the value of `key`. Without a key it waits until there may be one.
 async fn take_step(
-    Keyspace { shared, name }: Keyspace,
+    Keyspace { shared, name, .. }: Keyspace,
     interest: Arc<Interest>,
     key: Option<Key>,
 ) -> Option<Result<Update, ReadError>> {

@@ -2,8 +2,9 @@
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Consistency, Node, NodeId, Status};
+use futures_util::future::join_all;
 
-use super::{Keyspace, refused};
+use super::{Keyspace, is_refusal, refused};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, VALUE_LEN_MAX};
@@ -57,7 +58,7 @@ impl Rest {
 
 impl Drop for Rest {
     fn drop(&mut self) {
-        let Keyspace { shared, name } = &self.keyspace;
+        let Keyspace { shared, name, .. } = &self.keyspace;
         for &other in &self.others {
             shared.spread.push(&shared.replica, other, name, self.keys.iter().cloned());
         }
@@ -71,6 +72,59 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Written, WriteError> {
         check(&values)?;
+        let (stored, plan, mut rest) = self.store(values, level).await?;
+        stored.sending(self, &stored.documents).finish(level, plan, &mut rest).await
+    }
+
+    /// Writes the values of several callers as one batch, and returns a result for each.
+    pub(super) async fn write_each(
+        &self,
+        values: Vec<(Key, Option<Bytes>)>,
+        level: Consistency,
+    ) -> Vec<Result<Written, WriteError>> {
+        let (stored, plan, mut rest) = match self.store(values.clone(), level).await {
+            Ok(stored) => stored,
+            Err(WriteError::Exhausted) => {
+                return join_all(values.into_iter().map(|it| self.write(vec![it], level))).await;
+            }
+            Err(error) => return vec![Err(error); values.len()],
+        };
+        let common =
+            stored.sending(self, &stored.documents).finish(level, plan.clone(), &mut rest).await;
+        drop(rest);
+        let share = |&(_, Document { version, .. }): &(Key, Document)| match common.clone() {
+            Ok(written) => {
+                Ok(Written { version, superseded: written.superseded.min(1), ..written })
+            }
+            Err(WriteError::Replicas { few, .. }) => Err(WriteError::Replicas { version, few }),
+            Err(error) => Err(error),
+        };
+        // An answer does not say which keys were superseded or refused.
+        let may_differ = match &common {
+            Ok(written) => (1..values.len()).contains(&written.superseded),
+            Err(WriteError::Replicas { few, .. }) => values.len() > 1 && is_refusal(few),
+            Err(_) => false,
+        };
+        if !may_differ {
+            return stored.documents.iter().map(share).collect();
+        }
+        let alone = async |at: usize| {
+            let (sending, mut rest) =
+                (stored.sending(self, &stored.documents[at..=at]), Rest::new(self.clone(), &[]));
+            sending
+                .finish(level, plan.clone(), &mut rest)
+                .await
+                .or_else(|_| share(&stored.documents[at]))
+        };
+        join_all((0..values.len()).map(|at| alone(at))).await
+    }
+
+    /// Plans a write, and stores it locally.
+    async fn store(
+        &self,
+        values: Vec<(Key, Option<Bytes>)>,
+        level: Consistency,
+    ) -> Result<(Stored, Plan, Rest), WriteError> {
         let (shared, replica) = (&self.shared, &self.shared.replica);
         let node = replica.node_for_user().await?;
         // Select the replicas before writing, so that an error for too few replicas has no effect.
@@ -79,21 +133,27 @@ impl Keyspace {
         let plan = plan.await.map_err(WriteError::Select)?;
         let keyspace = self.clone();
         let kept = |documents: &[_]| Rest::new(keyspace, documents);
-        let (origin, documents, mut rest) = replica.write(&self.name, values, kept).await?;
-        let Some(version) = documents.last().map(|(_, document)| document.version) else {
-            // No keys, so nothing to wait for.
-            let version = Version { stamp: chinwag::Timestamp::default(), node: replica.me };
-            return Ok(Written { version, replicas: vec![replica.me], superseded: 0 });
-        };
+        let (origin, documents, rest) = replica.write(&self.name, values, kept).await?;
         let until = node.now().mono + shared.config.timeout;
-        let sending = Sending { keyspace: self, node: &node, until, origin, documents: &documents };
-        let has_handed_over =
-            || shared.is_sealed() || replica.state().own_record().has_handed_over();
-        let written = sending.reach(level, plan, &mut rest, version).await?;
-        if level == Consistency::Quorum || !has_handed_over() {
-            return Ok(written);
-        }
-        Box::pin(sending.hand_over(written, &mut rest)).await
+        Ok((Stored { node, until, origin, documents }, plan, rest))
+    }
+}
+
+/// The documents of a local write, and the other fields that a [`Sending`] needs for them.
+struct Stored {
+    node: Node,
+    until: Instant,
+    origin: (OriginClaim, Badge),
+    documents: Vec<(Key, Document)>,
+}
+
+impl Stored {
+    const fn sending<'a>(
+        &'a self,
+        keyspace: &'a Keyspace,
+        documents: &'a [(Key, Document)],
+    ) -> Sending<'a> {
+        Sending { keyspace, node: &self.node, until: self.until, origin: self.origin, documents }
     }
 }
 
@@ -111,6 +171,28 @@ struct Sending<'a> {
 }
 
 impl Sending<'_> {
+    /// Sends the write until `level` is reached, and a quorum too if the replica is departing.
+    async fn finish(
+        &self,
+        level: Consistency,
+        plan: Plan,
+        rest: &mut Rest,
+    ) -> Result<Written, WriteError> {
+        let (shared, replica) = (&self.keyspace.shared, &self.keyspace.shared.replica);
+        let Some(version) = self.documents.last().map(|(_, document)| document.version) else {
+            // No keys, so nothing to wait for.
+            let version = Version { stamp: chinwag::Timestamp::default(), node: replica.me };
+            return Ok(Written { version, replicas: vec![replica.me], superseded: 0 });
+        };
+        let has_handed_over =
+            || shared.is_sealed() || replica.state().own_record().has_handed_over();
+        let written = self.reach(level, plan, rest, version).await?;
+        if level == Consistency::Quorum || !has_handed_over() {
+            return Ok(written);
+        }
+        Box::pin(self.hand_over(written, rest)).await
+    }
+
     /// Sends the write by `plan` until `level` is reached. Plans anew when the roster changes.
     async fn reach(
         &self,
@@ -196,7 +278,7 @@ impl Sending<'_> {
     /// If the peer refuses the message as predating a purge, rereads the documents and retries
     /// once.
     async fn send(&self, plan: &Plan, peer: NodeId) -> Result<usize, Status> {
-        let Keyspace { shared, name } = self.keyspace;
+        let Keyspace { shared, name, .. } = self.keyspace;
         let (replica, begun) = (&shared.replica, self.node.now().mono);
         let client = self.node.client::<StoreService>(peer).until(self.until);
         let documents = self.documents.iter().map(|(key, it)| Doc::new(key, it)).collect();
