@@ -17,7 +17,8 @@ pub(super) enum Mode {
 /// One node of a replicated store, as a process.
 ///
 /// Takes commands as lines on stdin: put KEY TEXT, get KEY, delete KEY, fill COUNT, at LEVEL,
-/// contents, and those of an agent. With `--demo`, three of them run a story.
+/// export FILE, import FILE, contents, and those of an agent. With `--demo`, three of them run a
+/// story.
 #[derive(Debug, Parser)]
 #[command(name = "kv")]
 pub(super) struct NodeArgs {

@@ -1,11 +1,14 @@
 //! [`Commands`] answers the store commands on stdin.
 
+use std::fmt::Display;
 use std::sync::{Mutex, PoisonError};
 
 use chinwag::Consistency;
 use chinwag_agent::agent::commands::{failure, level};
 use chinwag_store::{IsKept, Keyspace, ReplicaState, Store, WriteError, Written, limits};
 use serde_json::{Value, json};
+
+use super::backup;
 
 /// All of this program's documents are in one keyspace.
 pub(super) const KEYSPACE: &str = "kv";
@@ -42,6 +45,11 @@ impl Commands {
             },
             ("delete", _) => written(name, self.keyspace.delete(rest, level).await),
             ("fill", _) => self.fill(rest, level).await,
+            ("export" | "import", _) if rest.is_empty() => failure(name, format!("{name} FILE")),
+            ("export", _) => copied(name, rest, backup::export(&self.store, rest.into()).await),
+            ("import", _) => {
+                copied(name, rest, backup::import(&self.store, rest.into(), level).await)
+            }
             ("at", _) => self.set_level(rest),
             ("contents", _) => self.contents(),
             _ => return None,
@@ -89,7 +97,15 @@ impl Commands {
             "digest": format!("{:016x}", digest.map_or(0, |(_, digest)| digest)),
             "replicas": replicas,
             "ready": ready,
+            "caught_up": self.store.is_ready(),
         })
+    }
+}
+
+fn copied(name: &str, file: &str, result: Result<u64, impl Display>) -> Value {
+    match result {
+        Ok(documents) => json!({ "reply": name, "documents": documents }),
+        Err(error) => failure(name, format!("{file:?}: {error}")),
     }
 }
 

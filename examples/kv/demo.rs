@@ -1,6 +1,6 @@
 //! A demo of three processes with a store each. One writes and the others read. One is killed,
 //! misses writes, restarts from its file and catches up. Then all are killed at once, and no data
-//! is lost.
+//! is lost. At last all files are deleted, and a backup restores the documents.
 //!
 //! Every step has a timeout, after which the demo fails and names the step. The processes and their
 //! files are always cleaned up.
@@ -71,6 +71,9 @@ pub(crate) async fn run_story(program: &Program, runtime: Kind) -> Result<(), Sh
     story.step("see a delete on 3 everywhere", STEP_MAX, Story::delete).await?;
     story
         .step("find everything again after all three were killed", CATCH_UP_MAX, Story::kill_all)
+        .await?;
+    story
+        .step("restore a backup after the loss of all files", CATCH_UP_MAX, Story::restore)
         .await?;
     story.step("end in good order", STEP_MAX, Story::leave).await
 }
@@ -202,6 +205,27 @@ impl Story<'_> {
         }
         self.are_equal().await?;
         Ok(())
+    }
+
+    async fn restore(&mut self) -> Result<(), Shortfall> {
+        let elsewhere = tempfile::tempdir()?;
+        let backup = elsewhere.path().join("backup").display().to_string();
+        while self.ask(2, "contents").await?["caught_up"] != true {
+            sleep(ASK_EVERY).await;
+        }
+        let exported = self.ask(2, &format!("export {backup}")).await?;
+        self.say("export", format_args!("{} documents from node 2", exported["documents"]));
+        for mut node in self.nodes.drain(..) {
+            node.kill().await?;
+        }
+        self.files = tempfile::tempdir()?;
+        self.say("kill -9", format_args!("all three, and their files are deleted"));
+        self.start().await?;
+        self.reads(3, "color", None).await?;
+        let imported = self.ask(1, &format!("import {backup}")).await?;
+        self.say("import", format_args!("{} documents on node 1", imported["documents"]));
+        self.reads(3, "color", Some("green")).await?;
+        expect(&self.are_equal().await?["documents"], &json!(BULK + 1), "restored documents")
     }
 
     async fn leave(&mut self) -> Result<(), Shortfall> {

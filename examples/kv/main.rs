@@ -1,5 +1,6 @@
 //! One node of a replicated store: the example `agent` with the store extension.
-//! `cargo run --example kv -- --demo` runs three of them, through `kill -9` of one and of all.
+//! `cargo run --example kv -- --demo` runs three of them, through `kill -9` of one and of all,
+//! and then restores them from a backup.
 //!
 //! ```text
 //! kv --id N --listen ADDR [--seed HOST:PORT]... [--data FILE] [..as an agent]
@@ -16,16 +17,19 @@
 //! | `get KEY` | `text`, null if there is none |
 //! | `delete KEY` | as `put` |
 //! | `fill COUNT` | writes so many documents, `fill-0` and on; `replicas` of the last batch |
+//! | `export FILE` | writes a backup to a new file; `documents`: how many it has |
+//! | `import FILE` | writes the documents of a backup again; `documents` |
 //! | `at LEVEL` | `level` for what follows: at first `quorum`. `none` is this replica alone |
-//! | `contents` | `documents`, `tombstones`, `digest`, `replicas`, `ready` |
+//! | `contents` | `documents`, `tombstones`, `digest`, `replicas`, `ready`, `caught_up` |
 //!
 //! In `contents`, two replicas with the same documents have the same `digest`. `replicas` has the
-//! ids of the other live ones, and `ready` says how many have caught up.
+//! ids of the other live ones, and `ready` says how many vote. An export needs `caught_up`.
 //!
 //! The reply to a failed command has `error`. A failed write also has `kept`: `no`, `yes` or
 //! `maybe`.
 
 mod args;
+mod backup;
 mod commands;
 mod demo;
 

@@ -1,5 +1,6 @@
 //! The store in the simulator: stories, and swarms of faults with an oracle.
 
+mod backup;
 mod catch_up;
 mod cluster;
 mod datacake;

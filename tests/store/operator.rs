@@ -4,6 +4,7 @@
 //! | oracle | the promise that it checks |
 //! |---|---|
 //! | a read misses a write | a `Quorum` read sees every acknowledged `Quorum` write, or fails |
+//! | an export misses a write | so does a backup |
 //! | two sides write | at most one side of a partition writes at `Quorum` |
 //! | a deleted key returns | no `Quorum` read finds a value from before an acknowledged delete |
 //! | a ready replica lacks a write | a new replica is ready only with all earlier `Quorum` writes |

@@ -25,6 +25,7 @@ mod roster;
 mod storage;
 mod sync;
 
+pub use api::backup::{ExportError, ImportError, Imported};
 pub use api::extension::StoreExtension;
 pub use api::keyspace::{Keyspace, Page, Update, Watcher, Written};
 pub use api::operator;

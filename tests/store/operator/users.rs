@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use chinwag::Consistency::Quorum;
+use chinwag::Timestamp;
 use chinwag_store::{Bytes, Document, Key, Keyspace, Store, Version, WriteError};
 
+use super::super::backup::documents_in;
 use super::super::cluster::contents;
 use super::super::deployment::{Deployment, id_of};
 use super::sites::host_of;
@@ -119,6 +121,10 @@ impl Users {
             };
             let (latest, keyspace) = (round / 4, store.keyspace("k").expect("a name"));
             let recent = || u64::from(latest.saturating_sub(world.choose(RECENT)));
+            // An export repairs its replica, which could hide other defects, so it is rare.
+            if world.choose(200) == 0 {
+                node.spawn(self.clone().export(store, host));
+            }
             let count = if world.choose(8) == 0 { CONCURRENT_MAX } else { 1 };
             for round in (round * CONCURRENT_MAX..).take(count as usize) {
                 // A read repairs what it finds, so few of them read everything.
@@ -156,6 +162,31 @@ impl Users {
             due.inspect(|due| self.record().judge_read(host, key, *due, found.as_ref()));
         }
         Ok(())
+    }
+
+    async fn export(self, store: Store, host: u32) {
+        let (due, mut backup) = (self.record().acknowledged.clone(), Vec::new());
+        if store.export(&mut backup).await.is_err() {
+            return;
+        }
+        let (exported, mut record) =
+            (BTreeMap::from_iter(documents_in(&backup, "k")), self.record());
+        for (key, due) in due {
+            // A backup has no versions, so the values must show whether it is too old.
+            let found = exported.get(&Key::from(key));
+            let first = Version { stamp: Timestamp::default(), node: 0.into() };
+            let mut of_key = record.values.range((key, first)..(key + 1, first));
+            let is_current = match found {
+                Some(_) => of_key
+                    .rfind(|it| it.1.as_ref() == found)
+                    .is_none_or(|((_, version), _)| *version >= due.version),
+                None => record.may_be_deleted(key, due.version),
+            };
+            if !is_current {
+                let what = format!("host {host} exports {found:?} for key {key} after {due:?}");
+                record.violations.entry("an export misses a write").or_insert(what);
+            }
+        }
     }
 
     /// Writes or deletes a key. The host and the round make the write unique.

@@ -2,13 +2,16 @@
 
 use chinwag::protocol::__into_status;
 
+use super::backup::{ExportError, ImportError};
 use crate::model::key::KeyError;
 use crate::replica::OpenError;
 use crate::replica::error::{ForgetError, LimitError, ReadError, RetireError, TooFew, WriteError};
 use crate::storage::any::StorageError;
 
 __into_status!(
+    ExportError,
     ForgetError,
+    ImportError,
     KeyError,
     LimitError,
     OpenError,

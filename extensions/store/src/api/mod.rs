@@ -1,5 +1,6 @@
 //! The highest layer: the types that users call.
 
+pub(crate) mod backup;
 pub(crate) mod extension;
 mod failure;
 pub(crate) mod keyspace;

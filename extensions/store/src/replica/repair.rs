@@ -31,7 +31,17 @@ pub struct Repaired {
 /// is not changed.
 ///
 /// The store must not be open. Copy its file first: if the process is killed during the repair,
-/// documents with wrong timestamps can be lost. `docs/store.md` has the steps for a cluster.
+/// documents with wrong timestamps can be lost.
+///
+/// # Steps
+/// These steps lose no documents:
+///
+/// 1. Correct the clocks.
+/// 2. Stop all replicas, because a running one would spread the bad values again.
+/// 3. Copy each storage file, in case the repair is interrupted.
+/// 4. Call this function on each, with the correct time. Repair the replica that you trust most
+///    last: its values win for the affected keys.
+/// 5. Start the replicas.
 ///
 /// # Errors
 /// [`OpenError::Storage`] if the storage failed, and [`OpenError::Mark`] if the saved cluster state
