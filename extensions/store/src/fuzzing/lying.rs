@@ -13,9 +13,9 @@ use crate::model::lock;
 use crate::replica::OpenError;
 use crate::replica::members;
 use crate::replica::wire::{
-    Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, MergeKeepers, Named, OriginClaim,
-    Purge, Read, ReadReply, ReadTurn, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned,
-    Ticket,
+    Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, FreshnessClaim, MergeKeepers,
+    Named, Purge, Read, ReadReply, ReadTurn, Replicate, ReplicateReply, Roots, RootsReply, Scan,
+    Scanned, Ticket,
 };
 use crate::roster::claims::{StampClaim, later};
 use crate::roster::keepers::{KeepersClaim, RecordClaim};
@@ -181,9 +181,9 @@ impl Lies {
         ReadTurn { epoch, count: self.number() }
     }
 
-    fn origin(&mut self) -> OriginClaim {
+    fn origin(&mut self) -> FreshnessClaim {
         let ticket = Ticket { epoch: self.number(), purges: self.number() };
-        OriginClaim { turn: self.turn().into(), cleansed: self.number().into(), ticket }
+        FreshnessClaim { turn: self.turn().into(), cleansed: self.number().into(), ticket }
     }
 
     fn key(&mut self) -> Vec<u8> {

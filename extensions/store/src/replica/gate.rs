@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use chinwag::NodeId;
 
 use crate::model::limits::ROSTER_MAX;
-use crate::replica::wire::{Origin, ReadTurn, Ticket};
+use crate::replica::wire::{Freshness, ReadTurn, Ticket};
 
 /// The lowest turn (message sequence number) that is accepted from each node after a purge. It is
 /// not saved, because a restart closes all connections on which an old message could arrive.
@@ -28,7 +28,7 @@ impl Gate {
     /// its turn (sequence number) is high enough, or its ticket (an echo of the purge counter) was
     /// issued under the local `epoch` after those purges. So a turn that a third node invents costs
     /// only one retry.
-    pub(crate) fn admits(&self, from: NodeId, origin: &Origin, epoch: u64) -> bool {
+    pub(crate) fn admits(&self, from: NodeId, origin: &Freshness, epoch: u64) -> bool {
         let Some((first, purge)) = self.first.get(&from) else { return true };
         let Ticket { epoch: of, purges } = origin.ticket;
         origin.turn >= *first || of == epoch && (*purge..=self.purges).contains(&purges)
@@ -66,8 +66,8 @@ impl Gate {
 mod tests {
     use super::*;
 
-    fn origin(count: u64, ticket: Ticket) -> Origin {
-        Origin { turn: ReadTurn { epoch: 1, count }, cleansed: 0, ticket }
+    fn origin(count: u64, ticket: Ticket) -> Freshness {
+        Freshness { turn: ReadTurn { epoch: 1, count }, cleansed: 0, ticket }
     }
 
     /// PROTOCOL.md §6.5.2.

@@ -37,7 +37,7 @@ use crate::model::stats::Stats;
 use crate::model::{Logged, lock};
 use crate::replica::index::{Contents, Index};
 use crate::replica::shelf::Shelf;
-use crate::replica::wire::{Doc, Invalid, Origin, OriginClaim, ReadTurn, Ticket};
+use crate::replica::wire::{Doc, Freshness, FreshnessClaim, Invalid, ReadTurn, Ticket};
 use crate::roster::census::Heard;
 use crate::roster::claims::{Bounds, later};
 use crate::roster::clocks::Clocks;
@@ -259,10 +259,10 @@ impl Replica {
     /// (sequence number). Call it before reading the documents or choosing their versions
     /// (PROTOCOL.md §6.5.2). `ticket` comes from the receiver's `Stale` reply, if there was
     /// one.
-    pub(crate) fn origin(&self, ticket: Option<Ticket>) -> Result<OriginClaim, Failure> {
+    pub(crate) fn origin(&self, ticket: Option<Ticket>) -> Result<FreshnessClaim, Failure> {
         let turn = self.turn()?;
         let cleansed = lock(&self.state).ledger.cleansed;
-        Ok(Origin { turn, cleansed, ticket: ticket.unwrap_or_default() }.into())
+        Ok(Freshness { turn, cleansed, ticket: ticket.unwrap_or_default() }.into())
     }
 
     /// Allocates this replica's next turn: the sequence number that orders a message against

@@ -45,12 +45,12 @@ pub(super) async fn load(
     // Only an earlier version raises the floor without this mark (PROTOCOL.md §6.9.6).
     let was_rolled_back = saved.as_ref().is_some_and(|(_, floor)| *floor < ledger.floor);
     let mut state = State::open(node.id(), (ledger, agreement, join), saved.map(|it| it.0), drawn);
-    let unseated: Vec<_> = state.unseated_keepers().map(|(seat, _)| seat).collect();
+    let unseated: Vec<_> = state.unseated_keepers().map(|(keeper, _)| keeper).collect();
     if was_rolled_back
         && !unseated.is_empty()
         && has_purged_up_to(storage, state.ledger.floor).await.map_err(OpenError::Storage)?
     {
-        state.keeping.keepers.release(|seat, _| unseated.contains(&seat));
+        state.keeping.keepers.release(|keeper, _| unseated.contains(&keeper));
         tracing::warn!(
             target: "chinwag::store",
             local = %node.id(),

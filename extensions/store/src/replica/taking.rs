@@ -16,7 +16,7 @@ use crate::model::limits::{CLOCK_APART_MAX, TAKEN_LEN_MAX};
 use crate::model::lock;
 use crate::replica::index::Index;
 use crate::replica::shelf::Shelf;
-use crate::replica::wire::{Origin, OriginClaim, ReadTurn, ReplicateReply, Ticket};
+use crate::replica::wire::{Freshness, FreshnessClaim, ReadTurn, ReplicateReply, Ticket};
 use crate::roster::badge::Badge;
 use crate::roster::claims::later;
 use crate::roster::keepers::Record;
@@ -24,13 +24,13 @@ use crate::storage::any::StorageError;
 
 /// The result of a durable local write: the sender information for replicating it, the versioned
 /// documents, and the return value of the callback `kept`.
-type Kept<T> = ((OriginClaim, Badge), Vec<(Key, Document)>, T);
+type Kept<T> = ((FreshnessClaim, Badge), Vec<(Key, Document)>, T);
 
 /// The replica that sent some documents, with its status from before it read them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sender {
     pub(crate) id: NodeId,
-    pub(crate) origin: Origin,
+    pub(crate) origin: Freshness,
     pub(crate) badge: Badge,
 }
 
@@ -66,10 +66,10 @@ impl Replica {
     /// Saves the term of a sender whose documents arrive before its list of keepers. They could
     /// otherwise be deleted and purged without it (PROTOCOL.md §6.10.2).
     async fn enter_sender(&self, from: &Sender) -> Result<(), Failure> {
-        if let Some((seat, term)) = from.badge.keeper(from.id)
-            && term > self.state().keepers().record(seat).term
+        if let Some((keeper, term)) = from.badge.keeper(from.id)
+            && term > self.state().keepers().record(keeper).term
         {
-            let entered = self.amend(|it| it.handle_keepers(vec![(seat, Record::of_term(term))]));
+            let entered = self.amend(|it| it.handle_keepers(vec![(keeper, Record::of_term(term))]));
             // The future is boxed, because it is rare and would enlarge that of every write.
             Box::pin(entered).await?;
         }

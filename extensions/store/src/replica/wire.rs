@@ -15,7 +15,7 @@ use crate::model::range::Range;
 use crate::replica::index::{Contents, Listed};
 use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, StampClaim, TurnClaim};
 pub(crate) use crate::roster::claims::{Invalid, ReadTurn};
-use crate::roster::keepers::{KeepersClaim, Seat};
+use crate::roster::keepers::{KeeperId, KeepersClaim};
 use crate::roster::ledger::{AbsenceClaim, LedgerClaim};
 use crate::roster::{Roster, RosterClaim, StorageId};
 
@@ -23,7 +23,7 @@ use crate::roster::{Roster, RosterClaim, StorageId};
 /// to refuse documents that could revive purged keys.
 #[message]
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OriginClaim {
+pub(crate) struct FreshnessClaim {
     pub(crate) turn: TurnClaim,
     /// The number (generation) of the latest missed purge that the sender has cleaned up after.
     pub(crate) cleansed: GenerationClaim,
@@ -41,9 +41,9 @@ pub(crate) struct Ticket {
     pub(crate) purges: u64,
 }
 
-/// A validated [`OriginClaim`]: the sender information of a message with documents.
+/// A validated [`FreshnessClaim`]: the sender information of a message with documents.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Origin {
+pub(crate) struct Freshness {
     pub(crate) turn: ReadTurn,
     pub(crate) cleansed: u64,
     pub(crate) ticket: Ticket,
@@ -70,7 +70,7 @@ pub(crate) struct Named {
 /// A request to store documents durably.
 #[message(name = "replicate", reply = ReplicateReply, idempotent)]
 pub(crate) struct Replicate {
-    pub(crate) origin: OriginClaim,
+    pub(crate) origin: FreshnessClaim,
     pub(crate) keyspace: String,
     pub(crate) documents: Vec<Doc>,
 }
@@ -100,7 +100,7 @@ pub(crate) struct Read {
 
 #[message]
 pub(crate) struct ReadReply {
-    pub(crate) origin: OriginClaim,
+    pub(crate) origin: FreshnessClaim,
     /// The number of requested keys, counted from the first, that this reply covers. It is at least
     /// one, and less than all if the reply would be too large.
     pub(crate) answered: u32,
@@ -148,7 +148,7 @@ pub(crate) struct Fetch {
 
 #[message]
 pub(crate) struct Fetched {
-    pub(crate) origin: OriginClaim,
+    pub(crate) origin: FreshnessClaim,
     pub(crate) documents: Vec<Doc>,
     /// The resume point if the reply is incomplete: the position of a range in the request, and the
     /// last key covered in that range, if any.
@@ -169,7 +169,7 @@ pub(crate) struct Scan {
 
 #[message]
 pub(crate) struct Scanned {
-    pub(crate) origin: OriginClaim,
+    pub(crate) origin: FreshnessClaim,
     pub(crate) documents: Vec<Doc>,
     /// The key after which the next page starts, or `None` if the scan is complete.
     pub(crate) last: Option<Vec<u8>>,
@@ -182,7 +182,7 @@ pub(crate) struct Scanned {
 #[message(name = "confirm", reply = Confirmed)]
 #[derive(Clone)]
 pub(crate) struct Confirm {
-    pub(crate) origin: OriginClaim,
+    pub(crate) origin: FreshnessClaim,
     pub(crate) keyspace: String,
     pub(crate) tombstones: Vec<Named>,
     /// The absent replicas that the purge does not wait for. Only earlier releases list any.
@@ -197,7 +197,7 @@ pub(crate) struct Confirmed {
     pub(crate) stale: Option<Ticket>,
     /// The responder's turn (sequence number). Documents that it reads from now on have a later
     /// one.
-    pub(crate) origin: OriginClaim,
+    pub(crate) origin: FreshnessClaim,
     pub(crate) roster: LedgerClaim,
 }
 
@@ -229,8 +229,11 @@ pub(crate) struct ReceiptsReply {
 }
 
 impl ArchivedAskReceipts {
-    pub(crate) fn keeper(&self) -> Seat {
-        Seat { id: NodeId::new(self.id.to_native()), storage: StorageId(self.storage.to_native()) }
+    pub(crate) fn keeper(&self) -> KeeperId {
+        KeeperId {
+            id: NodeId::new(self.id.to_native()),
+            storage: StorageId(self.storage.to_native()),
+        }
     }
 }
 
@@ -333,17 +336,17 @@ impl ArchivedAgreed {
     }
 }
 
-impl From<Origin> for OriginClaim {
-    fn from(Origin { turn, cleansed, ticket }: Origin) -> Self {
+impl From<Freshness> for FreshnessClaim {
+    fn from(Freshness { turn, cleansed, ticket }: Freshness) -> Self {
         Self { turn: turn.into(), cleansed: cleansed.into(), ticket }
     }
 }
 
-impl ArchivedOriginClaim {
+impl ArchivedFreshnessClaim {
     /// Validates the sender information of a request. `epoch` is the epoch with which the sender
     /// opened its connection.
-    pub(crate) fn check(&self, epoch: Epoch) -> Result<Origin, Invalid> {
-        Ok(Origin {
+    pub(crate) fn check(&self, epoch: Epoch) -> Result<Freshness, Invalid> {
+        Ok(Freshness {
             turn: self.turn.check_own(epoch)?,
             cleansed: self.cleansed.check("the generation that the sender is cleansed of")?,
             ticket: self.ticket.check(),
@@ -352,8 +355,8 @@ impl ArchivedOriginClaim {
 
     /// Validates the sender information of a reply. `asked` is the local ticket (purge counter)
     /// from when the request was sent. It applies to the reply, whose documents were read later.
-    pub(crate) fn check_answer(&self, asked: Ticket) -> Result<Origin, Invalid> {
-        Ok(Origin {
+    pub(crate) fn check_answer(&self, asked: Ticket) -> Result<Freshness, Invalid> {
+        Ok(Freshness {
             turn: self.turn.of_answer(),
             cleansed: self.cleansed.check("the generation that the sender is cleansed of")?,
             ticket: asked,

@@ -4,8 +4,8 @@
 use chinwag::{Headers, NodeId};
 
 use super::claims::Invalid;
-use super::keepers::Seat;
-use super::{Lineage, Roster, RosterId, StorageId, ledger};
+use super::keepers::KeeperId;
+use super::{Origin, Roster, RosterId, StorageId, ledger};
 use crate::model::limits::GENERATION_MAX;
 
 /// The name of the message header that carries the sender's badge.
@@ -101,7 +101,7 @@ impl Badge {
         };
         let [storage, number, origin, digest] =
             rest.as_chunks().0.first_chunk()?.map(u64::from_le_bytes);
-        let roster = RosterId { number, origin: Lineage(origin), digest };
+        let roster = RosterId { number, origin: Origin(origin), digest };
         let holder = Some(Holder { storage: StorageId(storage), roster });
         let suffix = header.get(SUFFIX_AT..).and_then(Suffix::parse);
         suffix.is_none_or(|it| it.term <= GENERATION_MAX).then_some(Self { phase, holder, suffix })
@@ -127,9 +127,9 @@ impl Badge {
         header
     }
 
-    /// Returns the seat and the term of the sender `id`, unless it runs 0.1.4 or earlier.
-    pub(crate) fn keeper(&self, id: NodeId) -> Option<(Seat, u64)> {
-        Some((Seat { id, storage: self.holder?.storage }, self.suffix?.term))
+    /// Returns the keeper id and the term of the sender `id`, unless it runs 0.1.4 or earlier.
+    pub(crate) fn keeper(&self, id: NodeId) -> Option<(KeeperId, u64)> {
+        Some((KeeperId { id, storage: self.holder?.storage }, self.suffix?.term))
     }
 
     pub(crate) const fn is_joining(&self) -> bool {

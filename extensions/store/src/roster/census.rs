@@ -208,7 +208,7 @@ impl<'a> Census<'a> {
             None => ReplicaState::Away,
         };
         let known = ledger.members.keys().chain(roster.voters().keys()).copied();
-        let known = known.chain(self.state.keepers().open().map(|(seat, _)| seat.id));
+        let known = known.chain(self.state.keepers().open().map(|(keeper, _)| keeper.id));
         let known = known.chain(self.peers.iter().map(|peer| peer.id));
         known.filter(|id| *id != self.state.me).map(|id| (id, state(id))).collect()
     }
@@ -309,7 +309,7 @@ impl<'a> Census<'a> {
             state.ledger.own.merge(self.own_absence());
             if !state.ledger.is_cleansed() && state.is_voting() {
                 // An earlier version has purged without this replica, so it is not intact.
-                state.keeping.keepers.release(|seat, _| seat.id == self.state.me);
+                state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
                 state.start_joining();
             }
         }

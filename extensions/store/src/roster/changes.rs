@@ -8,7 +8,7 @@ use chinwag::protocol::time::WallTime;
 
 use super::census::{Census, Peer};
 use super::keeping::BEFORE_UPGRADE;
-use super::{Change, Lineage, Roster, Voter};
+use super::{Change, Origin, Roster, Voter};
 use crate::model::limits::ROSTER_MAX;
 
 /// Whether the local replica plans to stay a voter, or which step of departure it has reached.
@@ -107,7 +107,7 @@ impl Census<'_> {
     /// Returns the next roster with `change` applied. If more than half of the voters are gone
     /// (considered lost), the roster gets the new random origin `drawn`, because those voters could
     /// still form a majority of their own.
-    pub(crate) fn proposal(&self, change: Change, drawn: Lineage) -> Roster {
+    pub(crate) fn proposal(&self, change: Change, drawn: Origin) -> Roster {
         let roster = self.roster();
         let gone = self.gone().len();
         roster
@@ -133,7 +133,7 @@ impl Census<'_> {
         match intent {
             _ if self.may_go(intent) => Some(Change::Remove(self.state.me)),
             Intent::Retire if is_voting => due_removal(),
-            Intent::Stay if is_voting => due_removal().or_else(|| self.due_seat()),
+            Intent::Stay if is_voting => due_removal().or_else(|| self.due_addition()),
             Intent::Stay if has_copied && !self.state.is_seated() => self.join(),
             _ => None,
         }
@@ -142,9 +142,9 @@ impl Census<'_> {
     /// Returns the change that corrects the local replica's data centre, if needed. Otherwise
     /// returns one that adds or corrects a replica of an earlier release, which cannot propose
     /// changes itself.
-    fn due_seat(&self) -> Option<Change> {
+    fn due_addition(&self) -> Option<Change> {
         if self.has_moved(self.state.me, self.data_center) {
-            return Some(Change::Seat(self.state.me, self.own_voter()));
+            return Some(Change::Add(self.state.me, self.own_voter()));
         }
         let voters = self.roster().voters();
         let seat = |peer: &Peer<'_>| {
@@ -155,7 +155,7 @@ impl Census<'_> {
                 None if voters.len() < ROSTER_MAX && self.is_cleansed(peer) => peer.voter(),
                 _ => return None,
             };
-            Some(Change::Seat(peer.id, voter))
+            Some(Change::Add(peer.id, voter))
         };
         self.peers.iter().filter(|peer| peer.is_old).find_map(seat)
     }
@@ -183,9 +183,7 @@ impl Census<'_> {
         let absent = || voters.iter().find(|(id, it)| is_replaced(**id, it));
         match gone.or_else(|| absent().map(|(id, _)| id)) {
             Some(id) => Some(Change::Remove(*id)),
-            None if voters.len() < ROSTER_MAX => {
-                Some(Change::Seat(self.state.me, self.own_voter()))
-            }
+            None if voters.len() < ROSTER_MAX => Some(Change::Add(self.state.me, self.own_voter())),
             None => None,
         }
     }
@@ -201,7 +199,7 @@ impl Census<'_> {
     ///
     /// The replica must have the lowest id among those that may found, unless it has forgotten a
     /// voter. That mark is local, so the replica with the lowest id may still wait for the voter.
-    pub(crate) fn founding(&self, drawn: Lineage) -> Option<Roster> {
+    pub(crate) fn founding(&self, drawn: Origin) -> Option<Roster> {
         let (me, roster) = (self.state.me, self.roster());
         let new_peers = || self.peers.iter().filter(|peer| !peer.is_old);
         let is_heard = |peer: &Peer<'_>| {
@@ -256,6 +254,6 @@ impl Census<'_> {
         let absent = self.absent_members().into_iter().filter(counts);
         voters.extend(absent.map(|id| (id, Voter::default())));
         let number = voters.len() as u64;
-        (voters.len() <= ROSTER_MAX).then(|| Roster::new(number, Lineage::UPGRADED, voters))
+        (voters.len() <= ROSTER_MAX).then(|| Roster::new(number, Origin::UPGRADED, voters))
     }
 }

@@ -10,7 +10,7 @@ use chinwag::protocol::rng::mix;
 use chinwag::{NodeId, Timestamp, message};
 
 use super::claims::{GenerationClaim, Invalid};
-use super::{Lineage, Site, StorageId};
+use super::{Origin, Site, StorageId};
 use crate::model::document::Version;
 use crate::model::limits::ROSTER_MAX;
 
@@ -18,21 +18,21 @@ use crate::model::limits::ROSTER_MAX;
 /// list cannot make it a keeper again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Keepers {
-    records: BTreeMap<Seat, Record>,
+    records: BTreeMap<KeeperId, Record>,
     /// A hash of `records`.
     digest: u64,
     /// The keys of the open records. Reads look at them, and they are few.
-    open: Vec<Seat>,
+    open: Vec<KeeperId>,
 }
 
 /// A storage, and the node id under which it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Seat {
+pub(crate) struct KeeperId {
     pub(crate) id: NodeId,
     pub(crate) storage: StorageId,
 }
 
-/// The history of one [`Seat`].
+/// The history of one [`KeeperId`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
     /// The number of the latest term.
@@ -61,12 +61,12 @@ pub(crate) struct Admission {
     pub(crate) term: u64,
     /// The number of the roster.
     pub(crate) roster: u64,
-    pub(crate) origin: Lineage,
+    pub(crate) origin: Origin,
     pub(crate) site: Site,
 }
 
-impl Seat {
-    /// Returns whether both seats have the same documents. A disk may move to another id, but all
+impl KeeperId {
+    /// Returns whether both ids have the same documents. A disk may move to another id, but all
     /// storages of early releases share one storage id.
     pub(crate) fn shares_disk(self, other: Self) -> bool {
         self == other || self.storage == other.storage && self.storage != StorageId::UPGRADED
@@ -114,26 +114,26 @@ impl Keepers {
 
     /// Returns whether a keeper has the id `id`.
     pub(crate) fn contains(&self, id: NodeId) -> bool {
-        self.open.iter().any(|seat| seat.id == id)
+        self.open.iter().any(|keeper| keeper.id == id)
     }
 
-    pub(crate) fn record(&self, seat: Seat) -> Record {
-        self.records.get(&seat).copied().unwrap_or_default()
+    pub(crate) fn record(&self, keeper: KeeperId) -> Record {
+        self.records.get(&keeper).copied().unwrap_or_default()
     }
 
-    pub(crate) fn records(&self) -> impl Iterator<Item = (Seat, Record)> {
-        self.records.iter().map(|(seat, record)| (*seat, *record))
+    pub(crate) fn records(&self) -> impl Iterator<Item = (KeeperId, Record)> {
+        self.records.iter().map(|(keeper, record)| (*keeper, *record))
     }
 
     /// Returns the records of the present keepers.
-    pub(crate) fn open(&self) -> impl Iterator<Item = (Seat, Record)> {
-        self.open.iter().map(|seat| (*seat, self.record(*seat)))
+    pub(crate) fn open(&self) -> impl Iterator<Item = (KeeperId, Record)> {
+        self.open.iter().map(|keeper| (*keeper, self.record(*keeper)))
     }
 
     /// Returns whether `holder` wrote `version` itself, in a term that was neither handed over nor
     /// given up. No floor applies to such a document (PROTOCOL.md §6.10.4).
-    pub(crate) fn is_unsettled(&self, holder: Seat, version: Version) -> bool {
-        let writer = Seat { id: version.node, ..holder };
+    pub(crate) fn is_unsettled(&self, holder: KeeperId, version: Version) -> bool {
+        let writer = KeeperId { id: version.node, ..holder };
         let record = self.record(writer);
         writer.shares_disk(holder)
             && record.unsettled.number > record.settled()
@@ -141,43 +141,50 @@ impl Keepers {
     }
 
     /// Lets purges go on without the keepers that `is_released` selects.
-    pub(crate) fn release(&mut self, is_released: impl Fn(Seat, Record) -> bool) {
-        let selected = self.open().filter(|(seat, record)| is_released(*seat, *record));
-        let ended = selected.map(|(seat, it)| (seat, Record { released: it.term, ..it }));
+    pub(crate) fn release(&mut self, is_released: impl Fn(KeeperId, Record) -> bool) {
+        let selected = self.open().filter(|(keeper, record)| is_released(*keeper, *record));
+        let ended = selected.map(|(keeper, it)| (keeper, Record { released: it.term, ..it }));
         self.merge(ended.collect());
     }
 
     /// Merges `records` into the list. Beyond `ROSTER_MAX`, drops the oldest records, beginning
     /// with those of former keepers.
-    pub(crate) fn merge(&mut self, records: Vec<(Seat, Record)>) {
+    pub(crate) fn merge(&mut self, records: Vec<(KeeperId, Record)>) {
         if records.is_empty() {
             return;
         }
-        for (seat, record) in records {
-            self.records.entry(seat).or_default().merge(record);
+        for (keeper, record) in records {
+            self.records.entry(keeper).or_default().merge(record);
         }
         if self.records.len() > ROSTER_MAX {
             let mut all: Vec<_> = self.records().collect();
             all.sort_by_key(|(_, it)| (it.is_open(), it.unsettled.since));
             self.records = all.into_iter().rev().take(ROSTER_MAX).collect();
         }
-        self.open = self.records().filter(|(_, it)| it.is_open()).map(|(seat, _)| seat).collect();
-        let numbers = self.records().flat_map(|(seat, it)| {
+        self.open =
+            self.records().filter(|(_, it)| it.is_open()).map(|(keeper, _)| keeper).collect();
+        let numbers = self.records().flat_map(|(keeper, it)| {
             let Admission { term, roster, origin, site } = it.admission;
             let terms = [it.term, it.unsettled.number, it.handed_over, it.released, term];
-            let rest =
-                [seat.id.get(), seat.storage.0, it.unsettled.since.get(), roster, origin.0, site.0];
+            let rest = [
+                keeper.id.get(),
+                keeper.storage.0,
+                it.unsettled.since.get(),
+                roster,
+                origin.0,
+                site.0,
+            ];
             terms.into_iter().chain(rest)
         });
         self.digest = numbers.fold(0, |digest, number| mix(digest ^ number));
     }
 
     pub(crate) fn to_claim(&self) -> KeepersClaim {
-        let claim = |(seat, record): (Seat, Record)| {
+        let claim = |(keeper, record): (KeeperId, Record)| {
             let Admission { term, roster, origin, site } = record.admission;
             RecordClaim {
-                id: seat.id.get(),
-                storage: seat.storage.0,
+                id: keeper.id.get(),
+                storage: keeper.storage.0,
                 term: record.term.into(),
                 unsettled: record.unsettled.number.into(),
                 since: record.unsettled.since.get(),
@@ -197,7 +204,7 @@ impl Keepers {
 #[message]
 pub(crate) struct KeepersClaim(pub(crate) Vec<RecordClaim>);
 
-/// The fields of a [`Seat`] and of its [`Record`].
+/// The fields of a [`KeeperId`] and of its [`Record`].
 #[message]
 #[derive(Clone)]
 pub(crate) struct RecordClaim {
@@ -226,7 +233,7 @@ impl ArchivedKeepersClaim {
 }
 
 impl ArchivedRecordClaim {
-    fn check(&self) -> Result<(Seat, Record), Invalid> {
+    fn check(&self) -> Result<(KeeperId, Record), Invalid> {
         const FIELD: &str = "the term of a keeper";
         let since = Timestamp::from_raw(self.since.to_native());
         let record = Record {
@@ -237,11 +244,11 @@ impl ArchivedRecordClaim {
             admission: Admission {
                 term: self.admitted.check(FIELD)?,
                 roster: self.roster.to_native(),
-                origin: Lineage(self.origin.to_native()),
+                origin: Origin(self.origin.to_native()),
                 site: Site(self.site.to_native()),
             },
         };
         let (id, storage) = (NodeId::new(self.id.to_native()), StorageId(self.storage.to_native()));
-        Ok((Seat { id, storage }, record))
+        Ok((KeeperId { id, storage }, record))
     }
 }

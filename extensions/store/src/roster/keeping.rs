@@ -5,7 +5,7 @@ use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
 
 use super::badge::Badge;
-use super::keepers::{Admission, Keepers, KeepersClaim, Record, Seat, Term};
+use super::keepers::{Admission, KeeperId, Keepers, KeepersClaim, Record, Term};
 use super::state::State;
 use super::{Site, Voter};
 use crate::model::document::Version;
@@ -35,21 +35,21 @@ impl State {
         &self.keeping.keepers
     }
 
-    pub(crate) const fn own_seat(&self) -> Seat {
-        Seat { id: self.me, storage: self.agreement.storage }
+    pub(crate) const fn own_id(&self) -> KeeperId {
+        KeeperId { id: self.me, storage: self.agreement.storage }
     }
 
     pub(crate) fn own_record(&self) -> Record {
-        self.keepers().record(self.own_seat())
+        self.keepers().record(self.own_id())
     }
 
     fn note_own(&mut self, record: Record) {
-        self.keeping.keepers.merge(vec![(self.own_seat(), record)]);
+        self.keeping.keepers.merge(vec![(self.own_id(), record)]);
     }
 
     /// Returns the keepers outside the roster. A purge needs their receipts.
-    pub(crate) fn unseated_keepers(&self) -> impl Iterator<Item = (Seat, Record)> {
-        self.keepers().open().filter(|(seat, _)| !self.roster().seats(seat.id, seat.storage))
+    pub(crate) fn unseated_keepers(&self) -> impl Iterator<Item = (KeeperId, Record)> {
+        self.keepers().open().filter(|(keeper, _)| !self.roster().seats(keeper.id, keeper.storage))
     }
 
     /// Gives the replica a record, if it has none. A joining one may have missed purges, unless it
@@ -105,9 +105,9 @@ impl State {
     /// Records that the replica votes, and has missed no purge. That ends the records of the ids
     /// under which its disk has run before.
     pub(super) fn note_admission(&mut self) {
-        let (me, own) = (self.own_seat(), self.own_record());
+        let (me, own) = (self.own_id(), self.own_record());
         self.note_own(Record { admission: self.admission(self.me, own.term), ..own });
-        self.keeping.keepers.release(|seat, _| seat != me && seat.shares_disk(me));
+        self.keeping.keepers.release(|keeper, _| keeper != me && keeper.shares_disk(me));
     }
 
     pub(super) fn admission(&self, id: NodeId, term: u64) -> Admission {
@@ -120,14 +120,14 @@ impl State {
     /// (PROTOCOL.md §6.9.6). The local replica is among them even if it has no roster yet.
     pub(super) fn enter_earlier_voters(&mut self) {
         let voters = self.roster().voters().iter();
-        let seats = voters.map(|(id, voter)| Seat { id: *id, storage: voter.storage });
-        let records = seats.chain([self.own_seat()]).filter_map(|seat| {
-            let known = self.keepers().record(seat);
-            let admission = self.admission(seat.id, BEFORE_UPGRADE);
+        let ids = voters.map(|(id, voter)| KeeperId { id: *id, storage: voter.storage });
+        let records = ids.chain([self.own_id()]).filter_map(|keeper| {
+            let known = self.keepers().record(keeper);
+            let admission = self.admission(keeper.id, BEFORE_UPGRADE);
             let record = Record { admission, ..Record::of_term(BEFORE_UPGRADE) };
-            let is_forgotten = self.ledger.standing(seat.id).is_removed();
+            let is_forgotten = self.ledger.standing(keeper.id).is_removed();
             (known.admission.term == 0 && known.released == 0 && !is_forgotten)
-                .then_some((seat, record))
+                .then_some((keeper, record))
         });
         self.keeping.keepers.merge(records.collect());
     }
@@ -135,22 +135,23 @@ impl State {
     /// Returns whether the local replica has lost its vote, but no purge has passed it by. None of
     /// its documents can then bring a deleted key back (PROTOCOL.md §6.10.4).
     pub(crate) fn is_intact(&self) -> bool {
-        let is_own = |seat: Seat| seat.shares_disk(self.own_seat());
-        !self.is_voting() && self.keepers().open().any(|(seat, it)| is_own(seat) && it.is_intact())
+        let is_own = |keeper: KeeperId| keeper.shares_disk(self.own_id());
+        !self.is_voting()
+            && self.keepers().open().any(|(keeper, it)| is_own(keeper) && it.is_intact())
     }
 
     /// Returns whether the sender `id` wrote `version` itself, and still has to hand it over.
     pub(crate) fn is_unsettled_at(&self, id: NodeId, badge: &Badge, version: Version) -> bool {
         let sender = badge.keeper(id).filter(|_| self.shares_keepers(badge));
-        sender.is_some_and(|(seat, _)| self.keepers().is_unsettled(seat, version))
+        sender.is_some_and(|(keeper, _)| self.keepers().is_unsettled(keeper, version))
     }
 
     /// Merges records from another replica.
-    pub(crate) fn handle_keepers(&mut self, records: Vec<(Seat, Record)>) {
-        for (seat, record) in &records {
+    pub(crate) fn handle_keepers(&mut self, records: Vec<(KeeperId, Record)>) {
+        for (keeper, record) in &records {
             // The keeper may have run again since this replica saw it go.
-            if record.term > self.keepers().record(*seat).term.max(BEFORE_UPGRADE) {
-                self.agreement.away.remove(&seat.id);
+            if record.term > self.keepers().record(*keeper).term.max(BEFORE_UPGRADE) {
+                self.agreement.away.remove(&keeper.id);
             }
         }
         self.keeping.keepers.merge(records);
@@ -163,11 +164,11 @@ impl State {
         if self.is_voting() || self.is_intact() {
             self.keeping.handed_over_at = now;
         }
-        let (me, is_seated) = (self.own_seat(), self.is_seated());
-        let own = self.keepers().open().filter(|(seat, _)| seat.shares_disk(me));
-        let ended = own.map(|(seat, it)| (seat, Record { handed_over: it.term, ..it }));
+        let (me, is_seated) = (self.own_id(), self.is_seated());
+        let own = self.keepers().open().filter(|(keeper, _)| keeper.shares_disk(me));
+        let ended = own.map(|(keeper, it)| (keeper, Record { handed_over: it.term, ..it }));
         self.keeping.keepers.merge(ended.collect());
-        self.keeping.keepers.release(|seat, _| seat.shares_disk(me) && !is_seated);
+        self.keeping.keepers.release(|keeper, _| keeper.shares_disk(me) && !is_seated);
     }
 }
 

@@ -49,7 +49,7 @@ pub(crate) struct Roster {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RosterId {
     pub(crate) number: u64,
-    pub(crate) origin: Lineage,
+    pub(crate) origin: Origin,
     /// A hash of the voters. It orders two rosters that were made without a common majority.
     pub(crate) digest: u64,
 }
@@ -57,13 +57,13 @@ pub(crate) struct RosterId {
 /// The random id of a chain of rosters, called their origin. Within one chain, each roster was
 /// agreed by the voters of the one before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Lineage(pub(crate) u64);
+pub(crate) struct Origin(pub(crate) u64);
 
-impl Lineage {
+impl Origin {
     /// The origin of the rosters of a store that was created by an earlier release.
     pub(crate) const UPGRADED: Self = Self(0);
 
-    /// Makes an origin from a random number. The result is never [`Lineage::UPGRADED`].
+    /// Makes an origin from a random number. The result is never [`Origin::UPGRADED`].
     pub(crate) const fn drawn(random: u64) -> Self {
         Self(random | 1)
     }
@@ -110,12 +110,12 @@ impl Site {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     /// Adds a voter, or corrects its data centre.
-    Seat(NodeId, Voter),
+    Add(NodeId, Voter),
     Remove(NodeId),
 }
 
 impl Roster {
-    pub(crate) fn new(number: u64, origin: Lineage, voters: BTreeMap<NodeId, Voter>) -> Self {
+    pub(crate) fn new(number: u64, origin: Origin, voters: BTreeMap<NodeId, Voter>) -> Self {
         let digest = voters.iter().fold(0, |digest, (id, voter)| {
             let Site(site) = voter.site();
             [id.get(), voter.storage.0, site].into_iter().fold(digest, |sum, it| mix(sum ^ it))
@@ -147,10 +147,10 @@ impl Roster {
     }
 
     /// Returns the next roster: this one with `change` applied, the next number, and `origin`.
-    pub(crate) fn next(&self, change: Change, origin: Lineage) -> Self {
+    pub(crate) fn next(&self, change: Change, origin: Origin) -> Self {
         let mut voters = self.voters.clone();
         match change {
-            Change::Seat(id, voter) => voters.insert(id, voter),
+            Change::Add(id, voter) => voters.insert(id, voter),
             Change::Remove(id) => voters.remove(&id),
         };
         Self::new(self.id.number + 1, origin, voters)
@@ -204,7 +204,7 @@ impl ArchivedRosterClaim {
             let storage = StorageId(voter.1.to_native());
             voters.insert(NodeId::new(voter.0.to_native()), Voter { storage, data_center });
         }
-        Ok(Roster::new(number, Lineage(self.origin.to_native()), voters))
+        Ok(Roster::new(number, Origin(self.origin.to_native()), voters))
     }
 }
 

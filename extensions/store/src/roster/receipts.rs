@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use chinwag::protocol::id::fnv1a;
 
 use super::claims::ReadTurn;
-use super::keepers::Seat;
+use super::keepers::KeeperId;
 use crate::model::document::Version;
 use crate::model::key::Key;
 use crate::model::range::{hash_of, sum_of};
 
 /// The receipts of all keepers. They are not saved: losing one only delays a purge.
-pub(crate) type Receipts = BTreeMap<Seat, Held>;
+pub(crate) type Receipts = BTreeMap<KeeperId, Held>;
 
 /// The tombstones that one keeper has durably held, or replaced by something newer.
 #[derive(Debug, Default)]

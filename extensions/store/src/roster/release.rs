@@ -8,18 +8,18 @@ use chinwag::{NodeId, Timestamp};
 
 use super::Site;
 use super::census::{Census, Peer};
-use super::keepers::Seat;
+use super::keepers::KeeperId;
 use super::state::State;
 
 impl Census<'_> {
     /// Updates the keepers in `state`, a copy of the saved state, from the live replicas
     /// (PROTOCOL.md §6.10.3).
     pub(super) fn review_keepers(&self, state: &mut State, wall: WallTime) {
-        state.keeping.keepers.release(|seat, _| self.is_emptied(seat));
+        state.keeping.keepers.release(|keeper, _| self.is_emptied(keeper));
         let is_current = self.is_current();
         if is_current && self.has_only_earlier_voters() {
             // They can remove this replica and purge, and no list would tell of it.
-            state.keeping.keepers.release(|seat, _| seat.id == self.state.me);
+            state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
         } else if !state.is_new()
             && !state.own_record().is_open()
             && !state.own_record().has_handed_over()
@@ -30,14 +30,14 @@ impl Census<'_> {
         }
         if is_current && state.is_voting() {
             state.enter_earlier_voters();
-            state.keeping.keepers.release(|seat, record| {
-                let is_overdue = self.is_away_for(seat.id, self.config.forget_after, wall);
-                !self.roster().seats(seat.id, seat.storage)
+            state.keeping.keepers.release(|keeper, record| {
+                let is_overdue = self.is_away_for(keeper.id, self.config.forget_after, wall);
+                !self.roster().seats(keeper.id, keeper.storage)
                     && (record.has_handed_over() || is_overdue)
             });
         }
-        for (seat, _) in self.state.unseated_keepers().filter(|(it, _)| !self.is_live(it.id)) {
-            state.note_away(seat.id, wall);
+        for (keeper, _) in self.state.unseated_keepers().filter(|(it, _)| !self.is_live(it.id)) {
+            state.note_away(keeper.id, wall);
         }
         let (voters, keepers) = (self.roster().voters(), &state.keeping.keepers);
         state.agreement.away.retain(|id, _| voters.contains_key(id) || keepers.contains(*id));
@@ -66,11 +66,12 @@ impl Census<'_> {
 
     /// Returns whether the keeper's id runs with another storage. A peer's badge with another list
     /// may be older than the keeper.
-    fn is_emptied(&self, seat: Seat) -> bool {
-        let own = (seat.id == self.state.me).then_some(self.state.agreement.storage);
-        let heard = || self.peer(seat.id)?.heard.filter(|it| self.state.shares_keepers(&it.badge));
+    fn is_emptied(&self, keeper: KeeperId) -> bool {
+        let own = (keeper.id == self.state.me).then_some(self.state.agreement.storage);
+        let heard =
+            || self.peer(keeper.id)?.heard.filter(|it| self.state.shares_keepers(&it.badge));
         let storage = own.or_else(|| Some(heard()?.badge.holder?.storage));
-        storage.is_some_and(|storage| storage != seat.storage)
+        storage.is_some_and(|storage| storage != keeper.storage)
     }
 
     fn has_voter_in(&self, site: Site) -> bool {
@@ -87,24 +88,24 @@ impl Census<'_> {
     pub(crate) fn owes_hand_over(&self, id: NodeId) -> bool {
         let keepers = self.state.keepers();
         let voter = self.roster().voters().get(&id).filter(|_| !self.is_gone(id));
-        let as_voter = voter.map(|it| Seat { id, storage: it.storage });
-        let as_keeper = keepers.open().map(|(seat, _)| seat).filter(|seat| seat.id == id);
-        let mut seats = as_keeper.chain(as_voter);
-        seats.any(|seat| !keepers.record(seat).has_handed_over() && !self.is_mounted(seat))
+        let as_voter = voter.map(|it| KeeperId { id, storage: it.storage });
+        let as_keeper = keepers.open().map(|(keeper, _)| keeper).filter(|keeper| keeper.id == id);
+        let mut ids = as_keeper.chain(as_voter);
+        ids.any(|keeper| !keepers.record(keeper).has_handed_over() && !self.is_mounted(keeper))
     }
 
-    /// Returns whether a live replica runs on the storage of `seat`, under whichever id.
-    fn is_mounted(&self, seat: Seat) -> bool {
+    /// Returns whether a live replica runs on the storage of `keeper`, under whichever id.
+    fn is_mounted(&self, keeper: KeeperId) -> bool {
         let peers =
             self.peers.iter().filter_map(|it| Some((it.id, it.heard?.badge.holder?.storage)));
         let own = (self.state.me, self.state.agreement.storage);
-        peers.chain([own]).any(|(id, storage)| seat.shares_disk(Seat { id, storage }))
+        peers.chain([own]).any(|(id, storage)| keeper.shares_disk(KeeperId { id, storage }))
     }
 
     /// Returns the absent voters and keepers that have not handed over. A voter that has left while
     /// it was cut off looks like one that has crashed.
     pub(crate) fn pending_hand_overs(&self) -> Vec<NodeId> {
-        let keepers = self.state.keepers().open().map(|(seat, _)| seat.id);
+        let keepers = self.state.keepers().open().map(|(keeper, _)| keeper.id);
         let ids: BTreeSet<NodeId> = self.missing().into_iter().chain(keepers).collect();
         ids.into_iter().filter(|id| !self.is_live(*id) && self.owes_hand_over(*id)).collect()
     }
@@ -130,6 +131,6 @@ impl Census<'_> {
         };
         let intact = self.state.keepers().open().filter(|(_, it)| it.is_intact());
         let foreign = intact.filter(|(_, it)| it.admission.origin != self.roster().id().origin);
-        foreign.map(|(seat, _)| seat.id).filter(is_joining).collect()
+        foreign.map(|(keeper, _)| keeper.id).filter(is_joining).collect()
     }
 }

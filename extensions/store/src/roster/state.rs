@@ -10,7 +10,7 @@ use super::badge::{Badge, Holder, Phase, Suffix};
 use super::join::JoinMark;
 use super::keeping::Keeping;
 use super::ledger::Ledger;
-use super::{Lineage, Roster, RosterClaim, RosterId, StorageId};
+use super::{Origin, Roster, RosterClaim, RosterId, StorageId};
 use crate::model::config::Config;
 
 /// The name of the storage record (mark) that holds the [`Agreement`].
@@ -144,13 +144,13 @@ impl State {
         let before = std::mem::replace(&mut self.agreement.roster, roster.clone());
         (self.agreement.promised, self.agreement.accepted) = (0, None);
         self.welcome(&before);
-        let upgraded = (!self.join.is_joining).then_some(Lineage::UPGRADED);
-        let lineage = if before.exists() { Some(before.id().origin) } else { upgraded };
+        let upgraded = (!self.join.is_joining).then_some(Origin::UPGRADED);
+        let former = if before.exists() { Some(before.id().origin) } else { upgraded };
         let origin = roster.id().origin;
         if !self.is_seated() {
             self.start_joining();
-            self.agreement.keeps_all |= lineage.is_some_and(|lineage| lineage != origin);
-        } else if origin != Lineage::UPGRADED && lineage != Some(origin) {
+            self.agreement.keeps_all |= former.is_some_and(|former| former != origin);
+        } else if origin != Origin::UPGRADED && former != Some(origin) {
             // This replica is a founder of the new roster, so it has missed no purge.
             self.finish_joining();
         }

@@ -15,8 +15,8 @@ use super::state::{Agreement, State};
 use super::*;
 use crate::model::config::Config;
 
-const ORIGIN: Lineage = Lineage::drawn(6);
-const DRAWN: Lineage = Lineage::drawn(98);
+const ORIGIN: Origin = Origin::drawn(6);
+const DRAWN: Origin = Origin::drawn(98);
 const HOUR: Duration = Duration::from_secs(3_600);
 
 fn id(number: u64) -> NodeId {
@@ -32,7 +32,7 @@ fn voter(number: u64) -> Voter {
     Voter { storage: StorageId(100 + number), data_center: Some(site(number).into()) }
 }
 
-fn roster(number: u64, origin: Lineage, voters: &[u64]) -> Roster {
+fn roster(number: u64, origin: Origin, voters: &[u64]) -> Roster {
     Roster::new(number, origin, voters.iter().map(|it| (id(*it), voter(*it))).collect())
 }
 
@@ -194,7 +194,7 @@ fn levels_count_voters() {
 fn a_replica_proposes_one_change() {
     use Intent::{HandOver, Leave, Retire, Stay};
     let remove = |number| Some(Change::Remove(id(number)));
-    let seat = |number, voter| Some(Change::Seat(id(number), voter));
+    let seat = |number, voter| Some(Change::Add(id(number), voter));
     let old = Voter { storage: StorageId::UPGRADED, ..voter(4) };
     type Row<'a> = (&'a [u64], &'a [Other], Intent, u32, Option<Change>);
     let rows: [Row<'_>; 43] = [
@@ -292,12 +292,12 @@ fn a_store_is_founded_only_where_none_can_be() {
     assert_eq!(founded(&holding(&[2, 3]), &[Emptied(2), Forgotten(3)], 1), Some((9, DRAWN, 2)));
     assert_eq!(founded(&holding(&[2]), &[Joins(0), Forgotten(2)], 1), Some((9, DRAWN, 2)));
     assert_eq!(founded(&holding(&[2]), &[Joins(0), Emptied(2)], 1), None, "nobody forgot it");
-    assert_eq!(founded(&empty(), &[Old(2)], 1), Some((1, Lineage::UPGRADED, 1)));
+    assert_eq!(founded(&empty(), &[Old(2)], 1), Some((1, Origin::UPGRADED, 1)));
     let mut upgraded = State::open(id(1), Default::default(), None, StorageId(5));
     [2, 3].into_iter().for_each(|number| upgraded.ledger.meet(id(number)));
     assert_eq!(founded(&upgraded, &[Joins(4)], 1), None);
-    assert_eq!(founded(&upgraded, &[Old(2)], 1), Some((3, Lineage::UPGRADED, 3)));
-    assert_eq!(founded(&upgraded, &[Old(2), Lost(3)], 1), Some((2, Lineage::UPGRADED, 2)));
+    assert_eq!(founded(&upgraded, &[Old(2)], 1), Some((3, Origin::UPGRADED, 3)));
+    assert_eq!(founded(&upgraded, &[Old(2), Lost(3)], 1), Some((2, Origin::UPGRADED, 2)));
     assert_eq!(founded(&upgraded, &[Lost(2), Lost(3)], 1), None, "it may be the minority");
 }
 
@@ -327,7 +327,7 @@ fn old_documents_are_taken_only_from_voters_of_the_same_roster() {
 
 #[test]
 fn a_badge_has_fixed_bytes() {
-    let roster = RosterId { number: 2, origin: Lineage(3), digest: 4 };
+    let roster = RosterId { number: 2, origin: Origin(3), digest: 4 };
     let badge = Badge {
         phase: Phase::Behind,
         holder: Some(Holder { storage: StorageId(1), roster }),

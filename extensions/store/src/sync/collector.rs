@@ -18,7 +18,7 @@ use crate::replica::wire::{AskReceipts, Named, ReceiptsReply};
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::Badge;
 use crate::roster::census::Census;
-use crate::roster::keepers::Seat;
+use crate::roster::keepers::KeeperId;
 use crate::roster::receipts::TombstoneId;
 
 /// How often in each `forget_after` a voter is asked. The first time comes when a purge is overdue
@@ -26,7 +26,7 @@ use crate::roster::receipts::TombstoneId;
 const ROUNDS: u32 = 16;
 
 /// A keeper, and a live voter that is this keeper or may have its receipts.
-type Source = (Seat, NodeId);
+type Source = (KeeperId, NodeId);
 
 /// Asks each source as soon as it appears, and then periodically, until the store is closed.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
@@ -132,12 +132,12 @@ async fn drop_outdated(replica: &Replica) {
 /// otherwise from its receipts.
 pub(super) fn answer(
     replica: &Replica,
-    keeper: Seat,
+    keeper: KeeperId,
     keyspace: &str,
     tombstones: &[(Key, Version)],
 ) -> Result<Option<ReceiptsReply>, Failure> {
     let state = replica.state();
-    if keeper == state.own_seat() && state.is_voting() {
+    if keeper == state.own_id() && state.is_voting() {
         let are_held = replica.index(keyspace, |index| {
             tombstones.iter().map(|(key, version)| index.version(key) >= Some(*version)).collect()
         });

@@ -251,7 +251,7 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
         };
         shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(ForgetError::Closed))?;
         // Another voter may have known of a later term.
-        replica.amend(|state| state.keeping.keepers.release(|seat, _| seat.id == id)).await?;
+        replica.amend(|state| state.keeping.keepers.release(|keeper, _| keeper.id == id)).await?;
     }
     shared.readiness.check();
     Ok(())
@@ -276,7 +276,7 @@ async fn mark_forgotten(replica: &Replica, id: NodeId) -> Result<(), ForgetError
             }
         })?;
         state.ledger.remove(id);
-        state.keeping.keepers.release(|seat, _| seat.id == id);
+        state.keeping.keepers.release(|keeper, _| keeper.id == id);
         Ok::<_, ForgetError>(owes_hand_over)
     });
     if marked.await?? {

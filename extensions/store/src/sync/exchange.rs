@@ -23,7 +23,7 @@ use crate::replica::index::Listed;
 use crate::replica::taking::Sender;
 use crate::replica::wire::{
     self, ArchivedCompared, ArchivedFetched, ArchivedReplicateReply, ArchivedRootsReply, Compare,
-    Fetch, Invalid, Origin, Replicate, ReplicateReply,
+    Fetch, Freshness, Invalid, Replicate, ReplicateReply,
 };
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::{Badge, Phase};
@@ -445,7 +445,7 @@ impl<'a> Exchange<'a> {
         // would refuse them.
         let state = self.replica.state();
         let is_unsettled =
-            |entry: &Entry| state.keepers().is_unsettled(state.own_seat(), entry.version);
+            |entry: &Entry| state.keepers().is_unsettled(state.own_id(), entry.version);
         let is_upgraded = self.terms.badge.suffix.is_some();
         match self.terms.surplus {
             Surplus::Kept => {}
@@ -500,7 +500,7 @@ impl<'a> Exchange<'a> {
     async fn take(
         &self,
         name: &str,
-        origin: Origin,
+        origin: Freshness,
         documents: Vec<(Key, Document)>,
     ) -> Result<ReplicateReply, Failure> {
         let is_newer = |(key, document): &(Key, Document)| {

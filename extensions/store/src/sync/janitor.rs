@@ -53,8 +53,8 @@ impl Janitor {
     /// Logs the absent keepers, unless they are the ones that were `reported` last.
     fn report_keepers(&self, reported: &mut Vec<String>) {
         let (state, live) = (self.replica.state(), self.replica.peers());
-        let absent = state.unseated_keepers().filter(|(seat, _)| !live.contains(&seat.id));
-        let ids: Vec<String> = absent.map(|(seat, _)| seat.id.to_string()).collect();
+        let absent = state.unseated_keepers().filter(|(keeper, _)| !live.contains(&keeper.id));
+        let ids: Vec<String> = absent.map(|(keeper, _)| keeper.id.to_string()).collect();
         if ids != *reported && !ids.is_empty() && self.is_first() {
             tracing::warn!(
                 target: "chinwag::store",

@@ -17,7 +17,7 @@ use super::{acceptor, peers};
 use crate::replica::Failure;
 use crate::replica::wire::{Motion, Vote};
 use crate::roster::changes::Intent;
-use crate::roster::{Change, Lineage, Roster, RosterId};
+use crate::roster::{Change, Origin, Roster, RosterId};
 
 /// The upper bound of the random back-off after the first failed ballot. It doubles with each
 /// further failure. Twice the duration of the ballot is added to it.
@@ -84,7 +84,7 @@ impl Proposer {
         if intent == Intent::Stay && !shared.survey.has_found_cluster()? {
             return Ok(idle);
         }
-        let drawn = Lineage::drawn(self.rng.next_u64());
+        let drawn = Origin::drawn(self.rng.next_u64());
         let (under, proposal, may_found) = replica.census(|census| {
             let has_copied = !shared.readiness.compared(census.state).is_empty();
             let change = census.change(intent, now.wall, has_copied);
@@ -99,7 +99,7 @@ impl Proposer {
             return self.found(drawn).await;
         }
         let Some((change, next)) = proposal else { return Ok(idle) };
-        if matches!(change, Change::Seat(..)) {
+        if matches!(change, Change::Add(..)) {
             replica.become_keeper().await?;
         }
         let removes = if let Change::Remove(id) = change { Some(id) } else { None };
@@ -115,7 +115,7 @@ impl Proposer {
 
     /// Creates and adopts a new roster without a ballot, with the random origin `drawn`. Returns
     /// `None` on success, or the time at which to try again if it must wait.
-    async fn found(&mut self, drawn: Lineage) -> Result<Option<Instant>, Failure> {
+    async fn found(&mut self, drawn: Origin) -> Result<Option<Instant>, Failure> {
         let (replica, survey) = (&self.shared.replica, &self.shared.survey);
         survey.ask().await?;
         let (now, has_seeds) = replica.node().map(|it| (it.now().mono, !it.seeds().is_empty()))?;
@@ -126,7 +126,7 @@ impl Proposer {
         let Some(roster) = roster.filter(|_| !is_unused || !replica.is_joining()) else {
             return Ok(Some(now + UPKEEP_EVERY));
         };
-        if has_seeds && !is_alone && roster.id().origin != Lineage::UPGRADED {
+        if has_seeds && !is_alone && roster.id().origin != Origin::UPGRADED {
             let wait = FOUNDING_WAIT_MAX.min(self.shared.config.timeout / 4);
             let until = *self.founds_since.get_or_insert(now) + wait;
             if now < until {

@@ -15,9 +15,9 @@ use crate::model::range::Range;
 use crate::replica::members;
 use crate::replica::taking::Sender;
 use crate::replica::wire::{
-    self, Agree, Agreed, ArchivedOriginClaim, AskReceipts, Compare, Compared, Confirm, Confirmed,
-    Doc, Fetch, Fetched, Invalid, MergeKeepers, Motion, OriginClaim, Purge, Read, ReadReply,
-    ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned,
+    self, Agree, Agreed, ArchivedFreshnessClaim, AskReceipts, Compare, Compared, Confirm,
+    Confirmed, Doc, Fetch, Fetched, FreshnessClaim, Invalid, MergeKeepers, Motion, Purge, Read,
+    ReadReply, ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned,
 };
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::{self, Badge};
@@ -104,7 +104,7 @@ impl StoreService {
         Ok(statement)
     }
 
-    fn sender(&self, cx: &Context, origin: &ArchivedOriginClaim) -> Result<Sender, Status> {
+    fn sender(&self, cx: &Context, origin: &ArchivedFreshnessClaim) -> Result<Sender, Status> {
         let origin = self.replica.checked(origin.check(cx.caller().epoch))?;
         let badge = self.replica.checked(Badge::of(cx.headers()))?;
         Ok(Sender { id: cx.caller().id, origin, badge })
@@ -191,7 +191,7 @@ impl Handler<Fetch> for StoreService {
 impl StoreService {
     async fn fetch(
         &self,
-        origin: OriginClaim,
+        origin: FreshnessClaim,
         keyspace: &str,
         ranges: &[Range],
         mut after: Option<Key>,

@@ -10,7 +10,7 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, VALUE_LEN_MAX};
 use crate::replica::Failure;
 use crate::replica::error::{LimitError, TooFew, WriteError};
-use crate::replica::wire::{ArchivedReplicateReply, Doc, OriginClaim, Replicate, Ticket};
+use crate::replica::wire::{ArchivedReplicateReply, Doc, FreshnessClaim, Replicate, Ticket};
 use crate::roster::badge::Badge;
 use crate::storage::any::StorageError;
 use crate::sync::gather::gather;
@@ -143,7 +143,7 @@ impl Keyspace {
 struct Stored {
     node: Node,
     until: Instant,
-    origin: (OriginClaim, Badge),
+    origin: (FreshnessClaim, Badge),
     documents: Vec<(Key, Document)>,
 }
 
@@ -166,7 +166,7 @@ struct Sending<'a> {
     until: Instant,
     /// This replica's sequence number and roster status, captured before the write's versions were
     /// chosen. Receivers use them to refuse documents that predate a purge.
-    origin: (OriginClaim, Badge),
+    origin: (FreshnessClaim, Badge),
     documents: &'a [(Key, Document)],
 }
 

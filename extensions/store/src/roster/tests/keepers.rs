@@ -2,16 +2,16 @@
 
 use super::*;
 use crate::model::document::Version;
-use crate::roster::keepers::{Keepers, KeepersClaim, Record, RecordClaim, Seat};
+use crate::roster::keepers::{KeeperId, Keepers, KeepersClaim, Record, RecordClaim};
 use crate::roster::keeping::Keeping;
 
-fn seat(number: u64) -> Seat {
-    Seat { id: id(number), storage: voter(number).storage }
+fn keeper(number: u64) -> KeeperId {
+    KeeperId { id: id(number), storage: voter(number).storage }
 }
 
 /// Returns the record of a replica with its latest and its released term.
-fn record((number, latest, released): (u64, u64, u64)) -> (Seat, Record) {
-    (seat(number), Record { released, ..Record::of_term(latest) })
+fn record((number, latest, released): (u64, u64, u64)) -> (KeeperId, Record) {
+    (keeper(number), Record { released, ..Record::of_term(latest) })
 }
 
 fn list(records: impl IntoIterator<Item = (u64, u64, u64)>) -> Keepers {
@@ -53,7 +53,7 @@ fn a_released_keeper_is_not_intact_until_it_has_voted_again() {
 fn own_writes_are_unsettled_until_their_term_is_handed_over_or_released() {
     let unsettled = |state: &State, writer| {
         let version = |stamp| Version { stamp: Timestamp::from_raw(stamp), node: id(writer) };
-        [5, 15, 25].map(|stamp| state.keepers().is_unsettled(seat(1), version(stamp)))
+        [5, 15, 25].map(|stamp| state.keepers().is_unsettled(keeper(1), version(stamp)))
     };
     let mut state = founder();
     state.begin_term(Timestamp::from_raw(20));

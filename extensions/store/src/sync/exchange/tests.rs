@@ -4,7 +4,7 @@ use chinwag_sim::{World, check, millis, secs};
 
 use super::*;
 use crate::replica::wire::{
-    Compared, Doc, Fetched, OriginClaim, ReadTurn, Roots, RootsReply, Ticket,
+    Compared, Doc, Fetched, FreshnessClaim, ReadTurn, Roots, RootsReply, Ticket,
 };
 use crate::roster::claims::later;
 use crate::roster::ledger::{self, Ledger};
@@ -95,7 +95,7 @@ impl Handler<Fetch> for Liar {
         };
         let documents = vec![Doc { key: vec![1], stamp: stamp.into(), node: 1, value: None }];
         let turn = ReadTurn { epoch: 1, count: 1 }.into();
-        let origin = OriginClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
+        let origin = FreshnessClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
         Ok(Fetched { origin, documents, more })
     }
 }
@@ -162,7 +162,7 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
         world.run_for(secs(20)).await;
         let turn = ReadTurn { epoch: nodes[2].epoch().get(), count: 1 };
         let origin =
-            OriginClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
+            FreshnessClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
         let doc = Doc { key: vec![1], stamp: 7.into(), node: 3, value: Some(vec![7]) };
         let message = Replicate { origin, keyspace: "k".into(), documents: vec![doc] };
         nodes[2].client::<StoreService>(1).call(&message).await.expect("taken");
@@ -188,7 +188,7 @@ fn a_document_of_tomorrow_waits_alone() {
         world.run_for(secs(5)).await;
         let turn = ReadTurn { epoch: nodes[2].epoch().get(), count: 1 };
         let origin =
-            OriginClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
+            FreshnessClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
         let tomorrow = later(nodes[0].now().wall, crate::model::limits::STAMP_AHEAD_MAX);
         let doc = |key: u8, stamp: u64| Doc {
             key: vec![key],
@@ -236,7 +236,7 @@ impl Handler<Fetch> for Dripping {
         let key = next.min().expect("there are enough").1.as_bytes().to_vec();
         self.0.sleep(millis(50)).await;
         let turn = ReadTurn { epoch: 1, count: 1 }.into();
-        let origin = OriginClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
+        let origin = FreshnessClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
         let doc = Doc { key: key.clone(), stamp: 5.into(), node: 2, value: Some(vec![7]) };
         Ok(Fetched { origin, documents: vec![doc], more: Some((0, Some(key))) })
     }

@@ -7,7 +7,7 @@ use crate::model::limits::{
     KEY_LEN_MAX, KEYSPACE_LEN_MAX, KEYSPACES_MAX, ROSTER_MAX, VALUE_LEN_MAX,
 };
 use crate::replica::wire::{
-    ArchivedReplicateReply, MotionClaim, Named, Origin, OriginClaim, ReadTurn, Ticket,
+    ArchivedReplicateReply, Freshness, FreshnessClaim, MotionClaim, Named, ReadTurn, Ticket,
 };
 use crate::roster::RosterClaim;
 use crate::roster::ledger::{Absence, AbsenceClaim, Ledger};
@@ -31,9 +31,9 @@ impl Stranger {
         self.client.call(message).await
     }
 
-    fn origin(&self, count: u64, ticket: Ticket) -> OriginClaim {
+    fn origin(&self, count: u64, ticket: Ticket) -> FreshnessClaim {
         let turn = ReadTurn { epoch: self.epoch.get(), count };
-        OriginClaim { turn: turn.into(), cleansed: 0.into(), ticket }
+        FreshnessClaim { turn: turn.into(), cleansed: 0.into(), ticket }
     }
 }
 
@@ -279,7 +279,7 @@ fn the_turn_of_an_earlier_run_is_refused() {
         let (store, stranger) = store_and_stranger(&world).await;
         let message = |epoch| {
             let turn = ReadTurn { epoch, count: 1 }.into();
-            let origin = OriginClaim { turn, ..stranger.origin(1, Ticket::default()) };
+            let origin = FreshnessClaim { turn, ..stranger.origin(1, Ticket::default()) };
             Replicate { origin, keyspace: "k".into(), documents: vec![doc(b"a", 5, b"old")] }
         };
         for epoch in [0, stranger.epoch.get() - 1] {
@@ -480,7 +480,7 @@ fn a_key_is_superseded_once() {
         for store in &stores[1..] {
             let document = Document { version, value: Some("newer".into()) };
             let turn = ReadTurn { epoch: 1, count: 1 };
-            let origin = Origin { turn, cleansed: 0, ticket: Ticket::default() };
+            let origin = Freshness { turn, cleansed: 0, ticket: Ticket::default() };
             let sender = Sender { id: 1.into(), origin, badge: stores[0].shared.replica.badge() };
             let documents = vec![(crate::Key::from(1), document)];
             let taken = store.shared.replica.take(sender, "k", documents).await;
