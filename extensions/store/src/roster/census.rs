@@ -8,7 +8,7 @@ use chinwag::NodeId;
 use chinwag::protocol::time::WallTime;
 
 use super::badge::{Badge, Phase};
-use super::ledger::{Absence, Statement};
+use super::ledger::Statement;
 use super::state::State;
 use super::{Roster, Voter};
 use crate::model::config::Config;
@@ -227,19 +227,6 @@ impl<'a> Census<'a> {
         self.peers.iter().filter(|peer| !is_in_touch(peer)).map(|peer| peer.id).collect()
     }
 
-    /// Returns the purges that the local replica has missed, as the median of the other live
-    /// voters' reports (PROTOCOL.md §6.9.5).
-    pub(crate) fn own_absence(&self) -> Absence {
-        let (roster, me) = (self.roster(), self.state.me);
-        let stated = |peer: &Peer<'_>| {
-            let is_current = peer.heard.is_some_and(|heard| heard.badge.holds(roster.id()));
-            peer.statement().filter(|_| is_current).map(|it| it.absence(me)).unwrap_or_default()
-        };
-        let mut absences: Vec<Absence> = self.voting_peers().map(stated).collect();
-        absences.sort_by_key(|absence| std::cmp::Reverse(absence.generation));
-        absences.get(absences.len() / 2).copied().unwrap_or_default()
-    }
-
     /// Returns a copy of the state, updated from the ledger (`statement`) that `peer` has sent:
     /// which absent replicas exist, have left or are removed, and the peer's own purge generation.
     pub(crate) fn informed(&self, peer: NodeId, statement: &Statement) -> State {
@@ -305,14 +292,7 @@ impl<'a> Census<'a> {
         if let Some(id) = self.predecessor() {
             state.ledger.note_lost(id);
         }
-        if state.is_seated() {
-            state.ledger.own.merge(self.own_absence());
-            if !state.ledger.is_cleansed() && state.is_voting() {
-                // An earlier version has purged without this replica, so it is not intact.
-                state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
-                state.start_joining();
-            }
-        }
+        self.review_own_absence(&mut state);
         state
     }
 

@@ -7,7 +7,7 @@ use chinwag::NodeId;
 use chinwag::protocol::time::WallTime;
 
 use super::census::{Census, Peer};
-use super::keeping::BEFORE_UPGRADE;
+use super::keepers::TERM_BEFORE;
 use super::{Change, Origin, Roster, Voter};
 use crate::model::limits::ROSTER_MAX;
 
@@ -146,26 +146,7 @@ impl Census<'_> {
         if self.has_moved(self.state.me, self.data_center) {
             return Some(Change::Add(self.state.me, self.own_voter()));
         }
-        let voters = self.roster().voters();
-        let seat = |peer: &Peer<'_>| {
-            let voter = match voters.get(&peer.id) {
-                Some(voter) if self.has_moved(peer.id, peer.data_center) => {
-                    Voter { storage: voter.storage, ..peer.voter() }
-                }
-                None if voters.len() < ROSTER_MAX && self.is_cleansed(peer) => peer.voter(),
-                _ => return None,
-            };
-            Some(Change::Add(peer.id, voter))
-        };
-        self.peers.iter().filter(|peer| peer.is_old).find_map(seat)
-    }
-
-    /// Returns whether `peer`, a replica of an earlier release, reports that it has finished
-    /// joining and has cleaned up after every purge that it missed.
-    fn is_cleansed(&self, peer: &Peer<'_>) -> bool {
-        let generation = self.state.ledger.standing(peer.id).absence.generation;
-        let statement = peer.statement().filter(|_| !peer.is_joining());
-        statement.is_some_and(|it| it.is_cleansed && it.cleansed >= generation)
+        self.old_peer_addition()
     }
 
     /// Returns the next roster change for a joining replica that has copied the data. First it
@@ -188,7 +169,7 @@ impl Census<'_> {
         }
     }
 
-    fn own_voter(&self) -> Voter {
+    pub(super) fn own_voter(&self) -> Voter {
         Voter { storage: self.state.agreement.storage, data_center: Some(self.data_center.into()) }
     }
 
@@ -227,7 +208,7 @@ impl Census<'_> {
             return None;
         }
         let is_new = |peer: &Peer<'_>| {
-            peer.heard.and_then(|it| it.badge.suffix).is_some_and(|it| it.term == BEFORE_UPGRADE)
+            peer.heard.and_then(|it| it.badge.suffix).is_some_and(|it| it.term == TERM_BEFORE)
         };
         if self.peers.iter().any(is_new) {
             // It begins its first term as soon as it sees that there is no voter.
@@ -238,22 +219,5 @@ impl Census<'_> {
             peers.chain([(me, self.own_voter())]).take(ROSTER_MAX).collect();
         let number = roster.id().number + voters.len() as u64;
         (2 * voters.len() > self.config.counted_min()).then(|| Roster::new(number, drawn, voters))
-    }
-
-    /// Returns the first roster for a store that was created by an earlier release, or `None` until
-    /// that release would have a quorum (PROTOCOL.md §6.9.2).
-    fn upgrade(&self) -> Option<Roster> {
-        let own = (!self.state.join.is_joining).then(|| (self.state.me, self.own_voter()));
-        let peers = self.peers.iter().filter(|peer| peer.has_store());
-        let mut voters: BTreeMap<_, _> = peers.map(|it| (it.id, it.voter())).chain(own).collect();
-        if voters.len() <= self.missing().len() {
-            return None;
-        }
-        // The earlier release stops counting a lost replica as soon as a majority is live.
-        let counts = |id: &NodeId| !self.state.ledger.standing(*id).is_lost;
-        let absent = self.absent_members().into_iter().filter(counts);
-        voters.extend(absent.map(|id| (id, Voter::default())));
-        let number = voters.len() as u64;
-        (voters.len() <= ROSTER_MAX).then(|| Roster::new(number, Origin::UPGRADED, voters))
     }
 }

@@ -14,6 +14,10 @@ use super::{Origin, Site, StorageId};
 use crate::model::document::Version;
 use crate::model::limits::ROSTER_MAX;
 
+/// The term that stands for a storage's time before it first became a keeper. It is released from
+/// the start, unless the storage has voted under a release without keepers.
+pub(super) const TERM_BEFORE: u64 = 1;
+
 /// The records of present and former keepers. A former keeper's record stays, so that an outdated
 /// list cannot make it a keeper again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
 
 use super::badge::Badge;
-use super::keepers::{Admission, KeeperId, Keepers, KeepersClaim, Record, Term};
+use super::keepers::{Admission, KeeperId, Keepers, KeepersClaim, Record, TERM_BEFORE, Term};
 use super::state::State;
 use super::{Site, Voter};
 use crate::model::document::Version;
@@ -13,9 +13,6 @@ use crate::model::limits::GENERATION_MAX;
 
 /// The name of the storage record (mark) that holds the [`Keeping`].
 pub(crate) const MARK: &str = "v1.keepers";
-
-/// The term that stands for a storage's time under versions up to 0.1.4, which have no list.
-pub(super) const BEFORE_UPGRADE: u64 = 1;
 
 /// The most terms whose starts a replica remembers.
 const TERMS_MAX: usize = 256;
@@ -52,17 +49,12 @@ impl State {
         self.keepers().open().filter(|(keeper, _)| !self.roster().seats(keeper.id, keeper.storage))
     }
 
-    /// Gives the replica a record, if it has none. A joining one may have missed purges, unless it
-    /// is upgraded in the middle of a merge.
+    /// Gives the replica a record, if it has none.
     pub(super) fn enter_keepers(&mut self) {
-        let mut record = Record::of_term(BEFORE_UPGRADE);
-        if self.own_record() == Record::default() && self.join.is_joining {
-            match self.agreement.keeps_all && self.keeping == Keeping::default() {
-                true => record.admission.term = BEFORE_UPGRADE,
-                false => record.released = BEFORE_UPGRADE,
-            }
+        if self.own_record() == Record::default() {
+            let new = Record { released: TERM_BEFORE, ..Record::of_term(TERM_BEFORE) };
+            self.note_own(self.upgraded_record().unwrap_or(new));
         }
-        self.note_own(record);
     }
 
     /// Makes the replica a keeper of its writes from `since` on (PROTOCOL.md §6.10.1).
@@ -116,22 +108,6 @@ impl State {
         Admission { term, roster: roster.number, origin: roster.origin, site }
     }
 
-    /// Enters the voters that an earlier version has admitted, and which may never run this one
-    /// (PROTOCOL.md §6.9.6). The local replica is among them even if it has no roster yet.
-    pub(super) fn enter_earlier_voters(&mut self) {
-        let voters = self.roster().voters().iter();
-        let ids = voters.map(|(id, voter)| KeeperId { id: *id, storage: voter.storage });
-        let records = ids.chain([self.own_id()]).filter_map(|keeper| {
-            let known = self.keepers().record(keeper);
-            let admission = self.admission(keeper.id, BEFORE_UPGRADE);
-            let record = Record { admission, ..Record::of_term(BEFORE_UPGRADE) };
-            let is_forgotten = self.ledger.standing(keeper.id).is_removed();
-            (known.admission.term == 0 && known.released == 0 && !is_forgotten)
-                .then_some((keeper, record))
-        });
-        self.keeping.keepers.merge(records.collect());
-    }
-
     /// Returns whether the local replica has lost its vote, but no purge has passed it by. None of
     /// its documents can then bring a deleted key back (PROTOCOL.md §6.10.4).
     pub(crate) fn is_intact(&self) -> bool {
@@ -150,7 +126,7 @@ impl State {
     pub(crate) fn handle_keepers(&mut self, records: Vec<(KeeperId, Record)>) {
         for (keeper, record) in &records {
             // The keeper may have run again since this replica saw it go.
-            if record.term > self.keepers().record(*keeper).term.max(BEFORE_UPGRADE) {
+            if record.term > self.keepers().record(*keeper).term.max(TERM_BEFORE) {
                 self.agreement.away.remove(&keeper.id);
             }
         }

@@ -16,6 +16,7 @@ pub(crate) mod changes;
 pub(crate) mod claims;
 pub(crate) mod clocks;
 pub(crate) mod count;
+mod earlier;
 pub(crate) mod join;
 pub(crate) mod keepers;
 pub(crate) mod keeping;

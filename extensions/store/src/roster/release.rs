@@ -16,19 +16,10 @@ impl Census<'_> {
     /// (PROTOCOL.md §6.10.3).
     pub(super) fn review_keepers(&self, state: &mut State, wall: WallTime) {
         state.keeping.keepers.release(|keeper, _| self.is_emptied(keeper));
-        let is_current = self.is_current();
-        if is_current && self.has_only_earlier_voters() {
-            // They can remove this replica and purge, and no list would tell of it.
-            state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
-        } else if !state.is_new()
-            && !state.own_record().is_open()
-            && !state.own_record().has_handed_over()
-        {
-            state.begin_term(Timestamp::at(wall));
-        } else if is_current && state.is_voting() && self.lacks_admission() {
-            state.note_admission();
+        if !self.release_among_earlier_voters(state) {
+            self.review_own_record(state, wall);
         }
-        if is_current && state.is_voting() {
+        if self.is_current() && state.is_voting() {
             state.enter_earlier_voters();
             state.keeping.keepers.release(|keeper, record| {
                 let is_overdue = self.is_away_for(keeper.id, self.config.forget_after, wall);
@@ -43,8 +34,18 @@ impl Census<'_> {
         state.agreement.away.retain(|id, _| voters.contains_key(id) || keepers.contains(*id));
     }
 
+    /// Begins a new term if the local replica was given up, and otherwise records its admission.
+    fn review_own_record(&self, state: &mut State, wall: WallTime) {
+        let own = state.own_record();
+        if !state.is_new() && !own.is_open() && !own.has_handed_over() {
+            state.begin_term(Timestamp::at(wall));
+        } else if self.is_current() && state.is_voting() && self.lacks_admission() {
+            state.note_admission();
+        }
+    }
+
     /// Returns whether a majority of the voters holds the local roster and list of keepers.
-    fn is_current(&self) -> bool {
+    pub(super) fn is_current(&self) -> bool {
         let agrees = |it: &&Peer<'_>| it.heard.is_some_and(|it| self.state.agrees(&it.badge));
         let count =
             self.voting_peers().filter(agrees).count() + usize::from(self.state.is_voting());
@@ -56,12 +57,6 @@ impl Census<'_> {
         let own = self.state.own_record();
         let due = self.state.admission(self.state.me, own.term);
         !own.is_intact() || (own.admission.origin, own.admission.site) != (due.origin, due.site)
-    }
-
-    /// Returns whether other voters are live, and all of them run 0.1.4 or earlier.
-    fn has_only_earlier_voters(&self) -> bool {
-        let is_earlier = |it: &Peer<'_>| it.heard.is_some_and(|it| it.badge.suffix.is_none());
-        self.voting_peers().next().is_some() && self.voting_peers().all(is_earlier)
     }
 
     /// Returns whether the keeper's id runs with another storage. A peer's badge with another list
@@ -108,15 +103,6 @@ impl Census<'_> {
         let keepers = self.state.keepers().open().map(|(keeper, _)| keeper.id);
         let ids: BTreeSet<NodeId> = self.missing().into_iter().chain(keepers).collect();
         ids.into_iter().filter(|id| !self.is_live(*id) && self.owes_hand_over(*id)).collect()
-    }
-
-    /// Returns whether the local joining replica drops none of its documents (PROTOCOL.md §6.10.4).
-    /// Voters of 0.1.4 alone hold back no purge for a keeper, so their rule applies then.
-    pub(crate) fn keeps_all(&self) -> bool {
-        match self.has_only_earlier_voters() {
-            true => self.state.agreement.keeps_all,
-            false => self.state.is_intact(),
-        }
     }
 
     /// Returns the live replicas of a store that has lost a merge, if they do not vote yet and the
