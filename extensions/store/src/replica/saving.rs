@@ -87,19 +87,14 @@ async fn has_purged_up_to(
 }
 
 impl Replica {
-    /// Begins and saves the term of this start. `written` is the greatest stamp of the replica's
-    /// own documents, which belong to earlier terms even if the clock is behind now. A new replica
-    /// waits for [`Self::become_keeper`], unless it has such documents.
+    /// Begins and saves the term of this start, as [`State::handle_start`] describes.
     pub(super) async fn begin_term(
         &self,
         node: &Node,
         written: Timestamp,
     ) -> Result<(), StorageError> {
-        let after = Timestamp::from_raw(written.get().saturating_add(1));
         let mut state = State::clone(&self.state());
-        if !state.is_new() || after > Timestamp::at(node.now().wall) {
-            state.begin_term(after.max(Timestamp::at(node.now().wall)));
-        }
+        state.handle_start(Timestamp::at(node.now().wall), written);
         // This also shows, before the first write, whether the storage waits.
         let mark = state.keeping.to_mark(state.ledger.floor);
         self.call(|storage| storage.save_mark(keeping::MARK, mark)).await?;

@@ -57,6 +57,21 @@ impl State {
         }
     }
 
+    /// Begins the term of a start at `now`, unless the replica is new. `written` is the greatest
+    /// stamp of its own documents, which belong to earlier terms even if the clock is behind now.
+    pub(crate) fn handle_start(&mut self, now: Timestamp, written: Timestamp) {
+        let after = Timestamp::from_raw(written.get().saturating_add(1));
+        if !self.is_new() || after > now {
+            self.begin_term(after.max(now));
+        }
+    }
+
+    /// Gives up the replica `id`, as a voter and as a keeper.
+    pub(crate) fn forget(&mut self, id: NodeId) {
+        self.ledger.remove(id);
+        self.keeping.keepers.release(|keeper, _| keeper.id == id);
+    }
+
     /// Makes the replica a keeper of its writes from `since` on (PROTOCOL.md §6.10.1).
     pub(crate) fn begin_term(&mut self, since: Timestamp) {
         let own = self.own_record();

@@ -1,4 +1,5 @@
 mod keepers;
+mod transitions;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -275,8 +275,7 @@ async fn mark_forgotten(replica: &Replica, id: NodeId) -> Result<(), ForgetError
                 (false, true) => Ok(census.owes_hand_over(id)),
             }
         })?;
-        state.ledger.remove(id);
-        state.keeping.keepers.release(|keeper, _| keeper.id == id);
+        state.forget(id);
         Ok::<_, ForgetError>(owes_hand_over)
     });
     if marked.await?? {

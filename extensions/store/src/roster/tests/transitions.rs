@@ -1,0 +1,179 @@
+//! The tables of PROTOCOL.md §6.10.7, for replica 1 beside the voters 2 and 3.
+
+use super::*;
+use crate::model::document::Version;
+use crate::roster::keepers::TERM_BEFORE;
+
+const START: WallTime = WallTime::from_nanos(0);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Stage {
+    New,
+    Entered,
+    Intact,
+    HandedOver,
+    Released,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Restart,
+    FirstTerm,
+    Vote,
+    Removal,
+    HandOver,
+    Forget,
+    EmptyDisk,
+    NewId,
+    HoursAway(u32),
+    Review,
+}
+
+/// Replica 1, and the voter 2. Both have the same list of keepers after each event.
+struct Pair {
+    keeper: State,
+    voter: State,
+}
+
+fn new_replica(number: u64, storage: StorageId) -> State {
+    let join = JoinMark { is_joining: true, ..JoinMark::default() };
+    State::open(id(number), (Default::default(), None, join), None, storage)
+}
+
+/// Gives `ask` the census of `state` beside the voter 3, which agrees with it.
+fn census<T>(state: &State, ask: impl FnOnce(&Census<'_>) -> T) -> T {
+    let (config, data_center) = (&Config::default(), site(3));
+    let holder = Some(Holder { storage: voter(3).storage, roster: state.roster().id() });
+    let badge = Badge { phase: Phase::Ready, holder, ..state.badge(true, config) };
+    let heard = Heard { epoch: 1, badge, statement: None, was_joining: false };
+    let peer =
+        Peer { id: id(3), data_center, is_old: false, says_joining: false, heard: Some(&heard) };
+    ask(&Census { state, config, data_center, peers: vec![peer] })
+}
+
+fn review(state: &mut State, wall: WallTime) {
+    *state = census(state, |it| it.reviewed(wall, &[]));
+}
+
+impl Pair {
+    fn at(stage: Stage) -> Self {
+        let [keeper, voter] = [1, 2].map(|it| new_replica(it, voter(it).storage));
+        let mut pair = Self { keeper, voter };
+        pair.voter.begin_first_term(START);
+        // The first of these gives both a roster, and each further one leads to the next stage.
+        let events =
+            [Event::Removal, Event::FirstTerm, Event::Vote, Event::HandOver, Event::Removal];
+        events[..=stage as usize].iter().for_each(|event| pair.handle(*event));
+        pair
+    }
+
+    fn set_voters(&mut self, voters: &[u64]) {
+        let next = roster(self.voter.roster().id().number + 1, ORIGIN, voters);
+        self.keeper.handle_roster(&next);
+        self.voter.handle_roster(&next);
+    }
+
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::Restart => {
+                self.keeper.handle_start(Timestamp::from_raw(5), Timestamp::default())
+            }
+            Event::FirstTerm => self.keeper.begin_first_term(START),
+            Event::Vote => {
+                self.set_voters(&[1, 2, 3]);
+                self.keeper.finish_joining();
+            }
+            Event::Removal => self.set_voters(&[2, 3]),
+            Event::HandOver => self.keeper.note_hand_over(Timestamp::at(START)),
+            Event::Forget => self.voter.forget(id(1)),
+            Event::EmptyDisk => self.meet(new_replica(1, StorageId(5)), |it| review(it, START)),
+            Event::NewId => self.meet(new_replica(4, voter(1).storage), State::finish_joining),
+            Event::HoursAway(hours) => {
+                review(&mut self.voter, WallTime::from_nanos(nanos(HOUR * hours)))
+            }
+            Event::Review => review(&mut self.keeper, START),
+        }
+        self.voter.handle_keepers(self.keeper.keepers().records().collect());
+        review(&mut self.voter, START);
+        self.keeper.handle_keepers(self.voter.keepers().records().collect());
+    }
+
+    /// Has a further replica learn the voter's state, `act`, and report back.
+    fn meet(&mut self, mut other: State, act: fn(&mut State)) {
+        other.handle_roster(self.voter.roster());
+        other.handle_keepers(self.voter.keepers().records().collect());
+        act(&mut other);
+        self.voter.handle_keepers(other.keepers().records().collect());
+    }
+
+    fn stage(&self) -> Stage {
+        match self.keeper.own_record() {
+            it if it.term == TERM_BEFORE => Stage::New,
+            it if it.released == it.term => Stage::Released,
+            it if it.handed_over == it.term => Stage::HandedOver,
+            it if it.admission.term > it.released => Stage::Intact,
+            _ => Stage::Entered,
+        }
+    }
+}
+
+/// The columns: purges wait, it is pending, the floor spares its writes, and it spares everything.
+#[test]
+fn each_state_has_its_effects() {
+    for (stage, expected) in [
+        (Stage::New, [false; 4]),
+        (Stage::Entered, [true, true, true, false]),
+        (Stage::Intact, [true; 4]),
+        (Stage::HandedOver, [true, false, true, true]),
+        (Stage::Released, [false; 4]),
+    ] {
+        let mut pair = Pair::at(stage);
+        assert_eq!(pair.stage(), stage);
+        pair.keeper.start_joining();
+        let (voter, badge) = (&pair.voter, pair.keeper.badge(false, &Config::default()));
+        let spares_all = voter.floor_for(id(1), &badge, 0).is_none();
+        let write = Version { stamp: Timestamp::from_raw(9), node: id(1) };
+        let spares_own = spares_all || voter.is_unsettled_at(id(1), &badge, write);
+        let is_pending = census(voter, |it| it.pending_hand_overs() == [id(1)]);
+        assert_eq!(
+            [voter.keepers().contains(id(1)), is_pending, spares_own, spares_all],
+            expected,
+            "{stage:?}"
+        );
+    }
+}
+
+#[test]
+fn each_event_leads_to_its_state() {
+    use Event::*;
+    use Stage::*;
+    let rows: &[(Stage, &[Event], Stage)] = &[
+        (New, &[Restart, Review], New),
+        (New, &[FirstTerm], Entered),
+        (Entered, &[Restart], Entered),
+        (Entered, &[Vote], Intact),
+        (Entered, &[HandOver], Released),
+        (Entered, &[Forget], Released),
+        (Entered, &[EmptyDisk], Released),
+        (Entered, &[HoursAway(168)], Released),
+        (Intact, &[Restart], Intact),
+        (Intact, &[Removal, HoursAway(167)], Intact),
+        (Intact, &[HoursAway(168)], Intact),
+        (Intact, &[HandOver], HandedOver),
+        (Intact, &[Removal, HandOver], Released),
+        (Intact, &[Forget], Released),
+        (Intact, &[EmptyDisk], Released),
+        (Intact, &[Removal, HoursAway(168)], Released),
+        (Intact, &[NewId], Released),
+        (Intact, &[Removal, Forget, Review], Entered),
+        (HandedOver, &[Restart], Intact),
+        (HandedOver, &[Removal], Released),
+        (Released, &[Review], Released),
+        (Released, &[Restart], Entered),
+    ];
+    for (from, events, to) in rows {
+        let mut pair = Pair::at(*from);
+        events.iter().for_each(|event| pair.handle(*event));
+        assert_eq!(pair.stage(), *to, "{from:?} {events:?}");
+    }
+}
