@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chinwag::protocol::time::Instant;
+use chinwag::protocol::time::{Instant, WallTime, nanos};
 use chinwag::{Code, NodeId, Status, Timestamp};
 use futures_lite::future::yield_now;
 use futures_util::future::join_all;
@@ -78,7 +78,10 @@ fn sources(census: &Census<'_>) -> Vec<Source> {
 /// Asks `voter` for the receipts of `keeper` that the local replica lacks.
 async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Status> {
     let client = replica.node()?.client::<StoreService>(voter).timeout(replica.config.timeout);
-    let last = Timestamp::at(replica.node()?.now().wall);
+    // Until then, the keeper may still meet the writer of an older document.
+    let last =
+        replica.node()?.now().wall.as_nanos().saturating_sub(nanos(replica.config.purge_after));
+    let last = Timestamp::at(WallTime::from_nanos(last));
     for keyspace in replica.keyspaces() {
         for mut batch in replica.tombstones(&keyspace, last) {
             if let Some(held) = lock(&replica.receipts).get(&keeper) {

@@ -187,7 +187,7 @@ impl Janitor {
         (counts && reply.body.is_held).then(|| reply.body.origin.turn.of_answer())
     }
 
-    /// Tells the voters `others` to remove the confirmed `tombstones`, and then removes them locally.
+    /// Tells the voters `others` to remove the `tombstones`, and then removes them locally.
     /// Returns `None` if any voter failed. An exchange later brings that voter's tombstones back
     /// here, and they are purged again.
     async fn forget(
