@@ -129,8 +129,8 @@ fn an_unreadable_document_fails_only_its_reader() {
 }
 
 #[test]
-fn a_group_ends_with_its_last_caller_or_its_node() {
-    for (stays, documents) in [(0, 0), (1, 3)] {
+fn a_waiting_write_ends_with_its_caller_or_its_node() {
+    for (stays, documents) in [(0, 0), (1, 1)] {
         check(0..1, |world| async move {
             // The writes wait for a second replica.
             let deployment =

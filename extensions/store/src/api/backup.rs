@@ -106,7 +106,7 @@ impl Store {
     }
 }
 
-/// Gives the local replica every `Quorum` write that has ended. Begins attempts for one `timeout`.
+/// Gives the local replica every `Quorum` write that has ended. Retries until `timeout`.
 async fn catch_up(shared: Arc<Shared>) -> Result<(), ReadError> {
     let runtime = shared.replica.runtime();
     let until = runtime.now().mono + shared.config.timeout;

@@ -14,7 +14,7 @@ use chinwag::{Bytes, Consistency, Status};
 use crate::model::document::Document;
 use crate::model::key::IntoKey;
 use crate::model::limits::BATCH_MAX;
-use crate::replica::error::{LimitError, ReadError, TooFew, WriteError};
+use crate::replica::error::{LimitError, ReadError, WriteError};
 use crate::sync::shared::Shared;
 
 pub(crate) use grouping::Groups;
@@ -147,11 +147,6 @@ impl fmt::Debug for Keyspace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keyspace").field("name", &self.name).finish_non_exhaustive()
     }
-}
-
-/// Returns whether a replica has refused a batch, which may be due to only one of its keys.
-fn is_refusal(few: &TooFew) -> bool {
-    few.failures.iter().any(|(_, status)| status.code == chinwag::Code::AppError)
 }
 
 fn refused(why: &str) -> Status {

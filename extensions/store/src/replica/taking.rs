@@ -12,7 +12,7 @@ use super::error::{LimitError, WriteError};
 use super::{Failure, Gate, Replica};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
-use crate::model::limits::{CLOCK_APART_MAX, TAKEN_LEN_MAX};
+use crate::model::limits::{BATCH_LEN_MAX, CLOCK_APART_MAX, TAKEN_LEN_MAX};
 use crate::model::lock;
 use crate::replica::index::Index;
 use crate::replica::shelf::Shelf;
@@ -129,6 +129,11 @@ impl Replica {
         self.with_room(len, written).await?
     }
 
+    /// Returns whether a batch would get its memory without a wait.
+    pub(crate) fn has_room_for_batch(&self) -> bool {
+        self.room.available_permits() >= BATCH_LEN_MAX
+    }
+
     /// Reserves `len` bytes of the memory for pending writes (PROTOCOL.md §6.6), waiting if
     /// necessary, and then runs `work` to completion. If the caller is dropped before the bytes are
     /// reserved, `work` never starts.
@@ -142,7 +147,7 @@ impl Replica {
             work.await
         };
         if let Ok(room) = self.room.clone().try_acquire_many_owned(len) {
-            return self.now_or_to_the_end(holding(room)).await;
+            return self.finish_inline_or_in_task(holding(room)).await;
         }
         // Wait in a node task: a caller that stops polling would block the semaphore's queue.
         let replica = self.clone();

@@ -38,7 +38,7 @@ impl Replica {
     }
 
     /// Runs `work` like [`Self::to_the_end`], but without a task if it does not have to wait.
-    pub(super) async fn now_or_to_the_end<T: Send + 'static>(
+    pub(super) async fn finish_inline_or_in_task<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, Failure> {

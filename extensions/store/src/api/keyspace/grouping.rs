@@ -52,7 +52,7 @@ impl<O: Operation> Default for Queue<O> {
 struct Group<O: Operation> {
     keyspace: Arc<str>,
     level: Consistency,
-    members: Vec<(O, oneshot::Sender<Outcome<O>>)>,
+    members: Vec<(O, oneshot::Sender<Option<Outcome<O>>>)>,
 }
 
 type Outcome<O> = Result<<O as Operation>::Output, <O as Operation>::Error>;
@@ -64,12 +64,12 @@ trait Operation: Sized + Send + 'static {
 
     fn queue(groups: &Groups) -> &Mutex<Queue<Self>>;
 
-    /// Returns the outcome of each of `all`, in their order.
+    /// Returns the outcome of each of `all`, in their order, or `None` if each must run alone.
     fn run(
         all: Vec<Self>,
         keyspace: &Keyspace,
         level: Consistency,
-    ) -> impl Future<Output = Vec<Outcome<Self>>> + Send;
+    ) -> impl Future<Output = Option<Vec<Outcome<Self>>>> + Send;
 }
 
 /// A key, and its new value or `None` to delete it.
@@ -84,7 +84,11 @@ impl Operation for Put {
         &groups.puts
     }
 
-    async fn run(all: Vec<Self>, keyspace: &Keyspace, level: Consistency) -> Vec<Outcome<Self>> {
+    async fn run(
+        all: Vec<Self>,
+        keyspace: &Keyspace,
+        level: Consistency,
+    ) -> Option<Vec<Outcome<Self>>> {
         keyspace.write_each(all, level).await
     }
 }
@@ -97,8 +101,16 @@ impl Operation for Get {
         &groups.gets
     }
 
-    async fn run(all: Vec<Self>, keyspace: &Keyspace, level: Consistency) -> Vec<Outcome<Self>> {
-        keyspace.read_each(all, level).await
+    async fn run(
+        all: Vec<Self>,
+        keyspace: &Keyspace,
+        level: Consistency,
+    ) -> Option<Vec<Outcome<Self>>> {
+        // A failure or a delay may be due to one key, whose document is unreadable or large.
+        let (runtime, patience) =
+            (keyspace.shared.replica.runtime(), keyspace.shared.config.timeout / 4);
+        let documents = runtime.timeout(patience, keyspace.read(all, level)).await.ok()?.ok()?;
+        Some(documents.into_iter().map(Ok).collect())
     }
 }
 
@@ -108,12 +120,15 @@ impl Keyspace {
         put: Put,
         level: Consistency,
     ) -> Result<Written, WriteError> {
-        let gains = level != Consistency::None
-            && put.1.as_ref().is_none_or(|it| it.len() <= GROUPED_LEN_MAX);
-        match &gains.then(|| Caller::enter(&self.groups.puts)) {
-            Some(caller) if !caller.is_alone => self.in_group(put, level).await,
-            _ => self.write(vec![put], level).await,
+        let is_small = put.1.as_ref().is_none_or(|it| it.len() <= GROUPED_LEN_MAX);
+        let caller =
+            (level != Consistency::None && is_small).then(|| Caller::enter(&self.groups.puts));
+        if caller.as_ref().is_some_and(|it| !it.is_alone)
+            && let Some(outcome) = self.in_group(put.clone(), level).await
+        {
+            return outcome;
         }
+        self.write(vec![put], level).await
     }
 
     pub(super) async fn read_one(
@@ -121,14 +136,17 @@ impl Keyspace {
         key: Key,
         level: Consistency,
     ) -> Result<Option<Document>, ReadError> {
-        let gains = level != Consistency::None || self.shared.replica.has_storage_waited();
-        match &gains.then(|| Caller::enter(&self.groups.gets)) {
-            Some(caller) if !caller.is_alone => self.in_group(key, level).await,
-            _ => Ok(self.read(vec![key], level).await?.pop().flatten()),
+        let waits = level != Consistency::None || self.shared.replica.has_storage_waited();
+        let caller = waits.then(|| Caller::enter(&self.groups.gets));
+        if caller.as_ref().is_some_and(|it| !it.is_alone)
+            && let Some(outcome) = self.in_group(key.clone(), level).await
+        {
+            return outcome;
         }
+        Ok(self.read(vec![key], level).await?.pop().flatten())
     }
 
-    async fn in_group<O: Operation>(&self, operation: O, level: Consistency) -> Outcome<O> {
+    async fn in_group<O: Operation>(&self, operation: O, level: Consistency) -> Option<Outcome<O>> {
         let (sender, receiver) = oneshot::channel();
         let opened = lock(O::queue(&self.groups)).join(&self.name, level, (operation, sender));
         if let Some(number) = opened {
@@ -141,7 +159,7 @@ impl Keyspace {
             return outcome;
         }
         self.shared.replica.runtime().cooperate().await;
-        Err(Failure::Closed.into())
+        Some(Err(Failure::Closed.into()))
     }
 }
 
@@ -151,7 +169,7 @@ impl<O: Operation> Queue<O> {
         &mut self,
         keyspace: &Arc<str>,
         level: Consistency,
-        member: (O, oneshot::Sender<Outcome<O>>),
+        member: (O, oneshot::Sender<Option<Outcome<O>>>),
     ) -> Option<u64> {
         let latest =
             self.open.values_mut().rfind(|it| it.level == level && it.keyspace == *keyspace);
@@ -204,11 +222,12 @@ impl<O: Operation> Runner<O> {
             for sender in &mut senders {
                 sender.closed().await;
             }
-            Vec::new()
+            None
         };
         let outcomes = or(abandoned, O::run(all, &self.keyspace, level)).await;
-        for (sender, outcome) in senders.into_iter().zip(outcomes) {
-            let _wanted_or_not = sender.send(outcome);
+        let mut outcomes = outcomes.into_iter().flatten();
+        for sender in senders {
+            let _wanted_or_not = sender.send(outcomes.next());
         }
     }
 

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Consistency, Node, NodeId, Status};
-use futures_util::future::join_all;
 
-use super::{Keyspace, is_refusal, refused};
+use super::{Keyspace, refused};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::replica::Failure;
@@ -68,29 +67,6 @@ impl Keyspace {
             }
             plan = Box::pin(plan_by(until)).await.map_err(ReadError::Select)?;
         }
-    }
-
-    /// Reads the keys of several callers as one batch, and returns a result for each.
-    pub(super) async fn read_each(
-        &self,
-        keys: Vec<Key>,
-        level: Consistency,
-    ) -> Vec<Result<Option<Document>, ReadError>> {
-        let runtime = self.shared.replica.runtime();
-        let until = runtime.now().mono + self.shared.config.timeout;
-        let error = match self.read(keys.clone(), level).await {
-            Ok(documents) => return documents.into_iter().map(Ok).collect(),
-            Err(error) => error,
-        };
-        let may_be_one_key = match &error {
-            ReadError::Replicas(few) => is_refusal(few),
-            other => matches!(other, ReadError::Storage(_)),
-        };
-        if !may_be_one_key || keys.len() == 1 || runtime.now().mono >= until {
-            return vec![Err(error); keys.len()];
-        }
-        let alone = |key| async move { Ok(self.read(vec![key], level).await?.pop().flatten()) };
-        join_all(keys.into_iter().map(alone)).await
     }
 
     /// Makes one attempt to read `keys` from the replicas that `plan` selects, by the deadline

@@ -2,9 +2,10 @@
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Consistency, Node, NodeId, Status};
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 
-use super::{Keyspace, is_refusal, refused};
+use super::{Keyspace, refused};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, VALUE_LEN_MAX};
@@ -30,6 +31,7 @@ pub struct Written {
     pub replicas: Vec<NodeId>,
     /// The number of written keys for which another replica already had a newer version, which
     /// stays. It is the maximum over `replicas`. A count above 0 means that a clock ran behind.
+    /// If a replica fails just then, a write can also get the 1 that a concurrent one has caused.
     pub superseded: usize,
 }
 
@@ -72,22 +74,33 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Written, WriteError> {
         check(&values)?;
-        let (stored, plan, mut rest) = self.store(values, level).await?;
+        let (shared, node) = (&self.shared, self.shared.replica.node_for_user().await?);
+        // Select the replicas before writing, so that an error for too few replicas has no effect.
+        let plan =
+            shared.plan(&node, (level, Access::Write), node.now().mono + shared.config.timeout);
+        let plan = plan.await.map_err(WriteError::Select)?;
+        let (stored, mut rest) = self.store(node, values).await?;
         stored.sending(self, &stored.documents).finish(level, plan, &mut rest).await
     }
 
     /// Writes the values of several callers as one batch, and returns a result for each.
+    ///
+    /// Returns `None`, and writes nothing, if a key is exhausted or the batch would have to wait
+    /// for replicas or memory. A caller could give up during that wait and write its key again, and
+    /// the batch would then overwrite that later write.
     pub(super) async fn write_each(
         &self,
         values: Vec<(Key, Option<Bytes>)>,
         level: Consistency,
-    ) -> Vec<Result<Written, WriteError>> {
-        let (stored, plan, mut rest) = match self.store(values.clone(), level).await {
+    ) -> Option<Vec<Result<Written, WriteError>>> {
+        let (shared, count) = (&self.shared, values.len());
+        let node = shared.replica.node().ok().filter(|_| shared.replica.has_room_for_batch())?;
+        let until = node.now().mono + shared.config.timeout;
+        let plan = shared.plan(&node, (level, Access::Write), until).now_or_never()?.ok()?;
+        let (stored, mut rest) = match self.store(node, values).await {
             Ok(stored) => stored,
-            Err(WriteError::Exhausted) => {
-                return join_all(values.into_iter().map(|it| self.write(vec![it], level))).await;
-            }
-            Err(error) => return vec![Err(error); values.len()],
+            Err(WriteError::Exhausted) => return None,
+            Err(error) => return Some(vec![Err(error); count]),
         };
         let common =
             stored.sending(self, &stored.documents).finish(level, plan.clone(), &mut rest).await;
@@ -101,14 +114,15 @@ impl Keyspace {
         };
         // An answer does not say which keys were superseded or refused.
         let may_differ = match &common {
-            Ok(written) => (1..values.len()).contains(&written.superseded),
-            Err(WriteError::Replicas { few, .. }) => values.len() > 1 && is_refusal(few),
+            Ok(written) => (1..count).contains(&written.superseded),
+            Err(WriteError::Replicas { few, .. }) => count > 1 && is_refusal(few),
             Err(_) => false,
         };
         if !may_differ {
-            return stored.documents.iter().map(share).collect();
+            return Some(stored.documents.iter().map(share).collect());
         }
-        let alone = async |at: usize| {
+        let (stored, plan, share) = (&stored, &plan, &share);
+        let alone = |at: usize| async move {
             let (sending, mut rest) =
                 (stored.sending(self, &stored.documents[at..=at]), Rest::new(self.clone(), &[]));
             sending
@@ -116,26 +130,21 @@ impl Keyspace {
                 .await
                 .or_else(|_| share(&stored.documents[at]))
         };
-        join_all((0..values.len()).map(|at| alone(at))).await
+        Some(join_all((0..count).map(alone)).await)
     }
 
-    /// Plans a write, and stores it locally.
+    /// Gives `values` their versions, and stores them locally.
     async fn store(
         &self,
+        node: Node,
         values: Vec<(Key, Option<Bytes>)>,
-        level: Consistency,
-    ) -> Result<(Stored, Plan, Rest), WriteError> {
+    ) -> Result<(Stored, Rest), WriteError> {
         let (shared, replica) = (&self.shared, &self.shared.replica);
-        let node = replica.node_for_user().await?;
-        // Select the replicas before writing, so that an error for too few replicas has no effect.
-        let plan =
-            shared.plan(&node, (level, Access::Write), node.now().mono + shared.config.timeout);
-        let plan = plan.await.map_err(WriteError::Select)?;
         let keyspace = self.clone();
         let kept = |documents: &[_]| Rest::new(keyspace, documents);
         let (origin, documents, rest) = replica.write(&self.name, values, kept).await?;
         let until = node.now().mono + shared.config.timeout;
-        Ok((Stored { node, until, origin, documents }, plan, rest))
+        Ok((Stored { node, until, origin, documents }, rest))
     }
 }
 
@@ -343,6 +352,11 @@ impl From<StorageError> for WriteError {
     fn from(error: StorageError) -> Self {
         Self::Storage(error)
     }
+}
+
+/// Returns whether a replica has refused a batch, which may be due to only one of its keys.
+fn is_refusal(few: &TooFew) -> bool {
+    few.failures.iter().any(|(_, status)| status.code == chinwag::Code::AppError)
 }
 
 fn check(values: &[(Key, Option<Bytes>)]) -> Result<(), LimitError> {
