@@ -4,7 +4,7 @@
 //! | oracle | the promise that it checks |
 //! |---|---|
 //! | a read misses a write | a `Quorum` read sees every acknowledged `Quorum` write, or fails |
-//! | an export misses a write | so does a backup |
+//! | a get or an export misses a write | so do a group of reads and a backup |
 //! | two sides write | at most one side of a partition writes at `Quorum` |
 //! | a deleted key returns | no `Quorum` read finds a value from before an acknowledged delete |
 //! | a ready replica lacks a write | a new replica is ready only with all earlier `Quorum` writes |
@@ -399,6 +399,8 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
     if !deployment.within(2 * LONG, || first.stats().tombstones == 0).await {
         operator.fail("purges stay blocked");
     }
+    let host = operator.replicas.borrow()[0];
+    operator.users.export(&first, host).await.unwrap_or_else(|why| operator.fail(&why));
     equal_within(world, &operator.deployment.disks, &hosts, secs(90)).await;
     let mut met = met.lock().expect("whole");
     met.episodes += EPISODES;

@@ -88,6 +88,27 @@ impl Record {
         self.violations.entry(oracle).or_insert(what);
     }
 
+    /// Judges a value by the version with which it was written or read before.
+    fn judge_unversioned(
+        &mut self,
+        oracle: &'static str,
+        host: u32,
+        (key, due): (u64, Acknowledged),
+        found: Option<&Bytes>,
+    ) {
+        let first = Version { stamp: Timestamp::default(), node: 0.into() };
+        let known =
+            self.values.range((key, first)..(key + 1, first)).rfind(|it| it.1.as_ref() == found);
+        let is_current = match found {
+            Some(_) => known.is_none_or(|((_, version), _)| *version >= due.version),
+            None => self.may_be_deleted(key, due.version),
+        };
+        if !is_current {
+            let what = format!("host {host} finds {found:?} for key {key} after {due:?}");
+            self.violations.entry(oracle).or_insert(what);
+        }
+    }
+
     fn judge_value(&mut self, key: u64, Document { version, value }: &Document) {
         let known = self.values.entry((key, *version)).or_insert_with(|| value.clone());
         if known != value {
@@ -123,14 +144,18 @@ impl Users {
             let recent = || u64::from(latest.saturating_sub(world.choose(RECENT)));
             // An export repairs its replica, which could hide other defects, so it is rare.
             if world.choose(200) == 0 {
-                node.spawn(self.clone().export(store, host));
+                let users = self.clone();
+                node.spawn(async move { _ = users.export(&store, host).await });
             }
             let count = if world.choose(8) == 0 { CONCURRENT_MAX } else { 1 };
             for round in (round * CONCURRENT_MAX..).take(count as usize) {
                 // A read repairs what it finds, so few of them read everything.
                 let keys = if world.choose(8) == 0 { self.keys() } else { vec![recent()] };
                 let (users, reader) = (self.clone(), keyspace.clone());
-                node.spawn(async move { _ = users.read(&reader, host, keys).await });
+                match keys[..] {
+                    [key] if count > 1 => node.spawn(users.get(reader, host, key)),
+                    _ => node.spawn(async move { _ = users.read(&reader, host, keys).await }),
+                }
                 let (users, key, what) = (self.clone(), recent(), world.choose(8));
                 if what < 4 || count > 1 {
                     let keyspace = keyspace.clone();
@@ -164,29 +189,35 @@ impl Users {
         Ok(())
     }
 
-    async fn export(self, store: Store, host: u32) {
+    /// Reads one key with `get`, which concurrent callers do as a group.
+    async fn get(self, keyspace: Keyspace, host: u32, key: u64) {
+        let due = self.record().acknowledged.get(&key).copied();
+        if let (Some(due), Ok(found)) = (due, keyspace.get(key, Quorum).await) {
+            self.record().judge_unversioned(
+                "a get misses a write",
+                host,
+                (key, due),
+                found.as_ref(),
+            );
+        }
+    }
+
+    pub(super) async fn export(&self, store: &Store, host: u32) -> Result<(), String> {
         let (due, mut backup) = (self.record().acknowledged.clone(), Vec::new());
-        if store.export(&mut backup).await.is_err() {
-            return;
-        }
-        let (exported, mut record) =
-            (BTreeMap::from_iter(documents_in(&backup, "k")), self.record());
+        store
+            .export(&mut backup)
+            .await
+            .map_err(|why| format!("host {host} cannot export: {why}"))?;
+        let exported = BTreeMap::from_iter(documents_in(&backup, "k"));
         for (key, due) in due {
-            // A backup has no versions, so the values must show whether it is too old.
-            let found = exported.get(&Key::from(key));
-            let first = Version { stamp: Timestamp::default(), node: 0.into() };
-            let mut of_key = record.values.range((key, first)..(key + 1, first));
-            let is_current = match found {
-                Some(_) => of_key
-                    .rfind(|it| it.1.as_ref() == found)
-                    .is_none_or(|((_, version), _)| *version >= due.version),
-                None => record.may_be_deleted(key, due.version),
-            };
-            if !is_current {
-                let what = format!("host {host} exports {found:?} for key {key} after {due:?}");
-                record.violations.entry("an export misses a write").or_insert(what);
-            }
+            self.record().judge_unversioned(
+                "an export misses a write",
+                host,
+                (key, due),
+                exported.get(&Key::from(key)),
+            );
         }
+        Ok(())
     }
 
     /// Writes or deletes a key. The host and the round make the write unique.
