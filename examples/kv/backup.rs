@@ -35,5 +35,9 @@ pub(super) async fn import(
     level: Consistency,
 ) -> Result<u64, Failure> {
     let input = Unblock::new(unblock(|| File::open(path)).await?);
-    Ok(store.import(input, level).await?.documents)
+    let imported = store.import(input, level).await?;
+    match imported.superseded {
+        0 => Ok(imported.documents),
+        count => Err(format!("newer writes have replaced {count} of its documents").into()),
+    }
 }
