@@ -113,7 +113,7 @@ async fn catch_up(shared: Arc<Shared>) -> Result<(), ReadError> {
     loop {
         match compare_with_quorum(&shared).await {
             Err(ReadError::Replicas(_)) if runtime.now().mono < until => {
-                runtime.sleep(RETRY_AFTER).await
+                runtime.sleep(RETRY_AFTER).await;
             }
             result => return result,
         }

@@ -78,7 +78,7 @@ impl Index {
     pub(crate) fn put(&mut self, entry: Entry) {
         let hash = hash_of(&entry.key);
         if self.tree.get(hash, &entry.key).is_none_or(|held| held.version < entry.version) {
-            self.replace((hash, &entry.key), Some(&entry));
+            self.replace((hash, &entry.key.clone()), Some(entry));
         }
     }
 
@@ -91,19 +91,21 @@ impl Index {
         is_it
     }
 
-    fn replace(&mut self, (hash, key): (u64, &Key), new: Option<&Entry>) {
-        let old = self.tree.replace(0, (hash, key), new.cloned());
+    fn replace(&mut self, (hash, key): (u64, &Key), new: Option<Entry>) {
+        let old = self.tree.replace(0, (hash, key), new.clone());
         match &old {
             Some(old) if old.is_tombstone => {
-                _ = self.tombstones.remove(&(old.version, key.clone()))
+                _ = self.tombstones.remove(&(old.version, key.clone()));
             }
-            Some(_) if new.is_none_or(|it| it.is_tombstone) => _ = self.documents.remove(key),
+            Some(_) if new.as_ref().is_none_or(|it| it.is_tombstone) => {
+                _ = self.documents.remove(key);
+            }
             _ => {}
         }
         match new {
             Some(new) if new.is_tombstone => _ = self.tombstones.insert((new.version, key.clone())),
             Some(_) if old.is_none_or(|it| it.is_tombstone) => {
-                _ = self.documents.insert(key.clone())
+                _ = self.documents.insert(key.clone());
             }
             _ => {}
         }

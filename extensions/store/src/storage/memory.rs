@@ -81,7 +81,7 @@ impl Storage for MemoryStorage {
         for (key, document) in documents {
             match stored.get_mut(&key) {
                 Some(old) if old.version < document.version => {
-                    dropped.push(std::mem::replace(old, document))
+                    dropped.push(std::mem::replace(old, document));
                 }
                 Some(_) => dropped.push(document),
                 None => _ = stored.insert(key, document),
