@@ -76,7 +76,7 @@ impl Pair {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Restart => {
-                self.keeper.handle_start(Timestamp::from_raw(5), Timestamp::default())
+                self.keeper.handle_start(Timestamp::from_raw(5), Timestamp::default());
             }
             Event::FirstTerm => self.keeper.begin_first_term(START),
             Event::Vote => {
@@ -89,7 +89,7 @@ impl Pair {
             Event::EmptyDisk => self.meet(new_replica(1, StorageId(5)), |it| review(it, START)),
             Event::NewId => self.meet(new_replica(4, voter(1).storage), State::finish_joining),
             Event::HoursAway(hours) => {
-                review(&mut self.voter, WallTime::from_nanos(nanos(HOUR * hours)))
+                review(&mut self.voter, WallTime::from_nanos(nanos(HOUR * hours)));
             }
             Event::Review => review(&mut self.keeper, START),
         }
