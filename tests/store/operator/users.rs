@@ -209,7 +209,8 @@ impl Users {
             .await
             .map_err(|why| format!("host {host} cannot export: {why}"))?;
         let exported = BTreeMap::from_iter(documents_in(&backup, "k"));
-        for (key, due) in due {
+        // The values of the operator's own key repeat, so they name no version.
+        for (key, due) in due.into_iter().filter(|(key, _)| *key != u64::from(u32::MAX)) {
             self.record().judge_unversioned(
                 "an export misses a write",
                 host,
