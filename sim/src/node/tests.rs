@@ -162,8 +162,8 @@ fn a_process_that_dies_leaves_nothing_behind() {
             let heard = poll_with(Waker::noop(), |cx| one.poll_read(cx, &mut buf));
             assert_eq!(heard.is_ready(), sends_reset);
             engine.start(1);
-            let error = read(&mut *one, &mut buf).await.expect_err("nobody knows it");
-            assert_eq!(error.kind(), ErrorKind::ConnectionReset);
+            let end = read(&mut *one, &mut buf).await.map_err(|error| error.kind());
+            assert_eq!(end, if sends_reset { Ok(0) } else { Err(ErrorKind::ConnectionReset) });
             engine.runtime(1).bind_udp(addr).await.expect("its port is free for the next process");
         });
     }
