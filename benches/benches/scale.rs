@@ -46,8 +46,10 @@ fn main() -> Result<(), Failure> {
     if let Some(id) = args.id {
         return member::run(id, args.members[0].into(), args.seed, args.extensions);
     }
-    let mut table = Table::new("scale", "Real processes on one host", "see each row", Better::Lower)
-        .about("The host is calm once three seconds in a row take under 1.5 times the idle CPU.");
+    let mut table =
+        Table::new("scale", "Real processes on one host", "see each row", Better::Lower).about(
+            "The host is calm once three seconds in a row take under 1.5 times the idle CPU.",
+        );
     let count = if args.common.quick || args.common.test { 1 } else { args.members.len() };
     for &members in &args.members[..count] {
         for (row, value) in measure(members.into(), args.extensions)? {
@@ -73,7 +75,10 @@ fn measure(members: usize, has_extensions: bool) -> Result<Vec<(&'static str, f6
     let before = fleet.bytes_sent()?;
     let idle = fleet.cores_during(Duration::from_secs(10))?;
     let after = fleet.bytes_sent()?;
-    rows.extend([("idle cores", idle), ("idle bytes a second of a member", (after - before) / 10.0)]);
+    rows.extend([
+        ("idle cores", idle),
+        ("idle bytes a second of a member", (after - before) / 10.0),
+    ]);
 
     fleet.kill_last();
     rows.push(("seconds until calm after a kill", fleet.calm(idle)?));

@@ -153,3 +153,46 @@ fn s5_13_5_a_rotation_loses_no_kind_of_call() {
         assert_eq!(worker.begun(0).len(), made.get(), "each is handled once");
     });
 }
+
+/// The old connection stays silent for ever, which is the worst case of TCP's backoff.
+#[test]
+fn s5_8_3_calls_and_messages_work_within_two_seconds_after_a_partition() {
+    check(0..4, |world| async move {
+        let (nodes, worker) = cluster(&world, 2).await;
+        let guest = guest(&world, 0, &nodes[0]).await;
+        let client = if world.seed() % 2 == 0 { nodes[0].client(2) } else { guest.client(2) };
+        call(client.clone(), answering(1)).await.expect("answered");
+        let half_open = Quality { half_open: 1_000_000, ..Quality::default() };
+        world.now_goes_wrong().lasting(secs(1)).links(half_open);
+        world.now_goes_wrong().lasting(secs(7)).partition([0], [1]);
+        let messages = if world.seed() % 4 < 2 { 0 } else { 70 };
+        for number in 0..70 {
+            if number < messages {
+                client.one_way(&Note(numbered(number, 0))).expect("accepted");
+                world.run_for(millis(100)).await;
+            } else {
+                assert!(call(client.clone().timeout(millis(100)), answering(1)).await.is_err());
+            }
+        }
+        world.run_for(secs(2)).await;
+        assert_eq!(worker.begun(0)[1..], Vec::from_iter(0..messages));
+        assert!(timed(&world, call(client, answering(1))).await < millis(10));
+    });
+}
+
+#[test]
+fn s5_8_3_a_replaced_connection_finishes_its_calls_and_a_slow_one_is_not_replaced() {
+    check(0..2, |world| async move {
+        let (nodes, _) = cluster(&world, 2).await;
+        world.run_for(secs(5)).await;
+        let (client, dialed) = (nodes[0].client(2).timeout(FAR), nodes[0].stats().dialed);
+        world.now_goes_wrong().lasting(secs(5)).delay(millis(700), Duration::ZERO);
+        call(client.clone(), waiting(4_000)).await.expect("answered");
+        assert_eq!(nodes[0].stats().dialed, dialed);
+
+        world.now_goes_wrong().lasting(secs(3)).pause(1);
+        call(client, waiting(40_000)).await.expect("it ends on the old connection");
+        world.run_for(secs(3)).await;
+        assert_eq!((nodes[0].stats().dialed, nodes[0].stats().connections), (dialed + 1, 1));
+    });
+}

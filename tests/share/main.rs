@@ -2,6 +2,7 @@
 
 mod chat;
 mod cluster;
+mod connections;
 mod drains;
 mod outages;
 mod registry;

@@ -2,7 +2,7 @@
 
 use std::future::ready;
 use std::hash::{BuildHasher, Hasher};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Read as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -133,7 +133,7 @@ impl Runtime for Tokio {
         Box::pin(async move {
             let stream = tokio::net::TcpStream::connect(addr).await?;
             stream.set_nodelay(true)?;
-            Ok(Box::new(TcpStream(stream)) as _)
+            Ok(Box::new(TcpStream { stream, is_stale: false }) as _)
         })
     }
 
@@ -260,7 +260,7 @@ impl Listener for Tcp {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
         let (stream, _from) = ready!(self.0.poll_accept(cx))?;
         stream.set_nodelay(true)?;
-        Poll::Ready(Ok(Box::new(TcpStream(stream))))
+        Poll::Ready(Ok(Box::new(TcpStream { stream, is_stale: false })))
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -268,12 +268,22 @@ impl Listener for Tcp {
     }
 }
 
-struct TcpStream(tokio::net::TcpStream);
+struct TcpStream {
+    stream: tokio::net::TcpStream,
+    /// Whether reads ask the system, and not tokio's record of the socket's readiness.
+    is_stale: bool,
+}
 
 impl Stream for TcpStream {
     fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        if self.is_stale {
+            match (&*socket2::SockRef::from(&self.stream)).read(buf) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.is_stale = false,
+                result => return Poll::Ready(result),
+            }
+        }
         let mut buf = ReadBuf::new(buf);
-        ready!(Pin::new(&mut self.0).poll_read(cx, &mut buf))?;
+        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buf))?;
         Poll::Ready(Ok(buf.filled().len()))
     }
 
@@ -282,14 +292,18 @@ impl Stream for TcpStream {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(cx, bufs)
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
     }
 
     fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+
+    fn forget_readiness(&mut self) {
+        self.is_stale = true;
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {
-        self.0.peer_addr()
+        self.stream.peer_addr()
     }
 }

@@ -42,7 +42,8 @@ impl Fleet {
         });
         let (processes, seed, seen_at, sent, falsely_dead) = Default::default();
         let (live, changed_at) = (members, Instant::now());
-        let mut fleet = Self { processes, live, changed_at, reports, seed, seen_at, sent, falsely_dead };
+        let mut fleet =
+            Self { processes, live, changed_at, reports, seed, seen_at, sent, falsely_dead };
         for id in 1..=members {
             let mut command = Command::new(std::env::current_exe()?);
             command.args([format!("--id={id}"), format!("--members={members}")]);
@@ -132,8 +133,12 @@ impl Fleet {
         while !is_done(self) {
             match self.reports.recv_timeout(until - Instant::now()) {
                 Ok((_, Report::Listens(addr))) => self.seed = self.seed.or(Some(addr)),
-                Ok((at, Report::Sees(live))) => self.seen_at.extend((live == self.live).then_some(at)),
-                Ok((_, Report::Died(id))) => self.falsely_dead.extend((id <= self.live as u64).then_some(id)),
+                Ok((at, Report::Sees(live))) => {
+                    self.seen_at.extend((live == self.live).then_some(at))
+                }
+                Ok((_, Report::Died(id))) => {
+                    self.falsely_dead.extend((id <= self.live as u64).then_some(id))
+                }
                 Ok((_, Report::Sent(bytes))) => self.sent.push(bytes),
                 Err(RecvTimeoutError::Timeout) => return Ok(false),
                 Err(RecvTimeoutError::Disconnected) => return Err("all members have ended".into()),

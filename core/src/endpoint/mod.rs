@@ -158,6 +158,7 @@ mod entry;
 mod limits;
 mod machine;
 mod parts;
+mod silence;
 mod strangers;
 mod table;
 
@@ -169,4 +170,5 @@ pub use backoffs::Reach;
 pub use limits::*;
 pub use machine::{Endpoint, Output, Report};
 pub use parts::{Access, NoCipher};
+pub use silence::{Silence, SilenceStep};
 pub use table::Table;

@@ -116,6 +116,16 @@ impl Table {
         self.add_dial(now, to, home)
     }
 
+    /// Dials beside the [silent](super::Silence) connection `id`, if that still carries a member's
+    /// calls. It goes on doing so until the new one has its hello (`docs/protocol.md` §5.8.3).
+    pub fn replace(&mut self, now: Instant, id: ConnectionId) {
+        let member = self.get(id).and_then(|it| it.member).filter(|it| self.route(*it) == Some(id));
+        if let Some(to) = member.and_then(|member| self.destination(member)) {
+            // Without room for another connection, the old one stays.
+            _ = self.redial(now, to);
+        }
+    }
+
     /// Dials a new connection to `to`, because the current one is silent, and returns it. Reuses a
     /// pending dial or a connection that has just been established. The old connection carries the
     /// calls until the new one has received its hello (`docs/protocol.md` §4.3.7).

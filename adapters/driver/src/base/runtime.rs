@@ -280,6 +280,10 @@ pub trait Stream: Send {
     /// been passed to the network.
     fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
+    /// Makes the next reads ask the operating system, even if the runtime has seen no input. It may
+    /// not have run for a while. The default does nothing, which suits a stream that always asks.
+    fn forget_readiness(&mut self) {}
+
     /// Returns the address of the other end.
     fn peer_addr(&self) -> io::Result<SocketAddr>;
 

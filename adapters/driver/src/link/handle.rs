@@ -167,6 +167,7 @@ impl Link {
                 state.admit_call()?;
                 let id = request(&mut state.machine)?;
                 state.used_at = now.mono;
+                state.silence.handle_sent(now.mono);
                 if let Some(port) = port {
                     state.ports.open(StreamRef::Call(id), port.clone());
                 }

@@ -71,19 +71,25 @@ impl Follower {
         }
     }
 
-    /// Reads the source's stream to its end. While the source is joining or cut off, it also looks
-    /// for a member that is neither, and returns as soon as it has one (`docs/protocol.md`
-    /// §5.15.6).
+    /// Reads the source's stream to its end. While the source is joining, cut off or in a minority,
+    /// it also looks for a better one, and returns as soon as it has one (`docs/protocol.md`
+    /// §5.15.6, §5.15.8).
     async fn read(&mut self, stream: &mut StreamCall<Follow>) -> Option<NodeId> {
         let shared = self.shared.clone();
+        let silent_majority = || sources::silent_majority(&shared.view.members());
         loop {
-            while !self.is_source_isolated {
-                self.hear(stream).await.ok()?;
-            }
+            let (is_isolated, silent) = (self.is_source_isolated, silent_majority());
             let (source, rng) = (self.view.source(), Rng::new(self.rng.next_u64()));
-            let search = async { Ok(Some(sources::find_fit(&shared, source, rng).await)) };
+            let search = async {
+                Ok(Some(match is_isolated {
+                    true => sources::find_fit(&shared, source, rng).await,
+                    false => sources::find_larger_side(&shared, &silent).await,
+                }))
+            };
             let listen = async {
-                while self.is_source_isolated {
+                while self.is_source_isolated == is_isolated
+                    && (is_isolated || silent_majority() == silent)
+                {
                     self.hear(stream).await?;
                 }
                 Ok::<_, String>(None)

@@ -12,7 +12,7 @@ use chinwag_core::drain::Phase;
 use chinwag_core::endpoint::Table;
 use chinwag_core::guest::{View, is_isolated};
 use chinwag_core::id::NodeId;
-use chinwag_core::membership::{Destination, State};
+use chinwag_core::membership::{Cause, Destination, Snapshot, State};
 use chinwag_core::rng::Rng;
 
 use crate::base::limits::{BACKOFF_MAX, BACKOFF_MIN, FOLLOW_TIMEOUT, LOOKUP_TIMEOUT};
@@ -31,6 +31,9 @@ pub(super) const MEMBERS_TRIED_MAX: usize = 3;
 /// The most chunks of one whole view. They hold a million members.
 const VIEW_CHUNKS_MAX: usize = 1 << 14;
 
+/// The longest pause in the search for the larger side of a partition. Its members may be dead.
+const LARGER_SIDE_PAUSE_MAX: Duration = Duration::from_secs(60);
+
 /// How good a member is as a source, the best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
@@ -45,6 +48,7 @@ pub(super) enum Rank {
 pub(super) struct Offer {
     pub(super) member: NodeId,
     pub(super) rank: Rank,
+    live: usize,
     pub(super) chunks: Vec<Bytes>,
     pub(super) stream: StreamCall<Follow>,
 }
@@ -65,12 +69,13 @@ impl Offer {
             view.handle_chunk(&chunk).map_err(|error| error.to_string())?;
             chunks.push(chunk);
         }
-        let rank = match view.snapshot().members() {
+        let snapshot = view.snapshot();
+        let rank = match snapshot.members() {
             _ if chunks.iter().any(|chunk| is_isolated(chunk)) => Rank::Isolated,
             [] | [_] => Rank::Alone,
             _ => Rank::Joined,
         };
-        Ok(Self { member, rank, chunks, stream })
+        Ok(Self { member, rank, live: snapshot.live(), chunks, stream })
     }
 }
 
@@ -136,6 +141,32 @@ pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut r
         Alarm::new(runtime).sleep(runtime.now().mono + pause).await;
         pause = BACKOFF_MAX.min(2 * pause);
     }
+}
+
+/// Returns the addresses of the members that have died by silence, if they outnumber the live ones.
+/// They may be the larger side of a partition (`docs/protocol.md` §5.15.8).
+pub(super) fn silent_majority(view: &Snapshot) -> Vec<SocketAddr> {
+    let gone = view.gone().iter().map(|it| &it.member);
+    let silent =
+        gone.filter(|it| it.death.as_ref().is_some_and(|death| death.cause == Cause::Silence));
+    let addrs = Vec::from_iter(silent.map(|member| member.addr));
+    if addrs.len() > view.live() { addrs } else { Vec::new() }
+}
+
+/// Asks the members at `addrs`, the last first, until one sees more live members than the guest.
+pub(super) async fn find_larger_side(shared: &Arc<Shared>, addrs: &[SocketAddr]) -> NodeId {
+    let (runtime, mut pause) = (&*shared.node.runtime, BACKOFF_MIN);
+    for &addr in addrs.iter().rev().cycle() {
+        if let Ok(offer) = within(runtime, FOLLOW_TIMEOUT, Offer::at(shared, addr)).await
+            && offer.rank == Rank::Joined
+            && offer.live > shared.view.members().live()
+        {
+            return offer.member;
+        }
+        Alarm::new(runtime).sleep(runtime.now().mono + pause).await;
+        pause = LARGER_SIDE_PAUSE_MAX.min(2 * pause);
+    }
+    std::future::pending().await
 }
 
 /// Returns the seeds of a guest, beginning at a random one.

@@ -16,4 +16,5 @@ mod reentrant;
 mod services;
 mod shop;
 mod suite;
+mod synchronous;
 mod tasks;

@@ -358,12 +358,8 @@ impl Connection {
         }
         self.expire_calls(now);
         self.pending.requeue(now.mono, &self.calls);
-        // Ping only if the frame buffer is empty, so that pings do not pile up if the peer does not
-        // read.
-        if self.reports.ask_at.take_if(|at| *at <= now.mono).is_some()
-            && self.frame_buffer.len() == 0
-        {
-            self.frame_buffer.plain(FrameHeader::new(Kind::Ping, 0), &[]);
+        if self.reports.ask_at.take_if(|at| *at <= now.mono).is_some() {
+            self.ping();
         }
         self.begin_waiting(now);
         while let Some((call, blocked_by)) = self.pending.pop_stalled(now.mono, &self.calls) {
@@ -378,6 +374,14 @@ impl Connection {
         }
         self.expire_timers(now.mono);
         self.close_if_drained();
+    }
+
+    /// Asks the peer for a sign of life. Does nothing while other frames are queued, so that pings do
+    /// not pile up if the peer does not read.
+    pub fn ping(&mut self) {
+        if self.peer().is_some() && self.frame_buffer.len() == 0 {
+            self.frame_buffer.plain(FrameHeader::new(Kind::Ping, 0), &[]);
+        }
     }
 
     // ---- output ----
@@ -461,7 +465,7 @@ impl Connection {
         };
         let drain = self.away.ends_at(&self.config);
         let others = [pending, drain, self.deadlines.next(), self.reports.ask_at];
-        others.into_iter().flatten().chain([own]).min()
+        Some(others.iter().fold(own, |first, other| other.map_or(first, |at| first.min(at))))
     }
 
     /// Returns whether to write the queued bytes now, or to yield first for a larger batch.

@@ -4,6 +4,7 @@ use std::io::{self, Write as _};
 use std::process::Command;
 use std::time::Duration;
 
+use chinwag_agent::process::Agent;
 use serde_json::Value;
 
 use super::wire::Line;
@@ -135,6 +136,40 @@ async fn a_host_that_vanishes_is_found_dead_and_welcome_when_it_is_back() {
     network.wire.set_between(&[4], &[1, 2, 3], Line::default());
     cluster.converges().await;
     all_reach_all(&mut cluster).await;
+}
+
+/// The old connection would next retransmit 5.6 s after the heal. The simulator's test bounds the
+/// time, and this one only prints it.
+#[tokio::test]
+#[ignore = "slow"]
+async fn s5_8_3_a_new_connection_takes_over_after_seven_seconds_of_loss() {
+    let Some(network) = Network::of(2) else { return };
+    let mut cluster = Cluster::empty();
+    for (place, at) in [(0, 1), (1, 2)] {
+        let (own, seed, program) = (listen(at), listen(1), network.program(place));
+        let line = format!("--id {at} --listen {own} --seed {seed} --preset wan --json --tethered");
+        let args = Vec::from_iter(line.split(' '));
+        cluster.push(within("it listens", Agent::start_like(&program, at.into(), &args)).await);
+    }
+    cluster.converges().await;
+    all_reach_all(&mut cluster).await;
+    let dialed = ask(&mut cluster[0], "stats").await["dialed"].as_u64().expect("a count");
+
+    network.wire.set_between(&[1], &[2], CUT);
+    let fault = tokio::time::sleep(Duration::from_secs(7));
+    assert!(ask(&mut cluster[0], "call 2 hello").await["error"].is_string());
+    fault.await;
+    network.wire.set_between(&[1], &[2], Line::default());
+    let healed = tokio::time::Instant::now();
+    let redialed = async {
+        while cluster[0].ask("stats").await?["dialed"] == dialed {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        Ok(())
+    };
+    within("it dials beside the silent connection", redialed).await;
+    all_reach_all(&mut cluster).await;
+    println!("calls work {:?} after the heal", healed.elapsed());
 }
 
 async fn nobody_dies_with(line: Line) {

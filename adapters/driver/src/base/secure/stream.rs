@@ -82,6 +82,10 @@ impl Stream for TlsStream {
         self.inner.poll_close(cx)
     }
 
+    fn forget_readiness(&mut self) {
+        self.inner.forget_readiness();
+    }
+
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.inner.peer_addr()
     }

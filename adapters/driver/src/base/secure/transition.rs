@@ -158,6 +158,12 @@ impl Stream for Opening {
         }
     }
 
+    fn forget_readiness(&mut self) {
+        if let State::Decided(stream) = &mut self.0 {
+            stream.forget_readiness();
+        }
+    }
+
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.current().map_or(Err(io::ErrorKind::NotConnected.into()), Stream::peer_addr)
     }
@@ -207,6 +213,10 @@ impl Stream for Again {
 
     fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.inner.poll_close(cx)
+    }
+
+    fn forget_readiness(&mut self) {
+        self.inner.forget_readiness();
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {

@@ -122,6 +122,9 @@ impl SharedChannel {
         let mut trash = Trash::default();
         let mut to_wake = None;
         if let Some((link, linked)) = &mut linked {
+            if linked.machine.queued_len() > 0 {
+                linked.silence.handle_sent(now.mono);
+            }
             let machine = &mut linked.machine;
             if machine.has_trash() {
                 trash = machine.take_trash();

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
+use chinwag_core::endpoint::Silence;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{
     CallId, CloseReason, Code, Connection, Event, Held, InboundId, RequestError, RespondError,
@@ -44,6 +45,7 @@ pub(super) struct State {
     /// The last time that the link carried a call or gossip in either direction. The idle timeout
     /// counts from here.
     pub(super) used_at: Instant,
+    pub(super) silence: Silence,
     /// Whether an outbound call has succeeded on this link. If so, the connection counts as having
     /// worked, and causes no dial backoff (docs/protocol.md §5.9.7).
     pub(super) is_answered: bool,
@@ -80,6 +82,7 @@ impl State {
             calls: Calls::default(),
             ports: Ports::default(),
             used_at: now.mono,
+            silence: Silence::default(),
             is_answered: false,
             is_to_go_away: false,
             // An accepted connection has its socket from the start.

@@ -7,6 +7,7 @@
 
 mod closing;
 mod log;
+mod silence;
 mod trust;
 mod writing;
 
@@ -18,6 +19,7 @@ use std::mem::take;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use chinwag_core::address::Address;
 use chinwag_core::drain::Phase;
@@ -42,6 +44,10 @@ use crate::base::state::NodeState;
 /// about this many.
 const BATCH_KEPT_MAX: usize = 4_096;
 
+/// The time without a poll after which the task reads all input before it writes
+/// (docs/protocol.md §5.8.4).
+const STALE_AFTER: Duration = Duration::from_secs(1);
+
 pub(crate) struct LinkTask {
     io: Io,
     link: Arc<Link>,
@@ -61,6 +67,9 @@ pub(crate) struct LinkTask {
     /// The node-wide sequence number of this link's last large batch of answers.
     batch: u64,
     alarm: Alarm,
+    /// [`STALE_AFTER`] after the last poll.
+    stale_at: Instant,
+    test_dial: Option<BoxFuture<std::io::Result<Box<dyn Stream>>>>,
     events: VecDeque<Event>,
     wakers: Vec<Waker>,
     /// The dispatcher that runs handlers for the peer's calls.
@@ -135,6 +144,8 @@ impl LinkTask {
             woken: 0,
             batch: u64::MAX,
             alarm: Alarm::new(&*node.runtime),
+            stale_at: Instant::FAR_FUTURE,
+            test_dial: None,
             events: VecDeque::new(),
             wakers: Vec::new(),
             ended: None,
@@ -244,6 +255,7 @@ impl LinkTask {
             let mut state = self.link.state.lock();
             if received > 0 {
                 state.machine.handle_received(now, &mut self.receiver, received);
+                state.silence.handle_received();
                 state.has_partial_message = self.receiver.has_partial_message();
             }
             let has_events = state.take_events(now, &mut self.events, &mut self.wakers);
@@ -405,14 +417,18 @@ impl LinkTask {
     /// Polls the one timer that serves the state machine's deadlines, the dial backoff and the idle
     /// timeout. If the timer has fired, handles what is due and returns `true`.
     fn tick(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
+        if self.test_dial.is_some() {
+            self.poll_test_dial(cx, now);
+        }
         let deadline = {
             let state = self.link.state.lock();
             self.deadline(&state)
         };
-        if self.alarm.poll_at(cx, now.mono, deadline).is_pending() {
+        if self.alarm.poll_at(cx, now.mono, Some(deadline)).is_pending() {
             return false;
         }
         self.is_due = true;
+        self.check_silence(now);
         let is_kept = self.links.is_lifeline(&self.link);
         let is_idle = {
             let mut state = self.link.state.lock();
@@ -440,15 +456,11 @@ impl LinkTask {
         true
     }
 
-    fn deadline(&self, state: &State) -> Option<Instant> {
-        let dial_at = match &self.io {
-            Io::Waiting(until) => Some(*until),
-            _ => None,
-        };
-        [state.machine.poll_timeout(), self.link.idle_at(state), dial_at]
-            .into_iter()
-            .flatten()
-            .min()
+    fn deadline(&self, state: &State) -> Instant {
+        let dial_at = if let Io::Waiting(until) = self.io { until } else { Instant::FAR_FUTURE };
+        let others =
+            [state.machine.poll_timeout(), self.link.idle_at(state), state.silence.poll_timeout()];
+        others.iter().fold(dial_at, |first, other| other.map_or(first, |at| first.min(at)))
     }
 
     /// Cleans up once, however the task ends: removes the link from the table, ends its calls and
@@ -516,6 +528,10 @@ impl Future for LinkTask {
         }
         (this.woken, this.is_due) = (0, true);
         let mut now = this.node.runtime.now();
+        let is_stale = std::mem::replace(&mut this.stale_at, now.mono + STALE_AFTER) <= now.mono;
+        if is_stale && let Io::Open(stream) = &mut this.io {
+            stream.forget_readiness();
+        }
         for _ in 0..TURNS_MAX {
             if this.node.life.is_closed() {
                 this.farewell(cx, now);
@@ -534,6 +550,10 @@ impl Future for LinkTask {
                 this.farewell(cx, now);
                 this.finish(true);
                 return Poll::Ready(());
+            }
+            if is_stale && received > 0 {
+                has_changed = true;
+                continue;
             }
             has_progressed |= this.write(cx, now);
             let is_over = !has_progressed || !this.wakers.is_empty();

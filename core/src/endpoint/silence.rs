@@ -1,0 +1,92 @@
+//! [`Silence`]: decides when to replace a connection that has stopped answering
+//! (`docs/protocol.md` §5.8.3).
+//!
+//! TCP doubles its wait after each lost segment. So after a fault, a connection stays silent for up
+//! to as long again, while a new one would work at once.
+
+use core::time::Duration;
+
+use crate::time::Instant;
+
+/// The wait for an answer after which a ping tells a slow handler from a silent connection.
+const PING_AFTER: Duration = Duration::from_millis(500);
+
+/// The wait for the ping's answer, and for each test dial. TCP would also back off within one dial.
+const TEST_EVERY: Duration = Duration::from_secs(1);
+
+/// The time that a replacement gets before the tests go on. It is the default `hello_timeout`.
+const REPLACEMENT_TIME: Duration = Duration::from_secs(5);
+
+/// The silence of one connection since it has sent a call or message.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Silence {
+    next: Option<(Instant, SilenceStep)>,
+}
+
+/// An instruction from [`Silence`] to its driver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SilenceStep {
+    /// Call [`Connection::ping`](crate::rpc::Connection::ping).
+    Ping,
+    /// Drop the previous test dial, and dial the peer without encryption. If that succeeds, close
+    /// the stream and call [`Silence::handle_reached`].
+    TestDial,
+}
+
+impl Silence {
+    /// Records that the connection has sent something that the peer must answer.
+    #[inline]
+    pub fn handle_sent(&mut self, now: Instant) {
+        self.next.get_or_insert_with(|| (now + PING_AFTER, SilenceStep::Ping));
+    }
+
+    /// Records that any bytes have arrived.
+    #[inline]
+    pub fn handle_received(&mut self) {
+        self.next = None;
+    }
+
+    /// Records that a test dial has succeeded. Returns whether to
+    /// [replace](super::Table::replace) the connection, which is so if the dial has overtaken the
+    /// ping. On a link that is only slow, the ping's answer comes first.
+    pub fn handle_reached(&mut self, now: Instant) -> bool {
+        let Some((at, SilenceStep::TestDial)) = &mut self.next else { return false };
+        *at = now + REPLACEMENT_TIME;
+        true
+    }
+
+    /// Returns when [`poll_step`](Self::poll_step) is due.
+    #[inline]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        self.next.map(|(at, _)| at)
+    }
+
+    /// Returns the step that is due.
+    pub fn poll_step(&mut self, now: Instant) -> Option<SilenceStep> {
+        let (_, step) = self.next.filter(|(at, _)| *at <= now)?;
+        self.next = Some((now + TEST_EVERY, SilenceStep::TestDial));
+        Some(step)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SilenceStep::{Ping, TestDial};
+    use super::*;
+
+    #[test]
+    fn s5_8_3_only_a_dial_that_overtakes_the_ping_replaces_a_connection() {
+        let (at, mut silence) =
+            (|ms| Instant::ZERO + Duration::from_millis(ms), Silence::default());
+        silence.handle_sent(at(0));
+        silence.handle_sent(at(400));
+        assert!(!silence.handle_reached(at(450)), "that dial is of an earlier silence");
+        let steps = [499, 500, 1_499, 1_500, 2_500].map(|ms| silence.poll_step(at(ms)));
+        assert_eq!(steps, [None, Some(Ping), None, Some(TestDial), Some(TestDial)]);
+        assert!(silence.handle_reached(at(2_600)));
+        assert_eq!(silence.poll_timeout(), Some(at(7_600)));
+        silence.handle_received();
+        assert!(!silence.handle_reached(at(2_700)) && silence.poll_timeout().is_none());
+    }
+}
