@@ -37,3 +37,18 @@ fn a_blocking_job_has_the_clock_and_randomness_of_its_host_also_in_a_new_process
         panic!("the hashes are {of_job} and {}", hash());
     });
 }
+
+/// The engine waits for the job meanwhile, for a minute of real time.
+#[test]
+fn a_blocking_job_can_sleep_for_longer_than_the_engine_waits() {
+    twice_with_tokio(0..1, |world| async move {
+        world.cluster(1, nothing).await;
+        let start = Instant::now();
+        let job = spawn_blocking(|| {
+            std::thread::sleep(secs(600));
+            std::thread::park_timeout(chinwag_sim::millis(20));
+        });
+        job.await.expect("it ends");
+        assert_eq!(start.elapsed().as_secs(), 600);
+    });
+}

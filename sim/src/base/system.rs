@@ -75,7 +75,7 @@ pub struct System {
     hosts: BTreeMap<Option<u32>, Host>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Host {
     /// The monotonic time to which sleeps have moved the host's clocks.
     floor: Instant,
@@ -92,12 +92,16 @@ impl System {
         unsimulated(|| SYSTEM.try_with(|it| Some(act(&mut lock(it.borrow().as_ref()?)))).ok()?)
     }
 
-    /// Returns the readings of the current host's monotonic clock and wall clock.
-    pub fn read(&mut self) -> (Duration, Duration) {
+    /// Counts a reading of a clock, so that a loop that waits for the clock ends.
+    pub fn count_reading(&mut self) {
         self.readings = self.readings.saturating_add(1);
         if self.readings > FREE_READINGS {
             self.sleep(Duration::from_micros(1));
         }
+    }
+
+    /// Returns the current host's monotonic clock and wall clock.
+    pub fn read(&mut self) -> (Duration, Duration) {
         let Now { mono, wall } = self.now;
         let ahead = self.host().floor.since(mono);
         (mono.since(Instant::ZERO) + ahead, Duration::from_nanos(wall.as_nanos()) + ahead)
@@ -122,11 +126,11 @@ impl System {
 
     fn new(seed: u64) -> Self {
         let now = HostClock::right().read(0);
-        Self { seed, current: None, now, readings: 0, hosts: BTreeMap::new() }
+        Self { seed, current: None, now, readings: 0, hosts: [(None, Host::default())].into() }
     }
 
     fn host(&mut self) -> &mut Host {
-        self.hosts.entry(self.current).or_insert(Host { floor: Instant::ZERO, draws: 0 })
+        self.hosts.entry(self.current).or_default()
     }
 }
 
@@ -156,7 +160,11 @@ fn with_flag<T>(is_simulated: bool, work: impl FnOnce() -> T) -> T {
 
 /// Makes `host` the current one. `now` reads its clocks.
 pub(crate) fn enter(host: Option<u32>, now: impl FnOnce() -> Now) {
-    System::with(|system| (system.current, system.now, system.readings) = (host, now(), 0));
+    System::with(|system| {
+        (system.current, system.now, system.readings) = (host, now(), 0);
+        // Allocate now, because an allocator may read the clock under its own lock.
+        system.host();
+    });
 }
 
 /// Runs `work` with the monotonic clock at zero.

@@ -183,8 +183,8 @@ fn first_failing(
         test.warn(seed, &outcome);
         let failed = outcome.failed.or_else(|| {
             let (mut hash, mut again) = (outcome.hash, twice.holds(seed - seeds.start).then(run)?);
-            // std counts the maps of a thread. So a lazy static with a map changes the order of all
-            // later maps, but only in the run that fills it.
+            // Each new `HashMap` increments its thread's key. So a lazy static with a map changes
+            // the order of all later maps, but only in the run that fills it.
             if again.hash != hash && again.failed.is_none() && overrides::are_linked() {
                 (hash, again) = (again.hash, run());
             }

@@ -1,4 +1,4 @@
-//! [`Rotation`]: a position of its own in the rotation through the members.
+//! [`Rotation`]: a set of members with its own round-robin cursors.
 
 use std::sync::Arc;
 

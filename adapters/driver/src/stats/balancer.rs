@@ -55,7 +55,9 @@ struct Record {
     awaited_since: Option<Instant>,
     /// The value of `Balancer::turns` at the member's last turn.
     turn: u64,
-    ejected_at: Option<Instant>,
+    /// The end of the first of the latest calls that have all ended with an error of the member.
+    failing_since: Option<Instant>,
+    is_reported: bool,
     /// The time from which the member is worth a call, however its last ones have ended.
     trial_at: Option<Instant>,
 }
@@ -64,7 +66,7 @@ struct Record {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Success,
-    /// A reply that may hold an error, for all that its type shows.
+    /// A reply of a type in which an error would not be recognised.
     OpaqueReply,
     /// An error of the application or of the request, which is no sickness.
     RequestError,
@@ -102,7 +104,7 @@ impl Balancer {
         }
         let record = self.members.entry(member).or_default();
         // Failures say nothing about a member that has not been called for long.
-        if record.open == 0 && record.trial_at.is_some_and(|at| at + TRIAL_WAIT_MAX <= now) {
+        if record.open == 0 && record.trial_at.is_some_and(|at| at + 3 * TRIAL_WAIT_MAX <= now) {
             *record = Record { longest: record.longest, turn: record.turn, ..Record::default() };
         }
         record.awaited_since = record.awaited_since.filter(|_| record.open > 0).or(Some(now));
@@ -116,10 +118,10 @@ impl Balancer {
         let Some(record) = self.members.get_mut(&member) else { return };
         record.open -= 1;
         // The wait doubles with each failed trial. An unanswered one may be an idle long poll.
-        let failing_since = record.ejected_at.filter(|_| outcome == Failure).unwrap_or(now);
-        record.trial_at =
-            Some(now + now.since(failing_since).clamp(TRIAL_WAIT_MIN, TRIAL_WAIT_MAX));
-        // A timeout around the call counts, but not the narrow loss of a race between two calls.
+        record.failing_since = record.failing_since.or(Some(now)).filter(|_| outcome == Failure);
+        let wait = now.since(record.failing_since.unwrap_or(now));
+        record.trial_at = Some(now + wait.clamp(TRIAL_WAIT_MIN, TRIAL_WAIT_MAX));
+        // A dropped call counts only if its reply was overdue. The loser of two hedged calls is not.
         if outcome == Abandoned && self.latest.is_none_or(|latest| took <= latest + latest / 2) {
             record.awaited_since = None;
             return;
@@ -131,7 +133,7 @@ impl Balancer {
         record.has_refused = outcome == Refusal;
         record.awaited_since.take_if(|_| !has_failed);
         // A member that fails on and off is not reported each time.
-        record.ejected_at.take_if(|_| record.failures == 0);
+        record.is_reported &= record.failures != 0;
         if is_reply {
             (self.latest, self.may_hide_errors) = (Some(took), outcome == OpaqueReply);
             record.latest = took;
@@ -145,11 +147,11 @@ impl Balancer {
         let record = self.record(member);
         let has_stand_in = || among.iter().any(|id| self.record(id).may_succeed(now));
         let symptom = record.symptom(now).filter(|_| !record.is_trial_due(now) && has_stand_in());
-        match (symptom, record.ejected_at) {
+        match (symptom, record.is_reported) {
             (None, _) => Verdict::Admit,
-            (Some(_), Some(_)) => Verdict::StillEjected,
-            (Some(symptom), None) => {
-                self.members.insert(member, Record { ejected_at: Some(now), ..record });
+            (Some(_), true) => Verdict::StillEjected,
+            (Some(symptom), false) => {
+                self.members.insert(member, Record { is_reported: true, ..record });
                 Verdict::Eject(symptom)
             }
         }
@@ -180,21 +182,21 @@ impl Balancer {
     }
 
     /// Returns `member`, which was selected for its low load, unless quick errors may be the cause
-    /// of that. The call then goes to the member that has waited longest for a turn.
+    /// of that. The turn then goes to the member that has waited longest for one, or a less busy one.
     pub(crate) fn limit_to_turn(
         &mut self,
         now: Instant,
-        mut member: NodeId,
-        others: impl Iterator<Item = NodeId>,
+        member: NodeId,
+        others: &[NodeId],
     ) -> NodeId {
-        let own = self.record(member);
-        if (own.errors != 0 || self.may_hide_errors) && own.symptom(now).is_none() {
-            let next = self.healthy(now, others.chain([member])).min_by_key(|(_, it)| it.turn);
-            member = next.map_or(member, |(id, _)| id);
-        }
+        let (own, all) = (self.record(member), others.iter().copied().chain([member]));
+        let may_fail = (own.errors != 0 || self.may_hide_errors) && own.symptom(now).is_none();
+        let next =
+            self.healthy(now, all.clone()).filter(|_| may_fail).min_by_key(|(_, it)| it.turn);
+        let next = next.map_or(member, |(id, _)| id);
         self.turns += 1;
-        self.members.entry(member).and_modify(|record| record.turn = self.turns);
-        member
+        self.members.entry(next).and_modify(|record| record.turn = self.turns);
+        self.less_busy(now, next, all.filter(|id| may_fail && *id != next))
     }
 
     /// Returns whether `other` would count as silent if it took as long as `member` last has.

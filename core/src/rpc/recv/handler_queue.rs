@@ -150,7 +150,7 @@ impl HandlerQueue {
         find(&self.entries, call).map(|entry| entry.admission)
     }
 
-    /// Takes the next waiting call out of `waiters`. A call begins in any case if it delays no
+    /// Takes the next waiting call out of `waiters`. It is not judged if it delays no
     /// other: if it waits alone, or all others were passed over too.
     fn judge_next(&mut self, now: Instant) -> Option<(CallId, Verdict)> {
         let is_waiting = |call| is_waiting(&self.entries, call);

@@ -73,6 +73,7 @@ pub unsafe fn clock_gettime(clock: c_int, time: *mut timespec) -> c_int {
     if !ARE_LINKED.load(Relaxed) {
         ARE_LINKED.store(true, Relaxed);
     }
+    System::with(System::count_reading);
     let Some(now) = read(clock) else {
         // SAFETY: The type is that of the manual page, and the arguments are the caller's.
         return unsafe { original!(c"clock_gettime" as Function)(clock, time) };
@@ -123,7 +124,8 @@ pub unsafe fn getrandom(bytes: *mut u8, len: usize, flags: c_uint) -> isize {
 /// Handles two system calls that crates make directly: `getrandom`, and a futex's timed wait.
 ///
 /// libc's function is variadic. On x86-64, variadic integers travel like fixed ones, and glibc also
-/// reads six words however many were passed.
+/// reads six words however many were passed. Rust does not define the absent ones, so they are
+/// only passed on.
 pub unsafe fn syscall(
     number: c_long,
     a: usize,

@@ -105,24 +105,25 @@ impl<'a> Chooser<'a> {
             let is_usable = |id: &NodeId| !tried.contains(id) && self.is_connected(*id);
             let mut usable = Picks::new();
             usable.extend(others.take(COMPARED_MAX).filter(is_usable));
-            usable.into_iter()
+            usable
         };
         let selected = match preference {
             Preference::DataCenter => selected,
             Preference::LowLoad => {
                 let others = usable(&mut on.after(selected));
-                lock(&self.meter.balancer).limit_to_turn(now, selected, others)
+                lock(&self.meter.balancer).limit_to_turn(now, selected, &others)
             }
             // The order may matter to the user, so it holds unless its member is clearly slow.
             _ => {
                 let (others, balancer) =
                     (usable(&mut on.after(selected)), lock(&self.meter.balancer));
-                let quicker = others.filter(|other| balancer.is_far_slower(selected, *other));
+                let quicker =
+                    others.into_iter().filter(|other| balancer.is_far_slower(selected, *other));
                 return balancer.less_busy(now, selected, quicker);
             }
         };
         let equals = usable(&mut on.after_in_data_center(selected));
-        lock(&self.meter.balancer).less_busy(now, selected, equals)
+        lock(&self.meter.balancer).less_busy(now, selected, equals.into_iter())
     }
 
     /// Returns the members that may be called. Each method rotates through them by itself, or two

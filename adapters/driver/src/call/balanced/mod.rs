@@ -49,8 +49,9 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// A member is *ejected* if its last five calls have failed. A deadline or a timeout around the
 /// call counts as a failure, and an `AppError` does not. It is also ejected if five calls are open
 /// and it has been silent for 0.5 s plus twice its longest recent reply. An ejection lasts until
-/// the member answers, and only while another member succeeds. The member gets a trial call 1 s
-/// after its last call has ended. While trials end with errors, that wait doubles up to 16 s.
+/// the member answers, and only while another member succeeds or is worth a trial. The member gets
+/// a trial call 1 s after its last call has ended. If that ended with an error, it waits for as
+/// long as such errors have lasted, up to 16 s.
 ///
 /// A slow member gives its turn to a member of its data centre that has fewer open calls, and no
 /// more errors among its last eight replies. Your own selector keeps its order, unless the member's

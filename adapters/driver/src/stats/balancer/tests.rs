@@ -72,6 +72,16 @@ fn only_failed_trials_lengthen_the_wait_and_one_reply_ends_an_ejection() {
 }
 
 #[test]
+fn a_member_that_fails_rare_calls_is_ejected_too() {
+    let mut fixture = Fixture::new(&[(&[], 0), (&[Success], 0)]);
+    for _ in 0..5 {
+        assert_eq!(fixture.verdict_after(2_000), Verdict::Admit);
+        fixture.call(FIRST, 20, Failure);
+    }
+    assert_eq!(fixture.verdict_after(2_000), Verdict::Eject(Symptom::Failing));
+}
+
+#[test]
 fn a_dropped_call_counts_only_if_its_reply_was_overdue() {
     for (took_ms, verdict) in [(30, Verdict::Admit), (31, Verdict::Eject(Symptom::Failing))] {
         let mut fixture = Fixture::new(&[(&[], 0), (&[Success], 0)]);
@@ -99,7 +109,8 @@ fn a_busy_member_gives_its_turn_to_one_that_is_not_idle_because_of_errors() {
 fn a_member_that_is_always_selected_gets_only_its_turn_if_it_may_be_failing() {
     for (outcome, expected) in [(Success, 6), (RequestError, 2), (OpaqueReply, 2)] {
         let Fixture { mut balancer, among, now } = Fixture::new(&[(&[outcome][..], 0); 3]);
-        let chosen = (0..6).map(|_| balancer.limit_to_turn(now, FIRST, among.iter().skip(1)));
+        let chosen = (0..6)
+            .map(|_| balancer.limit_to_turn(now, FIRST, &Vec::from_iter(among.iter().skip(1))));
         assert_eq!(chosen.filter(|id| *id == FIRST).count(), expected, "{outcome:?}");
     }
 }
