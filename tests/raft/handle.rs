@@ -182,7 +182,7 @@ fn s5_15_8_a_guest_that_follows_the_minority_of_a_partition_reaches_the_majority
         let boot = move |node: Node| {
             let disk = disks.disk_of(&node);
             async move {
-                let log = RedbLog::open_simulated(&disk, FILE).await.expect("it opens");
+                let log = RedbLog::open_simulated(&disk, FILE).expect("it opens");
                 Replicated::start(&node, voters, log, Map::default()).await
             }
         };
