@@ -1,5 +1,6 @@
-//! A seeded operator: it scales in and out by many pods at once, rolls with surge under fresh ids,
-//! splits unevenly, suspends hosts and blocks UDP.
+//! A seeded operator. It adds and removes many pods at once, partitions the network, suspends or
+//! powers off hosts, and blocks UDP. Its rolling updates start pods with new ids before the old
+//! pods leave.
 
 use std::time::Duration;
 
@@ -9,9 +10,9 @@ use chinwag_tests::seeds;
 
 use super::pods::{Fleet, Verdict, hold};
 
-/// Episodes of one run.
+/// The number of episodes for each seed.
 const EPISODES: usize = 4;
-/// Pods that run at one time at most, without those of a surge.
+/// The number of awake pods up to which a scale-out grows the fleet. It always adds at least one.
 const PODS_MAX: usize = 24;
 
 #[test]
@@ -27,7 +28,8 @@ fn views_follow_whatever_an_operator_does() {
     });
 }
 
-/// One change, perhaps while UDP is blocked. The network is whole afterwards.
+/// Makes one random change, sometimes with UDP blocked, and then ends the faults. Checks the views
+/// after each of these steps.
 async fn episode(fleet: &mut Fleet) -> Verdict {
     if fleet.world.choose(4) == 3 {
         let hosts = if fleet.world.choose(2) == 1 { draw(fleet, 1) } else { Vec::new() };

@@ -1,4 +1,4 @@
-//! Each oracle of the fleet fails when the world does something else than the fleet was told.
+//! Tests that each oracle can fail, by making the simulated cluster differ from [`Fleet`]'s model.
 
 use chinwag::Config;
 use chinwag_sim::{check, secs};

@@ -1,4 +1,4 @@
-//! Networks that block UDP, or forget connections.
+//! Networks that block UDP, or silently drop established connections.
 
 use chinwag::{Config, Event, Planes};
 use chinwag_sim::fault::Quality;
@@ -68,7 +68,7 @@ fn s4_3_7_a_firewall_that_forgets_connections_kills_nobody() {
         let config = Config { planes: Planes::StreamOnly, ..Config::lan() };
         let mut fleet = Fleet::start(&world, config, 5, 0).await;
         hold(fleet.run_for(secs(10)).await);
-        // Each connection falls silent with its next segment, and every one gets a segment.
+        // Each connection becomes half-open at its next segment. The sends below use all of them.
         let forgets = Quality { half_open: 1_000_000, ..Quality::default() };
         world.now_goes_wrong().lasting(millis(2)).links(forgets);
         world.run_for(millis(1)).await;

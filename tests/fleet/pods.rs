@@ -1,11 +1,11 @@
 //! [`Fleet`]: the changes that an orchestrator makes, and the oracles that watch them.
 //!
-//! | oracle | what it holds to |
+//! | oracle | requirement |
 //! |---|---|
-//! | `leave_is_no_death` | nobody reports a member dead that has left on a working network |
-//! | `stays_gone` | a member that has left joins no view again |
-//! | `view_is_right` | after twice `pause_forgiven`, each node sees exactly its own side, and is ready |
-//! | `cut_off` | by then a node that is alone on its side reports `CutOff` |
+//! | `leave_is_no_death` | no node reports a member dead that has left |
+//! | `stays_gone` | a member joins no view more than 2 s after it began to leave |
+//! | `view_is_right` | after twice `pause_forgiven`, each node is ready and sees exactly its side |
+//! | `cut_off` | by then, a node that is alone on its side of a partition reports `CutOff` |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -16,10 +16,11 @@ use chinwag::{Builder, Config, Event, Health, Member, Node, OnRuntime, Watch};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, millis, secs};
 
-/// How long after its leave a member may still reach a joiner, from a seed that has not heard yet.
+/// How long after its leave begins a member may still join a view. A new node can learn of the
+/// member from a seed that does not know of the leave yet.
 const NEWS_TAKES: Duration = secs(2);
 
-/// The oracle that has failed, and what it found.
+/// The name of the oracle that failed, and a description of the failure.
 #[derive(Debug)]
 pub(crate) struct Violation(pub(crate) &'static str, pub(crate) String);
 
@@ -36,7 +37,7 @@ pub(crate) fn hold(verdict: Verdict) {
 struct Pod {
     node: Node,
     watch: Watch,
-    /// The events that are no change of the view.
+    /// The events that are not about a member, such as `datagrams_blocked`.
     notices: Vec<Event>,
 }
 
@@ -44,17 +45,17 @@ struct Pod {
 pub(crate) struct Fleet {
     pub(crate) world: World,
     pub(crate) config: Config,
-    /// The pods that run and stay, by their hosts.
+    /// The watched pods, by host. A pod is removed as soon as its leave is scheduled.
     pods: BTreeMap<u32, Pod>,
-    /// The addresses that the name of the service has.
+    /// The addresses that the seed provider returns, like the DNS records of a service.
     service: Arc<Mutex<Vec<SocketAddr>>>,
     unused: std::ops::Range<u32>,
-    /// When each member left, of those that did so on a working network.
+    /// The scheduled start of each leave, by host.
     pub(crate) left: BTreeMap<u32, Duration>,
     /// The hosts on the far side of a split.
     pub(crate) apart: BTreeSet<u32>,
     suspended: BTreeSet<u32>,
-    /// What was done so far, for the message of a failure.
+    /// The changes made so far, for the failure message.
     history: Vec<String>,
 }
 
@@ -88,12 +89,12 @@ impl Fleet {
             history: Vec::new(),
         };
         (0..).zip(nodes).for_each(|(host, node)| fleet.adopt(host, node));
-        // Until the rumours of the start are spent.
+        // Wait until the gossip about the initial joins has ended.
         world.run_for(secs(5) + millis(world.choose(1_000).into())).await;
         fleet
     }
 
-    /// Watches `node` from now on, and lists it under the name of the service.
+    /// Watches `node` from now on, and adds its address to the seeds.
     pub(crate) fn adopt(&mut self, host: u32, node: Node) {
         self.pods.insert(host, Pod { watch: node.watch(), node, notices: Vec::new() });
         self.list();
@@ -119,7 +120,7 @@ impl Fleet {
         &self.pods[&host].node
     }
 
-    /// Returns the events of `host` that are no change of the view, and forgets them.
+    /// Removes and returns the events of `host` that are not about a member.
     pub(crate) fn take_notices(&mut self, host: u32) -> Vec<Event> {
         std::mem::take(&mut self.pods.get_mut(&host).expect("it runs").notices)
     }
@@ -144,7 +145,7 @@ impl Fleet {
         }
     }
 
-    /// Has these pods leave, each at a moment within `spread`.
+    /// Schedules a leave for each of these pods, at a random time within `spread`.
     pub(crate) fn scale_in(&mut self, hosts: &[u32], spread: Duration) {
         self.note(&format!("leave within {spread:?}"), hosts);
         for &host in hosts {
@@ -156,7 +157,7 @@ impl Fleet {
         self.list();
     }
 
-    /// These hosts lose their power, so nobody refuses connections there.
+    /// Powers these hosts off, so connections to them time out instead of being refused.
     pub(crate) fn vanish(&mut self, hosts: &[u32]) {
         self.note("vanish", hosts);
         for &host in hosts {
@@ -200,7 +201,7 @@ impl Fleet {
         self.suspended.clear();
     }
 
-    /// Lets time pass, and shows the oracles every event.
+    /// Runs for `time`, and checks every event against `leave_is_no_death` and `stays_gone`.
     pub(crate) async fn run_for(&mut self, time: Duration) -> Verdict {
         let until = self.world.now() + time;
         while let Some(left) = until.checked_sub(self.world.now()).filter(|it| !it.is_zero()) {
@@ -235,7 +236,8 @@ impl Fleet {
         Ok(())
     }
 
-    /// Checks that each node sees exactly those that it can reach.
+    /// Checks that each awake node is ready and sees exactly the awake nodes on its side of the
+    /// partition. A node that can reach none of the other pods must report `CutOff` instead.
     pub(crate) fn check_views(&self) -> Verdict {
         let awake = self.awake();
         for &host in &awake {

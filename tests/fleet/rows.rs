@@ -1,4 +1,4 @@
-//! Single situations in which many members change at once.
+//! Fixed scenarios in which many members change at once.
 
 use std::time::Duration;
 
@@ -84,7 +84,8 @@ fn s4_9_13_a_suspended_host_brings_back_nobody_who_has_left() {
             fleet.scale_in(&[0, 1, 2], Duration::ZERO);
             hold(fleet.settle().await);
             if tombstone_lifetime < secs(60) {
-                // Nobody can tell the returning host that they have left, so they die in its view.
+                // No node has tombstones for hosts 3 to 6, so host 7 declares them dead on
+                // resuming.
                 fleet.mend().await;
                 fleet.ignore(7);
                 return hold(fleet.run_for(secs(60)).await);

@@ -14,7 +14,8 @@ fn s4_18_both_sides_of_a_split_of_hundreds_are_right_within_twice_the_forgiven_p
     }
 }
 
-/// A node of a large side can miss a suspicion, and then doubts the death for longer.
+/// A node on a large side can miss a suspicion. It then treats the gossiped death as a new
+/// suspicion, which takes longer (`docs/protocol.md` §4.5.1).
 #[test]
 #[ignore = "slow"]
 fn s4_18_two_halves_of_a_hundred_take_a_little_longer() {

@@ -1,6 +1,8 @@
-//! The judge: it checks a [`History`] against the seven promises of `docs/rpc.md`.
+//! The oracle for calls: it checks a [`History`] against the seven promises of `docs/rpc.md`.
 //!
-//! Every failure and every loss needs an excuse in the record. `excuses` has all of them.
+//! Every failure and every lost message needs an *excuse*: a recorded circumstance, such as a
+//! crash, in which the promises allow it. `excuses` has those for failed calls and sends, and
+//! `messages` has those for lost messages and failed flushes.
 
 mod calls;
 mod excuses;
@@ -15,7 +17,7 @@ use super::op::Op;
 use super::plan::Plan;
 use super::record::History;
 
-/// What must hold. The first seven are the promises, in their order.
+/// A property that every history must have. The first seven are the promises, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rule {
     AcceptedMessagesBeginOnceAndInOrder,
@@ -33,10 +35,10 @@ pub(super) enum Rule {
     TheProgramDidSomething,
 }
 
-/// The rules that a run has broken, each with its cases.
+/// The rules that a history breaks, each with descriptions of its violations.
 pub(super) struct Verdict {
     broken: BTreeMap<Rule, Vec<String>>,
-    /// The plan and the episodes, in words.
+    /// A description of the plan, the episodes and the leaves, for the failure message.
     setting: String,
 }
 

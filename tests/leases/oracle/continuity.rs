@@ -1,4 +1,4 @@
-//! No lease begins without its state as long as no node dies, and none is cut off alone.
+//! Every lease inherits its predecessor's state, unless a node dies or is the only one cut off.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ impl Slow {
 }
 
 /// Opens 800 slow calls from `node` to each of the first three voters. With a timeout under 10 s,
-/// they fill the pool of slots that votes use too.
+/// they fill the `in_flight_max` limit that the calls for votes also use.
 pub(crate) fn load(node: &Node) {
     (1..=3).flat_map(|voter| [voter; 800]).for_each(|voter| call_slowly(node, voter));
 }
@@ -114,7 +114,7 @@ fn joins_during_drains_wrong_voters_and_thin_links_lose_no_state() {
                 let fault = world.now_goes_wrong().lasting(secs(1) + some_time(30_000));
                 fault.links(Quality { bandwidth, ..Quality::default() });
             }
-            // One of the two is no voter, so that a majority always runs.
+            // At least one of the two hosts is not a voter, so a majority of voters always runs.
             let worker = 3 + world.choose(2);
             let mut hosts = [worker, (worker + 1 + world.choose(HOSTS - 1)) % HOSTS];
             hosts.rotate_left(world.choose(2) as usize);

@@ -1,4 +1,5 @@
-//! [`Ledger`]: every lease of a cluster, and a register for each slot that checks tokens.
+//! [`Ledger`]: a record of every lease in a cluster. Each slot also has a register, which refuses
+//! access with a fencing token below the highest that it has seen.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,23 +25,24 @@ pub(super) struct Book {
     pub(super) key: u8,
     /// The voters that a starting node lists.
     pub(super) voters: Vec<u64>,
-    /// The nodes that list other voters instead.
+    /// Lists that replace `voters` on misconfigured nodes, by node id.
     pub(super) wrong_voters: BTreeMap<u64, Vec<u64>>,
     pub(super) on_ending: OnEnding,
-    /// The time for which a leaver's program goes on using a lease that is ending.
+    /// The extra time for which a leaving node keeps a lease that is ending.
     pub(super) leave_delay: Duration,
-    /// Whether hosts are suspended with their wall clocks, which the promise does not cover.
+    /// Whether wall clocks stop while hosts are suspended. The promise does not cover that case, so
+    /// overlapping leases, falling tokens and stale inherited state are excused.
     pub(super) clocks_stop: bool,
     /// Whether nodes beyond the first three may vote.
     pub(super) has_more_voters: bool,
     pub(super) is_idle: bool,
-    /// The reads and writes that a register has refused.
+    /// The number of reads and writes that the registers have refused for a stale token.
     pub(super) fenced: u64,
     /// Whether a voter has restarted on a clock that was set back, so that tokens may fall.
     is_set_back: bool,
-    /// The latest wall time of each node, in milliseconds.
+    /// The highest wall-clock time seen on each node, in milliseconds.
     walls: BTreeMap<u64, u64>,
-    /// The leases that users have, with their nodes, by a number of their own.
+    /// The leases not yet dropped or handed over, each with its node's id, by serial number.
     leases: BTreeMap<u64, (Lease, u64)>,
     count: u64,
     /// The token of each slot's latest lease.
@@ -49,19 +51,19 @@ pub(super) struct Book {
     registers: BTreeMap<u32, (u64, Option<String>)>,
 }
 
-/// The way in which programs give up a lease that is ending.
+/// The way in which a holder gives up a lease that is ending.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum OnEnding {
-    /// They drop it, keep it for a while, or hand it over, at random.
+    /// The holder drops the lease, lingers, or hands the lease over, at random.
     #[default]
     Any,
-    /// They keep it for a while.
+    /// The holder keeps the lease for a random time under 7 s, and then drops it.
     Linger,
-    /// They hand it over. No lease may then begin without state.
+    /// The holder hands the lease over. Every new lease must then inherit state.
     HandOver,
 }
 
-/// Takes a lease out of the book when its task ends, also by a crash.
+/// A guard that removes a lease from the [`Book`] when its task ends, even in a crash.
 struct Entry(Ledger, u64);
 
 impl Entry {
@@ -106,7 +108,8 @@ impl Ledger {
         }
     }
 
-    /// Uses a lease until it is ending, and then drops it, hands it over, or keeps it too long.
+    /// Writes to the slot's register until the lease is ending or a write is refused. Then gives
+    /// the lease up as [`OnEnding`] specifies.
     pub(super) async fn hold(self, lease: Lease) {
         let runtime = NodeRuntime::current();
         let (slot, token, ending) = (lease.slot(), lease.token(), lease.ending());
@@ -127,7 +130,8 @@ impl Ledger {
         }
     }
 
-    /// Judges a lease at its start, where an overlap with an earlier one must begin.
+    /// Records a new lease, and checks its exclusivity, token and inherited state. One check is
+    /// enough, because two leases can only begin to overlap when one of them starts.
     fn enter(&self, mut lease: Lease, id: u64) -> Entry {
         let (slot, token, mut book) = (lease.slot(), lease.token(), self.book());
         let giver = lease.inherit::<u64>().expect("a token").map(|token| token.to_native());
@@ -137,7 +141,7 @@ impl Ledger {
             giver.is_some() || book.on_ending != OnEnding::HandOver,
             "{lease:?} has lost its state"
         );
-        // A node can pause between winning a lease and taking it.
+        // The lease may have expired already, if its node paused between the grant and this call.
         if lease.is_held() {
             let rival = book.leases.values().find(|(it, _)| it.slot() == slot && it.is_held());
             assert!(rival.is_none() || book.clocks_stop, "{lease:?} is held twice: {rival:?}");
@@ -156,7 +160,8 @@ impl Ledger {
         Entry(self.clone(), number)
     }
 
-    /// Reads the slot's register once, and then writes it as its only user until it is refused.
+    /// Reads the slot's register once, and then writes it until a write is refused. Each write is
+    /// recorded as replacing this holder's last known value, so a second writer is detected.
     async fn write(&self, slot: u32, token: u64) {
         let runtime = NodeRuntime::current();
         let Some(mut known) = self.access(slot, token, None) else { return };
@@ -174,7 +179,8 @@ impl Ledger {
         }
     }
 
-    /// Writes or reads a register, and returns its value unless it has seen a higher token.
+    /// Writes or reads a register, and returns its value. Returns `None` if the register has seen a
+    /// higher token.
     fn access(&self, slot: u32, token: u64, write: Option<String>) -> Option<Option<String>> {
         let book = &mut *self.book();
         let (highest, value) = book.registers.entry(slot).or_default();

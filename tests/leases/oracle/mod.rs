@@ -1,4 +1,4 @@
-//! The promise of leases under swarms of faults, key changes, load and rolling restarts.
+//! Checks that no slot has two holders under random faults, key changes, load and rolling restarts.
 
 pub(crate) mod continuity;
 mod ledger;
@@ -18,7 +18,7 @@ use self::ledger::{Ledger, OnEnding, SLOTS};
 
 const HOSTS: u32 = 5;
 
-/// Starts nodes that all compete, with the voters 1, 2 and 3.
+/// Starts nodes that all compete for the slots. Nodes 1, 2 and 3 are the voters.
 async fn cluster(world: &World) -> Ledger {
     let ledger = Ledger::default();
     ledger.book().voters = vec![1, 2, 3];
@@ -90,7 +90,8 @@ async fn heal(world: &World) {
     }
 }
 
-/// Waits until every slot has a holder, and then the same holders for two terms.
+/// Waits until every slot keeps the same lease for two terms, and then checks that the registers
+/// are linearizable. Panics after 200 s.
 async fn settles(world: &World, ledger: &Ledger) {
     for _ in 0..25 {
         let held = ledger.held();
@@ -128,7 +129,7 @@ fn no_slot_is_held_twice_or_stays_vacant_while_one_node_has_wrong_voters() {
     });
 }
 
-/// Aims at the voters' memory: holders are cut off or paused while voters restart.
+/// A voter forgets its grants in a restart, so voters restart while holders are cut off or paused.
 #[test]
 #[ignore = "slow"]
 fn no_slot_is_held_twice_while_voters_restart_and_keys_change() {
@@ -162,7 +163,8 @@ fn no_slot_is_held_twice_while_voters_restart_and_keys_change() {
     });
 }
 
-/// One voter more or less is safe under any partition, also if nodes go back and forth.
+/// Voter lists that differ by one voter are safe under any partition, even if nodes switch back and
+/// forth between the lists.
 #[test]
 #[ignore = "slow"]
 fn no_slot_is_held_twice_while_clocks_are_skewed_and_a_voter_is_added() {
@@ -196,7 +198,7 @@ fn a_slewed_clock_and_a_suspend_give_no_second_holder() {
             fault().clock(node, step(Duration::ZERO).drift_ppm(-83_333));
             world.run_for(secs(1)).await;
             fault().partition([node], (0..HOSTS).filter(|other| *other != node));
-            // Its program goes on using each lease for as long as that is held.
+            // Holders keep their ending leases for up to 7 s, so that an overlap can show.
             ledger.book().on_ending = OnEnding::Linger;
         } else {
             fault().fault(Fault::Suspend { node, wall_stops: false });
@@ -213,8 +215,8 @@ fn a_slewed_clock_and_a_suspend_give_no_second_holder() {
     });
 }
 
-/// A host whose clocks both stand still believes its lease when it wakes, so only the tokens
-/// protect the register.
+/// If a suspend stops both the monotonic and the wall clock, the host resumes with an expired lease
+/// that still appears held. Only the fencing tokens protect the register then.
 #[test]
 #[ignore = "slow"]
 fn tokens_protect_a_register_from_suspended_hosts() {

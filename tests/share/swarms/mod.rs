@@ -1,4 +1,4 @@
-//! The oracles of the registry and the topics, while every process uses them and things go wrong.
+//! The oracles of the registry and the topics. Every process uses them while faults are injected.
 //!
 //! `tests/planted/run sharing` shows that they detect defects.
 
@@ -14,24 +14,24 @@ use super::drains::in_drain;
 
 const HOSTS: u32 = 4;
 
-/// What goes wrong in a run.
+/// The faults and changes that one seed injects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Trouble {
-    /// Only the key changes, twice.
+    /// Two key rotations, and no fault.
     Keys,
     /// A rolling restart, during a change of the key.
     Restarts,
-    /// Connections break, while members stay.
+    /// Connection resets, while all nodes keep running.
     Resets,
-    /// A swarm of faults, and the troubles of `Restarts`.
+    /// A random mix of faults, during a rolling restart and a key rotation.
     Swarm,
-    /// A swarm of rare faults.
+    /// A random mix of rare faults.
     Odd,
     /// Partitions, inside which processes are killed or leave, and start again.
     Splits,
     /// Pauses that are longer than the default `stall_timeout`.
     Pauses,
-    /// Links to one node that carry less than is published.
+    /// Links to one node with less bandwidth than the publishers need.
     ThinLinks,
     /// Nodes join while others drain, at times over thin links or with resets.
     Drains,
@@ -44,7 +44,7 @@ impl Trouble {
         all[usize::try_from(seed % 10).expect("it is small")]
     }
 
-    /// Returns when the trouble is over, and the cluster has had time to settle.
+    /// Injects the trouble. Returns when it is over and the cluster has had time to settle.
     async fn strike(self, cluster: &Cluster) {
         let world = &cluster.world;
         let pause = millis([0, 2, 400][world.choose(3) as usize]);
@@ -95,7 +95,7 @@ impl Trouble {
             Self::Drains => {
                 world.start(join_during_drain(world).await).await;
                 world.run_for(secs(2)).await;
-                // This leaver stays away, because a gap of its successor would hide a loss.
+                // This node is not restarted, because a gap from its next run would hide a loss.
                 join_during_drain(world).await;
             }
         }
@@ -108,7 +108,7 @@ fn thin_links(world: &World) -> Fault {
     Fault::Link { from: (0..HOSTS).collect(), to: vec![world.choose(HOSTS)], quality }
 }
 
-/// Lets a node leave, and returns its host. Another starts before the drain, in it, or after it.
+/// Makes a node leave, and returns its host. Another node starts before, during or after the drain.
 async fn join_during_drain(world: &World) -> u32 {
     let any_time = |millis_max| world.run_for(millis(world.choose(millis_max).into()));
     let leaver = world.choose(HOSTS);

@@ -1,9 +1,10 @@
 //! The oracle of the registry:
 //!
-//! - Every visible entry belongs to a run in the view.
-//! - The entries of a member are a state that it has had, and no older one than before.
-//! - After `flush`, no member in the view has an older state.
-//! - After the faults, every registry and every watch has the running members' entries.
+//! - Every entry that a node lists belongs to the node itself, or to a run in its view.
+//! - If a node lists entries of a member, they equal a state that the member has had. That state is
+//!   never older than one that the node listed before.
+//! - After a writer's `flush` succeeds, no member in its view lists entries of an older state.
+//! - After the faults, every registry and every watch has exactly the running members' entries.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -27,13 +28,13 @@ type State = BTreeMap<Arc<str>, usize>;
 struct Record {
     process: Process,
     id: NodeId,
-    /// A run's epoch can move.
+    /// Every epoch seen for this process. A node's epoch can change while it runs.
     epochs: BTreeSet<Epoch>,
-    /// Its entries after each write.
+    /// The entries of this process after each of its writes. Index 0 is the empty initial state.
     states: Vec<State>,
-    /// For each writer, the oldest state that this process may still see.
+    /// For each writer, the index of the oldest state that this process may still see.
     floors: BTreeMap<usize, usize>,
-    /// What its watch has reported: the writer and the write of each entry.
+    /// The entries that this process's watch has reported, each as its writer and write number.
     watched: BTreeMap<(Arc<str>, NodeId), (usize, usize)>,
     stale: BTreeSet<NodeId>,
 }
@@ -99,7 +100,8 @@ impl Oracle {
         }
     }
 
-    /// The members in the view of `me` have applied its first `writes`.
+    /// Checks, after a flush by `me`, that no member in its view lists entries of a state from
+    /// before write number `writes`.
     fn flushed(&mut self, me: usize, writes: usize) {
         let Some(view) = self.records[me].process.node.upgrade().map(|node| node.view()) else {
             return;

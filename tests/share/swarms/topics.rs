@@ -1,11 +1,12 @@
 //! The oracle of the topics:
 //!
 //! - A subscription gets each publisher's messages in order, and none twice.
-//! - Where messages are missing, a gap is read after they were published and before the next one.
-//! - Once the faults have ended, no cache holds an evicted value: a gap is read after the last lost
-//!   message of each process. Excused is only a process that was never in the subscriber's view,
-//!   not even as dead or left, unless the subscriber had lost an earlier one of its id.
-//! - While only keys change, a prompt subscriber gets no gap.
+//! - If a subscription skips messages, it gets a gap after they were published, and before that
+//!   publisher's next message.
+//! - After the faults, each subscription has got a gap after the last message that it lost from
+//!   each publisher. A publisher is excused only if it has stopped, it was never in the
+//!   subscriber's view (even as dead or left), and the subscriber saw no earlier run of its id die.
+//! - If keys rotate and nothing else goes wrong, a subscriber that reads promptly gets no gap.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -41,17 +42,17 @@ struct Publisher {
     published: [Vec<Tick>; 2],
 }
 
-/// What one subscription has read.
+/// The oracle's record of one subscription.
 struct Reader {
     topic: usize,
-    /// The messages of each publisher when `subscribe` returned.
+    /// The number of messages that each publisher had published when `subscribe` returned.
     before: Vec<usize>,
-    /// The last message of each publisher, and when it was read.
+    /// The number of the last message read from each publisher, and when it was read.
     last: BTreeMap<usize, (usize, Tick)>,
     last_gaps: BTreeMap<NodeId, Tick>,
-    /// The view since `subscribe` returned.
+    /// The subscriber's membership events since `subscribe` returned.
     watch: Watch,
-    /// The dead and left publishers that the view has had at an item, or at the end.
+    /// The publishers that the view listed as dead or left, sampled at each item and at the end.
     gone: BTreeSet<Run>,
 }
 
@@ -111,8 +112,8 @@ impl Oracle {
         reader.last.insert(of, (number, now));
     }
 
-    /// Takes every message for the eviction of a value that each subscriber has cached, and every
-    /// gap for the clearing of that cache. Checks that no evicted value is left.
+    /// Checks that each open subscription has read each known publisher's last message, or a later
+    /// gap. A cache that evicts a value at each message, and is cleared at each gap, is then fresh.
     fn assert_no_cache_is_stale(&mut self) {
         for ((me, _), reader) in &mut self.readers {
             if self.publishers[*me].process.node.upgrade().is_none() {
@@ -150,8 +151,8 @@ impl Reader {
         self.gone.extend(gone.map(|it| (it.member.id, it.member.epoch)));
     }
 
-    /// Returns the number of the publisher's message that the next one must follow, and when that
-    /// was read.
+    /// Returns the number of the last message read from `publisher`, and when it was read. Before
+    /// the first read, returns the number of messages that preceded the subscription, and tick 0.
     fn position(&self, publisher: usize) -> (usize, Tick) {
         let before = self.before.get(publisher).copied().unwrap_or(0);
         self.last.get(&publisher).copied().unwrap_or((before, 0))
@@ -172,7 +173,8 @@ impl Reader {
 async fn publish(oracle: Shared, process: Process, me: usize) {
     let runtime = process.node.runtime();
     let mut rng = runtime.rng();
-    // A later message would reveal the loss of an earlier one, so some processes publish nothing.
+    // A later message would reveal the loss of an earlier one, so about half of the restarted
+    // processes publish nothing.
     let is_quiet = lock(&oracle).has_begun && rng.below(2) == 0;
     while !is_quiet && !lock(&oracle).is_over {
         let topic = rng.index(TOPICS.len());

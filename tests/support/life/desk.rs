@@ -1,4 +1,4 @@
-//! `Desk`: the service whose handlers use everything that a node has.
+//! `Desk`: the service whose handlers use nested calls, the store, leases and topics.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl<A: App> Desk<A> {
         result
     }
 
-    /// Ends at the announcement of the leave.
+    /// Returns when this node announces its leave.
     #[method(name = "poll")]
     async fn poll(&self, cx: &Context) {
         cx.leaving().await;
@@ -46,7 +46,7 @@ impl<A: App> Desk<A> {
         while !matches!(events.next().await, None | Some(Event::LeaveCompleted { .. })) {}
     }
 
-    /// Ends with a subscription of the node.
+    /// Subscribes to a topic without messages, and returns when the leave ends that subscription.
     #[method(name = "relay")]
     async fn relay(&self) -> Result<(), Status> {
         let mut subscription = self.parts.topics.subscribe::<u64>("silent").await?;
@@ -56,7 +56,7 @@ impl<A: App> Desk<A> {
 }
 
 impl<A: App> Desk<A> {
-    /// Starts a node's extensions, and offers the desk once they are ready.
+    /// Starts a node's extensions, and adds the `Desk` service once they are ready.
     pub(super) async fn start(node: Node, ledger: Arc<Ledger>) -> Result<Arc<Self>, Error> {
         node.add_service(Peer)?;
         let (app, parts) = A::start(&node).await?;
@@ -64,7 +64,7 @@ impl<A: App> Desk<A> {
         parts.serve_slots(&node, ledger.clone(), secs(slowness));
         parts.registry.set(format!("node/{}", node.id()), "")?;
         node.ready(secs(50)).await?;
-        // The node that joins does so while others leave, so its readiness need not last.
+        // The late joiner is not checked: other nodes are leaving, so it may become unready again.
         if node.id().get() <= NODES.into() {
             parts.verify_ready(&node.runtime()).await?;
         }
@@ -108,7 +108,8 @@ impl Peer {
     }
 }
 
-/// Opens the calls that last until `leaver` leaves: three to it, and a subscription of its own.
+/// Opens calls that last until `leaver` leaves: three from `caller` to `leaver`, and a subscription
+/// in the other direction.
 pub(super) fn open_long_calls<A: App>(caller: &Node, leaver: &Node) {
     let desk = || DeskClient(caller.client::<Desk<A>>(leaver.id()).without_timeout());
     let (polled, watched, relayed) = (desk(), desk(), desk());

@@ -1,4 +1,5 @@
-//! What the nodes of the program record, and what the oracle demands of those that stay.
+//! [`Ledger`] records the results of the nodes' work. `Observer` checks the events and publications
+//! on a node that does not leave.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -10,7 +11,7 @@ use chinwag_sim::World;
 
 use super::parts::{Parts, TOPIC};
 
-/// Locks a mutex that no panic has poisoned.
+/// Locks a mutex. Panics if it is poisoned.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("nobody has panicked")
 }
@@ -48,7 +49,7 @@ impl Ledger {
     }
 }
 
-/// The events and publications that one node gets while it stays.
+/// The events and publications received by a node that does not leave.
 pub(super) struct Observer {
     watch: Watch,
     subscription: Subscription<u64>,

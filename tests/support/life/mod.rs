@@ -1,13 +1,13 @@
 //! The seeded program of the life cycle.
 //!
-//! A seed draws overlapping leaves among six nodes with all extensions, a join, changes of key and
-//! silent connections, while a member and a guest make calls. The oracle demands that:
+//! Six nodes run with all extensions, while a member and a guest make calls. The seed chooses
+//! overlapping leaves, a join, key changes, and connections that send nothing. The oracle requires:
 //!
-//! - no accepted handler fails, and no state, document or publication is lost;
-//! - a leave returns within a second of its last work, and before a kill after 30 s;
+//! - no handler of an accepted call fails, and no counter, document or publication is lost;
+//! - a leave returns within 30 s, and within 1 s of the node's last handler or hand-over;
 //! - each node that stays sees exactly one `Left` for each leaver, and no death;
-//! - a node is not ready before all its extensions work, and those that stay are ready in the end;
-//! - the registry then has the entries of exactly those nodes.
+//! - once one of the six nodes is first ready, all its extensions are ready within 500 ms;
+//! - in the end, all running nodes are ready, and host 0's registry lists exactly those nodes.
 //!
 //! `examples/queue` runs it with its own code as the [`App`].
 
@@ -31,12 +31,12 @@ use crate::keys::{rotate, secret};
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
 const NODES: u32 = 6;
-/// The time for which calls are made. All leaves begin in it.
+/// The period in which all `work` calls and all leaves begin.
 const LOAD_TIME: Duration = secs(4);
 /// The time after which a process manager kills a node that leaves.
 const KILL_AFTER: Duration = secs(30);
 
-/// The code of a node beside the program's own service.
+/// The application code that each node runs in addition to the `Desk` service.
 pub trait App: Sized + Send + Sync + 'static {
     /// Adds the extensions, with the nodes 1 to 3 as voters.
     fn start(node: &Node) -> impl Future<Output = Result<(Self, Parts), Error>> + Send;
@@ -44,7 +44,7 @@ pub trait App: Sized + Send + Sync + 'static {
     /// Does the application's part of the request `number`, inside a handler.
     fn work(&self, number: u64) -> impl Future<Output = Result<(), Status>> + Send;
 
-    /// Checks at the end that the work of these requests was kept.
+    /// Checks at the end that the effects of the requests `numbers` were not lost.
     fn verify(&self, numbers: &[u64]) -> impl Future<Output = ()>;
 }
 
@@ -92,7 +92,7 @@ pub async fn run<A: App>(world: World) {
     let guest = guest.cluster(Config::lan().cluster).secret(secret(0)).also_accept(secret(1));
     let guest = guest.connect_on(world.runtime(0)).await.expect("it connects");
 
-    // Host 0 stays, and a majority of the voters with it.
+    // Host 0 never leaves, and at most one of the three voters does.
     let mut leavers = vec![1 + world.choose(5)];
     leavers.extend((0..world.choose(3)).map(|_| 3 + world.choose(3)));
     leavers.sort_unstable();
@@ -111,7 +111,7 @@ pub async fn run<A: App>(world: World) {
         }
     }
 
-    // A leave waits for a subscription until it is idle.
+    // A leave cancels a subscription only after 2 s of idleness, so let that time pass first.
     world.run_for(secs(2)).await;
 
     let any_time = || world.run_for(millis(world.choose(3_000).into()));
@@ -158,7 +158,7 @@ pub async fn run<A: App>(world: World) {
     guest.shutdown().await;
 }
 
-/// Begins a call now and then, and returns the numbers of all. None may fail.
+/// Makes 12 calls at random times, and returns their request numbers. Panics if one fails.
 async fn make_calls<A: App>(
     world: &World,
     client: chinwag::Balanced<Desk<A>>,

@@ -35,7 +35,7 @@ pub struct Parts {
     pub counters: Arc<Counters>,
 }
 
-/// A service whose state moves with its slots.
+/// A service of counters, which are handed over to the next holder of their slot.
 pub struct Counters {
     /// The slots over which the counters are spread.
     pub slots: Slots,
@@ -79,7 +79,7 @@ impl Parts {
         Ok(Self { store, leases, documents, registry, topics, counters })
     }
 
-    /// Fails unless each extension says within a few round trips that it works.
+    /// Fails unless all four extensions report that they are ready within 500 ms.
     pub async fn verify_ready(&self, runtime: &NodeRuntime) -> Result<(), Error> {
         let all = async {
             self.store.ready().await?;
@@ -104,7 +104,7 @@ impl Parts {
         });
     }
 
-    /// Adds to the counter `key`, wherever it is, and returns its sum.
+    /// Adds to the counter `key` on the holder of its slot, and returns the new value.
     pub async fn add(&self, key: u64, amount: u64) -> Result<u64, Status> {
         let client = self.counters.slots.client(key.to_le_bytes()).timeout(secs(25));
         Ok(CountersClient(client).add(key, amount).await?.to_native())

@@ -46,7 +46,8 @@ impl Checker<'_> {
         let is_cut = matches!(op.end, Some((_, Outcome::Abandoned))) && self.has_own_node_left(op);
         let is_early = self.history.runs[op.via.run].leaving.is_some_and(|at| op.started < at);
         let is_due = op.from != op.order.to && op.via.parent.is_none() && is_early;
-        // The answer, or a failure, may have waited for the caller's next poll.
+        // A leaving caller must wait for its earlier calls. An abandoned call is excused if its
+        // reply or failure may have been ready, but the caller had not polled it yet.
         if is_cut && is_due && op.begun().is_some() && !self.was_gone(op, &life_of(op)) {
             let has_ended = op.handler_end.is_some_and(|(at, _)| at < op.ended());
             let is_short = matches!(op.via.timeout, Timeout::Short(_));
@@ -61,7 +62,8 @@ impl Checker<'_> {
         let is_banned = matches!(letter, Some(Letter::Banned | Letter::LongBanned));
         self.require(!is_banned, Rule::StatusIsTruthful, "it has passed the interceptor", op);
 
-        // A handler in a task of its own may have its first poll a moment after it was chosen.
+        // A handler in its own task can be dispatched before its service is removed, and first
+        // polled afterwards. That is a violation only if `op` started after the removal.
         let is_exact = self.plan.is_simulated && letter.is_some_and(|it| it != Letter::LongNote);
         let is_late = begin.removed.is_some_and(|removed| is_exact || removed < op.started);
         self.require(!is_late, Rule::RemovedServicesBeginNothing, "it began on one", op);
@@ -74,7 +76,8 @@ impl Checker<'_> {
         self.require(is_excused, Rule::LeavesFinishAcceptedWork, &why, op);
     }
 
-    /// All work of the program ends in time unless it is slowed, so a leave must not take longer.
+    /// Checks that a leave reaches `drain_timeout` only if trouble slowed the cluster. In the
+    /// simulator, no leave may exceed that timeout by more than 1 s.
     fn judge_leaves(&mut self) {
         for (id, run) in self.history.runs.iter().enumerate() {
             let Some((from, to)) = run.leaving.zip(run.left) else { continue };
@@ -87,7 +90,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Whether anything but load has happened during `ops`.
+    /// Whether any trouble other than overload or a key removal overlaps `ops`, or `ops` is empty.
     fn were_disturbed(&self, ops: &[&Op]) -> bool {
         let Some((first, last)) = ops.first().zip(ops.last()) else { return true };
         let time = first.started.time..last.ended().time;
@@ -98,11 +101,11 @@ impl Checker<'_> {
         if self.were_disturbed(ops) {
             return;
         }
-        // The last third is long after the first miss.
+        // Only the last 6 s count. By then, a queue that only grows would make every call time out.
         let (end, span) = (ops[0].started.time + FLOOD, secs(6));
         let is_counted = |op: &&&Op| op.is_ok() && (end - span..end).contains(&op.ended().time);
         let successes = ops.iter().filter(is_counted).count();
-        // Up to two subscriptions and a slot for nested calls have a share too.
+        // Up to two subscriptions and a nested call can take three slots from the flood.
         let slots = self.plan.few_slots().expect("only few slots are flooded") - 3;
         let capacity = slots * usize::try_from(span.as_secs() / HOLD.as_secs()).expect("small");
         if successes * 10 < capacity * 9 {
@@ -113,7 +116,7 @@ impl Checker<'_> {
 
     fn judge_batch(&mut self, ops: &[&Op]) {
         let begun = ops.iter().filter(|op| op.begun().is_some()).count();
-        // Crossing dials and a new key can each bring a second connection with its own slots.
+        // Simultaneous dials and a key change can each add a connection with its own slots.
         let most = 3 * self.plan.few_slots().expect("a batch needs few slots");
         if begun > most && !self.were_disturbed(ops) {
             let case = format!("{begun} of {} began, from {}", ops.len(), ops[0]);
@@ -121,9 +124,10 @@ impl Checker<'_> {
         }
     }
 
-    /// A call that had to wait for a slot takes twice its handler's time.
+    /// Checks that no call slot has leaked. A call that waits for a slot takes twice `HOLD`.
     fn judge_probe(&mut self, ops: &[&Op]) {
-        // The guest has a stream open to the member whose view it follows.
+        // The last of several calls is not checked, because the guest uses one slot for its stream
+        // to the member whose view it follows.
         for op in ops.iter().take(ops.len().saturating_sub(1).max(1)) {
             let took: Duration = op.ended().time - op.started.time;
             let is_prompt = took < HOLD + millis(900);

@@ -1,4 +1,4 @@
-//! The excuses that the promises allow, and no others.
+//! Excuses: the circumstances in which the promises allow a call or a send to fail.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use super::Checker;
 use crate::program::op::{GUEST, Host, Kind, Letter, Op, RunId, Timeout};
 use crate::program::record::Trouble;
 
-/// A watch may report a death this long after a call has failed for it.
+/// How long after an operation's end an episode may begin and still excuse it. A watch can report a
+/// death slightly after the call that failed because of that death.
 const SLACK: Duration = millis(10);
 
 const MANY_PACKETS_LEN: usize = 60_000;
@@ -21,14 +22,14 @@ pub(super) fn life_of(op: &Op) -> Range<Duration> {
     op.started.time..op.ended().time
 }
 
-/// Whether an operation travels over the link between two hosts. The guest is beside host 0.
+/// Whether an operation travels over the link between two hosts. The guest uses host 0's links.
 fn crosses(op: &Op, one: Host, other: Host) -> bool {
     let way = (if op.from == GUEST { 0 } else { op.from }, op.order.to);
     way == (one, other) || way == (other, one)
 }
 
 impl Checker<'_> {
-    /// Whether some trouble of this kind overlaps `time`.
+    /// Whether an episode whose trouble matches `is_it` overlaps `time`, extended by [`SLACK`].
     pub(super) fn was(&self, time: &Range<Duration>, is_it: impl Fn(Trouble) -> bool) -> bool {
         self.history.episodes.iter().any(|episode| {
             let overlaps = episode.time.start <= time.end.saturating_add(SLACK)
@@ -41,8 +42,8 @@ impl Checker<'_> {
         self.history.runs[run].host
     }
 
-    /// Whether anybody may have had to wait for seconds. Handlers forward, so trouble on one link
-    /// can take the room of another.
+    /// Whether trouble that can delay operations by seconds overlaps `time`, on any link or host.
+    /// Handlers forward calls and messages, so trouble on one link can use up another's capacity.
     pub(super) fn was_slow(&self, time: &Range<Duration>) -> bool {
         let slows = |trouble| match trouble {
             Trouble::Thin(..) | Trouble::Broken(..) | Trouble::Overload => true,
@@ -59,8 +60,8 @@ impl Checker<'_> {
         took.is_some_and(|took| took >= self.plan.rpc.drain_timeout)
     }
 
-    /// Whether a run at either end of `op` was gone during `time`: it crashed, the other end held
-    /// it as dead, or it ended while its leave could not finish.
+    /// Whether the sender or the receiver of `op` was gone during `time`: it crashed, the other
+    /// declared it dead, or its leave was cut off (see `was_cut_off`).
     pub(super) fn was_gone(&self, op: &Op, time: &Range<Duration>) -> bool {
         let is_end = |run| run == op.via.run || self.host_of(run) == op.order.to;
         let ends = (op.from, op.order.to);
@@ -72,8 +73,9 @@ impl Checker<'_> {
         })
     }
 
-    /// Whether the leave of `run` ran out of time, or could not reach the other end of `op`. A
-    /// leaver dials again for its own messages.
+    /// Whether the leave of `run` reached `drain_timeout`, or the link of `op` was broken during
+    /// that leave. A broken link is no excuse for the leaving node's own accepted messages, because
+    /// the node must reconnect to deliver them.
     fn was_cut_off(&self, op: &Op, run: RunId) -> bool {
         let leaver = &self.history.runs[run];
         let Some((from, to)) = leaver.leaving.zip(leaver.left) else { return false };
@@ -85,19 +87,20 @@ impl Checker<'_> {
         self.was(time, |it| matches!(it, Trouble::Broken(one, other) if crosses(op, one, other)))
     }
 
-    /// Whether the peer of `op` was leaving, or not known to be back.
+    /// Whether, during `time`, the receiver of `op` was leaving, or had left and its next run was
+    /// not yet known to all nodes.
     pub(super) fn has_peer_left(&self, op: &Op, time: &Range<Duration>) -> bool {
         self.was(time, |it| matches!(it, Trouble::Left(run) if self.host_of(run) == op.order.to))
     }
 
-    /// Whether the receiver may have refused `op` during `time`.
+    /// Whether the interceptor refuses `op`, or the receiver lacked its service during `time`.
     pub(super) fn may_be_refused(&self, op: &Op, time: &Range<Duration>) -> bool {
         let is_banned = matches!(op.order.kind.letter(), Some(Letter::Banned | Letter::LongBanned));
         is_banned
             || self.was(time, |it| it == Trouble::Absent(op.order.to, op.order.kind.service()))
     }
 
-    /// Whether a call or a send may have failed with `status`.
+    /// Whether the promises allow the call or send `op` to fail with `status`.
     pub(super) fn excuses(&self, op: &Op, status: &Status) -> bool {
         let (life, never_ran) = (&life_of(op), !status.may_have_run());
         let is_short = matches!(op.via.timeout, Timeout::Short(_));
@@ -111,7 +114,8 @@ impl Checker<'_> {
                 never_ran && (is_impatient || self.fills_the_queue(op)) || self.needs_memory(op)
             }
             Code::Unavailable if self.has_dial_failed(op, status) => true,
-            // A stream that has sent a chunk does not move, even if none of its bytes have left.
+            // A stream that has sent a chunk is not retried on a new connection, even if none of
+            // its bytes have reached the network.
             Code::Unavailable if has_chunks && self.was_broken(op, life) => true,
             Code::Unavailable | Code::PeerGone => {
                 was_gone || never_ran && self.has_peer_left(op, life) || self.has_own_node_left(op)
@@ -127,8 +131,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Whether a call has failed with the dial that it waited for, on a broken link. Only calls
-    /// that have waited on an established connection outlast failed dials.
+    /// Whether a call started on a broken link, and failed unsent because its dial failed. Only
+    /// calls that were queued on an established connection must survive failed dials.
     fn has_dial_failed(&self, op: &Op, status: &Status) -> bool {
         let is_of_dial =
             ["cannot connect", "no hello"].iter().any(|it| status.message.contains(it));
@@ -136,7 +140,8 @@ impl Checker<'_> {
         op.order.kind.is_call() && status.never_sent() && is_of_dial && self.was_broken(op, &start)
     }
 
-    /// Whether the timeout had really passed. A nested call has less time, which it inherits.
+    /// Whether `op` lasted for its whole default or short timeout, to within 1 ms. A nested
+    /// operation inherits its parent's deadline, so its duration is not checked.
     pub(super) fn has_timed_out(&self, op: &Op) -> bool {
         let timeout = match op.via.timeout {
             Timeout::Default => Timeout::DEFAULT,
@@ -146,33 +151,35 @@ impl Checker<'_> {
         op.via.parent.is_some() || op.ended().time - op.started.time + millis(1) >= timeout
     }
 
-    /// Whether the operation ended after its own process had.
+    /// Whether the node that started `op` completed its leave before `op` ended.
     pub(super) fn has_own_node_left(&self, op: &Op) -> bool {
         self.history.runs[op.via.run].left.is_some_and(|left| left < op.ended())
     }
 
-    /// Whether a call has outlasted the removal of a key by `drain_timeout`.
+    /// Whether `op` was open during a key removal, and for at least `drain_timeout` minus 1 s more.
     fn has_lost_its_key(&self, op: &Op) -> bool {
         let latest = op.ended().time.saturating_sub(self.plan.rpc.drain_timeout - secs(1));
         op.started.time < latest
             && self.was(&(op.started.time..latest), |it| it == Trouble::KeyRemoval)
     }
 
-    /// Whether the call needs memory of a node that the plan has given little.
+    /// Whether the plan sets a small `held_max`, and `op` is a stream or a large call, which counts
+    /// against that memory limit.
     fn needs_memory(&self, op: &Op) -> bool {
         let is_large = op.order.len.max(op.order.part_len) > COPY_LEN_MAX;
         let kind = op.order.kind;
         self.plan.held_max.is_some() && (kind.is_stream() || kind.is_call() && is_large)
     }
 
-    /// Whether the message does not wait, and does not fit the queue of such messages.
+    /// Whether `op` is a message that is queued without waiting, and the sender's backlog may have
+    /// reached `request_budget`.
     fn fills_the_queue(&self, op: &Op) -> bool {
         let is_queued = matches!(op.order.kind, Kind::OneWay(_));
         is_queued && self.backlog(op, op.started.time) >= self.plan.rpc.request_budget as usize
     }
 
-    /// Returns the bytes of `op`, and of the earlier messages between its ends that the sender
-    /// could not know to have begun at `time`. Each counts 256 more.
+    /// Estimates the sender's backlog at `time`, in bytes: `op`, and the earlier accepted messages
+    /// to the same host that may still be unacknowledged. Each message adds 256 bytes of overhead.
     pub(super) fn backlog(&self, op: &Op, time: Duration) -> usize {
         let report = if self.was_slow(&(time..time)) { secs(30) } else { millis(20) };
         let is_pending = |other: &&Op| {

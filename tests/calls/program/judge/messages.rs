@@ -19,12 +19,13 @@ const DELAY_MAX: Duration = secs(2);
 /// The messages of one run to one mailbox of one host, and their flushes.
 #[derive(Default)]
 struct Channel<'a> {
-    /// In the order in which they were accepted.
+    /// The messages whose sends succeeded, in the order of those successes.
     accepted: Vec<&'a Op>,
     flushes: Vec<&'a Op>,
 }
 
-/// Whether the handler of a message begins in order. A long one begins in a task of its own.
+/// Whether the handler of a message must begin in mailbox order. A `long` handler is exempt,
+/// because it runs in its own task.
 fn is_ordered(op: &Op) -> bool {
     op.order.kind.letter() != Some(Letter::LongNote)
 }
@@ -75,7 +76,8 @@ impl Checker<'_> {
         for (index, op) in channel.accepted.iter().enumerate() {
             self.require(op.begins.len() <= 1, rule, "it began twice", op);
             let Some(begun) = op.begun() else {
-                // Its fate was decided before any later message began.
+                // The message was lost before any later message began, so its excuse must apply
+                // before then too.
                 let later = channel.accepted[index..].iter().filter(|it| it.started > op.ended());
                 let until = later.filter_map(|it| it.begun()).map(|at| at.time).min();
                 let time = op.started.time..until.unwrap_or(Duration::MAX);
@@ -86,7 +88,7 @@ impl Checker<'_> {
             };
             let wait = op.started.time..begun.time;
             let is_shared = op.order.kind.service().mailbox() == Mailbox::Shared;
-            // A node without memory drops messages, and they come again after a delay.
+            // A node at its `held_max` drops messages, and their senders resend them after a delay.
             if is_shared && self.plan.is_simulated && self.plan.held_max.is_none() {
                 let is_prompt = wait.end - wait.start < DELAY_MAX || self.was_slow(&wait);
                 self.require(is_prompt, Rule::SlowWorkDelaysNoOtherWork, "it began late", op);
@@ -94,18 +96,20 @@ impl Checker<'_> {
         }
     }
 
+    /// Whether the promises allow the accepted message `op` to be lost during `time`.
     fn excuses_loss(&self, op: &Op, time: &Range<Duration>) -> bool {
         let is_queued = matches!(op.order.kind, Kind::OneWay(_));
         let may_expire = is_queued && matches!(op.via.timeout, Timeout::Short(_));
-        // The message of a handler inherits the deadline of the handler's own.
+        // A message that a handler sends inherits the deadline of the message being handled.
         let inherits = op.via.parent.is_some() && matches!(op.via.timeout, Timeout::Short(_));
         let may_lack_room = (is_queued || op.via.parent.is_some()) && self.meets_a_leave(op, time);
         let is_refused = may_expire || inherits || self.may_be_refused(op, time);
         is_refused || may_lack_room || self.was_gone(op, time)
     }
 
-    /// Whether a message that was accepted without room may have had no connection yet when its
-    /// receiver left.
+    /// Whether the sender may have had no connection yet when the receiver of `op` left. This is
+    /// assumed if `op` was queued without waiting or sent while the cluster was slow, and started
+    /// less than 1 s before the leave began, or later.
     fn meets_a_leave(&self, op: &Op, time: &Range<Duration>) -> bool {
         self.was(time, |trouble| {
             let Trouble::Left(run) = trouble else { return false };
@@ -150,7 +154,8 @@ impl Checker<'_> {
             None => true,
         };
         for op in earlier.filter(is_open) {
-            // A client that is younger than the message need not hear what another was told.
+            // A flush may succeed after a loss only if another flush has reported a failure. That
+            // one must be of the same client, unless this client was created after the send began.
             let was_told = channel.flushes.iter().any(|other| {
                 let is_between = op.started < other.ended() && other.started < flush.ended();
                 let counts = is_same_client(other, flush) || flush.via.made > op.started;
@@ -161,6 +166,8 @@ impl Checker<'_> {
         }
     }
 
+    /// Whether the promises allow `flush` to fail: it timed out with an excuse, its own node left,
+    /// or a message that it covers may have been lost.
     fn excuses_flush(&self, channel: &Channel<'_>, flush: &Op) -> bool {
         let is_impatient = match flush.via.timeout {
             Timeout::Short(_) => true,
@@ -170,8 +177,8 @@ impl Checker<'_> {
         if is_late && is_impatient && self.has_timed_out(flush) {
             return true;
         }
-        // Every loss of a message from before this moment was reported already, to this client
-        // or before it was made.
+        // Messages accepted before `since` are no excuse. Any loss among them was already reported,
+        // either to this client or before this client was created.
         let since = channel
             .flushes
             .iter()
