@@ -175,7 +175,10 @@ fn s5_8_3_calls_and_messages_work_within_two_seconds_after_a_partition() {
             }
         }
         world.run_for(secs(2)).await;
-        assert_eq!(worker.begun(0)[1..], Vec::from_iter(0..messages));
+        // A channel moves to the new connection with its next message.
+        client.one_way(&Note(numbered(messages, 0))).expect("accepted");
+        world.run_for(millis(10)).await;
+        assert_eq!(worker.begun(0)[1..], Vec::from_iter(0..=messages));
         assert!(timed(&world, call(client, answering(1))).await < millis(10));
     });
 }
@@ -189,6 +192,7 @@ fn s5_8_3_a_replaced_connection_finishes_its_calls_and_a_slow_one_is_not_replace
         world.now_goes_wrong().lasting(secs(5)).delay(millis(700), Duration::ZERO);
         call(client.clone(), waiting(4_000)).await.expect("answered");
         assert_eq!(nodes[0].stats().dialed, dialed);
+        world.run_for(secs(3)).await;
 
         world.now_goes_wrong().lasting(secs(3)).pause(1);
         call(client, waiting(40_000)).await.expect("it ends on the old connection");

@@ -145,8 +145,14 @@ impl Balancer {
     /// member is ejected only while another can be expected to succeed.
     pub(crate) fn judge(&mut self, now: Instant, member: NodeId, among: &Topology) -> Verdict {
         let record = self.record(member);
-        let has_stand_in = || among.iter().any(|id| self.record(id).may_succeed(now));
-        let symptom = record.symptom(now).filter(|_| !record.is_trial_due(now) && has_stand_in());
+        let has_stand_in = |symptom| {
+            // The only member that still answers may be one whose quick errors are hidden.
+            let needs_majority = symptom == Symptom::Silent && self.may_hide_errors;
+            let mut stand_ins = among.iter().filter(|id| self.record(*id).may_succeed(now));
+            stand_ins.nth(if needs_majority { among.len() / 2 } else { 0 }).is_some()
+        };
+        let symptom =
+            record.symptom(now).filter(|it| !record.is_trial_due(now) && has_stand_in(*it));
         match (symptom, record.is_reported) {
             (None, _) => Verdict::Admit,
             (Some(_), true) => Verdict::StillEjected,
