@@ -156,7 +156,7 @@ fn s5_13_5_a_rotation_loses_no_kind_of_call() {
 
 /// The old connection stays silent for ever, which is the worst case of TCP's backoff.
 #[test]
-fn s5_8_3_calls_and_messages_work_within_two_seconds_after_a_partition() {
+fn s5_8_3_new_calls_and_messages_work_within_two_seconds_after_a_partition() {
     check(0..4, |world| async move {
         let (nodes, worker) = cluster(&world, 2).await;
         let guest = guest(&world, 0, &nodes[0]).await;

@@ -204,6 +204,10 @@ impl Stream for Socket<net::TcpStream> {
         Poll::Ready(Ok(len))
     }
 
+    fn forget_readiness(&mut self) {
+        self.waits[Interest::Read as usize] = false;
+    }
+
     fn poll_write_vectored(
         &mut self,
         cx: &mut Context<'_>,
