@@ -136,13 +136,40 @@ tests:
       - { series: 'chinwag_raft_group_voters_answering{job="shards", instance="a", group="kv", shard="3"}', values: '3x70' }
       - { series: 'chinwag_raft_group_voters{job="shards", instance="a", group="kv", shard="4"}', values: '1x70' }
       - { series: 'chinwag_raft_group_voters_answering{job="shards", instance="a", group="kv", shard="4"}', values: '1x70' }
+      - { series: 'chinwag_raft_group_leaderless{job="shards", instance="a", group="kv", shard="1"}', values: '1x70' }
+      - { series: 'chinwag_raft_group_leading{job="shards", instance="a", group="kv", shard="2"}', values: '1x70' }
+      - { series: 'chinwag_raft_group_leading{job="shards", instance="a", group="kv", shard="3"}', values: '1x70' }
+      - { series: 'chinwag_raft_group_leading{job="shards", instance="a", group="kv", shard="4"}', values: '1x70' }
       - { series: 'chinwag_raft_group_voters{job="old leader", instance="a", group="kv"}', values: '3x70' }
       - { series: 'chinwag_raft_group_voters_answering{job="old leader", instance="a", group="kv"}', values: '0x70' }
-      - { series: 'chinwag_raft_group_leading{job="old leader", instance="a", group="kv"}', values: '0x70' }
-      - { series: 'chinwag_raft_replicas_leading{job="old leader", instance="b"}', values: '1x70' }
-      - { series: 'chinwag_raft_group_voters{job="all down", instance="a", group="kv"}', values: '1x30 stale' }
-      - { series: 'chinwag_raft_group_voters_answering{job="all down", instance="a", group="kv"}', values: '1x30 stale' }
-      - { series: 'up{job="all down", instance="a"}', values: '1x30 0x40' }
+      - { series: 'chinwag_raft_group_leaderless{job="old leader", instance="a", group="kv"}', values: '0x20 1 0x48' }
+      - { series: 'up{job="old leader", instance="b"}', values: '1x30 0x40' }
+      - { series: 'chinwag_raft_group_voters{job="other old leader", instance="a", group="kv"}', values: '3x70' }
+      - { series: 'chinwag_raft_group_voters_answering{job="other old leader", instance="a", group="kv"}', values: '0x70' }
+      - { series: 'chinwag_raft_group_leading{job="other old leader", instance="a", group="kv"}', values: '0x70' }
+      - { series: 'chinwag_raft_group_leaderless{job="other old leader", instance="a", group="kv"}', values: '1x70' }
+      - { series: 'chinwag_raft_replicas_leading{job="other old leader", instance="b"}', values: '1x70' }
+      - { series: 'chinwag_raft_group_voters{job="leader not scraped", instance="a", group="kv"}', values: '3x30 stale' }
+      - { series: 'chinwag_raft_group_voters_answering{job="leader not scraped", instance="a", group="kv"}', values: '3x30 stale' }
+      - { series: 'chinwag_raft_group_leading{job="leader not scraped", instance="a", group="kv"}', values: '1x30 stale' }
+      - { series: 'up{job="leader not scraped", instance="a"}', values: '1x30 0x40' }
+      - { series: 'chinwag_raft_group_voters{job="leader not scraped", instance="b", group="kv"}', values: '3x70' }
+      - { series: 'chinwag_raft_group_voters_answering{job="leader not scraped", instance="b", group="kv"}', values: '0x70' }
+      - { series: 'chinwag_raft_group_voters{job="retired", instance="a", group="kv"}', values: '1x20 stale' }
+      - { series: 'chinwag_raft_group_voters_answering{job="retired", instance="a", group="kv"}', values: '1x20 stale' }
+      - { series: 'chinwag_raft_group_leading{job="retired", instance="a", group="kv"}', values: '1x20 stale' }
+      - { series: 'up{job="retired", instance="a"}', values: '1x30 0x40' }
+      - { series: 'chinwag_raft_group_voters{job="all down", instance="a", group="kv"}', values: '1x1 stale' }
+      - { series: 'chinwag_raft_group_voters_answering{job="all down", instance="a", group="kv"}', values: '1x1 stale' }
+      - { series: 'chinwag_raft_group_leading{job="all down", instance="a", group="kv"}', values: '1x1 stale' }
+      - { series: 'up{job="all down", instance="a"}', values: '1x1 0x69' }
+      - { series: 'chinwag_raft_group_voters{job="all down", instance="learner", group="kv"}', values: '1x70' }
+      - { series: 'chinwag_leases_voters{job="two lists", instance="a"}', values: '5x70' }
+      - { series: 'chinwag_leases_voters_ready{job="two lists", instance="a"}', values: '3x70' }
+      - { series: 'chinwag_leases_voters_margin{job="two lists", instance="a"}', values: '0x70' }
+      - { series: 'chinwag_leases_voters{job="all left", instance="a"}', values: '0x70' }
+      - { series: 'chinwag_leases_voters_ready{job="all left", instance="a"}', values: '0x70' }
+      - { series: 'chinwag_leases_voters_margin{job="all left", instance="a"}', values: '0x70' }
       - { series: 'chinwag_leases_voters{job="one left", instance="a"}', values: '3x70' }
       - { series: 'chinwag_leases_voters_ready{job="one left", instance="a"}', values: '3x70' }
       - { series: 'chinwag_leases_voters{job="one left", instance="b"}', values: '3x70' }
@@ -160,6 +187,8 @@ tests:
           - { labels: '{job="shards", alertname="ChinwagNoSpareVoter", part="raft kv shard 2"}', value: 1 }
           - { labels: '{job="all down", alertname="ChinwagMajorityLost", part="raft kv"}', value: 1 }
           - { labels: '{job="one left", alertname="ChinwagMajorityLost", part="leases"}', value: 1 }
+          - { labels: '{job="other old leader", alertname="ChinwagMajorityLost", part="raft kv"}', value: 1 }
+          - { labels: '{job="two lists", alertname="ChinwagMajorityLost", part="leases"}', value: 1 }
           - { labels: '{job="half", alertname="ChinwagMajorityLost", part="store"}', value: 1 }
           - { labels: '{job="differs", alertname="ChinwagRaftReplicasDiffer"}', value: 1 }
           - { labels: '{job="overdue", alertname="ChinwagPurgesStopped"}', value: 1 }

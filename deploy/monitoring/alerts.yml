@@ -134,20 +134,21 @@ groups:
   - name: chinwag parts
     rules:
       # The voters that may still be lost, as each node sees it. Below 0 there is no majority.
+      # Release 0.1.5 exports no margin, and counts all lists of voters as one.
       - record: instance_part:chinwag:spare_voters
-        expr: chinwag_leases_voters_ready - floor((chinwag_leases_voters > 0) / 2) - 1
+        expr: >-
+          (chinwag_leases_voters_margin - 1 and chinwag_leases_voters > 0)
+          or chinwag_leases_voters_ready - floor((chinwag_leases_voters > 0) / 2) - 1
         labels: { part: leases }
       - record: instance_part:chinwag:spare_voters
         expr: ceil((chinwag_store_voters > 0) / 2) - chinwag_store_voters_missing - 1
         labels: { part: store }
-      # Only a leader counts the voters that answer. One of release 0.1.5 does not, so the others
-      # say nothing while such a node leads.
+      # Only a leader counts the voters that answer. Another replica counts if it hears no leader.
       - record: instance_part:chinwag:spare_voters
         expr: >-
           label_replace(label_join(
             chinwag_raft_group_voters_answering - floor(chinwag_raft_group_voters / 2) - 1
-            unless (chinwag_raft_group_leading{shard=""} == 0 and on (job) (
-              chinwag_raft_replicas_leading > 0 unless on (job, instance) chinwag_raft_group_leading)),
+            and (chinwag_raft_group_leading == 1 or chinwag_raft_group_leaderless == 1),
           "part", " shard ", "group", "shard"), "part", "raft $1", "part", "(.*?)( shard )?")
 
       # A node that has left or is cut off knows less, so it counts only if no other has the part.
@@ -157,12 +158,23 @@ groups:
             chinwag_ready == 1 or chinwag_raft_replicas_leading > 0))
           or max by (job, part) (instance_part:chinwag:spare_voters)
 
-      # The second half is for a part whose nodes are all down, so that none reports it.
+      # The number of voters of each part that a node runs, or ran when its scrapes began to fail.
+      - record: instance_part:chinwag:voters
+        expr: >-
+          label_replace(chinwag_leases_voters > 0, "part", "leases", "part", "")
+          or label_replace(chinwag_store_voters > 0, "part", "store", "part", "")
+          or label_replace(label_join(chinwag_raft_group_voters > 0,
+            "part", " shard ", "group", "shard"), "part", "raft $1", "part", "(.*?)( shard )?")
+          or (instance_part:chinwag:voters and on (job, instance) up == 0)
+
+      # The second half is for a part that no node reports, while enough of its nodes are down to
+      # cost the majority. It does not see targets that service discovery has removed.
       - alert: ChinwagMajorityLost
         expr: >-
           part:chinwag:spare_voters < 0
-          or (last_over_time(part:chinwag:spare_voters[1h]) unless part:chinwag:spare_voters
-            and on (job) up == 0)
+          or (count by (job, part) (instance_part:chinwag:voters and on (job, instance) up == 0)
+            >= max by (job, part) (instance_part:chinwag:voters) / 2
+            unless part:chinwag:spare_voters)
         for: 1m
         labels: { severity: critical }
         annotations:

@@ -151,6 +151,7 @@ pub(crate) struct Monitor {
     voters: Gauge,
     answering: Gauge,
     ready: Gauge,
+    margin: Gauge,
     lists: Gauge,
     /// The voters that have a problem.
     problems: BTreeMap<NodeId, Problem>,
@@ -172,6 +173,10 @@ impl Monitor {
             voters: node.gauge("chinwag_leases_voters", "Voters in the lists in force.")?,
             answering: node.gauge("chinwag_leases_voters_answering", "Voters that answer.")?,
             ready: node.gauge("chinwag_leases_voters_ready", "Voters that grant new leases.")?,
+            margin: node.gauge(
+                "chinwag_leases_voters_margin",
+                "The fewest voters whose loss stops new leases, or 0 without a majority.",
+            )?,
             lists: node.gauge("chinwag_leases_voter_lists", "Lists of voters in force.")?,
             problems: BTreeMap::new(),
         })
@@ -203,6 +208,10 @@ impl Monitor {
             };
             or(change_of_sets, or(change_of_voters, timer)).await;
         }
+        // The process may outlive its membership, and old values would hide a later outage.
+        for gauge in [&self.voters, &self.answering, &self.ready, &self.margin, &self.lists] {
+            gauge.set(0);
+        }
     }
 
     /// Sets the gauges, and logs each new problem of a voter.
@@ -214,6 +223,11 @@ impl Monitor {
             warn!(target: LOG, %local, "the nodes have different voters, {lists:?}: {why}");
         }
         let granting = answers.iter().filter(|(_, it)| matches!(it, Ok(VoterState::Ready)));
+        let margins = lists.iter().map(|list| {
+            let ready = granting.clone().filter(|(id, _)| list.0.contains(id));
+            ready.count().saturating_sub(list.0.len() / 2)
+        });
+        self.margin.set(margins.min().unwrap_or(0) as u64);
         self.lists.set(lists.len() as u64);
         self.voters.set(answers.len() as u64);
         self.answering.set(answers.values().flatten().count() as u64);

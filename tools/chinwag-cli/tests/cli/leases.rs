@@ -4,7 +4,7 @@ use chinwag_leases::Leases;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::cluster::{Cluster, GENEROUS};
+use crate::cluster::{Cluster, GENEROUS, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_voters_and_the_holders_are_listed() {
@@ -56,4 +56,24 @@ async fn a_voter_that_lists_strangers_is_named_and_hides_no_slot() {
     let _lease = timeout(GENEROUS, leader.next()).await.expect("in time");
     let table = cluster.prints(&["leases"]).await;
     assert!(table.contains("its own list of voters") && table.contains("boss"), "{table}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_gauges_show_the_weakest_list_until_the_node_leaves() {
+    let cluster = Cluster::start(true, None).await;
+    for (node, voters) in cluster.nodes.iter().zip([[1, 2, 3], [1, 2, 3], [2, 3, 9]]) {
+        node.add_extension(Leases::voters(voters)).await.expect("added");
+    }
+    let gauges_are = async |expected: [u64; 3]| {
+        eventually(async || {
+            let stats = cluster.nodes[0].stats();
+            let gauge = |name| stats.extension(&format!("chinwag_leases_{name}"));
+            let found = ["voters", "voters_ready", "voters_margin"].map(gauge);
+            (found == expected.map(Some)).then_some(()).ok_or(format!("{found:?}"))
+        })
+        .await;
+    };
+    gauges_are([4, 3, 1]).await;
+    cluster.nodes[0].leave().await.expect("it runs");
+    gauges_are([0; 3]).await;
 }
