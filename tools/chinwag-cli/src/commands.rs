@@ -14,9 +14,10 @@ use crate::load::quantile;
 use crate::members::silent;
 use crate::names::{Names, title_of};
 use crate::output::{self, Table, moment};
-use crate::session::{Answered, Failure, Session, any_answered};
+use crate::session::{Answered, Failure, Session, any_answered, is_answer};
+use crate::status::losses;
 use crate::status::part::Part;
-use crate::status::warn_of_loss;
+use crate::status::survey::Survey;
 use crate::who::{Found, Who};
 
 /// How long a leave may take: a node waits for calls in flight for up to 30 s.
@@ -149,12 +150,15 @@ fn method_row(method: &MethodCounts) -> [String; 9] {
 
 pub(crate) async fn evict(session: &Session, who: &Who) -> Result<(), Failure> {
     let (member, view) = (who.any(session).await?, session.guest.members());
-    warn_of_loss(session, &member, Part::lose).await;
+    let warnings = losses(&Survey::take(session).await, &member, Part::lose);
     let mut failure =
         Failure::Refused(format!("there is no other member to put node {member} out"));
     for other in view.members().iter().filter(|other| other.id != member.id) {
         match session.ask(other.id, &Evict { id: member.id.get() }).await {
-            Ok(()) => return is_gone(session, &member, session.timeout, ["was", "evicted"]).await,
+            Ok(()) => {
+                warnings.iter().for_each(|warning| output::warn(warning));
+                return is_gone(session, &member, session.timeout, ["was", "evicted"]).await;
+            }
             Err(status) => failure = Failure::of(&title_of(other), &status),
         }
         session.release(other.id);
@@ -166,8 +170,12 @@ pub(crate) async fn evict(session: &Session, who: &Who) -> Result<(), Failure> {
 pub(crate) async fn leave(session: &Session, who: &Who) -> Result<(), Failure> {
     let member = who.live(session)?;
     let member = Found { id: member.id, name: member.name().to_owned() };
-    warn_of_loss(session, &member, Part::leave).await;
+    let warnings = losses(&Survey::take(session).await, &member, Part::leave);
     let asked = session.ask(member.id, &Leave).await;
+    // A member that has not answered may still leave.
+    if !asked.as_ref().is_err_and(is_answer) {
+        warnings.iter().for_each(|warning| output::warn(warning));
+    }
     asked.map_err(|status| Failure::of(&member.to_string(), &status))?;
     is_gone(session, &member, LEAVE_TIMEOUT, ["has", "left"]).await
 }

@@ -6,8 +6,6 @@ pub(crate) mod survey;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use self::part::{Ids, Part};
@@ -17,9 +15,6 @@ use crate::names::Names;
 use crate::output;
 use crate::session::{Failure, Session};
 use crate::who::{Found, Who};
-
-/// The longest time by which a silent member delays a `leave` or an `evict`.
-const WARNING_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(session: &Session, without: &[Who]) -> Result<(), Failure> {
     let (survey, names) = (Survey::take(session).await, session.names());
@@ -34,15 +29,23 @@ pub(crate) async fn run(session: &Session, without: &[Who]) -> Result<(), Failur
         stopped.insert(id);
     }
     let screen = Screen::new(&survey, &parts, &names);
-    if session.json {
+    let printed = if session.json {
         let members = survey.members.iter().map(|(id, state)| member_json(*id, state, &names));
         let parts = parts.iter().map(|part| part_json(part, &names));
-        members.chain(parts).try_for_each(|line| output::json(&line))?;
+        members.chain(parts).try_for_each(|line| output::json(&line))
     } else {
-        screen.print()?;
-    }
-    match screen.failure {
-        None => Ok(()),
+        screen.print()
+    };
+    let unreported = Vec::from_iter(&stopped & &survey.unreported());
+    let doubt = (!unreported.is_empty()).then(|| unknown_votes(&names.list(&unreported)));
+    // A closed pipe counts as success, so the verdict goes before an error of printing.
+    match screen.failure.or(doubt) {
+        None => {
+            if let Some(warning) = &screen.warning {
+                output::warn(warning);
+            }
+            printed
+        }
         Some(why) if stopped.is_empty() => Err(Failure::Refused(why)),
         Some(why) => {
             let stopped = names.list(&Vec::from_iter(stopped));
@@ -51,21 +54,33 @@ pub(crate) async fn run(session: &Session, without: &[Who]) -> Result<(), Failur
     }
 }
 
-/// Warns of the parts that lose their majority when `depart` takes `member` out of them.
-pub(crate) async fn warn_of_loss(session: &Session, member: &Found, depart: fn(&mut Part, u64)) {
-    let mut session = session.clone();
-    session.timeout = session.timeout.min(WARNING_TIMEOUT);
-    let (mut parts, id) = (Survey::take(&session).await.parts(), member.id.get());
+/// Returns warnings of the parts that lose their majority when `depart` takes `member` out of them.
+pub(crate) fn losses(survey: &Survey, member: &Found, depart: fn(&mut Part, u64)) -> Vec<String> {
+    let (mut parts, id, silent) = (survey.parts(), member.id.get(), survey.silent());
+    for part in &mut parts {
+        // A silent voter may only be slow.
+        let slow = &part.voters() & &silent;
+        part.unknown.extend(slow);
+    }
     parts.retain(|part| part.may_have_majority() && part.may_count_on(id));
     parts.iter_mut().for_each(|part| depart(part, id));
     parts.retain(|part| part.spare().is_none());
     let (unsure, lost): (Vec<_>, Vec<_>) = parts.iter().partition(|it| it.may_have_majority());
+    let mut warnings = Vec::new();
     for (parts, verb) in [(lost, "is"), (unsure, "may be")] {
         if !parts.is_empty() {
             let parts = screen::titles(parts.iter().map(|part| &*part.name));
-            output::warn(&format!("without node {member}, there {verb} no majority for {parts}"));
+            warnings.push(format!("without node {member}, there {verb} no majority for {parts}"));
         }
     }
+    if survey.unreported().contains(&id) {
+        warnings.push(unknown_votes(&format!("node {member}")));
+    }
+    warnings
+}
+
+fn unknown_votes(nodes: &str) -> String {
+    format!("the votes of {nodes} are unknown, and a majority may need them")
 }
 
 fn member_json(id: u64, state: &MemberState, names: &Names) -> Value {

@@ -44,7 +44,7 @@ pub(crate) struct Part {
     pub(crate) leader: Option<u64>,
     /// The nodes that run the part, voters or not.
     pub(crate) hosts: Ids,
-    /// The voters that count by their own report and by the best one.
+    /// The voters that count by their own report and by [`Evidence::best_report`].
     pub(crate) answering: Ids,
     /// The voters that cannot report, and that are not known to be missing.
     pub(crate) unknown: Ids,

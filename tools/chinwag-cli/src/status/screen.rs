@@ -25,6 +25,8 @@ pub(crate) struct Screen {
     summary: String,
     /// The reason for the exit code 1, if there is one.
     pub(super) failure: Option<String>,
+    /// The reason why the parts may be incomplete, if there is one.
+    pub(super) warning: Option<String>,
     pub(super) members: Section,
     pub(super) conditions: Section,
     pub(super) parts: Section,
@@ -52,9 +54,14 @@ impl Screen {
         let mut counts = BTreeMap::<_, usize>::new();
         survey.members.values().for_each(|it| *counts.entry(it.name()).or_default() += 1);
         let counts = Vec::from_iter(counts.iter().map(|(state, count)| format!("{count} {state}")));
+        let absent = Vec::from_iter(survey.absent());
+        let warning = (!absent.is_empty()).then(|| {
+            format!("any part that runs only on {} is down, and not shown", names.list(&absent))
+        });
         Self {
             summary: format!("members: {}", counts.join(", ")),
             failure: failure(survey, parts),
+            warning,
             members: members(survey, names),
             conditions: conditions(survey, names),
             parts: parts_section(parts, names),
@@ -86,8 +93,13 @@ fn failure(survey: &Survey, parts: &[Part]) -> Option<String> {
     if !sentences.is_empty() {
         return Some(sentences.join("; "));
     }
-    let is_any_healthy = survey.members.values().any(MemberState::is_healthy);
-    (!is_any_healthy).then(|| "no member is known to be healthy".into())
+    if !survey.members.values().any(MemberState::is_healthy) {
+        return Some("no member is known to be healthy".into());
+    }
+    let (absent, all) = (survey.absent().len(), survey.members.len());
+    (parts.is_empty() && 2 * absent >= all).then(|| {
+        format!("{absent} of {all} members are dead or silent, and the others report no part")
+    })
 }
 
 /// Returns the members. Live ones with a problem come first.

@@ -53,8 +53,25 @@ impl Survey {
 
     /// Returns the members that answer, but cannot report.
     pub(crate) fn unknown(&self) -> Ids {
-        let unknown = self.members.iter().filter(|(_, it)| matches!(it, MemberState::Unknown(_)));
-        unknown.map(|(id, _)| *id).collect()
+        self.select(|it| matches!(it, MemberState::Unknown(_)))
+    }
+
+    pub(super) fn silent(&self) -> Ids {
+        self.select(|it| matches!(it, MemberState::Silent(_)))
+    }
+
+    /// Returns the live members that have given no report.
+    pub(super) fn unreported(&self) -> Ids {
+        &self.unknown() | &self.silent()
+    }
+
+    /// Returns the members that are dead or silent.
+    pub(super) fn absent(&self) -> Ids {
+        self.select(|it| matches!(it, MemberState::Dead(_) | MemberState::Silent(_)))
+    }
+
+    fn select(&self, fits: fn(&MemberState) -> bool) -> Ids {
+        self.members.iter().filter(|(_, it)| fits(it)).map(|(id, _)| *id).collect()
     }
 
     /// Returns the parts that have voters, and the conditions that no member meets.

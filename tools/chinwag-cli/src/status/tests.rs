@@ -83,3 +83,30 @@ fn hundreds_of_shards_with_long_names_take_a_few_short_rows() {
     let even = Vec::from_iter((0..256).step_by(2).map(|number| shard(number).name));
     assert_eq!(screen::titles(even.iter().map(|it| &**it)), "raft kv shards 0,2,4 +125");
 }
+
+#[test]
+fn absent_members_may_hide_a_part() {
+    let (client, dead) = (|| reports([]), || MemberState::Dead("refused".into()));
+    let names = Names::default();
+    let most = screen([dead(), dead(), fails(Code::DeadlineExceeded), client()], &names);
+    assert!(most.failure.is_some_and(|why| why.starts_with("3 of 4 members")));
+    let few = screen([dead(), client(), client()], &names);
+    assert!(few.failure.is_none() && few.warning.is_some_and(|it| it.contains("only on 1 ")));
+    assert_eq!(screen([client()], &names).warning, None);
+}
+
+#[test]
+fn a_departure_causes_a_warning_beside_voters_that_do_not_report() {
+    let (up, dead) = (|| reports([raft(&[&[1, 2, 3]])]), || MemberState::Dead("refused".into()));
+    let silent = || fails(Code::DeadlineExceeded);
+    for (members, text) in [
+        ([up(), silent(), dead()], "there is no majority for raft kv"),
+        ([up(), silent(), up()], "there may be no majority for raft kv"),
+        ([fails(Code::UnknownMethod), reports([]), dead()], "the votes of node 1 are unknown"),
+        ([silent(), reports([]), dead()], "the votes of node 1 are unknown"),
+    ] {
+        let survey = Survey { members: (1..).zip(members).collect(), left: Ids::new() };
+        let warnings = losses(&survey, &Found { id: 1.into(), name: String::new() }, Part::leave);
+        assert!(matches!(&warnings[..], [only] if only.contains(text)), "{warnings:?}");
+    }
+}

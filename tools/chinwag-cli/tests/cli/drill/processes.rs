@@ -27,7 +27,7 @@ pub(super) struct Queues {
 }
 
 impl Queues {
-    /// Returns `None` if the example is not built, as it is for the tests of the whole workspace.
+    /// Returns `None` if the example is not built. Testing the whole workspace builds it.
     pub(super) fn new() -> Option<Self> {
         let program = Path::new(env!("CARGO_BIN_EXE_chinwag")).with_file_name("queue");
         let folder = tempfile::tempdir().expect("a folder");
