@@ -50,12 +50,12 @@ spec:
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
             - { name: VOTERS, value: "1,2,3" }
             - { name: SEEDS, value: "voters:7001" }
-          # An update stops the next voter only after this one grants leases again.
-          # It does not wait for a voter with a lower number, so begin only while all are ready.
           livenessProbe:
             httpGet: { path: /live, port: 8001 }
             periodSeconds: 10
             failureThreshold: 6
+          # An update stops the next voter only after this one grants leases again.
+          # It does not wait for a voter with a lower number, so begin only while all are ready.
           readinessProbe:
             httpGet: { path: /ready, port: 8001 }
             periodSeconds: 2

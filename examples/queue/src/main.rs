@@ -16,6 +16,8 @@ use tokio::signal;
 use tracing_subscriber::filter::{ParseError, Targets};
 use tracing_subscriber::prelude::*;
 
+const LOG_DEFAULT: &str = "info,openraft=error";
+
 /// One node of a job queue. The nodes 1, 2 and 3 vote.
 // Each value is named after its variable, so that an error names both ways to give it.
 #[derive(Parser)]
@@ -37,7 +39,7 @@ struct Settings {
     data: PathBuf,
     #[arg(long, env = "QUEUE_HTTP", value_name = "QUEUE_HTTP")]
     http: SocketAddr,
-    #[arg(long, env = "QUEUE_LOG", default_value = "info,openraft=error", value_parser = filter)]
+    #[arg(long, env = "QUEUE_LOG", default_value = LOG_DEFAULT, value_parser = filter)]
     log: Targets,
 }
 
@@ -45,7 +47,8 @@ struct Settings {
 #[expect(clippy::print_stderr, reason = "the log would not show it")]
 fn filter(typed: &str) -> Result<Targets, ParseError> {
     let bare = typed.replace(|it: char| !it.is_ascii_graphic() || it == '"' || it == '\'', "");
-    let filter: Targets = bare.trim_matches(',').parse()?;
+    let bare = bare.trim_matches(',');
+    let filter: Targets = if bare.is_empty() { LOG_DEFAULT } else { bare }.parse()?;
     if filter.default_level().is_none() {
         eprintln!("warning: the log filter {bare:?} has no level such as `info` for other targets");
     }
