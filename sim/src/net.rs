@@ -44,6 +44,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker, ready};
 
 use chinwag::runtime::{Listener, Runtime, Stream};
@@ -112,6 +113,7 @@ pub struct TcpStream {
     /// The queues of the tasks that wait through `&self`, because each direction wakes only one task.
     readers: AssertUnwindSafe<tokio::sync::Mutex<()>>,
     writers: AssertUnwindSafe<tokio::sync::Mutex<()>>,
+    has_reported_reset: AtomicBool,
 }
 
 impl TcpStream {
@@ -127,7 +129,23 @@ impl TcpStream {
     }
 
     fn new(socket: Socket<VirtualStream>) -> Self {
-        Self { socket, readers: Default::default(), writers: Default::default() }
+        let (readers, writers, has_reported_reset) = Default::default();
+        Self { socket, readers, writers, has_reported_reset }
+    }
+
+    /// Lets only the first read or write that fails report a reset, as Linux does. After it, reads
+    /// find the end of the stream, and writes a broken pipe.
+    fn report_reset_once(&self, result: io::Result<usize>) -> io::Result<usize> {
+        match &result {
+            Err(error) if self.socket.get().is_ok_and(VirtualStream::is_reset) => {
+                match (self.has_reported_reset.swap(true, Relaxed), error.kind()) {
+                    (false, _) => Err(ErrorKind::ConnectionReset.into()),
+                    (true, ErrorKind::ConnectionReset) => Ok(0),
+                    (true, _) => result,
+                }
+            }
+            _ => result,
+        }
     }
 
     /// Returns two halves that can read and write at the same time.
@@ -146,6 +164,10 @@ impl TcpStream {
     /// # Errors
     /// If the connection was reset, or the process has ended.
     pub async fn peek(&self, buf: &mut [u8]) -> io::Result<usize> {
+        self.report_reset_once(self.wait_for_input(buf).await)
+    }
+
+    async fn wait_for_input(&self, buf: &mut [u8]) -> io::Result<usize> {
         let _first = self.readers.lock().await;
         poll_fn(|cx| self.socket.poll(cx, |stream, waker| stream.peek(waker, buf))).await
     }
@@ -155,7 +177,7 @@ impl TcpStream {
     /// # Errors
     /// If the process has ended.
     pub async fn readable(&self) -> io::Result<()> {
-        _ = self.peek(&mut []).await;
+        _ = self.wait_for_input(&mut []).await;
         self.socket.get().map(drop)
     }
 
@@ -164,7 +186,7 @@ impl TcpStream {
     /// # Errors
     /// `WouldBlock` if no bytes have arrived, and otherwise as a read.
     pub fn try_read(&self, buf: &mut [u8]) -> io::Result<usize> {
-        or_would_block(self.socket.get()?.read(None, buf))
+        or_would_block(self.socket.get()?.read(None, buf).map(|it| self.report_reset_once(it)))
     }
 
     /// Waits until [`try_write`](Self::try_write) would not block.
@@ -181,7 +203,8 @@ impl TcpStream {
     /// # Errors
     /// `WouldBlock` if the buffers are full, and otherwise as a write.
     pub fn try_write(&self, buf: &[u8]) -> io::Result<usize> {
-        or_would_block(self.socket.get()?.write(None, &[IoSlice::new(buf)]))
+        let written = self.socket.get()?.write(None, &[IoSlice::new(buf)]);
+        or_would_block(written.map(|it| self.report_reset_once(it)))
     }
 
     /// Returns the address of this end.
@@ -203,9 +226,10 @@ impl TcpStream {
     /// Returns the address of the other end.
     ///
     /// # Errors
-    /// If the process has ended.
+    /// If the connection was reset, or the process has ended.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
-        self.socket.get()?.peer_addr()
+        let stream = self.socket.get()?;
+        if stream.is_reset() { Err(ErrorKind::NotConnected.into()) } else { stream.peer_addr() }
     }
 }
 

@@ -291,6 +291,26 @@ fn s5_12_13_a_service_that_hangs_delays_no_other() {
     }
 }
 
+/// A refused job has less time left than it needs, so its retry would waste a place.
+#[test]
+fn s5_12_13_long_jobs_beyond_the_capacity_fare_no_worse_balanced_than_in_rotation() {
+    check(0..1, |world| async move {
+        let (nodes, _) = cluster(&world, 4).await;
+        nodes[..3].iter().for_each(|node| node.add_service(pool(2)).expect("added"));
+        let balanced = PoolClient(nodes[3].balanced());
+        let successes = async |balances: bool| {
+            let job = async |number: u64| {
+                world.run_for(millis(375 * number)).await;
+                let in_turn = PoolClient(nodes[3].client(1 + number % 3));
+                if balances { balanced.query(3_000).await } else { in_turn.query(3_000).await }
+            };
+            join_all((0..160).map(job)).await.iter().flatten().count()
+        };
+        let (with, without) = (successes(true).await, successes(false).await);
+        assert!(with + 5 >= without, "{with} and {without} of 160");
+    });
+}
+
 #[test]
 fn s5_12_13_calls_streams_and_messages_share_the_limit_and_none_is_refused() {
     check(0..1, |world| async move {

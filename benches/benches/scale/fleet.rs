@@ -134,10 +134,10 @@ impl Fleet {
             match self.reports.recv_timeout(until - Instant::now()) {
                 Ok((_, Report::Listens(addr))) => self.seed = self.seed.or(Some(addr)),
                 Ok((at, Report::Sees(live))) => {
-                    self.seen_at.extend((live == self.live).then_some(at))
+                    self.seen_at.extend((live == self.live).then_some(at));
                 }
                 Ok((_, Report::Died(id))) => {
-                    self.falsely_dead.extend((id <= self.live as u64).then_some(id))
+                    self.falsely_dead.extend((id <= self.live as u64).then_some(id));
                 }
                 Ok((_, Report::Sent(bytes))) => self.sent.push(bytes),
                 Err(RecvTimeoutError::Timeout) => return Ok(false),

@@ -54,7 +54,7 @@ macro_rules! impl_read {
             ) -> Poll<io::Result<()>> {
                 let unfilled = buf.initialize_unfilled();
                 let read = self.socket.poll(cx, |stream, waker| stream.read(Some(waker), unfilled));
-                read.map_ok(|len| buf.advance(len))
+                read.map(|it| self.report_reset_once(it)).map_ok(|len| buf.advance(len))
             }
         }
     )*};
@@ -76,7 +76,8 @@ macro_rules! impl_write {
                 cx: &mut Context<'_>,
                 bufs: &[IoSlice<'_>],
             ) -> Poll<io::Result<usize>> {
-                self.socket.poll(cx, |stream, waker| stream.write(Some(waker), bufs))
+                let written = self.socket.poll(cx, |stream, waker| stream.write(Some(waker), bufs));
+                written.map(|it| self.report_reset_once(it))
             }
 
             fn is_write_vectored(&self) -> bool {
@@ -88,7 +89,8 @@ macro_rules! impl_write {
             }
 
             fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-                self.socket.poll(cx, |stream, _| Poll::Ready(stream.close()))
+                // tokio ignores the error of a connection that is gone.
+                self.socket.poll(cx, |stream, _| Poll::Ready(stream.close().or(Ok(()))))
             }
         }
     )*};

@@ -348,6 +348,10 @@ impl VirtualStream {
         })
     }
 
+    pub(crate) fn is_reset(&self) -> bool {
+        self.world.state().is_reset(self.id, self.end)
+    }
+
     pub(crate) fn writable(&self, waker: &Waker) -> Poll<()> {
         self.world.state().writable(self.id, self.end, Some(waker), 1).map(drop)
     }

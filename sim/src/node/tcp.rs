@@ -337,6 +337,15 @@ impl State {
         Poll::Ready(Ok(len))
     }
 
+    /// Returns whether a reset has reached `end` before the end of its stream.
+    #[cfg(feature = "tokio")]
+    pub(super) fn is_reset(&self, id: u64, end: usize) -> bool {
+        self.conns.get(&id).is_some_and(|conn| {
+            conn.ends[end].error == Some(ErrorKind::ConnectionReset)
+                && !conn.pipes[1 - end].has_end_arrived
+        })
+    }
+
     /// Returns how many of `wanted` bytes `end` can write. If pending, stores `waker`.
     pub(super) fn writable(
         &mut self,

@@ -69,7 +69,7 @@ fn each_shard_is_linearizable_and_keeps_to_its_keys_while_it_moves() {
             }
             let victim = world.choose(HOSTS);
             match (round, world.choose(3)) {
-                (3, _) => _ = world.swarm(secs(3)),
+                (3, _) => world.swarm(secs(3)),
                 (_, 0) => {
                     let others = (0..HOSTS).filter(|&host| host != victim);
                     world.now_goes_wrong().lasting(secs(3)).partition([victim], others);
@@ -143,7 +143,7 @@ impl Group {
                 if let Some(replica) = latest.take() {
                     replica.stop().await;
                     // Every other host keeps the old file, and so may return with it.
-                    if host(id) % 2 == 0 {
+                    if host(id).is_multiple_of(2) {
                         let _the_disk_may_fail = disk.remove_file(&file);
                     }
                 }

@@ -33,6 +33,8 @@ pub(crate) struct Balancer {
     version: u64,
     /// The time that the latest reply of any member has taken.
     latest: Option<Duration>,
+    /// The shortest time that any reply has taken.
+    pub(crate) quickest: Option<Duration>,
     /// Whether the replies are of a type in which an error would not be recognised.
     may_hide_errors: bool,
     /// The number of calls of [`Balancer::limit_to_turn`].
@@ -121,7 +123,7 @@ impl Balancer {
         record.failing_since = record.failing_since.or(Some(now)).filter(|_| outcome == Failure);
         let wait = now.since(record.failing_since.unwrap_or(now));
         record.trial_at = Some(now + wait.clamp(TRIAL_WAIT_MIN, TRIAL_WAIT_MAX));
-        // A dropped call counts only if its reply was overdue. The loser of two hedged calls is not.
+        // A dropped call counts only if its reply was overdue, unlike a hedged call that has lost.
         if outcome == Abandoned && self.latest.is_none_or(|latest| took <= latest + latest / 2) {
             record.awaited_since = None;
             return;
@@ -136,6 +138,7 @@ impl Balancer {
         record.is_reported &= record.failures != 0;
         if is_reply {
             (self.latest, self.may_hide_errors) = (Some(took), outcome == OpaqueReply);
+            self.quickest = Some(took.min(self.quickest.unwrap_or(took)));
             record.latest = took;
             record.longest = took.max(record.longest - record.longest / LONGEST_DECAY);
         }
@@ -236,7 +239,8 @@ impl Record {
     /// fall sick together from ejecting each other.
     fn may_succeed(&self, now: Instant) -> bool {
         let is_late = self.silence_max().is_some_and(|max| self.silence(now) > max / 2);
-        self.is_trial_due(now) || self.failures.count_ones() <= 1 && !self.has_refused && !is_late
+        let is_erring = self.failures.count_ones() > 1 || self.errors == u8::MAX;
+        self.is_trial_due(now) || !is_erring && !self.has_refused && !is_late
     }
 
     fn is_trial_due(&self, now: Instant) -> bool {

@@ -33,7 +33,7 @@ async fn start_server(secret: Option<Secret>) -> Node {
 /// Calls, sleeps until the server has given up on the connection, and calls again.
 fn call_before_and_after_a_sleep(
     secret: Option<Secret>,
-    start: impl AsyncFn(&Node) -> NodeOrGuest,
+    start: impl AsyncFnOnce(&Node) -> NodeOrGuest,
 ) {
     let of_server = Runtime::new().expect("a runtime");
     let own = Builder::new_current_thread().enable_all().build().expect("a runtime");

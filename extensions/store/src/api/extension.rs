@@ -33,7 +33,8 @@ impl StoreExtension {
         Self { storage: Arc::new(Arc::new(storage)), config: Config::default() }
     }
 
-    /// Sets how long a read or write waits for other replicas. Default 5 s.
+    /// Sets how long a read or write waits for other replicas. Default 5 s. A `get` that was sent
+    /// together with others, and is tried again alone, can take a quarter longer.
     ///
     /// A message of an exchange (a comparison of two replicas) has up to about 4 MiB and may take
     /// twelve times as long. Raise the timeout for links below 1 Mbit/s.

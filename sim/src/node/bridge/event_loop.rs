@@ -42,6 +42,9 @@ impl EventLoop {
         builder
             .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
             .max_blocking_threads(1)
+            // Tasks that the engine or a timer has woken wait in the global queue. They go first,
+            // or a task that yields would always run again before them.
+            .global_queue_interval(1)
             .on_thread_start(move || {
                 set_quietness();
                 set_system();

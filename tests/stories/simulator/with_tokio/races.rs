@@ -7,7 +7,7 @@ use chinwag_sim::{World, check, secs};
 use chinwag_tests::reports::{assert_found_and_replayed, assert_says, nothing, report};
 use futures_util::future::join_all;
 use tokio::sync::{Mutex, mpsc};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::on;
 
@@ -66,6 +66,25 @@ fn the_lost_update_needs_both_the_opt_in_and_the_bug() {
             race(&node, Mutex::new(0), |it, _| async move { *it.lock().await += 1 }).await;
         assert_eq!(*counter.lock().await, 2);
     });
+}
+
+#[test]
+fn a_lost_update_is_found_between_tasks_that_a_node_spawns_or_a_timer_wakes() {
+    for sleeps in [false, true] {
+        let text = report(0..200, move |world| async move {
+            let (node, counter) = (start(&world, true).await, Arc::new(Counter::default()));
+            let tasks = [counter.clone(), counter.clone()].map(|counter| async move {
+                if sleeps {
+                    sleep(secs(1)).await;
+                }
+                counter.add().await;
+            });
+            let both = node.runtime().spawn(async { join_all(tasks.map(tokio::spawn)).await });
+            both.await.expect("the node runs");
+            assert_eq!(*counter.0.lock().await, 2, "an update is lost");
+        });
+        assert_says(&text, &["an update is lost"]);
+    }
 }
 
 #[test]

@@ -61,6 +61,10 @@ impl Attempts {
         if self.is_final || self.count - self.unknown.min(skips) >= client.attempts {
             return None;
         }
+        // Such a retry would only take the place of a call that can still finish.
+        if self.last.code == Code::Overloaded && chooser.is_too_late(self.deadline) {
+            return None;
+        }
         let member = chooser.choose_for(&self.last, &mut self.tried, self.deadline).await?;
         if self.count > 0 {
             let counters = &client.target.shared.links.counters;

@@ -96,6 +96,12 @@ impl<'a> Chooser<'a> {
         }
     }
 
+    /// Returns whether less time is left until `deadline` than any reply of the method has taken.
+    pub(super) fn is_too_late(&self, deadline: Option<Instant>) -> bool {
+        let quickest = lock(&self.meter.balancer).quickest;
+        deadline.zip(quickest).is_some_and(|(at, quickest)| at.since(self.now()) < quickest)
+    }
+
     /// Returns `selected`, or a less busy member outside `tried` that suits the selector as well.
     fn balance(&self, selected: NodeId, tried: &[NodeId]) -> NodeId {
         let preference = self.with_selector(|it| it.allows_ejection().then(|| it.preference()));

@@ -59,8 +59,9 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 ///
 /// The errors that count are a [`Status`], and the `Err` of a `Result` that a macro declares as the
 /// reply. Any other reply than that, `()` or an unsigned integer of 32 bits or more may hide an
-/// error. A member then gives up its turn only if most members are less busy. So the slow one of
-/// two members keeps its calls, and a majority that fails fast in this way attracts calls.
+/// error. A member is then ejected for silence only if most members answer, and gives up its turn
+/// only if most are less busy. So the slow one of two members keeps its calls, and a majority that
+/// fails fast in this way attracts calls.
 ///
 /// # Waiting and retries
 ///
@@ -76,10 +77,11 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 ///   while it was under way.
 ///
 /// A call is not retried if the handler answered (even with an error), if its deadline has passed,
-/// or if it is too large. [`attempts`](Balanced::attempts) limits the number of attempts, which all
-/// share one deadline. The retry budget limits them too: each call adds a fifth of a retry to it,
-/// so the load rises by only a fifth when every call fails. A retry is not charged to the budget if
-/// the member was gone, was leaving, or has no such service or method.
+/// or if it is too large. After `Overloaded`, it must have as much time left as the quickest reply
+/// has taken. [`attempts`](Balanced::attempts) limits the number of attempts, which all share one
+/// deadline. The retry budget limits them too: each call adds a fifth of a retry to it, so the load
+/// rises by only a fifth when every call fails. A retry is not charged to the budget if the member
+/// was gone, was leaving, or has no such service or method.
 ///
 /// After an `Overloaded` status, the call waits for a random time before the retry: up to 10 ms at
 /// first, and the bound doubles each time. The call may then return to a member that it has already

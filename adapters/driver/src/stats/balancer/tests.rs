@@ -50,6 +50,7 @@ fn a_member_is_ejected_for_failure_or_silence_while_another_may_succeed() {
         ([(&[Refusal; 8], 0), (&[Success], 0)], 0),
         ([(&[Failure; 5], 0), (&[Failure, Failure, Success], 0)], 0),
         ([(&[Failure; 5], 0), (&[Refusal], 0)], 0),
+        ([(&[Failure; 5], 0), (&[RequestError; 8], 0)], 0),
         ([(&[Success], 5), (&[Success], 0)], 540),
         ([(&[Success], 4), (&[Success], 0)], 900),
         ([(&[Success], 5), (&[Success], 1)], 900),

@@ -43,9 +43,9 @@ impl Hosts {
         for is_one_way in [false, true] {
             let fault = self.0.now_goes_wrong().lasting(secs(2));
             if is_one_way {
-                fault.one_way([1], [0])
+                fault.one_way([1], [0]);
             } else {
-                fault.partition([0], [1])
+                fault.partition([0], [1]);
             }
             let dial = async move { timeout(secs(1), TcpStream::connect(addr)).await };
             assert!(on(&self.1[0], dial).await.is_err());

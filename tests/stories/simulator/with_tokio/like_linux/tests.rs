@@ -1,4 +1,4 @@
-use std::io::ErrorKind::{self, ConnectionReset, WouldBlock};
+use std::io::ErrorKind::{self, BrokenPipe, ConnectionReset, NotConnected, WouldBlock};
 
 use chinwag_sim::secs;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -50,6 +50,24 @@ fn a_close_with_unread_input_delivers_the_sent_bytes_and_then_resets() {
         drop(server);
         assert_eq!(rest(client).await, (b"reply".into(), Some(ConnectionReset)));
     });
+}
+
+#[test]
+fn only_the_first_read_or_write_reports_a_reset() {
+    for reads in [true, false] {
+        Hosts::run(async |hosts| {
+            let (mut client, server) = pair_with_unread_input(&hosts).await;
+            drop(server);
+            client.readable().await.unwrap();
+            let first =
+                if reads { client.read_u8().await.map(drop) } else { client.write_u8(1).await };
+            assert_eq!(first.unwrap_err().kind(), ConnectionReset);
+            assert_eq!(client.write_u8(1).await.unwrap_err().kind(), BrokenPipe);
+            assert_eq!(client.peer_addr().unwrap_err().kind(), NotConnected);
+            client.shutdown().await.unwrap();
+            assert_eq!(rest(client).await, (Vec::new(), None));
+        });
+    }
 }
 
 /// A child process of another test can hold the socket for a moment, and the buffer then drains. So
