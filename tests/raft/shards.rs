@@ -171,6 +171,43 @@ fn a_shard_that_was_moved_away_leaves_its_node_ready() {
     });
 }
 
+/// Node 1 is moved away while it follows, and node 3 while it is down.
+#[test]
+#[ignore = "slow"]
+fn a_shard_that_was_moved_away_and_has_no_majority_leaves_its_node_ready() {
+    check(0..2, |world| async move {
+        nodes(&world, 5).await;
+        let mut replicas = Vec::new();
+        for host in 0..4 {
+            replicas.push(start(&world, host, 1, &VOTERS).await);
+        }
+        replicas[1].write(put("a", "1")).await.expect("written");
+        world.run_for(secs(1)).await;
+        replicas[2].stop().await;
+        replicas.push(start(&world, 4, 1, &[]).await);
+        replicas[1].set_voters([2, 4, 5]).await.expect("moved");
+        for replica in replicas.iter().rev() {
+            replica.stop().await;
+        }
+
+        let alone = start(&world, 0, 1, &VOTERS).await;
+        world.run_for(secs(3)).await;
+        assert!(is_ready(&world, 0), "{}", node(&world, 0).readiness());
+        let part = node(&world, 0).parts().all().remove("raft map shard 1").expect("it runs");
+        assert!(part.status().expect("it runs").voters.iter().flatten().eq(&[2, 4, 5]));
+        drop(part);
+        alone.stop().await;
+
+        start(&world, 1, 1, &[]).await;
+        start(&world, 2, 1, &VOTERS).await;
+        for host in [0, 3] {
+            start_on(&node(&world, host), 1, &VOTERS, RedbLog::in_memory()).await;
+        }
+        world.run_for(secs(5)).await;
+        assert_eq!([0, 1, 2, 3].map(|host| is_ready(&world, host)), [true, false, true, false]);
+    });
+}
+
 /// Node 1 leads the shards 0 and 3, and node 2 the shard 1. Only shard 0 is on the hanging disks.
 #[test]
 #[ignore = "slow"]

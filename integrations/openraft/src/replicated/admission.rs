@@ -123,6 +123,13 @@ fn join(answers: &BTreeMap<u64, Standing>, group: Option<u64>) -> Result<Admissi
     Ok(Admission::Join { vote: vote.unwrap_or_default(), floor, group })
 }
 
+/// Returns whether the longest log that `answers` know of has a history, and no vote for `id`.
+pub(super) fn is_left_out(id: u64, answers: &BTreeMap<u64, Standing>) -> bool {
+    let Some(end) = reach(answers.values()).filter(|end| end.index > 0) else { return false };
+    let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == Some(end)));
+    newest.is_some_and(|it| !it.all_voters().contains(&id))
+}
+
 /// Returns the id of the last entry that any of these replicas holds, or may have held.
 fn reach<'a>(answers: impl Iterator<Item = &'a Standing>) -> Option<Position> {
     answers.filter_map(|it| it.progress).filter_map(|it| it.last.max(it.floor)).max()

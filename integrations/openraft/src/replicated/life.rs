@@ -18,7 +18,7 @@ use openraft::{Config, Membership, Vote};
 use tokio::sync::SetOnce;
 
 use super::TARGET;
-use super::admission::{Admission, Applicant};
+use super::admission::{Admission, Applicant, is_left_out};
 use super::bridge::{Machine, Types};
 use super::error::ReplicaError;
 use super::first_leader::yield_to_preferred;
@@ -289,6 +289,10 @@ impl<S: StateMachine> Life<S> {
             if let Ok(Admission::Join { group, .. }) = decision {
                 answers.values().for_each(|answer| founders.observe(answer, group));
             }
+            let shared = &self.replica.shared;
+            let is_moved = shard.is_some() && !shared.is_learner && is_left_out(id, &answers);
+            // A replica that was ready while it waited stays so when it is admitted.
+            shared.set_outside(is_moved && (decision.is_err() || shared.is_outside()));
             let would_found = matches!(decision, Ok(Admission::Found { .. }));
             let was_founded = answers.values().any(|it| it.founded_with.contains(&run));
             let missing = match decision {
@@ -311,7 +315,11 @@ impl<S: StateMachine> Life<S> {
                 warn_after += WARN_EVERY;
                 tracing::warn!(target: TARGET, group, shard, "the replica waits for {missing}");
             }
-            self.condition.set_waiting(format!("the replica waits for {missing}"));
+            if is_moved {
+                self.condition.set_ready();
+            } else {
+                self.condition.set_waiting(format!("the replica waits for {missing}"));
+            }
             self.replica.standing(|it| it.waits_for = missing);
             known.extend(answers.into_values().flat_map(|it| it.voters).flatten());
             runtime.sleep((waited / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;

@@ -15,6 +15,7 @@ use super::bridge::Types;
 use super::leader::{Leader, behind, unheard_for};
 use super::machine::StateMachine;
 use super::metrics::{GroupMetrics, Sample};
+use super::non_voters::is_outgoing;
 use super::operator::silent_voters;
 use super::service::MemberOf;
 use super::shared::Shared;
@@ -84,7 +85,10 @@ impl<S: StateMachine> Monitor<S> {
 
         let voters: Ids = metrics.membership_config.voter_ids().collect();
         let is_log_partial = voters.is_empty() || metrics.last_applied < member.floor;
-        let is_voter = voters.contains(&metrics.id) || (is_log_partial && self.is_named_voter);
+        let sets = metrics.membership_config.get_joint_config();
+        let is_moved = member.shard.is_some() && is_outgoing(metrics.id, sets);
+        let is_voter =
+            (voters.contains(&metrics.id) && !is_moved) || (is_log_partial && self.is_named_voter);
         let leads = Leader::of(member).is_some();
         if leads {
             self.shared.set_leader_heard(now - unheard_for(&metrics));
@@ -101,7 +105,7 @@ impl<S: StateMachine> Monitor<S> {
         self.shared.metrics.replace(std::mem::replace(&mut self.published, sample), sample);
         self.series.set(sample);
         let silent = if leads { silent_voters(&metrics, silence_max) } else { voters };
-        self.series.set_voters(metrics.membership_config.get_joint_config(), &silent);
+        self.series.set_voters(sets, &silent);
 
         if let Some(rival) = self.shared.rivals.leader().filter(|_| has_leader) {
             self.condition.set_failed(rivals::complaint(rival));

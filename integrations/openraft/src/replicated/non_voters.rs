@@ -4,6 +4,7 @@
 //! So a replica that hears no leader looks for it. A learner then asks to be added, and any other
 //! replica finds out whether it still votes. The leader drops the learners that are gone.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -11,11 +12,18 @@ use chinwag::{Cbor, Code};
 use futures_lite::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
+use super::admission::is_left_out;
 use super::leader::{Leader, those};
 use super::machine::StateMachine;
 use super::peers::Peers;
 use super::service::{MemberOf, Replica};
 use super::wire::{AddLearner, Ids, Standing};
+
+/// Returns whether `sets` are a change of the voters that removes `id`. The log of a removed voter
+/// usually ends there, because the leader does not send it the entry that completes the change.
+pub(super) fn is_outgoing(id: u64, sets: &[Ids]) -> bool {
+    matches!(sets, [old, new] if old.contains(&id) && !new.contains(&id))
+}
 
 /// Looks for the leader whenever it has been silent for an election timeout. `known` are the nodes
 /// to ask beside the voters in the log.
@@ -53,7 +61,8 @@ pub(super) async fn ask_silent_leader<S: StateMachine>(
 }
 
 /// Probes the `known` nodes and some others once. Returns a leader of this replica's group that
-/// knows all changes of the voters which this replica knows.
+/// knows all changes of the voters which this replica knows. Without a leader, a shard's replica
+/// learns from the longest log whether it was moved away.
 async fn find_leader<S: StateMachine>(
     replica: &Replica<S>,
     peers: &Peers<S>,
@@ -64,6 +73,7 @@ async fn find_leader<S: StateMachine>(
     let probe = |id| async move { (id, peers.probe(id, replica.shared.silence_max).await) };
     let asked = &*known | &peers.sample(known);
     let mut probes: FuturesUnordered<_> = asked.into_iter().map(probe).collect();
+    let mut answers = BTreeMap::new();
     while let Some((id, answer)) = probes.next().await {
         let Some(answer) = answer.ok().filter(|it| it.is_in(own.group)) else { continue };
         if answer.leads && answer.progress?.last >= own.last.max(own.floor) {
@@ -71,6 +81,16 @@ async fn find_leader<S: StateMachine>(
             return Some((id, answer));
         }
         known.extend(answer.all_voters());
+        answers.insert(id, answer);
+    }
+    let (shared, id) = (&replica.shared, peers.runtime.id().get());
+    answers.insert(id, replica.answer());
+    if peers.shard.is_some()
+        && !shared.is_learner
+        && !shared.hears_leader(peers.runtime.now().mono)
+        && is_left_out(id, &answers)
+    {
+        shared.set_outside(true);
     }
     None
 }

@@ -11,6 +11,7 @@ use super::Replicated;
 use super::bridge::Types;
 use super::leader::behind;
 use super::machine::StateMachine;
+use super::non_voters::is_outgoing;
 use super::wire::Ids;
 
 /// The handle through which the extension `Admin` reaches this node's replica.
@@ -32,6 +33,11 @@ impl<S: StateMachine> Part for Operator<S> {
         if let Some(voters_entry) = metrics.membership_config.log_id() {
             let term = standing.progress.and_then(|it| it.last).map_or(0, |it| it.leader.term);
             status.version = (term, voters_entry.index + 1);
+            if !standing.leads && is_outgoing(id, &status.voters) {
+                // The change has probably ended. If not, a remaining voter's report takes priority.
+                status.voters.remove(0);
+                status.version.1 -= 1;
+            }
         } else {
             status.voters = replica.standing(|it| it.voters.clone());
         }

@@ -84,8 +84,8 @@ impl<S: StateMachine> Shared<S> {
         heard.map_or(Duration::MAX, |at| now.since(at))
     }
 
-    /// Returns whether a leader has said that this replica is no voter, and none has called since.
-    /// It is never true of a learner.
+    /// Returns whether another replica has said that this one is no voter, and no leader has called
+    /// since. It is never true of a learner.
     pub(super) fn is_outside(&self) -> bool {
         self.is_outside.load(Ordering::Relaxed)
     }
