@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
 use chinwag_admin::Admin;
-use chinwag_openraft::{LogFault, RedbLog, Replicated, Settings};
+use chinwag_openraft::{LogFault, RedbLog, Replicated, Settings, StateMachine as _};
 use chinwag_tokio::{Config, Node};
 use futures_util::future::join_all;
 use raft_kv::Kv;
@@ -73,7 +73,8 @@ impl Serve {
                 // One damaged file must not keep the other shards down.
                 Err(error) => {
                     tracing::error!(shard, "{error}");
-                    let name = format!("file of shard {}", shard.unwrap_or_default());
+                    // Under the group's name, `chinwag status` counts this as one missing voter.
+                    let name = format!("raft {} shard {}", Kv::NAME, shard.unwrap_or_default());
                     node.condition(name).set_failed(error.to_string());
                 }
             }

@@ -7,7 +7,9 @@ use std::process::{Command, Stdio};
 
 use chinwag::Codec;
 use chinwag::codec::CborCodec;
+use chinwag_admin::{Administration, GetStatus};
 use chinwag_tests::child::KillOnDrop;
+use chinwag_tokio::Guest;
 use openraft::testing::log_id;
 use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
 use openraft::{Membership, StoredMembership, Vote};
@@ -161,6 +163,11 @@ fn a_shard_moves_to_another_node_with_only_its_keys() {
 
     let backup = run(&["backup", &seed, "4", "--shard", "2"]);
     let bytes = std::fs::read(backup.trim()).expect("a backup");
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::MetadataExt as _;
+        assert_eq!(std::fs::metadata(backup.trim()).expect("it exists").mode() & 0o777, 0o600);
+    }
     let holds = |text| String::from_utf8_lossy(&bytes).contains(text);
     assert!(holds("green") && !holds("shape"));
     drop(last);
@@ -175,6 +182,20 @@ fn a_shard_moves_to_another_node_with_only_its_keys() {
     let again = ["serve", "4", "127.0.0.1:0", "--data", &file("kv.4"), "--shards", "8"];
     refuses(&again, "made with `--shards 4`");
     refuses(&again[..5], "needs `--shards`");
+}
+
+#[tokio::test]
+async fn a_damaged_file_fails_the_condition_of_its_group() {
+    let folder = tempfile::tempdir().expect("a folder");
+    std::fs::create_dir(folder.path().join("kv.1")).expect("created");
+    std::fs::write(folder.path().join("kv.1/0-of-2"), "damaged").expect("written");
+    let replicas = serve(&["1"], folder.path(), &["--shards", "2"]);
+    let guest = Guest::builder([replicas[0].1.clone()]).cluster("raft-kv");
+    let guest = guest.connect().await.expect("connected");
+    let status = guest.client::<Administration>(1).call(&GetStatus).await.expect("a status");
+    let states = status.conditions.iter().map(|it| (it.name.as_str(), it.has_failed));
+    let expected = [("raft kv.raft shard 0", true), ("raft kv.raft shard 1", false)];
+    assert_eq!(BTreeMap::from_iter(states), BTreeMap::from(expected));
 }
 
 #[test]
