@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chinwag_tokio::{KeyId, text};
-use clap::error::{ContextKind, ErrorKind};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 
@@ -35,10 +35,14 @@ pub(crate) struct Args {
 impl Args {
     /// Parses the command line and the environment, or ends the process with an error.
     pub(crate) fn read() -> Self {
-        Self::try_parse().unwrap_or_else(|error| {
+        Self::try_parse().unwrap_or_else(|mut error| {
             // clap blames the flag also for a value that came from its variable.
             let blamed = error.get(ContextKind::InvalidArg).map(ToString::to_string);
             let blamed = blamed.as_deref().and_then(|it| it.split(' ').next());
+            if blamed == Some("<KEY>") {
+                // The value may be the secret itself, in place of its id.
+                error.insert(ContextKind::InvalidValue, ContextValue::String("(hidden)".into()));
+            }
             match empty_variables().iter().find(|(flag, _)| Some(&**flag) == blamed) {
                 Some((_, why)) => clap::Error::raw(ErrorKind::InvalidValue, format!("{why}\n")),
                 None => error,

@@ -122,7 +122,9 @@ async fn set_voters(session: &Session, group: &Group, wanted: &[Who]) -> Result<
         if !part.voters().contains(&id) && !part.hosts.contains(&id) {
             return refused(format!("node {node} reports no replica of {}", part.name));
         }
-        voters.insert(id);
+        if !voters.insert(id) {
+            return refused(format!("node {node} is named twice"));
+        }
     }
     if !part.may_have_majority() {
         return refused("no majority of them answers; start them, or recover the group".into());

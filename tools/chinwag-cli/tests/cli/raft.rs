@@ -57,6 +57,8 @@ async fn each_group_gets_its_own_voters_and_a_backup_that_recovers() {
         start(&cluster.nodes[1], RedbLog::in_memory(), shard).await;
         let (_, why) = cluster.fails(&voters(&["--set", "1,db-3"])).await;
         assert!(why.contains("node db-3 (3) reports no replica"), "{why}");
+        let (_, why) = cluster.fails(&voters(&["--set", "1,2,db-2"])).await;
+        assert!(why.contains("node db-2 (2) is named twice"), "{why}");
         let changed = cluster.prints(&voters(&["--set", "1, db-2"])).await;
         assert!(changed.ends_with("are db-1, db-2\n"), "{changed}");
         assert_eq!(first.report().await.expect("it leads").voters, [1, 2].into());
