@@ -295,6 +295,7 @@ fn s5_12_13_a_service_that_hangs_delays_no_other() {
 #[test]
 fn s5_12_13_long_jobs_beyond_the_capacity_fare_no_worse_balanced_than_in_rotation() {
     check(0..1, |world| async move {
+        world.regions(&[("eu", &[0, 1, 2, 3])], &[]);
         let (nodes, _) = cluster(&world, 4).await;
         nodes[..3].iter().for_each(|node| node.add_service(pool(2)).expect("added"));
         let balanced = PoolClient(nodes[3].balanced());

@@ -116,7 +116,8 @@ fn a_higher_message_len_max_needs_no_other_setting() {
             let configure = move |builder: Builder<_>, _| builder.rpc(config.clone());
             let boot = |node: &Node| node.add_service(Desk);
             let nodes = world.cluster_with(2, Config::lan(), configure, boot).await;
-            let body = chinwag::Raw::from(vec![0; message_len_max as usize]);
+            // The archive of the reply adds eight bytes.
+            let body = chinwag::Raw::from(vec![0; message_len_max as usize - 8]);
             for desk in [1, 2].map(|id| DeskClient(nodes[0].client(id))) {
                 assert_eq!(desk.echo(&body).await.expect("answered").len(), body.0.len());
                 desk.file(&body).await.expect("accepted");

@@ -38,7 +38,12 @@ fn balancing_avoids_sick_members_and_never_does_worse_than_rotation() {
         });
         let first = u32::try_from(world.seed() % u64::from(KINDS)).expect("it is small");
         for kind in [first, world.choose(KINDS)] {
-            run_episode(&cluster, kind, members, &log).await;
+            run_episode(&cluster, kind, members).await;
+            // When all members turn slow, those that were quicker before fall silent first. So none
+            // is ejected only if their histories are alike.
+            if (first, kind) == (0, 0) {
+                assert_eq!(log.of(1, LOG_LINE), [""; 0]);
+            }
             cluster.set_sick([]);
             world.run_for(secs(16)).await;
             let outcome = cluster.load(members.into()).await;
@@ -48,7 +53,7 @@ fn balancing_avoids_sick_members_and_never_does_worse_than_rotation() {
     });
 }
 
-async fn run_episode(cluster: &Cluster, kind: u32, members: u32, log: &Log) {
+async fn run_episode(cluster: &Cluster, kind: u32, members: u32) {
     let world = &cluster.world;
     let first = world.choose(members);
     let ids = |count| (0..count).map(move |at| u64::from(2 + (first + at) % members));
@@ -62,10 +67,7 @@ async fn run_episode(cluster: &Cluster, kind: u32, members: u32, log: &Log) {
     };
     match kind {
         // Every member is slow.
-        0 => {
-            compare(cluster, ids(members).map(|id| (id, Sickness::Slow)), |_| 20).await;
-            assert_eq!(log.of(1, LOG_LINE), [""; 0]);
-        }
+        0 => _ = compare(cluster, ids(members).map(|id| (id, Sickness::Slow)), |_| 20).await,
         // Some requests are slow, whichever member gets them.
         1 => {
             let percent = up_to(50);
