@@ -291,24 +291,20 @@ fn s5_12_13_a_service_that_hangs_delays_no_other() {
     }
 }
 
-/// A refused job has less time left than it needs, so its retry would waste a place.
+/// The third job is refused after 2.5 s. A retry would begin at 3 s, and miss its deadline.
 #[test]
-fn s5_12_13_long_jobs_beyond_the_capacity_fare_no_worse_balanced_than_in_rotation() {
+fn s5_12_13_a_refused_job_is_not_retried_with_less_time_than_any_has_taken() {
     check(0..1, |world| async move {
-        world.regions(&[("eu", &[0, 1, 2, 3])], &[]);
-        let (nodes, _) = cluster(&world, 4).await;
-        nodes[..3].iter().for_each(|node| node.add_service(pool(2)).expect("added"));
-        let balanced = PoolClient(nodes[3].balanced());
-        let successes = async |balances: bool| {
-            let job = async |number: u64| {
-                world.run_for(millis(375 * number)).await;
-                let in_turn = PoolClient(nodes[3].client(1 + number % 3));
-                if balances { balanced.query(3_000).await } else { in_turn.query(3_000).await }
-            };
-            join_all((0..160).map(job)).await.iter().flatten().count()
-        };
-        let (with, without) = (successes(true).await, successes(false).await);
-        assert!(with + 5 >= without, "{with} and {without} of 160");
+        world.regions(&[("eu", &[0, 1, 2])], &[]);
+        let (nodes, _) = cluster(&world, 3).await;
+        for node in &nodes[..2] {
+            node.add_service(pool(1)).expect("added");
+        }
+        let client = PoolClient(nodes[2].balanced());
+        client.query(3_000).await.expect("answered");
+        let ends = join_all((0..3).map(|_| client.query(3_000))).await;
+        let codes = ends.into_iter().filter_map(Result::err).map(|status| status.code);
+        assert_eq!(Vec::from_iter(codes), [Code::Overloaded]);
     });
 }
 
