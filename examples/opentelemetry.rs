@@ -32,7 +32,8 @@ impl Interceptor for Tracing {
             }
         };
         if !parent.span().span_context().is_valid() {
-            return None;
+            // With `None`, chinwag's own span would start a trace.
+            return Some(Span::none());
         }
         let method = format!("{}/{}", call.service(), call.method());
         let span = info_span!(

@@ -99,7 +99,7 @@ impl Serve {
 /// Creates `folder`, or checks that its files are of `count` shards.
 fn prepare(folder: &Path, count: NonZeroU64) -> Result<()> {
     if folder.is_file() {
-        return Err("it is a file, as of a node without `--shards`".into());
+        return Err("it is a file, but `--shards` needs a directory".into());
     }
     std::fs::create_dir_all(folder)?;
     chinwag::text::sync_folder_of(folder)?;

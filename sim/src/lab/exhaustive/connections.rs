@@ -1,7 +1,7 @@
 //! A model checker for RPC flow control (`docs/protocol.md` §5.12.10). It explores every order of
 //! steps of two connected `Connection` state machines, whose applications call each other.
 //!
-//! A step is one [`Act`]: a write, a read, an event taken by an application, an answer, an answer
+//! A step is one `Act`: a write, a read, an event taken by an application, an answer, an answer
 //! taken, a cancelled call, a step of a channel's task or sender, or time passing until the next
 //! timer. Time passes when nothing else can happen. Up to `hurries` times it also passes earlier,
 //! so that a timer overtakes bytes in flight. The search is depth first.
