@@ -147,9 +147,10 @@ impl World {
     /// Lets the seed preempt tasks from now on, as another thread would overtake them. That finds
     /// races between the tasks and handlers of one process, such as a lost update between two locks.
     ///
-    /// In one poll of ten, a task yields at its first operation of tokio, even if that is ready. So
-    /// `now_or_never` can miss a ready value, and another executor's `block_on` can hang. No task is
-    /// interrupted between two awaits, and new tasks still begin in the order of their `spawn`.
+    /// In three polls of ten, a task yields at one of its first six operations of tokio, even if
+    /// that is ready. So `now_or_never` can miss a ready value, and another executor's `block_on`
+    /// can hang. No task is interrupted between two awaits, and new tasks still begin in the order
+    /// of their `spawn`.
     ///
     /// # Panics
     /// Before [`World::use_tokio`].

@@ -111,7 +111,8 @@ impl Bridge {
         });
         let now = world.state().now_of(host).mono;
         let event_loop = &mut runtime.event_loop;
-        event_loop.preempt_next(entry != Entry::Call && world.state().draws_preemption(host));
+        let operation = if entry == Entry::Call { 0 } else { world.state().draw_preemption(host) };
+        event_loop.preempt_next(operation);
         // Only a poll of the pump runs a task of tokio.
         let is_pump = entry == runtime.pumped_by;
         let done = runtime.owner.enter(|| {

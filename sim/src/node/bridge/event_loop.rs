@@ -2,7 +2,7 @@
 //! API.
 
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Mutex, mpsc};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -27,8 +27,8 @@ pub(crate) struct EventLoop {
     gate: Option<mpsc::Sender<()>>,
     waker: Arc<Mutex<Option<Waker>>>,
     panic: Arc<Mutex<Option<Panic>>>,
-    /// Whether the next task that is polled has no budget.
-    preempts: Arc<AtomicBool>,
+    /// The operation at which the next task that is polled yields, or 0 for none.
+    yields_at: Arc<AtomicU32>,
 }
 
 impl EventLoop {
@@ -36,20 +36,20 @@ impl EventLoop {
         let (waker, panic) = (Arc::new(Mutex::new(None)), Arc::new(Mutex::new(None)));
         let (woken, first_panic) = (waker.clone(), panic.clone());
         let (set_quietness, set_system) = (panics::inherit_quietness(), system::inherit());
-        let preempts = Arc::new(AtomicBool::new(false));
-        let preempts_task = preempts.clone();
+        let yields_at = Arc::new(AtomicU32::new(0));
+        let task_yields_at = yields_at.clone();
         let mut builder = paused();
         builder
             .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
             .max_blocking_threads(1)
-            // Tasks that the engine or a timer has woken wait in the global queue. They go first,
+            // Tasks that the engine has spawned or woken wait in the global queue. They go first,
             // or a task that yields would always run again before them.
             .global_queue_interval(1)
             .on_thread_start(move || {
                 set_quietness();
                 set_system();
             })
-            .on_before_task_poll(move |_| preempt_if(&preempts_task))
+            .on_before_task_poll(move |_| limit_budget(&task_yields_at))
             .on_work_available(move || lock(&woken).iter().for_each(Waker::wake_by_ref))
             // A task that ends after a panic has most likely ended by it. `unhandled_panic` would
             // be exact, but loses the message, and drops all tasks while their sockets are open.
@@ -63,7 +63,7 @@ impl EventLoop {
             .expect("a runtime without I/O needs nothing from the system");
         let (metrics, runtime) = (runtime.handle().metrics(), Some(runtime));
         let mut new =
-            Self { runtime, metrics, now: Instant::ZERO, gate: None, waker, panic, preempts };
+            Self { runtime, metrics, now: Instant::ZERO, gate: None, waker, panic, yields_at };
         new.run_blocking_jobs(Duration::MAX);
         new
     }
@@ -73,9 +73,9 @@ impl EventLoop {
         *lock(&self.waker) = Some(waker);
     }
 
-    /// Sets whether the next task or `call` yields at its first operation of tokio.
-    pub(super) fn preempt_next(&self, preempts: bool) {
-        self.preempts.store(preempts, Relaxed);
+    /// Makes the next task or `call` yield at this `operation` of tokio, which counts from 1.
+    pub(super) fn preempt_next(&self, operation: u32) {
+        self.yields_at.store(operation, Relaxed);
     }
 
     /// Moves the clock to `now`, and runs `work` in the runtime's context. `work` has the budget of
@@ -84,9 +84,9 @@ impl EventLoop {
         if now != self.now {
             self.tick(now, 0, || ());
         }
-        let preempts = self.preempts.clone();
+        let yields_at = self.yields_at.clone();
         self.runtime().handle().block_on(async {
-            preempt_if(&preempts);
+            limit_budget(&yields_at);
             work()
         })
     }
@@ -172,14 +172,19 @@ pub(crate) fn is_in_tokio_task() -> bool {
     tokio::task::try_id().is_some()
 }
 
-/// If `preempts` is set, uses up the current task's cooperative budget. No unit may be left, because
-/// a task yields only at the operation after its last one.
-fn preempt_if(preempts: &AtomicBool) {
-    if preempts.swap(false, Relaxed) {
-        for _ in (0..u8::MAX).take_while(|_| coop::has_budget_remaining()) {
-            if let Poll::Ready(unit) = coop::poll_proceed(&mut Context::from_waker(Waker::noop())) {
-                unit.made_progress();
-            }
+/// Leaves the current task a cooperative budget only for the operations before `operation`.
+fn limit_budget(operation: &AtomicU32) {
+    let Some(left) = operation.swap(0, Relaxed).checked_sub(1) else { return };
+    let mut units = Vec::new();
+    for _ in (0..u8::MAX).take_while(|_| coop::has_budget_remaining()) {
+        if let Poll::Ready(unit) = coop::poll_proceed(&mut Context::from_waker(Waker::noop())) {
+            units.push(unit);
+        }
+    }
+    // The budget cannot be read or set. But a unit that is dropped without progress returns to it.
+    for (unit, returned) in units.into_iter().rev().zip(0..) {
+        if returned >= left {
+            unit.made_progress();
         }
     }
 }

@@ -27,7 +27,7 @@ impl EventLoop {
         match self.0 {}
     }
 
-    pub(super) fn preempt_next(&self, _: bool) {
+    pub(super) fn preempt_next(&self, _: u32) {
         match self.0 {}
     }
 
