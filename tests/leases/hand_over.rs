@@ -139,11 +139,20 @@ async fn nothing_is_lost_at_a_leave_on_tokio_and_smol() {
     for id in 1..=3 {
         let seeds = all.iter().map(|(node, _)| node.local_addr().to_string());
         let listen = ([127, 0, 0, 1], 0).into();
+        let config = chinwag::Config { pause_forgiven: secs(60), ..Default::default() };
         let node = match id {
-            2 => chinwag_smol::Node::builder(id, listen).seeds(seeds).start().await.map(Node::from),
-            _ => {
-                chinwag_tokio::Node::builder(id, listen).seeds(seeds).start().await.map(Node::from)
-            }
+            2 => chinwag_smol::Node::builder(id, listen)
+                .config(config)
+                .seeds(seeds)
+                .start()
+                .await
+                .map(Node::from),
+            _ => chinwag_tokio::Node::builder(id, listen)
+                .config(config)
+                .seeds(seeds)
+                .start()
+                .await
+                .map(Node::from),
         };
         let node = node.expect("started");
         let leases = node.add_extension(Leases::voters([1, 2, 3])).await.expect("added");

@@ -16,7 +16,8 @@ async fn metrics_are_printed_serialised_and_awaited_in_a_plain_task() {
     for id in [1, 2] {
         let seeds = nodes.iter().map(|node| node.local_addr().to_string());
         let node = chinwag_tokio::Node::builder(id, ([127, 0, 0, 1], 0).into()).seeds(seeds);
-        let node = node.start().await.expect("starts");
+        let config = chinwag::Config { pause_forgiven: secs(60), ..Default::default() };
+        let node = node.config(config).start().await.expect("starts");
         let config = openraft::Config { heartbeat_interval: 900, ..bare::config() };
         rafts.push(bare::start(&node, config, RedbLog::in_memory()).await.expect("starts").0);
         nodes.push(node);

@@ -7,9 +7,11 @@ use chinwag_share::{Item, RegistryExtension, TopicsExtension};
 #[tokio::test]
 async fn nodes_on_tokio_and_smol_share_entries_and_messages()
 -> Result<(), Box<dyn std::error::Error>> {
-    let one = chinwag_tokio::Node::builder(1, "127.0.0.1:0".parse()?).start().await?;
+    let config = chinwag::Config { pause_forgiven: Duration::from_secs(60), ..Default::default() };
+    let one = chinwag_tokio::Node::builder(1, "127.0.0.1:0".parse()?);
+    let one = one.config(config.clone()).start().await?;
     let two = chinwag_smol::Node::builder(2, "127.0.0.1:0".parse()?);
-    let two = two.seeds([one.local_addr().to_string()]).start().await?;
+    let two = two.config(config).seeds([one.local_addr().to_string()]).start().await?;
     let mut handles = Vec::new();
     for node in [&*one, &*two] {
         node.wait_for(|view| view.live() == 2, Duration::from_secs(60)).await?;

@@ -9,7 +9,7 @@ use futures_lite::future::{or, zip};
 
 use crate::Host;
 use crate::probe::{
-    CallBack, Echo, Hang, PATIENCE, Panic, Probe, builder, cluster, echo, sees, start,
+    CallBack, Echo, Hang, PATIENCE, Panic, Probe, builder, cluster, echo, patient, sees, start,
 };
 use crate::tools::{Tally, eventually, sleep_until, spawn};
 
@@ -174,7 +174,7 @@ pub async fn a_stamp_after_a_call_is_later_than_one_before_it(host: &dyn Host) {
 async fn start_narrow(host: &dyn Host, id: u64, seeds: &[&Node], in_flight_max: u32) -> Node {
     let seeds = seeds.iter().map(|node| node.advertised_addr().to_string());
     let narrow = rpc::Config { in_flight_max, ..rpc::Config::default() };
-    let node = builder(host, id).cluster("test").config(chinwag::Config::local()).seeds(seeds);
+    let node = builder(host, id).cluster("test").config(patient()).seeds(seeds);
     node.rpc(narrow).start_on(host.runtime()).await.expect("starts")
 }
 

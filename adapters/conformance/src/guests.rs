@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use chinwag::protocol::rpc;
 use chinwag::{
-    CallInfo, Code, ConnectError, Consistency, Context, Event, Guest, Interceptor, Node, Role,
-    Service, Status, View, message, service,
+    CallInfo, Code, Config, ConnectError, Consistency, Context, Event, Guest, Interceptor, Node,
+    Role, Service, Status, View, message, service,
 };
 
 use crate::Host;
 use crate::flows::{Count, Flows, Then};
-use crate::probe::{Echo, PATIENCE, Probe, cluster, echo, sees, start};
+use crate::probe::{Echo, PATIENCE, Probe, cluster, cluster_with, echo, sees, start_with};
 
 /// Returns the caller's id and whether it is a guest.
 #[message(name = "who am i", reply = (u64, bool))]
@@ -93,7 +93,8 @@ pub async fn a_guest_calls_members_and_is_in_nobodys_view(host: &dyn Host) {
 /// A guest receives membership changes from one member, its source. It switches to another source
 /// when that member is gone.
 pub async fn a_guest_follows_the_members(host: &dyn Host) {
-    let mut nodes: Vec<Node> = cluster(host, 3).await.into_iter().map(|(node, _)| node).collect();
+    let nodes = cluster_with(host, 3, Config::local()).await;
+    let mut nodes: Vec<Node> = nodes.into_iter().map(|(node, _)| node).collect();
     let guest = guest(host, &[&nodes[0]]).await.expect("connected");
     knows(&guest, &[1, 2, 3]).await;
     let mut watch = guest.watch();
@@ -108,7 +109,7 @@ pub async fn a_guest_follows_the_members(host: &dyn Host) {
         );
         updated.await.expect("its source reports others, and itself");
     }
-    nodes.push(start(host, 4, &[&nodes[0]]).await);
+    nodes.push(start_with(host, 4, &[&nodes[0]], Config::local()).await);
     knows(&guest, &[1, 2, 3, 4]).await;
     // The next source knows the new member, too.
     for node in &nodes {

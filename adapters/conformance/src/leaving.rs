@@ -13,7 +13,7 @@ use futures_lite::future::zip;
 
 use crate::Host;
 use crate::flows::{Flows, Repeat};
-use crate::probe::{Echo, Hang, PATIENCE, Probe, builder, cluster_with, echo, sees};
+use crate::probe::{Echo, Hang, PATIENCE, Probe, builder, cluster_with, echo, patient, sees};
 use crate::tools::{Tally, poll_and_drop, spawn};
 
 /// Answered once the gate is open, after a call of its own to another member.
@@ -42,12 +42,12 @@ impl Gate {
 /// Covers calls and streams from and to the leaving node, and nested calls that their handlers make
 /// during the leave (`docs/protocol.md` §5.9.5).
 pub async fn a_leave_lets_calls_in_flight_finish(host: &dyn Host) {
-    drains(host, Config::local()).await;
+    drains(host, patient()).await;
 }
 
 /// The leave itself and its acknowledgements go over connections that drain, or over new ones.
 pub async fn a_leave_drains_on_streams_alone(host: &dyn Host) {
-    drains(host, Config { planes: Planes::StreamOnly, ..Config::local() }).await;
+    drains(host, Config { planes: Planes::StreamOnly, ..patient() }).await;
 }
 
 async fn drains(host: &dyn Host, config: Config) {
@@ -128,9 +128,9 @@ pub async fn a_leave_waits_no_longer_than_its_drain_time(host: &dyn Host) {
     const DRAIN: Duration = Duration::from_millis(200);
     let runtime = host.runtime();
     let rpc = rpc::Config { drain_timeout: DRAIN, ..rpc::Config::default() };
-    let mut nodes: Vec<(Node, Probe)> = cluster_with(host, 1, Config::local()).await;
+    let mut nodes: Vec<(Node, Probe)> = cluster_with(host, 1, patient()).await;
     let seed = nodes[0].0.advertised_addr().to_string();
-    let leaver = builder(host, 2).cluster("test").config(Config::local()).rpc(rpc).seeds([seed]);
+    let leaver = builder(host, 2).cluster("test").config(patient()).rpc(rpc).seeds([seed]);
     let leaver = leaver.start_on(runtime.clone()).await.expect("starts");
     let probe = Probe::default();
     leaver.add_service(probe.clone()).expect("added");

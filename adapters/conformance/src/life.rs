@@ -10,7 +10,10 @@ use futures_lite::future::{or, zip};
 
 use crate::counted::Counted;
 use crate::loops::Loop;
-use crate::probe::{Echo, Hang, PATIENCE, Probe, builder, builder_at, cluster, echo, sees, start};
+use crate::probe::{
+    Echo, Hang, PATIENCE, Probe, builder, builder_at, cluster, cluster_with, echo, patient, sees,
+    start,
+};
 use crate::tools::{eventually, poll_and_drop, read, takes_a_port_again, tick};
 use crate::{Host, Story};
 
@@ -20,7 +23,7 @@ pub async fn shutdown_frees_the_port(host: &dyn Host) {
 }
 
 async fn a_node_takes_the_port_of_another(host: &dyn Host) -> io::Result<()> {
-    let nodes = cluster(host, 2).await;
+    let nodes = cluster_with(host, 2, Config::local()).await;
     let addr = nodes[1].0.local_addr();
     assert_eq!(echo(&nodes[0].0, 2).await, Ok((1, 2)));
     let taken = Node::builder(3, addr).cluster("test").start_on(host.runtime()).await;
@@ -156,7 +159,7 @@ pub async fn connections_are_limited_and_those_there_are_go_on(host: &dyn Host) 
     let runtime = host.runtime();
     // The long timeout keeps silent connections open for the whole case.
     let rpc = chinwag::protocol::rpc::Config { hello_timeout: 3 * PATIENCE, ..Default::default() };
-    let one = builder(host, 1).cluster("test").config(Config::local()).rpc(rpc).connections_max(2);
+    let one = builder(host, 1).cluster("test").config(patient()).rpc(rpc).connections_max(2);
     let one = one.start_on(host.runtime()).await.expect("starts");
     one.add_service(Probe::default()).expect("added");
     let two = start(host, 2, &[&one]).await;

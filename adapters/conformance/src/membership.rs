@@ -42,7 +42,7 @@ pub async fn three_nodes_see_each_other_and_call_both_ways(host: &dyn Host) {
 
 /// All other members report a dropped node as dead, and never as having left.
 pub async fn a_node_that_is_dropped_is_found_dead(host: &dyn Host) {
-    let mut nodes = cluster(host, 3).await;
+    let mut nodes = cluster_with(host, 3, Config::local()).await;
     let mut watches: Vec<_> = nodes[..2].iter().map(|(node, _)| node.watch()).collect();
     let (victim, _) = nodes.pop().expect("three");
     let id = victim.id();
@@ -62,7 +62,7 @@ pub async fn a_node_that_is_dropped_is_found_dead(host: &dyn Host) {
 
 /// The node restarts at another address, while its old run may still be considered alive.
 pub async fn a_restart_replaces_the_old_run(host: &dyn Host) {
-    let mut nodes = cluster(host, 3).await;
+    let mut nodes = cluster_with(host, 3, Config::local()).await;
     assert_eq!(echo(&nodes[0].0, 3).await, Ok((1, 3)));
     let (old, _) = nodes.pop().expect("three");
     let old_epoch = old.epoch();

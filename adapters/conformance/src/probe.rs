@@ -138,9 +138,16 @@ pub fn builder_at(host: &dyn Host, id: u64, addr: SocketAddr) -> Builder<OnRunti
     }
 }
 
+/// Returns the `local` preset for a test that awaits no death. It forgives the pauses of a busy
+/// host, but still finds a silent member dead within [`PATIENCE`].
+#[doc(hidden)]
+pub fn patient() -> Config {
+    Config { pause_forgiven: PATIENCE * 2 / 3, suspicion_max_mult: 1, ..Config::local() }
+}
+
 /// Starts a node of the cluster `test` without services.
 pub async fn start(host: &dyn Host, id: u64, seeds: &[&Node]) -> Node {
-    start_with(host, id, seeds, Config::local()).await
+    start_with(host, id, seeds, patient()).await
 }
 
 /// Starts a node like [`start`], with `config`.
@@ -173,7 +180,7 @@ pub async fn sees(node: &Node, others: usize) {
 
 /// Starts nodes 1 to `count`, each with a [`Probe`], and waits until all see each other.
 pub async fn cluster(host: &dyn Host, count: u64) -> Vec<(Node, Probe)> {
-    cluster_with(host, count, Config::local()).await
+    cluster_with(host, count, patient()).await
 }
 
 /// Starts a cluster like [`cluster`], with `config`.

@@ -6,7 +6,7 @@ use chinwag::protocol::rpc;
 use chinwag::{Bytes, Node, Outgoing, Raw, Status, service};
 
 use crate::Host;
-use crate::probe::{PATIENCE, builder, sees, start};
+use crate::probe::{PATIENCE, builder, patient, sees, start};
 use crate::tools::{Tally, spawn};
 
 #[derive(Clone, Default)]
@@ -44,7 +44,7 @@ fn len_of(bytes: &Bytes) -> Raw {
 async fn pair_with(host: &dyn Host, config: rpc::Config) -> (Node, Node, Watches) {
     let one = start(host, 1, &[]).await;
     let seed = one.advertised_addr().to_string();
-    let two = builder(host, 2).cluster("test").config(chinwag::Config::local()).seeds([seed]);
+    let two = builder(host, 2).cluster("test").config(patient()).seeds([seed]);
     let two = two.rpc(config).start_on(host.runtime()).await.expect("starts");
     let watches = Watches::default();
     two.add_service(watches.clone()).expect("added");

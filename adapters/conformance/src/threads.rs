@@ -4,11 +4,11 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Config, Runtime, View, service};
+use chinwag::{Runtime, View, service};
 use futures_lite::future::yield_now;
 
 use crate::Host;
-use crate::probe::{Hang, Probe, builder, cluster, echo, sees, start};
+use crate::probe::{Hang, Probe, builder, cluster, echo, patient, sees, start};
 use crate::tools::{
     elsewhere, expired, on_another_thread, poll_and_drop, receive, send, sleep_until, spawn,
     takes_a_port_again, udp,
@@ -80,7 +80,7 @@ pub async fn sockets_are_bound_and_dropped_on_any_thread(host: &dyn Host) {
 /// Covers the start, waits, calls, tasks, the leave and the shutdown.
 pub async fn a_node_is_used_from_a_second_thread(host: &dyn Host) {
     let first = cluster(host, 1).await.remove(0).0;
-    let builder = builder(host, 2).cluster("test").config(Config::local());
+    let builder = builder(host, 2).cluster("test").config(patient());
     let (builder, runtime) = (builder.seeds([first.advertised_addr().to_string()]), host.runtime());
     elsewhere(async {
         let node = builder.start_on(runtime).await.expect("starts");

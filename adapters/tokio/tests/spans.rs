@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use chinwag_tokio::{Config, Context, Node, Status, View, message, service};
+use chinwag_conformance::probe::patient;
+use chinwag_tokio::{Context, Node, Status, View, message, service};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -131,7 +132,7 @@ impl Hops {
 
 async fn start(id: u64, seed: Option<&Node>) -> Node {
     let seeds = seed.map(|node| node.local_addr().to_string());
-    let node = Node::builder(id, ([127, 0, 0, 1], 0).into()).config(Config::local()).seeds(seeds);
+    let node = Node::builder(id, ([127, 0, 0, 1], 0).into()).config(patient()).seeds(seeds);
     let node = node.start().await.expect("starts");
     node.add_service(Hops).expect("added");
     node

@@ -4,8 +4,8 @@
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-use chinwag_async_std::chinwag::{Config, Node};
-use chinwag_conformance::probe::{PATIENCE, Probe, echo, sees};
+use chinwag_async_std::chinwag::Node;
+use chinwag_conformance::probe::{PATIENCE, Probe, echo, patient, sees};
 use chinwag_conformance::tools::Tally;
 
 /// What the three tell each other: where the first is, and who has got how far.
@@ -85,14 +85,14 @@ fn a_node_on_each_runtime_makes_one_cluster() {
             let _release = ReleaseOnDrop(board);
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.expect("a runtime").block_on(async {
-                let node = chinwag_tokio::Node::builder(1, anywhere()).config(Config::local());
+                let node = chinwag_tokio::Node::builder(1, anywhere()).config(patient());
                 live(node.start().await.expect("starts").into(), board).await;
             });
         });
         threads.spawn(move || {
             let _release = ReleaseOnDrop(board);
             smol::block_on(async {
-                let node = chinwag_smol::Node::builder(2, anywhere()).config(Config::local());
+                let node = chinwag_smol::Node::builder(2, anywhere()).config(patient());
                 live(node.seeds(seed(board).await).start().await.expect("starts").into(), board)
                     .await;
             });
@@ -100,7 +100,7 @@ fn a_node_on_each_runtime_makes_one_cluster() {
         threads.spawn(move || {
             let _release = ReleaseOnDrop(board);
             async_std::task::block_on(async {
-                let node = chinwag_async_std::Node::builder(3, anywhere()).config(Config::local());
+                let node = chinwag_async_std::Node::builder(3, anywhere()).config(patient());
                 live(node.seeds(seed(board).await).start().await.expect("starts").into(), board)
                     .await;
             });

@@ -1,8 +1,7 @@
 //! Members and guests that come, call and go leave no memory behind, apart from their tombstones.
 
-use chinwag_conformance::probe::{Echo, PATIENCE, Probe};
+use chinwag_conformance::probe::{Echo, PATIENCE, Probe, patient};
 use chinwag_conformance::tools::eventually;
-use chinwag_tokio::Config;
 use chinwag_tokio::chinwag::{Guest, Node};
 
 use crate::common::{ALLOCATED, alone, runtime};
@@ -14,7 +13,7 @@ const VISITORS: u64 = 1_000;
 const LEN_MAX: u64 = 64;
 
 async fn start(id: u64, seeds: &[String]) -> Node {
-    let mut config = Config::local();
+    let mut config = patient();
     config.tombstones_max = 16;
     let node = Node::builder(id, ([127, 0, 0, 1], 0).into()).config(config).seeds(seeds);
     node.start_on(runtime()).await.expect("starts")

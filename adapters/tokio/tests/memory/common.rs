@@ -4,12 +4,12 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chinwag_conformance::Watchdog;
-use chinwag_conformance::probe::PATIENCE;
+use chinwag_conformance::probe::{PATIENCE, patient};
 use chinwag_conformance::tools::Tally;
 use chinwag_tokio::chinwag::Node;
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::{
-    Bytes, Config, Incoming, Outgoing, Raw, Runtime, Status, Tokio, View, message, service,
+    Bytes, Incoming, Outgoing, Raw, Runtime, Status, Tokio, View, message, service,
 };
 use peak_alloc::PeakAlloc;
 
@@ -44,7 +44,7 @@ pub(crate) async fn start(id: u64, seeds: &[&Node]) -> (Node, Flow) {
     let seeds = seeds.iter().map(|node| node.advertised_addr().to_string());
     let node = Node::builder(id, ([127, 0, 0, 1], 0).into())
         .cluster("test")
-        .config(Config::local())
+        .config(patient())
         .seeds(seeds);
     let node = node.rpc(rpc::Config::default()).start_on(runtime()).await.expect("starts");
     let flow = Flow::default();

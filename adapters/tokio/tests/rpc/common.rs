@@ -5,7 +5,7 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chinwag_conformance::Watchdog;
-use chinwag_conformance::probe::{PATIENCE, sees};
+use chinwag_conformance::probe::{PATIENCE, patient, sees};
 use chinwag_conformance::tools::Tally;
 use chinwag_tokio::chinwag::Node;
 use chinwag_tokio::protocol::rpc;
@@ -38,8 +38,11 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// A node on the runtime that the caller is on.
 pub(crate) async fn start(id: u64, seeds: &[&Node], rpc: rpc::Config) -> Node {
-    let runtime = Arc::new(Tokio::new(tokio::runtime::Handle::current()));
-    start_on(runtime, Config::local(), id, seeds, rpc).await
+    start_on(runtime(), patient(), id, seeds, rpc).await
+}
+
+pub(crate) fn runtime() -> Arc<dyn Runtime> {
+    Arc::new(Tokio::new(tokio::runtime::Handle::current()))
 }
 
 pub(crate) async fn start_on(
@@ -57,7 +60,6 @@ pub(crate) async fn start_on(
 /// Nodes 1 and 2, which see each other; 2 has the service. Neither is declared dead while its task
 /// waits behind a flood of calls.
 pub(crate) async fn pair(rpc: rpc::Config) -> (Node, Node, Work) {
-    let runtime = || Arc::new(Tokio::new(tokio::runtime::Handle::current()));
     let config = Config { pause_forgiven: PATIENCE, ..Config::local() };
     let one = start_on(runtime(), config.clone(), 1, &[], rpc.clone()).await;
     let two = start_on(runtime(), config, 2, &[&one], rpc).await;

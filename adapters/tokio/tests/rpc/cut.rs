@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use chinwag_conformance::probe::{PATIENCE, sees};
+use chinwag_conformance::probe::{PATIENCE, patient, sees};
 use chinwag_conformance::tools::eventually;
 use chinwag_tokio::chinwag::Node;
 use chinwag_tokio::protocol::rpc;
@@ -100,7 +100,7 @@ fn a_cut_connection_loses_what_was_on_it_and_nothing_else() {
         let inner = Arc::new(Tokio::new(tokio::runtime::Handle::current()));
         let runtime: Arc<dyn Runtime> = Arc::new(Cutting { inner, plan: plan.clone() });
         // Without lifelines: a node dials these again at once, and is never without a connection.
-        let config = Config { refusals: false, ..Config::local() };
+        let config = Config { refusals: false, ..patient() };
         let rpc = rpc::Config::default();
         let one = start_on(runtime.clone(), config.clone(), 1, &[], rpc.clone()).await;
         let two = start_on(runtime.clone(), config, 2, &[&one], rpc).await;

@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use chinwag_conformance::probe::{Echo, PATIENCE, Probe, sees};
+use chinwag_conformance::probe::{Echo, PATIENCE, Probe, patient, sees};
 use chinwag_conformance::tools::Tally;
 use chinwag_tests::authority::Authority;
 use chinwag_tests::keys::secret;
 use chinwag_tokio::chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::protocol::time::Now;
-use chinwag_tokio::{Config, Event, KeyError, NodeId, RemoveKeyError, Secret, Tokio, chinwag};
+use chinwag_tokio::{Event, KeyError, NodeId, RemoveKeyError, Secret, Tokio, chinwag};
 
 type Node = chinwag::Node;
 
@@ -132,7 +132,7 @@ async fn start(id: u64, secret: Option<Secret>, seeds: &[&Node], record: &Record
     let builder = Node::builder(id, ([127, 0, 0, 1], 0).into())
         .cluster("whispers")
         .metadata_entry("password", "hunter2")
-        .config(Config::local())
+        .config(patient())
         .seeds(seeds.iter().map(|node| node.local_addr().to_string()));
     let builder = match secret {
         Some(secret) => builder.secret(secret),
@@ -242,7 +242,7 @@ async fn s5_13_3_a_handshake_that_stands_still_ends() {
     let rpc = rpc::Config { hello_timeout: Duration::from_millis(500), ..rpc::Config::default() };
     let runtime = Tokio::new(tokio::runtime::Handle::current());
     let one = Node::builder(1, ([127, 0, 0, 1], 0).into()).cluster("whispers").rpc(rpc);
-    let one = one.config(Config::local()).secret(secret(1)).start_on(Arc::new(runtime)).await;
+    let one = one.config(patient()).secret(secret(1)).start_on(Arc::new(runtime)).await;
     let one = one.expect("starts");
     one.add_service(Probe::default()).expect("added");
     let begin = |beginning: &[u8]| {
@@ -397,7 +397,7 @@ async fn s5_14_4_nodes_with_certificates_meet_and_read_them_again() {
     let begin = async |id: u64, seeds: &[&Node]| {
         let node = Node::builder(id, ([127, 0, 0, 1], 0).into())
             .cluster("whispers")
-            .config(Config::local())
+            .config(patient())
             .seeds(seeds.iter().map(|node| node.local_addr().to_string()))
             .secret(secret(1))
             .certificates(authority.certificates(id));

@@ -7,9 +7,9 @@ use chinwag_conformance::probe::{PATIENCE, sees};
 use chinwag_conformance::tools::Tally;
 use chinwag_tokio::chinwag::Node;
 use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::{Code, Event, Status};
+use chinwag_tokio::{Code, Config, Event, Status};
 
-use crate::common::{Blob, Never, Number, Work, on_threads, pair, start};
+use crate::common::{Blob, Never, Number, Work, on_threads, pair, runtime, start, start_on};
 
 /// Far more than a connection takes at once: they wait, and each gets its own answer.
 #[test]
@@ -118,7 +118,7 @@ fn ten_thousand_calls_end_at_once_when_their_peer_is_declared_dead() {
             keepalive_idle: 10 * PATIENCE,
             ..rpc::Config::default()
         };
-        let one = start(1, &[], rpc.clone()).await;
+        let one = start_on(runtime(), Config::local(), 1, &[], rpc.clone()).await;
         let work = Work::default();
         let peer = freezable({
             let (one, work) = (one.clone(), work.clone());

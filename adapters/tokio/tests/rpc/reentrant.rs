@@ -9,15 +9,15 @@ use std::sync::{Arc, mpsc};
 use std::task::{Context as Task, Poll, Wake, Waker};
 use std::time::Duration;
 
-use chinwag_conformance::probe::{PATIENCE, sees};
+use chinwag_conformance::probe::{PATIENCE, patient, sees};
 use chinwag_conformance::tools::eventually;
 use chinwag_tokio::chinwag::{Node, WeakNode};
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::protocol::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_tokio::runtime::BoxFuture;
 use chinwag_tokio::{
-    Bytes, Client, Config, Context, Incoming, Interceptor, Outgoing, Raw, Role, Runtime,
-    SeedProvider, Status, Tokio, View, message, service,
+    Bytes, Client, Context, Incoming, Interceptor, Outgoing, Raw, Role, Runtime, SeedProvider,
+    Status, Tokio, View, message, service,
 };
 
 /// Both nodes, weakly, and how many values have called them.
@@ -200,7 +200,7 @@ async fn start(id: u64, seeds: &[&Node]) -> Node {
     let rpc = rpc::Config { in_flight_max: 32, ..rpc::Config::default() };
     let runtime: Arc<dyn Runtime> = Arc::new(Tokio::new(tokio::runtime::Handle::current()));
     let node = Node::builder(id, ([127, 0, 0, 1], 0).into()).cluster("test");
-    node.config(Config::local()).rpc(rpc).seeds(seeds).start_on(runtime).await.expect("starts")
+    node.config(patient()).rpc(rpc).seeds(seeds).start_on(runtime).await.expect("starts")
 }
 
 fn owning(node: &Node, peer: u64) -> Client<Owning> {

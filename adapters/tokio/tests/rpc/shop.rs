@@ -4,10 +4,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use chinwag_conformance::probe::patient;
 use chinwag_tokio::rkyv::{Archive, Deserialize, Serialize};
-use chinwag_tokio::{
-    AppError, Code, Config, Consistency, Context, Node, Status, View, message, service,
-};
+use chinwag_tokio::{AppError, Code, Consistency, Context, Node, Status, View, message, service};
 
 #[derive(Archive, Serialize, Deserialize, Debug, PartialEq)]
 enum ShopError {
@@ -61,7 +60,7 @@ fn sold_out(count: u32) -> ShopError {
 
 async fn start(id: u64, role: &str, seeds: Option<String>) -> Node {
     let node = Node::builder(id, "127.0.0.1:0".parse().expect("an address"));
-    let node = node.config(Config::local()).metadata_entry("role", role).seeds(seeds);
+    let node = node.config(patient()).metadata_entry("role", role).seeds(seeds);
     let node = node.start().await.expect("a free port");
     if role == "shop" {
         node.add_service(Shop).expect("the first");

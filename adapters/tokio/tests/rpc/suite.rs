@@ -4,9 +4,9 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 
-use chinwag_conformance::probe::{PATIENCE, cluster, sees};
+use chinwag_conformance::probe::{PATIENCE, cluster, patient, sees};
 use chinwag_conformance::{Host, Story};
-use chinwag_tokio::{Config, Node, Runtime, Secret, StartError, Tokio};
+use chinwag_tokio::{Node, Runtime, Secret, StartError, Tokio};
 use tokio::runtime::{Builder, Runtime as Executor};
 
 /// The runtime, and whether the clusters on it are encrypted.
@@ -55,8 +55,7 @@ mod encrypted {
 #[test]
 fn a_node_starts_on_the_runtime_it_is_started_in() {
     async fn start(id: u64, seeds: Vec<String>) -> Result<Node, StartError> {
-        let builder =
-            Node::builder(id, ([127, 0, 0, 1], 0).into()).config(Config::local()).seeds(seeds);
+        let builder = Node::builder(id, ([127, 0, 0, 1], 0).into()).config(patient()).seeds(seeds);
         builder.start().await
     }
     let _watchdog = chinwag_conformance::Watchdog::start();

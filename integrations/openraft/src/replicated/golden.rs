@@ -143,7 +143,9 @@ async fn start_group(folder: &Path) -> Vec<(Node, Replicated<History>)> {
     for id in 1..=3 {
         let seed = replicas.first().map(|(node, _)| node.local_addr().to_string());
         let builder = Node::builder(id, ([127, 0, 0, 1], 0).into()).seeds(seed);
-        let node = builder.start().await.expect("started");
+        let config =
+            chinwag::Config { pause_forgiven: Duration::from_secs(60), ..Default::default() };
+        let node = builder.config(config).start().await.expect("started");
         let log = RedbLog::open(folder.join(format!("{id}.redb"))).await.expect("it opens");
         let group = Replicated::start_with(&node, [1, 2, 3], log, History::default(), settings);
         let group = group.await.expect("started").timeout(Duration::from_secs(60));

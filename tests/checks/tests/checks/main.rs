@@ -22,7 +22,10 @@ async fn cluster<const N: usize>() -> [Node; N] {
     for id in 1..=N as u64 {
         let seeds = nodes.iter().map(|node| node.local_addr().to_string());
         let builder = Node::builder(id, ([127, 0, 0, 1], 0).into()).cluster("test").seeds(seeds);
-        nodes.push(builder.call_timeout(Duration::from_secs(60)).start().await.expect("starts"));
+        let config =
+            chinwag_tokio::Config { pause_forgiven: Duration::from_secs(60), ..Default::default() };
+        let builder = builder.config(config).call_timeout(Duration::from_secs(60));
+        nodes.push(builder.start().await.expect("starts"));
     }
     for node in &nodes {
         node.wait_for(|view| view.live() == N, Duration::from_secs(60)).await.expect("joined");
