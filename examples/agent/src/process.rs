@@ -58,8 +58,8 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Starts an agent with JSON output, the `local` preset and the arguments in `more`. Returns
-    /// once it listens. The agent inherits this process's stderr.
+    /// Starts an agent with JSON output and the arguments in `more`. The preset is `local`, unless
+    /// they name another. Returns once it listens. The agent inherits this process's stderr.
     ///
     /// # Errors
     /// The program cannot be started, or exits before it listens.
@@ -71,8 +71,10 @@ impl Agent {
         more: &[&str],
     ) -> io::Result<Self> {
         let id_text = id.to_string();
-        let mut args =
-            vec!["--id", &id_text, "--listen", listen, "--preset", "local", "--json", "--tethered"];
+        let mut args = vec!["--id", &id_text, "--listen", listen, "--json", "--tethered"];
+        if !more.contains(&"--preset") {
+            args.extend(["--preset", "local"]);
+        }
         args.extend(seeds.iter().flat_map(|seed| ["--seed", seed]));
         args.extend(more);
         Self::start_like(program, id, &args).await

@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 #[tokio::test]
 async fn every_command_is_answered_with_one_object() {
-    let mut cluster = Cluster::of(2).await;
+    let mut cluster = Cluster::patient(2).await;
     let one = &mut cluster[0];
 
     let members = ask(one, "members").await;
@@ -51,7 +51,7 @@ async fn every_command_is_answered_with_one_object() {
 
 #[tokio::test]
 async fn what_cannot_be_done_is_answered_with_an_error_and_ends_nothing() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::patient(1).await;
     let long = format!("set k={}", "v".repeat(600));
     let too_long = "x".repeat((1 << 24) + 5);
     let table = [
@@ -78,7 +78,7 @@ async fn what_cannot_be_done_is_answered_with_an_error_and_ends_nothing() {
 
 #[tokio::test]
 async fn what_a_node_says_about_itself_reaches_the_others() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::patient(1).await;
     let seed = [cluster[0].addr().to_owned()];
     let more = ["--data-center", "eu-west", "--meta", "role=db", "--meta", "rack=3"];
     let epoch = cluster.start_with(2, ANY_PORT, &seed, &more).await.epoch();
@@ -103,7 +103,7 @@ async fn what_a_node_says_about_itself_reaches_the_others() {
 
 #[tokio::test]
 async fn sigterm_and_the_command_leave_in_good_order() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::patient(3).await;
     let epochs = [cluster[1].epoch(), cluster[2].epoch()];
     signal(&cluster[2], Signal::TERM);
     let status = within("it ends", cluster[2].ends()).await;
@@ -123,7 +123,7 @@ async fn sigterm_and_the_command_leave_in_good_order() {
 
 #[tokio::test]
 async fn the_end_of_stdin_ends_nothing_but_a_tethered_agent() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::patient(1).await;
     let mut untethered = Command::new(AGENT);
     untethered.args([
         "--id",
@@ -148,7 +148,7 @@ async fn the_end_of_stdin_ends_nothing_but_a_tethered_agent() {
 
 #[tokio::test]
 async fn two_that_claim_one_id_are_notified() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::patient(1).await;
     let seed = [cluster[0].addr().to_owned()];
     cluster.start(1, ANY_PORT, &seed).await;
     let addrs = [cluster[1].addr().to_owned(), seed[0].clone()];
@@ -164,7 +164,7 @@ async fn two_that_claim_one_id_are_notified() {
 
 #[tokio::test]
 async fn clusters_of_other_names_stay_apart() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::patient(1).await;
     let mut seeds = vec![cluster[0].addr().to_owned()];
     let stranger = cluster.start_with(2, ANY_PORT, &seeds, &["--cluster", "another"]).await;
     seeds.insert(0, stranger.addr().to_owned());

@@ -1,4 +1,4 @@
-//! Tests of clusters of real processes with the `local` preset.
+//! Tests of clusters of real processes.
 
 use std::net::{TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -32,13 +32,14 @@ async fn a_story_that_falls_short_says_where() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_process_stopped_for_two_seconds_is_not_reported_dead_and_reports_nobody() {
-    let mut cluster = Cluster::of(5).await;
+    let mut cluster = Cluster::patient(5).await;
     signal(&cluster[2], Signal::STOP);
     tokio::time::sleep(Duration::from_secs(2)).await;
+    within("it is suspected", cluster[0].reports("suspected", 3, 0)).await;
     signal(&cluster[2], Signal::CONT);
     cluster.calms_down().await;
-    // The shortest suspicion is 2.7 s, so an unrefuted one would end in a death during this wait.
-    cluster.stay_without_deaths_but_of(&[], Duration::from_secs(4)).await;
+    // A confirmed suspicion that was not refuted would end in a death during this wait.
+    cluster.stay_without_deaths_but_of(&[], chinwag::Config::lan().pause_forgiven).await;
     cluster.converges().await;
 }
 

@@ -37,22 +37,34 @@ pub(crate) fn signal(agent: &Agent, signal: Signal) {
 }
 
 /// The agents of one test. Their events are printed if the test fails.
-pub(crate) struct Cluster(Vec<Agent>);
+pub(crate) struct Cluster {
+    agents: Vec<Agent>,
+    /// The arguments that every agent gets.
+    args: &'static [&'static str],
+}
 
 impl Cluster {
     /// Agents 1 to `count`, all of which have joined through the first.
     pub(crate) async fn of(count: u64) -> Self {
-        let mut cluster = Self(Vec::new());
+        Self::empty().filled(count).await
+    }
+
+    /// Like [`Cluster::of`], for a test that awaits no death. Its preset forgives pauses of 8 s.
+    pub(crate) async fn patient(count: u64) -> Self {
+        Self { agents: Vec::new(), args: &["--preset", "lan"] }.filled(count).await
+    }
+
+    async fn filled(mut self, count: u64) -> Self {
         for id in 1..=count {
-            let seed = cluster.first().map(|agent| agent.addr().to_owned());
-            cluster.start(id, ANY_PORT, seed.as_slice()).await;
+            let seed = self.first().map(|agent| agent.addr().to_owned());
+            self.start(id, ANY_PORT, seed.as_slice()).await;
         }
-        cluster.converges().await;
-        cluster
+        self.converges().await;
+        self
     }
 
     pub(crate) fn empty() -> Self {
-        Self(Vec::new())
+        Self { agents: Vec::new(), args: &[] }
     }
 
     pub(crate) async fn start(&mut self, id: u64, listen: &str, seeds: &[String]) -> &mut Agent {
@@ -79,25 +91,26 @@ impl Cluster {
         seeds: &[&str],
         more: &[&str],
     ) -> &mut Agent {
-        let agent = within("it listens", Agent::start(program, id, listen, seeds, more)).await;
+        let more = [self.args, more].concat();
+        let agent = within("it listens", Agent::start(program, id, listen, seeds, &more)).await;
         self.push(agent)
     }
 
     /// Removes the agent at `index` and returns it.
     pub(crate) fn take(&mut self, index: usize) -> Agent {
-        self.0.remove(index)
+        self.agents.remove(index)
     }
 
     pub(crate) fn push(&mut self, agent: Agent) -> &mut Agent {
-        self.0.push(agent);
-        self.0.last_mut().expect("it was pushed")
+        self.agents.push(agent);
+        self.agents.last_mut().expect("it was pushed")
     }
 
     /// Waits until each agent's events show all other agents with their current epochs, and checks
     /// that `members` agrees.
     pub(crate) async fn converges(&mut self) {
         let runs: BTreeMap<_, _> = self.iter().map(|agent| (agent.id(), agent.epoch())).collect();
-        for agent in &mut self.0 {
+        for agent in &mut self.agents {
             let mut others = runs.clone();
             others.remove(&agent.id());
             within("it sees all others", agent.until(|events| fold(events) == others)).await;
@@ -111,7 +124,7 @@ impl Cluster {
     /// Waits until no agent suspects anybody.
     pub(crate) async fn calms_down(&mut self) {
         let others = self.len() - 1;
-        for agent in &mut self.0 {
+        for agent in &mut self.agents {
             let calm = async {
                 loop {
                     let answer = agent.ask("members").await?;
@@ -129,7 +142,7 @@ impl Cluster {
     /// Waits for `time`, then checks that only members in `dead` were reported dead.
     pub(crate) async fn stay_without_deaths_but_of(&mut self, dead: &[u64], time: Duration) {
         tokio::time::sleep(time).await;
-        for agent in &mut self.0 {
+        for agent in &mut self.agents {
             // Waiting for a reply also reads all earlier events.
             ask(agent, "now").await;
             let mut deaths = agent.events().iter().filter(|event| event["event"] == "died");
@@ -140,9 +153,10 @@ impl Cluster {
 
     /// Kills and removes the agents `ids`. Signals all of them before waiting for any.
     pub(crate) async fn kill(&mut self, ids: &[u64]) {
-        let (mut killed, left): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.0).into_iter().partition(|agent| ids.contains(&agent.id()));
-        self.0 = left;
+        let (mut killed, left): (Vec<_>, Vec<_>) = std::mem::take(&mut self.agents)
+            .into_iter()
+            .partition(|agent| ids.contains(&agent.id()));
+        self.agents = left;
         for agent in &killed {
             signal(agent, Signal::KILL);
         }
@@ -156,13 +170,13 @@ impl Deref for Cluster {
     type Target = [Agent];
 
     fn deref(&self) -> &[Agent] {
-        &self.0
+        &self.agents
     }
 }
 
 impl DerefMut for Cluster {
     fn deref_mut(&mut self) -> &mut [Agent] {
-        &mut self.0
+        &mut self.agents
     }
 }
 
@@ -170,7 +184,7 @@ impl Drop for Cluster {
     #[expect(clippy::print_stdout, reason = "the test's own output, shown if it fails")]
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for agent in &self.0 {
+            for agent in &self.agents {
                 println!("agent {}:", agent.id());
                 agent.events().iter().for_each(|event| println!("  {event}"));
             }

@@ -50,11 +50,7 @@ async fn restart(cluster: &mut Cluster, index: usize, more: &[&str]) {
 async fn s2_10_5_running_processes_are_given_a_secret_and_change_it() {
     let folder = tempfile::tempdir().expect("a folder");
     let first = new_secret(folder.path(), "first.key");
-    let mut cluster = Cluster::empty();
-    for id in 1..=3 {
-        let seed = cluster.first().map(|agent| agent.addr().to_owned());
-        cluster.start(id, ANY_PORT, seed.as_slice()).await;
-    }
+    let mut cluster = Cluster::patient(3).await;
     all_is_well(&mut cluster).await;
     assert!(ask(&mut cluster[0], "keys").await["error"].is_string(), "it has no secret");
     for _ in 0..3 {
@@ -110,7 +106,7 @@ async fn s5_14_7_running_processes_are_given_certificates() {
     let folder = tempfile::tempdir().expect("a folder");
     let authority = Authority::new("chinwag", 1..=3);
     let secret = new_secret(folder.path(), "cluster.key");
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::patient(0).await;
     for id in 1..=3 {
         let seeds: Vec<_> =
             cluster.first().map(|agent| agent.addr().to_owned()).into_iter().collect();
