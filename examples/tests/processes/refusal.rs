@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chinwag_agent::process::Agent;
 use tokio::time::Instant;
 
 use crate::common::{Cluster, within};
@@ -17,9 +18,9 @@ async fn deaths(count: u64) -> Vec<Duration> {
     let mut cluster = Cluster::of(count).await;
     let (mut took, mut by_silence) = (Vec::new(), 0);
     for nth in 0..kills {
-        // The agent's observers need time to connect to it (`docs/protocol.md` §4.15.1).
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        let (id, epoch) = (count + nth, cluster.last().expect("there are some").epoch());
+        let last = cluster.last_mut().expect("there are some");
+        within("its observers connect", until_observed(last, count)).await;
+        let (id, epoch) = (count + nth, last.epoch());
         let killed = Instant::now();
         cluster.kill(&[id]).await;
         let mut is_refused = true;
@@ -37,6 +38,22 @@ async fn deaths(count: u64) -> Vec<Duration> {
     assert!(2 * by_silence < kills, "{by_silence} of {kills} deaths are not by refusal");
     took.sort_unstable();
     took
+}
+
+/// Waits until `agent`, one of `count`, has connections for its observers. They also need a
+/// datagram from it (§4.15.2). No counter shows that, so its own probes measure the wait.
+async fn until_observed(agent: &mut Agent, count: u64) -> std::io::Result<()> {
+    let observers = (count - 1).min(2);
+    // Beyond 16 members, an observer delays its first ping by two probe intervals.
+    let probes_min = if count <= 16 { 2 } else { 5 };
+    loop {
+        let stats = agent.ask("stats").await?;
+        let probes = stats["membership"]["probes"].as_u64();
+        if stats["connections"].as_u64() >= Some(observers) && probes >= Some(probes_min) {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 }
 
 #[expect(clippy::print_stdout, reason = "the figures, with --nocapture")]
