@@ -5,6 +5,7 @@
 //! [`Node`] is where everything begins, and [`Builder`] has its settings. [`Compio`] is the
 //! runtime, for [`Builder::start_on`] from another thread. [`chinwag`] has the whole map.
 #![forbid(unsafe_code)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod adapter;
 mod home;

@@ -10,6 +10,7 @@
 //! `Replicated`, `StateMachine` and `RedbLog` need the feature `redb`. [`start`] runs openraft with
 //! any log and state machine. A death in chinwag's view never removes a voter.
 #![forbid(unsafe_code)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 /// The examples of the guide, compiled.
 #[cfg(doctest)]

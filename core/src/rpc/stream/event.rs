@@ -79,6 +79,7 @@ pub enum Event {
         held: Held,
     },
     /// Never emitted.
+    #[doc(hidden)]
     #[deprecated(note = "an answer is kept until it is taken")]
     AnswerDropped(CallId),
     /// A chunk of a stream has arrived. Chunks come in order and once each, after the `Request` and
