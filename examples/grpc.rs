@@ -21,8 +21,8 @@ use tonic_health::pb::health_client::HealthClient;
 /// The metadata entry with the URI of a member's gRPC server.
 const GRPC: &str = "grpc";
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The silence after which a connection is probed, and the wait for the answer. Without it, calls to
-/// a host that has lost power would wait for [`TIMEOUT`].
+/// The silence after which a connection is probed, and the wait for the answer. Without it, calls
+/// to a host that has lost power would wait for [`TIMEOUT`].
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// Returns a channel that balances its calls over the other live members with a gRPC server. While

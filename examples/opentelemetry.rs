@@ -17,8 +17,8 @@ use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::{Identity, Layer as _, SubscriberExt as _};
 
-/// Gives each call and each handler in a trace a span, and links the two through the call's headers.
-/// It starts no trace, or each heartbeat of Raft and the leases would be one.
+/// Gives each call and each handler in a trace a span, and links the two through the call's
+/// headers. It starts no trace, or each heartbeat of Raft and the leases would be one.
 struct Tracing;
 
 impl Interceptor for Tracing {

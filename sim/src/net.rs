@@ -32,8 +32,8 @@
 //! A stream has no timeout of its own. If it is half-open, or its peer has no power, it stays
 //! silent. So give long-lived clients a keep-alive, such as tonic's `http2_keep_alive_interval`.
 //!
-//! `tests/ecosystem` in the repository serves tonic and axum on these sockets. They read the system's
-//! clock, so they need [`simulate_system!`](crate::simulate_system).
+//! `tests/ecosystem` in the repository serves tonic and axum on these sockets. They read the
+//! system's clock, so they need [`simulate_system!`](crate::simulate_system).
 
 mod addr;
 pub mod tcp;
@@ -110,7 +110,8 @@ impl fmt::Debug for TcpListener {
 /// One end of a simulated TCP connection. It fails once its process has ended.
 pub struct TcpStream {
     socket: Socket<VirtualStream>,
-    /// The queues of the tasks that wait through `&self`, because each direction wakes only one task.
+    /// The queues of the tasks that wait through `&self`, because each direction wakes only one
+    /// task.
     readers: AssertUnwindSafe<tokio::sync::Mutex<()>>,
     writers: AssertUnwindSafe<tokio::sync::Mutex<()>>,
     has_reported_reset: AtomicBool,

@@ -76,7 +76,8 @@ impl Fleet {
         Ok(last.map_or(WAIT_MAX, |at| *at - self.changed_at).as_secs_f64())
     }
 
-    /// Returns the seconds from the last change until the members need little more than `idle` cores.
+    /// Returns the seconds from the last change until the members need little more than `idle`
+    /// cores.
     pub(crate) fn calm(&mut self, idle: f64) -> Result<f64, Failure> {
         let (mut busy_for, mut calm_seconds) = (Duration::ZERO, 0);
         while calm_seconds < CALM_SECONDS && busy_for < WAIT_MAX {

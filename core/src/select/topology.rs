@@ -153,7 +153,8 @@ impl Topology {
     }
 
     /// Returns a topology in which the local node is selected like any member, if it
-    /// [counts](Self::has_local) in this one. Loads and cursors are those of a [`part`](Self::part).
+    /// [counts](Self::has_local) in this one. Loads and cursors are those of a
+    /// [`part`](Self::part).
     #[doc(hidden)]
     #[must_use]
     pub fn including_local(&self, before: Option<&Self>) -> Self {

@@ -297,8 +297,8 @@ fn marker_type(block: &Block, function: &Ident) -> Type {
     parse_quote!(#marker)
 }
 
-/// Refuses a request or `reply` that depends on a parameter of the block. The generated method stands
-/// outside of the block, and has one fingerprint.
+/// Refuses a request or `reply` that depends on a parameter of the block. The generated method
+/// stands outside of the block, and has one fingerprint.
 fn check_fixed_types(block: &Block, signature: &Signature, reply: Option<&Type>) -> Result<()> {
     let inputs = signature.inputs.iter().filter_map(|input| match input {
         FnArg::Typed(input) => Some(&*input.ty),

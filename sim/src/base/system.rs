@@ -113,8 +113,8 @@ impl System {
         host.floor = host.floor.max(now) + time;
     }
 
-    /// Fills `bytes` from the current host's stream. They are no choices of the run, which shrinking
-    /// would turn into zeros.
+    /// Fills `bytes` from the current host's stream. They are no choices of the run, which
+    /// shrinking would turn into zeros.
     pub fn fill(&mut self, bytes: &mut [u8]) {
         let stream = mix(mix(!self.seed) ^ self.current.map_or(u64::MAX, u64::from));
         let host = self.host();

@@ -145,7 +145,8 @@ impl World {
     }
 
     /// Lets the seed preempt tasks from now on, as another thread would overtake them. That finds
-    /// races between the tasks and handlers of one process, such as a lost update between two locks.
+    /// races between the tasks and handlers of one process, such as a lost update between two
+    /// locks.
     ///
     /// In three polls of ten, a task yields at one of its first six operations of tokio, even if
     /// that is ready. So `now_or_never` can miss a ready value, and another executor's `block_on`

@@ -191,7 +191,8 @@ impl Balancer {
     }
 
     /// Returns `member`, which was selected for its low load, unless quick errors may be the cause
-    /// of that. The turn then goes to the member that has waited longest for one, or a less busy one.
+    /// of that. The turn then goes to the member that has waited longest for one, or a less busy
+    /// one.
     pub(crate) fn limit_to_turn(
         &mut self,
         now: Instant,

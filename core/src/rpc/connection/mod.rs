@@ -376,8 +376,8 @@ impl Connection {
         self.close_if_drained();
     }
 
-    /// Asks the peer for a sign of life. Does nothing while other frames are queued, so that pings do
-    /// not pile up if the peer does not read.
+    /// Asks the peer for a sign of life. Does nothing while other frames are queued, so that pings
+    /// do not pile up if the peer does not read.
     pub fn ping(&mut self) {
         if self.peer().is_some() && self.frame_buffer.len() == 0 {
             self.frame_buffer.plain(FrameHeader::new(Kind::Ping, 0), &[]);

@@ -17,7 +17,8 @@ use crate::time::Instant;
 /// Each call [joins](Self::join), and later either [finishes](Self::finish) or is
 /// [cancelled](Self::cancel). After each of these, the driver wakes the calls that
 /// [`poll_decided`](Self::poll_decided) returns. A waiting call also has a
-/// [timeout](Self::poll_timeout). A driver that ignores it learns of the refusal at the call's turn.
+/// [timeout](Self::poll_timeout). A driver that ignores it learns of the refusal at the call's
+/// turn.
 #[derive(Debug)]
 pub struct HandlerQueue {
     /// The number of handlers that may still begin.

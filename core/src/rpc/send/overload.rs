@@ -317,8 +317,8 @@ impl Streak {
     }
 }
 
-/// Returns how much of its `time` a call may wait for a limited service. The rest is for the handler,
-/// for the caller's own work after it, or for an attempt at another member.
+/// Returns how much of its `time` a call may wait for a limited service. The rest is for the
+/// handler, for the caller's own work after it, or for an attempt at another member.
 pub(crate) fn limited_wait_max(time: Duration) -> Duration {
     time / 2
 }

@@ -181,8 +181,8 @@ unsafe fn timed_wait(
     Some(result)
 }
 
-/// In a run, fills the `len` writable `bytes` and returns their number. An empty request, with which
-/// crates probe for the call, is left to the system.
+/// In a run, fills the `len` writable `bytes` and returns their number. An empty request, with
+/// which crates probe for the call, is left to the system.
 unsafe fn fill(bytes: *mut u8, len: usize) -> Option<isize> {
     let count = isize::try_from(len).ok().filter(|count| *count > 0)?;
     System::with(|system| {

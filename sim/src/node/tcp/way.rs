@@ -82,8 +82,8 @@ impl State {
         }
     }
 
-    /// Sends a reset from the closed `end`. The bytes that it has sent still arrive. As in a kernel,
-    /// those in its send buffer are lost, and so are those that await a retransmission.
+    /// Sends a reset from the closed `end`. The bytes that it has sent still arrive. As in a
+    /// kernel, those in its send buffer are lost, and so are those that await a retransmission.
     pub(super) fn reset_from(&mut self, id: u64, end: usize) {
         let is_stuck = self.conns.get(&id).is_some_and(|conn| self.is_stuck(conn, end, false));
         let Some(conn) = self.conns.get_mut(&id) else { return };

@@ -3,7 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The number of letters and digits in a row from which a file name may be a secret, even a cut one.
+/// The number of letters and digits in a row from which a file name may be a secret, even a cut
+/// one.
 const SECRET_LEN_MIN: usize = 32;
 
 /// Returns the path and the error to report for a file that could not be used.
