@@ -38,7 +38,7 @@ pub(crate) async fn run(session: &Session, without: &[Who]) -> Result<(), Failur
     };
     let unreported = Vec::from_iter(&stopped & &survey.unreported());
     let doubt = (!unreported.is_empty()).then(|| unknown_votes(&names.list(&unreported)));
-    // A closed pipe counts as success, so the verdict goes before an error of printing.
+    // A closed pipe counts as success, so a failed check takes priority over a failed print.
     match screen.failure.or(doubt) {
         None => {
             if let Some(warning) = &screen.warning {

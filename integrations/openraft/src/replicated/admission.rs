@@ -123,7 +123,8 @@ fn join(answers: &BTreeMap<u64, Standing>, group: Option<u64>) -> Result<Admissi
     Ok(Admission::Join { vote: vote.unwrap_or_default(), floor, group })
 }
 
-/// Returns whether the longest log that `answers` know of has a history, and no vote for `id`.
+/// Returns whether `id` is no voter in the most recent log among `answers`. Returns false if that
+/// log has only its first entry, or if a replica may have held a later entry than any holds now.
 pub(super) fn is_left_out(id: u64, answers: &BTreeMap<u64, Standing>) -> bool {
     let Some(end) = reach(answers.values()).filter(|end| end.index > 0) else { return false };
     let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == Some(end)));

@@ -62,7 +62,7 @@ pub(super) async fn ask_silent_leader<S: StateMachine>(
 
 /// Probes the `known` nodes and some others once. Returns a leader of this replica's group that
 /// knows all changes of the voters which this replica knows. Without a leader, a shard's replica
-/// learns from the longest log whether it was moved away.
+/// is marked as outside the group if the most recent log does not have it as a voter.
 async fn find_leader<S: StateMachine>(
     replica: &Replica<S>,
     peers: &Peers<S>,

@@ -74,6 +74,7 @@ impl EventLoop {
     }
 
     /// Makes the next task or `call` yield at this `operation` of tokio, which counts from 1.
+    /// With 0, it is not preempted.
     pub(super) fn preempt_next(&self, operation: u32) {
         self.yields_at.store(operation, Relaxed);
     }
