@@ -128,6 +128,20 @@ impl World {
     /// rustflags = ["--cfg", "tokio_unstable"]
     /// ```
     ///
+    /// The simulator uses an unstable part of tokio, so it accepts only tokio 1.55.x.
+    ///
+    /// # How simulated tasks behave
+    /// - Timers follow their host's clock, to the millisecond. Calls and channels gain no latency.
+    /// - The seed decides the random choices of `select!` and `watch`.
+    /// - Tasks pause and end with their process, which the world's `leave` and `shut_down` also
+    ///   end. They cannot write to the disk in `Drop`. The seed does not decide the order in which
+    ///   they are dropped, or in which those drops wake other tasks.
+    /// - A task's panic fails the seed, even if its `JoinError` is handled. So does a panic that a
+    ///   task catches in its last poll. A task of a `LocalSet` reports its panic only to its
+    ///   `JoinHandle`.
+    /// - Jobs of `spawn_blocking` run one at a time, while nothing else runs. A job that waits for
+    ///   a task fails the seed after one real minute.
+    ///
     /// # Panics
     /// After [`World::cluster`]. The test fails if it was built without that flag.
     #[cfg(feature = "tokio")]
@@ -364,6 +378,8 @@ impl World {
 
     /// Returns a builder for a fault that begins at `time` after the start of the world. The fault
     /// lasts until `calm` is called, unless `lasting` gives it a duration.
+    ///
+    /// A fault that cannot happen, such as one after the story's end, causes a warning.
     pub fn at(&self, time: Duration) -> At {
         At::new(self.clone(), time)
     }

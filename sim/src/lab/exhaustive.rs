@@ -17,6 +17,9 @@
 //!
 //! The configuration is `lan`, with one-round suspicions and each rumour sent once. From the last
 //! states, the cluster must heal within 300 s.
+//!
+//! The safety oracles run in every state. The search cannot check that healthy members stay alive,
+//! because any payload may be late.
 
 mod cluster;
 #[cfg(feature = "cli")]

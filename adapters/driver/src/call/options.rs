@@ -80,6 +80,8 @@ impl CallOptions {
 
     /// Makes the spans of the calls children of `parent`. The clients of a
     /// [`Context`](crate::Context) have the handler's span as their parent already.
+    ///
+    /// It has no effect if an interceptor supplies the spans, as in the example `opentelemetry`.
     #[must_use]
     pub fn traced(self, parent: TraceContext) -> Self {
         Self { trace: Some(parent), ..self }

@@ -41,6 +41,10 @@ pub use proto::{Proto, ProtoCodec};
 pub type CodecError = Box<dyn Error + Send + Sync>;
 
 /// A format for values of the type `T`.
+///
+/// Use it as `Encoded<T, YourCodec>`, for a request, a reply or a stream's chunks. The other end
+/// must use the same codec, or [`Raw`]. A format without field names, such as postcard, can misread
+/// a type that has changed.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot encode and decode `{T}`",
     note = "`Json` and `Cbor` need serde's `Serialize` and `Deserialize`",

@@ -11,6 +11,9 @@ use crate::node::handle::Node;
 /// Its tasks and services should hold only a [`WeakNode`](crate::WeakNode), clients, clocks and
 /// watches, because these do not keep the node alive.
 ///
+/// `init` runs in the caller's task, without a time limit. The node neither lists nor orders its
+/// extensions. If one is added twice, its second `add_service` fails.
+///
 /// ```
 /// use chinwag::{AddServiceError, ClusterExtension, Node};
 ///

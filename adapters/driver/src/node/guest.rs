@@ -51,6 +51,9 @@ use crate::stats::interceptor::Interceptor;
 /// caller is a guest ([`Caller::is_guest`], or [`CallInfo::is_guest`] in an interceptor), and may
 /// refuse the call.
 ///
+/// If a guest reaches the cluster only through a load balancer, its balanced calls go to the member
+/// that the load balancer has connected it to.
+///
 /// Dropping the last clone ends the guest.
 ///
 /// [`Caller::is_guest`]: crate::Caller::is_guest

@@ -75,6 +75,8 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// node begin in order, whichever client has made them. A stream counts until its handler
     /// returns. A service that replaces a removed one has a limit of its own.
     ///
+    /// A call without a deadline waits for its turn, unless the node is leaving.
+    ///
     /// A handler keeps its place while it makes a call. So handlers that call the same service,
     /// here or on another node, can wait for each other until their deadlines.
     fn handlers_max(&self) -> Option<usize> {
@@ -115,6 +117,9 @@ impl<S: Service> Service for Arc<S> {
 /// dropped when the caller cancels, the deadline passes, or the connection ends. A panic fails only
 /// this call, with [`Code::Internal`](crate::Code::Internal). Every error that the handler returns
 /// tells the caller that the handler may have run.
+///
+/// The `Drop` of a service, or of an owner that was passed to `Bytes::from_owner`, must not panic,
+/// because that can end a connection. A log subscriber that panics can end the node.
 ///
 /// Sending a message to a service that does not handle it is a compile error:
 ///
@@ -169,6 +174,9 @@ pub trait StreamHandler<M: Streaming>: Service {
     /// Whether the stream carries what other handlers produce, and so must outlast them in a leave.
     /// [`WorkGuard::drained`](crate::WorkGuard::drained) does not wait for it. The leave itself
     /// does, so end the stream once `drained` has returned.
+    ///
+    /// If work under a lease needs the stream, wait for
+    /// [`WorkGuard::drained_last`](crate::WorkGuard::drained_last) instead.
     const IS_BACKGROUND: bool = false;
 
     /// Answers `request`.

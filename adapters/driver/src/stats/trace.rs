@@ -22,6 +22,11 @@ pub const TRACEPARENT: &str = "traceparent";
 const TRACEPARENT_LEN: usize = 55;
 
 /// A position in a distributed trace: the trace's id, the span's id, and whether it is sampled.
+///
+/// With the `tracing` target `chinwag::call` at DEBUG, a call has the span `call` at its caller and
+/// `handle` at its handler. They record `service`, `method`, the peer, `trace_id`, `span_id`,
+/// `parent_id`, and the `status` of a failure. While that target is off, a node starts no trace,
+/// but still forwards the traces that it receives.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TraceContext {
     trace_id: u128,

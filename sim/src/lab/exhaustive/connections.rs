@@ -15,6 +15,9 @@
 //! both ends send capacity reports (`Room` frames), a refused call or a lost, repeated or reordered
 //! one-way message also makes a state stuck. So does a message that its channel counts as settled
 //! before its handler has started.
+//!
+//! The story in which both ends wait for a stream's slot has more states than `--states-max`
+//! allows. In that story, the search finds only total deadlocks.
 
 mod channel;
 mod pair;

@@ -27,6 +27,8 @@ use super::{Codec, CodecError, Encoded};
 ///
 /// A value that plain CBOR would change, such as `Some(None)`, is sent in a tagged form. Releases
 /// up to 0.1.2 refuse that form.
+///
+/// The three tags of that form are not registered with IANA.
 pub type Cbor<T> = Encoded<T, CborCodec>;
 
 /// The codec of [`Cbor`].

@@ -11,6 +11,9 @@ use super::{Codec, CodecError, Encoded};
 ///
 /// A value that JSON would change is not sent: NaN, infinity, `Some(None)`, `Some(())`, or a map
 /// with numbers as keys inside a tagged enum. `Cbor` holds all of those.
+///
+/// If any crate in the build enables the feature `arbitrary_precision` of `serde_json`, the
+/// receiver cannot decode a float inside a tagged, untagged or flattened type.
 pub type Json<T> = Encoded<T, JsonCodec>;
 
 /// The codec of [`Json`].
