@@ -8,9 +8,8 @@ use chinwag::{Code, Node, Role};
 use futures_lite::future::{or, zip};
 
 use crate::Host;
-use crate::probe::{
-    CallBack, Echo, Hang, PATIENCE, Panic, Probe, builder, cluster, echo, patient, sees, start,
-};
+use crate::patient_nodes::{cluster, start};
+use crate::probe::{CallBack, Echo, Hang, PATIENCE, Panic, Probe, builder, echo, patient, sees};
 use crate::tools::{Tally, eventually, sleep_until, spawn};
 
 /// Both nodes dial at once, which may open two connections. Both must keep the same one.

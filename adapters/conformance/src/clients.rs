@@ -10,7 +10,8 @@ use chinwag::{
 use futures_lite::future::{or, zip};
 
 use crate::Host;
-use crate::probe::{Echo, Hang, PATIENCE, Probe, cluster, start};
+use crate::patient_nodes::{cluster, start};
+use crate::probe::{Echo, Hang, PATIENCE, Probe};
 use crate::tools::{Tally, eventually};
 
 /// A service with every kind of body.

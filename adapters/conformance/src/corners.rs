@@ -13,7 +13,8 @@ use futures_lite::future::zip;
 
 use crate::Host;
 use crate::flows::{Flows, Repeat, Sum};
-use crate::probe::{Hang, PATIENCE, Probe, cluster, echo};
+use crate::patient_nodes::cluster;
+use crate::probe::{Hang, PATIENCE, Probe, echo};
 use crate::tools::{Tally, eventually};
 
 /// Makes a nested call and returns its result.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::Host;
 use crate::guests::guest;
 use crate::loops::Loop;
-use crate::probe::cluster;
+use crate::patient_nodes::cluster;
 use crate::tools::{Tally, poll_with, spawn};
 
 /// Starts a new host at each call.

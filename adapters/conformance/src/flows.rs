@@ -8,7 +8,8 @@ use chinwag::{
 };
 
 use crate::Host;
-use crate::probe::{PATIENCE, Probe, cluster};
+use crate::patient_nodes::cluster;
+use crate::probe::{PATIENCE, Probe};
 use crate::tools::Tally;
 
 /// Client-streaming: the sum of what is sent, times the factor.

@@ -10,7 +10,8 @@ use chinwag::{
 
 use crate::Host;
 use crate::flows::{Count, Flows, Then};
-use crate::probe::{Echo, PATIENCE, Probe, cluster, cluster_with, echo, sees, start_with};
+use crate::patient_nodes::cluster;
+use crate::probe::{Echo, PATIENCE, Probe, cluster_with, echo, sees, start_with};
 
 /// Returns the caller's id and whether it is a guest.
 #[message(name = "who am i", reply = (u64, bool))]

@@ -71,6 +71,7 @@ pub mod life;
 mod loops;
 pub mod membership;
 pub mod names;
+mod patient_nodes;
 pub mod probe;
 pub mod room;
 pub mod services;

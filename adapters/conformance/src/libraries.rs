@@ -9,7 +9,8 @@ use chinwag::{ClusterExtension, Guest, Node, NodeRuntime, View, message, service
 use futures_lite::future::yield_now;
 
 use crate::Host;
-use crate::probe::{PATIENCE, cluster, start};
+use crate::patient_nodes::{cluster, start};
+use crate::probe::PATIENCE;
 use crate::tools::{Tally, poll_and_drop, spawn};
 
 /// The ids of the current runtime and of the current node; 0 for none.

@@ -10,9 +10,9 @@ use futures_lite::future::{or, zip};
 
 use crate::counted::Counted;
 use crate::loops::Loop;
+use crate::patient_nodes::{cluster, start};
 use crate::probe::{
-    Echo, Hang, PATIENCE, Probe, builder, builder_at, cluster, cluster_with, echo, patient, sees,
-    start,
+    Echo, Hang, PATIENCE, Probe, builder, builder_at, cluster_with, echo, patient, sees,
 };
 use crate::tools::{eventually, poll_and_drop, read, takes_a_port_again, tick};
 use crate::{Host, Story};
@@ -259,7 +259,7 @@ impl Host for CountedHost<'_> {
 /// Checks that a task yields although each of its operations fails at once. Its runtime could not
 /// drop it otherwise, and no other task of its thread would run.
 pub async fn a_loop_yields_after_its_node_has_ended(host: &dyn Host) {
-    let node = crate::probe::start(host, 1, &[]).await;
+    let node = start(host, 1, &[]).await;
     let guest = crate::guests::guest(host, &[&node]).await.expect("connected");
     guest.shutdown().await;
     node.shutdown().await;

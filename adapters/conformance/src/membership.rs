@@ -9,7 +9,8 @@ use chinwag::{
 };
 
 use crate::Host;
-use crate::probe::{PATIENCE, Probe, cluster, cluster_with, echo, sees, start, start_with};
+use crate::patient_nodes::{cluster, start};
+use crate::probe::{PATIENCE, Probe, cluster_with, echo, sees, start_with};
 use crate::tools::Tally;
 
 /// Reads events until `wanted` returns `Some`, and returns that value.

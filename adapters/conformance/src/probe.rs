@@ -147,7 +147,7 @@ pub fn patient() -> Config {
 
 /// Starts a node of the cluster `test` without services.
 pub async fn start(host: &dyn Host, id: u64, seeds: &[&Node]) -> Node {
-    start_with(host, id, seeds, patient()).await
+    start_with(host, id, seeds, Config::local()).await
 }
 
 /// Starts a node like [`start`], with `config`.
@@ -180,7 +180,7 @@ pub async fn sees(node: &Node, others: usize) {
 
 /// Starts nodes 1 to `count`, each with a [`Probe`], and waits until all see each other.
 pub async fn cluster(host: &dyn Host, count: u64) -> Vec<(Node, Probe)> {
-    cluster_with(host, count, patient()).await
+    cluster_with(host, count, Config::local()).await
 }
 
 /// Starts a cluster like [`cluster`], with `config`.

@@ -6,7 +6,8 @@ use chinwag::protocol::rpc;
 use chinwag::{Bytes, Node, Outgoing, Raw, Status, service};
 
 use crate::Host;
-use crate::probe::{PATIENCE, builder, patient, sees, start};
+use crate::patient_nodes::start;
+use crate::probe::{PATIENCE, builder, patient, sees};
 use crate::tools::{Tally, spawn};
 
 #[derive(Clone, Default)]

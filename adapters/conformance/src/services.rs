@@ -9,7 +9,8 @@ use chinwag::{
 use futures_lite::future::{or, zip};
 
 use crate::Host;
-use crate::probe::{Echo, Echoed, Hang, PATIENCE, Probe, cluster, echo};
+use crate::patient_nodes::cluster;
+use crate::probe::{Echo, Echoed, Hang, PATIENCE, Probe, echo};
 use crate::tools::Tally;
 
 /// The same names as `Probe`, with another layout of `echo`, and a method that it does not have.

@@ -8,7 +8,8 @@ use chinwag::{Runtime, View, service};
 use futures_lite::future::yield_now;
 
 use crate::Host;
-use crate::probe::{Hang, Probe, builder, cluster, echo, patient, sees, start};
+use crate::patient_nodes::{cluster, start};
+use crate::probe::{Hang, Probe, builder, echo, patient, sees};
 use crate::tools::{
     elsewhere, expired, on_another_thread, poll_and_drop, receive, send, sleep_until, spawn,
     takes_a_port_again, udp,
