@@ -17,6 +17,9 @@ use crate::slots::Slots;
 /// node is gone or leaving. A call that may have run is retried only if its method is idempotent.
 ///
 /// The client that `#[service]` generates wraps it: `CountersClient(slots.client(key)).add(..)`.
+///
+/// If the holder's host is lost, calls can fail until the holder is suspected. That takes about
+/// 2 s, or 9 s with `Config::wan`.
 #[derive(Debug)]
 pub struct SlotClient<S> {
     slots: Slots,

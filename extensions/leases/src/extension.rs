@@ -24,6 +24,15 @@ use crate::{leave, task};
 /// A rolling restart can change the voters, if the new list keeps one of them: see
 /// `docs/sharding.md`. It cannot change the term, because a voter refuses nodes with another one.
 /// For that, first stop all voters for 1.2 old terms.
+///
+/// A wrong list of voters affects only the node that has it, unless a majority of that list is
+/// running. The other nodes then need that majority too. Restart the node with the right list, or
+/// stop it and then evict it. If you evict it while it runs behind a partition, a slot can get two
+/// holders.
+///
+/// A voter is missing while the metric `chinwag_leases_voters_ready` is below
+/// `chinwag_leases_voters`. The nodes have different lists while `chinwag_leases_voter_lists` is
+/// above 1.
 #[derive(Clone, Debug)]
 #[must_use = "pass it to `Node::add_extension`"]
 pub struct LeasesExtension {
@@ -35,6 +44,10 @@ impl LeasesExtension {
     /// Sets how long a lease lasts without a renewal; the default is [`TERM_DEFAULT`]. A holder
     /// keeps its leases through a pause or an outage of a little over half a term. A dead holder's
     /// slots stay vacant for 1.2 terms, and a new voter grants no vacant slot for as long.
+    ///
+    /// With a term of 500 ms, a killed holder is replaced in 0.6 s, and a lost host in 1 to 2 s. In
+    /// return, renewals are eight times as frequent as by default, round trips must stay under
+    /// 60 ms, and a pause of half a second ends a lease.
     pub fn term(self, term: Duration) -> Self {
         Self { term, ..self }
     }

@@ -73,6 +73,8 @@ impl Lease {
     /// default, and after a pause it may be over already. Otherwise it is renewed for at most 5 s
     /// more, or for 1.25 terms if that is longer. Within the `drain_timeout` of a leave, it is
     /// renewed while handlers or work guards run, and until you give it up if this has returned.
+    ///
+    /// Dropping the future loses nothing.
     pub fn ending(&self) -> impl Future<Output = Option<NodeId>> + Send + use<> {
         let signal = self.signal.clone();
         async move {
@@ -111,6 +113,13 @@ impl Lease {
     /// [`HandOverError::Failed`]. The node then keeps the state, and offers it until the slot has a
     /// new holder. A leave waits for the hand-over, and lifts that limit. Dropping the future
     /// releases the slot, and the state may then not arrive.
+    ///
+    /// The slot is vacant while its state travels. That can take up to 10 s for each megabyte that
+    /// this node is handing over at the time.
+    ///
+    /// If the state is too large or the link too slow, do not call this method. Send the state and
+    /// this lease's token yourself to the node that [`Lease::ending`] returns, and then drop the
+    /// lease. The receiver may use the state if that token is its [`Lease::predecessor`].
     ///
     /// # Errors
     /// See [`HandOverError`]. A final failure is also counted, and logged if another node competes.

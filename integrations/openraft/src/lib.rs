@@ -73,6 +73,11 @@ pub use crate::transfer::{Chunks, SnapshotData};
 /// Propose only commands that CBOR carries, which `chinwag::codec::CborCodec` can check. Any other
 /// reaches no follower, and holds up all later ones. `Replicated` refuses them.
 ///
+/// This crate needs one exact version of openraft. So use the re-export
+/// `chinwag_openraft::openraft`, and do not depend on `openraft` yourself. Lease reads are unsafe
+/// in this version: see [`RaftGroup::ELECTS_EARLY`]. Only `Replicated` has shards, group ids,
+/// comparisons of snapshots, the `chinwag_raft_*` metrics, backups and pipelining.
+///
 /// ```rust
 /// use std::collections::BTreeSet;
 ///

@@ -20,6 +20,9 @@ const EXIT_CODES: &str = "Exit codes: 0 done, 1 the cluster or a member refused,
 ///
 /// It connects as a guest, without joining. Most commands need the extension `Admin` of the
 /// package `chinwag-admin` on the nodes.
+///
+/// These commands work without it: `members`, `watch`, `why`, `ping`, `call`, `leases` and
+/// `store replicas`.
 #[derive(Debug, Parser)]
 #[command(name = "chinwag", version, after_help = EXIT_CODES)]
 pub(crate) struct Args {
@@ -154,12 +157,29 @@ pub(crate) struct Certificate {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Show whether the members, Raft, the store and the leases can serve, and if not, why
+    ///
+    /// VOTERS counts the voters that answer, and SPARE how many more may be lost. LAG is the number
+    /// of entries that the slowest replica of a Raft group lacks. With more than 20 parts, shards
+    /// in the same state share a line. A condition that no node meets is listed as a part that is
+    /// down.
+    ///
+    /// The exit code is 1 if a part is down or unknown, or if no member is known to be healthy. It
+    /// is also 1 if at least half of the members are dead or silent, and the others report no part.
+    ///
+    /// `--without` assumes a crash, and fails if a named member is unknown or silent. A member that
+    /// leaves hands its vote in the store over, so this check can refuse a harmless leave.
     Status {
         /// Judge as if these members had stopped, separated by commas
         #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = Who::listed)]
         without: Vec<Who>,
     },
     /// List the members, and the latest that died or left
+    ///
+    /// It lists the latest five that died, and the latest five that left. CLOCK is how far a
+    /// member's clock is ahead of this host's.
+    ///
+    /// `--json` lists all members, with more fields. In the JSON of every command, `id_str` has the
+    /// id as a string, and each other field with ids also has a `_str` and a `_name` form.
     Members {
         /// List all members in these states, separated by commas
         #[arg(long = "state", value_name = "STATE", value_delimiter = ',')]
@@ -168,14 +188,22 @@ pub(crate) enum Command {
     /// Print the members, and then each change
     Watch,
     /// Show the members and their calls live in the terminal, until `q`
+    ///
+    /// Call rates, failures and p99 latency cover the last five seconds.
     Top,
     /// Show the status, the members, their calls and events live on a local web page, until ctrl-C
+    ///
+    /// The page takes no commands and has no password. It rejects foreign `Host` headers, which
+    /// prevents DNS rebinding.
     Serve {
         /// The address to serve the page on
         #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7080")]
         listen: SocketAddr,
     },
     /// Print what each member has seen of another one: why it was declared dead, for example
+    ///
+    /// It searches each node's last 1,000 events. Without `Admin`, it shows only the cause of a
+    /// death.
     Why {
         /// The name or id of the member
         member: Who,
@@ -219,6 +247,8 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Keys(Keys),
     /// List the voters of leases, and the holder and the token of each slot
+    ///
+    /// It fails without a majority of the voters.
     Leases {
         /// List only the slots of the lease with this name
         lease: Option<String>,

@@ -30,6 +30,9 @@ pub(crate) enum Raft {
         set: Vec<Who>,
     },
     /// Save the state of a group in a new file on this host, for `Replicated::recover`
+    ///
+    /// A voter builds the backup in memory. The file gets mode 600. Without a majority, the tool
+    /// warns that the backup may lack the latest writes.
     Backup {
         #[command(flatten)]
         group: Group,

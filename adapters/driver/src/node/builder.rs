@@ -213,6 +213,10 @@ impl<R> Builder<R> {
     /// For a node on `0.0.0.0` or `[::]`, the default is the source address of its route to the
     /// seeds, or else the only address of its host. Its start looks the seeds up for that, and
     /// fails with [`StartError::AmbiguousAddress`] if several addresses fit.
+    ///
+    /// Such a node chooses loopback only if all seeds are on its host, and are written as addresses
+    /// or as `localhost`. Set the address yourself if the host has only a link-local one, or if it
+    /// has temporary IPv6 addresses and does not run Linux. A NAT must keep port numbers.
     #[must_use]
     pub fn advertise(mut self, addr: SocketAddr) -> Self {
         self.advertise = Some(addr);

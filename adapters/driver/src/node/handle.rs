@@ -118,6 +118,9 @@ impl Node {
 
     /// Stops serving `S`, and returns whether it was being served. Calls that have begun still
     /// finish.
+    ///
+    /// A queued one-way message goes to the service that is being served when the message leaves
+    /// its mailbox. If there is none, the message is refused.
     pub fn remove_service<S: Service>(&self) -> bool {
         self.shared().registry.remove(S::NAME)
     }

@@ -71,6 +71,9 @@ impl<R> Builder<R> {
     /// only if the node has never had it, because it may have been removed on purpose. A new secret
     /// of [`Builder::also_accept`] is added. A new [`Builder::secret`] replaces the file's keys,
     /// which lets a node rejoin after it has missed a whole rotation.
+    ///
+    /// On Windows, and on a file system that cannot sync directories, a power cut can undo the last
+    /// change.
     #[must_use]
     pub fn keyring_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.encryption.keyring_file = Some(path.into());

@@ -86,6 +86,13 @@ impl ClusterExtension for RegistryExtension {
 /// The handle is cheap to clone, and does not keep the node alive. Dropping it removes no entry. A
 /// member's entries are removed when it leaves, dies or restarts. The copy of a leaving node stays
 /// current until its handlers have ended.
+///
+/// The condition `registry` of [`Node::readiness`] waits until this node has heard from every
+/// member once. After 15 s, it keeps waiting only if there are several members and the node hears
+/// none of them. Members that it does not hear are reported as stale.
+///
+/// Each entry of the cluster costs every node about 250 bytes. The metrics `chinwag_registry_*`
+/// count entries, stale members and broken streams.
 #[derive(Clone)]
 pub struct Registry {
     mesh: Arc<Mesh<Entries>>,

@@ -117,6 +117,18 @@ impl ClusterExtension for TopicsExtension {
 ///
 /// A message arrives at most once, and in its publisher's order. There is no order between
 /// publishers, and no replay. The handle is cheap to clone, and does not keep the node alive.
+///
+/// The condition `topics` of [`Node::readiness`] waits like that of the
+/// [registry](crate::Registry). Members that this node does not hear are listed by
+/// [`Topics::missing_publishers`].
+///
+/// [`Node::leave`] sends the queued messages for up to 5 s, but dropping the node does not. A
+/// subscriber that joins or loses its stream during a publisher's leave gets a gap when that leave
+/// ends. The subscriber asks other members whether the leave has ended. If none of them knows, the
+/// gap comes after the publisher's `drain_timeout`.
+///
+/// Each subscribed topic of the cluster costs every node about 410 bytes. The metrics
+/// `chinwag_topics_*` count messages, gaps and broken streams.
 #[derive(Clone)]
 pub struct Topics {
     mesh: Arc<Mesh<Messages>>,

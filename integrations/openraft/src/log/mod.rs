@@ -56,6 +56,9 @@ pub struct RedbLog {
 impl RedbLog {
     /// Opens the file, and creates it if there is none. Its directory must exist.
     ///
+    /// On Windows, and on a file system that cannot sync directories, a power cut can lose a file
+    /// that was just created.
+    ///
     /// # Errors
     /// See [`LogFault`]. The contents of a file that is refused are kept.
     pub async fn open(path: impl Into<PathBuf>) -> Result<Self, LogError> {

@@ -15,6 +15,9 @@ impl RedbLog {
     /// [`RedbLog::open`] on a disk of the simulator: feature `sim`. A slow disk delays the log, and
     /// does not block the process.
     ///
+    /// `Replicated::backup` then writes to that disk, and `Replicated::recover_simulated` reads
+    /// from it.
+    ///
     /// # Errors
     /// As [`RedbLog::open`].
     pub fn open_simulated(disk: &Disk, path: impl Into<PathBuf>) -> Result<Self, LogError> {

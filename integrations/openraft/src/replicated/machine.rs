@@ -19,6 +19,13 @@ use serde::de::DeserializeOwned;
 /// All five types travel as CBOR, and commands and snapshots are saved that way. A later version of
 /// your program must still decode them. Upgrade all replicas before you write a new kind of
 /// command.
+///
+/// Replicas save each command as the leader encoded it. A replica of an older program ignores a new
+/// `#[serde(default)]` field, and applies the field when it replays the command after its upgrade.
+/// But a snapshot that the older program has taken lacks the field's effect.
+///
+/// Mark a `Vec<u8>` with `#[serde(with = "serde_bytes")]`. Otherwise serde handles it byte by byte,
+/// which is several times slower.
 pub trait StateMachine: Send + Sync + 'static {
     /// The name of the group and of its service, 1 to 255 bytes, or to 248 with
     /// [shards](crate::Settings::shard). A node can be in several groups.

@@ -79,6 +79,26 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 ///
 /// It works on any node and in any task, and finds the leader by itself. Writes and reads are
 /// linearizable. It is cheap to clone, and does not keep its node alive. Dropping it stops nothing.
+///
+/// Every wait is cancel-safe, but a cancelled `write`, `set_voters`, `stop` or `backup` may still
+/// take effect. Once every voter has applied an entry, acknowledged writes survive the loss of one
+/// file in three. A leader that reaches no majority for 2 s pauses its heartbeats, so that the
+/// other voters can elect a new one.
+///
+/// # Monitoring
+///
+/// A replica adds the condition `raft NAME`, or `raft NAME shard N`, to [`Node::readiness`]. A
+/// voter or learner meets it while it hears a leader and is at most 4 s behind. A replica that ends
+/// with an error makes [`Node::health`] fail. A shard that was moved away or stopped affects
+/// neither.
+///
+/// The metrics `chinwag_raft_group_*` describe each running replica, with the labels `group` and
+/// `shard`. The other `chinwag_raft_*` metrics are sums for the node. Alert on
+/// `replicas_leaderless`, `replicas_differing`, `entries_behind` and `failures_total`.
+///
+/// A replica whose snapshot differs from the leader's logs an error and keeps running. The
+/// difference can be harmless: a snapshot may hold local data, or a field that only some replicas
+/// have during a rollout.
 pub struct Replicated<S: StateMachine> {
     router: Arc<Router<S>>,
     shards: Arc<Routers<S>>,

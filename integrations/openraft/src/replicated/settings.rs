@@ -45,6 +45,8 @@ impl Settings {
     /// Without this setting, they must take under 300 ms, and a silent leader is replaced after 1.5
     /// to 1.8 s. An explicit 1 s makes that 3 to 4 s, for processes that can pause for over a
     /// second.
+    ///
+    /// Without this setting, no leader is elected if a round trip and a sync take over 650 ms.
     #[must_use]
     pub fn election_timeout(self, election_timeout: Duration) -> Self {
         Self { election_timeout: Some(election_timeout), ..self }
@@ -61,6 +63,10 @@ impl Settings {
     ///
     /// A snapshot should be saved well within this interval. Otherwise a replica holds two copies
     /// of the state at once and skips snapshots, so that replicas may have none to compare.
+    ///
+    /// By default, the file holds two snapshots, and entries of two to four times one snapshot's
+    /// size, or some megabytes. A leader keeps entries for a slow follower for one more interval,
+    /// and then sends it a snapshot.
     #[must_use]
     pub fn snapshot_every(self, snapshot_every: u64) -> Self {
         Self { snapshot_every: Some(snapshot_every), ..self }
@@ -84,6 +90,9 @@ impl Settings {
     ///
     /// The voters of consecutive new shards take turns as the first leader, if they all start
     /// within a minute.
+    ///
+    /// Leaders are not balanced again later, so a node that restarts does not regain the leadership
+    /// of its shards.
     #[must_use]
     pub fn shard(self, shard: u64) -> Self {
         Self { shard: Some(shard), ..self }
