@@ -291,6 +291,35 @@ fn s5_12_13_a_service_that_hangs_delays_no_other() {
     }
 }
 
+/// Jobs arrive at 133 % of the workers' rate, evenly or at random, and have 5 s each. The workers can
+/// finish about 120.
+#[test]
+#[ignore = "slow"]
+fn s5_12_13_long_jobs_beyond_the_capacity_fare_no_worse_balanced_than_in_rotation() {
+    check(0..8, |world| async move {
+        let nodes = workers(&world).await;
+        let time_ms = [3_000, 1_000, 2_000, 4_000][(world.seed() % 4) as usize];
+        let (gap, is_even) = (time_ms / 8, world.seed() < 4);
+        let mut rng = Rng::new(world.seed());
+        let start = |number| if is_even { gap * number } else { rng.below_u64(gap * 160) };
+        let mut starts = Vec::from_iter((0..160).map(start));
+        starts.sort_unstable();
+        let balanced = PoolClient(nodes[3].balanced());
+        let successes = async |balances: bool| {
+            let job = async |(number, start): (u64, &u64)| {
+                world.run_for(millis(*start)).await;
+                let in_turn = PoolClient(nodes[3].client(1 + number % 3));
+                if balances { balanced.query(time_ms).await } else { in_turn.query(time_ms).await }
+            };
+            let ends = join_all((0..).zip(&starts).map(job)).await;
+            world.run_for(secs(10)).await;
+            ends.iter().flatten().count()
+        };
+        let (with, without) = (successes(true).await, successes(false).await);
+        assert!(with + 5 >= without && with >= 90, "{with} and {without} of 160");
+    });
+}
+
 /// The third job is refused after 2.5 s. A retry would begin at 3 s, and miss its deadline.
 #[test]
 fn s5_12_13_a_refused_job_is_not_retried_with_less_time_than_any_has_taken() {

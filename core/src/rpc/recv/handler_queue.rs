@@ -151,8 +151,8 @@ impl HandlerQueue {
         find(&self.entries, call).map(|entry| entry.admission)
     }
 
-    /// Takes the next waiting call out of `waiters`. It is not judged if it delays no
-    /// other: if it waits alone, or all others were passed over too.
+    /// Takes the next waiting call out of `waiters`. It is not judged if it has found a free place
+    /// at once, or if all others were passed over too.
     fn judge_next(&mut self, now: Instant) -> Option<(CallId, Verdict)> {
         let is_waiting = |call| is_waiting(&self.entries, call);
         let Some((waiter, _)) = self.waiters.next(is_waiting) else {
@@ -160,9 +160,10 @@ impl HandlerQueue {
                 core::iter::from_fn(|| self.overload.pop_passed_over(Instant::FAR_FUTURE));
             return Some((passed_over.find(|call| is_waiting(*call))?, Verdict::Begin));
         };
+        let wait = find(&self.entries, waiter.call)?.wait;
         let verdict = match self.waiting {
-            1 => Verdict::Begin,
-            _ => self.overload.judge(now, waiter.call, find(&self.entries, waiter.call)?.wait),
+            1 if wait.since == now => Verdict::Begin,
+            _ => self.overload.judge(now, waiter.call, wait),
         };
         match verdict {
             Verdict::Begin => self.waiters.begin(waiter),

@@ -29,8 +29,8 @@ const TIGHT_MISS_WEIGHT: u32 = 8;
 /// The most answers that are needed to end a streak of failures.
 const SURPLUS_MAX: u32 = 1_024;
 
-/// The time for which outcomes are remembered while no call waits. Refusals can empty a queue whose
-/// callers fill it again at once.
+/// The time for which outcomes are remembered while no call waits, beyond the time that the last
+/// call needs. Refusals can empty a queue whose callers fill it again at once.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 
 /// The durations of the calls that had to wait, by method.
@@ -43,8 +43,8 @@ pub(crate) struct Overload {
     /// The calls that were [passed over](Verdict::PassOver), by the time at which they return to
     /// their queue. Some may have ended since.
     passed_over: BinaryHeap<Reverse<(Instant, CallId)>>,
-    /// The time at which a waiting call last had its turn.
-    judged_at: Option<Instant>,
+    /// The time until which the outcomes are remembered if no call waits.
+    remembered_until: Instant,
 }
 
 /// The hash of the names of a service and one of its methods.
@@ -123,7 +123,7 @@ impl Overload {
     /// Forgets all outcomes if no call has waited for a while. Call it when a call is about to wait
     /// and no other does.
     pub(crate) fn handle_first_waiter(&mut self, now: Instant) {
-        if self.judged_at.is_none_or(|at| now.since(at) > REMEMBERED_FOR) {
+        if now > self.remembered_until {
             *self = Self::default();
         }
     }
@@ -139,7 +139,7 @@ impl Overload {
     pub(crate) fn judge(&mut self, now: Instant, call: CallId, waiting: Wait) -> Verdict {
         let (times, waited) = (CallTimes::of(waiting, now), now.since(waiting.since));
         let method = self.methods.entry(times.method).or_default();
-        self.judged_at = Some(now);
+        self.remembered_until = now + REMEMBERED_FOR + method.needs.unwrap_or(waited);
         method.handle_age(waited);
         let is_too_late = |timeout| {
             waiting.is_limited && waited >= limited_wait_max(timeout)
