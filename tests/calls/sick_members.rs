@@ -233,6 +233,37 @@ fn a_member_that_replies_with_errors_at_once_gets_only_its_turn() {
 
 #[test]
 #[ignore = "slow"]
+fn a_majority_that_hides_quick_errors_gets_only_its_turns() {
+    check(0..4, |world| async move {
+        let mut cluster = Cluster::in_one_data_center(&world, 3).await;
+        cluster.reply = Reply::Struct;
+        if world.seed() % 2 == 1 {
+            cluster.caller.set_selector(PowerOfTwo::new(0));
+        }
+        cluster.load(1).await;
+        cluster.set_sick([2, 3].map(|id| (id, Sickness::RepliesError)));
+        let time_ms = [150, 2_000][(world.seed() / 2 % 2) as usize];
+        let outcome = cluster.load_with(3, |client| client, || time_ms).await;
+        assert!(outcome.failed <= 410, "{outcome:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn calls_go_around_a_sick_member_of_a_service_that_replies_at_once() {
+    check(0..2, |world| async move {
+        let mut cluster = Cluster::in_one_data_center(&world, 5).await;
+        cluster.reply = Reply::Struct;
+        cluster.load_with(1, |client| client, || 0).await;
+        let kinds = [Sickness::Takes(secs(1)), Sickness::Hangs];
+        cluster.set_sick([(3, kinds[(world.seed() % 2) as usize])]);
+        let outcome = cluster.load_with(5, |client| client, || 0).await;
+        assert!(outcome.bad < 30, "{outcome:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_slow_member_is_avoided_although_some_requests_are_slower_anywhere() {
     check(0..3, |world| async move {
         let mut cluster = Cluster::in_one_data_center(&world, 5).await;

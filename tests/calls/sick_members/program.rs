@@ -38,12 +38,9 @@ fn balancing_avoids_sick_members_and_never_does_worse_than_rotation() {
         });
         let first = u32::try_from(world.seed() % u64::from(KINDS)).expect("it is small");
         for kind in [first, world.choose(KINDS)] {
+            let ejections = cluster.caller.stats().ejections;
             run_episode(&cluster, kind, members).await;
-            // When all members turn slow, those that were quicker before fall silent first. So none
-            // is ejected only if their histories are alike.
-            if (first, kind) == (0, 0) {
-                assert_eq!(log.of(1, LOG_LINE), [""; 0]);
-            }
+            assert!(kind != 0 || cluster.caller.stats().ejections == ejections, "all are slow");
             cluster.set_sick([]);
             world.run_for(secs(16)).await;
             let outcome = cluster.load(members.into()).await;
@@ -59,12 +56,8 @@ async fn run_episode(cluster: &Cluster, kind: u32, members: u32) {
     let ids = |count| (0..count).map(move |at| u64::from(2 + (first + at) % members));
     let any_kind = || Sickness::AVOIDED[world.choose(3) as usize];
     let up_to = |most| 1 + world.choose(most);
-    // If errors are hidden, a slow member looks like a healthy one beside members that fail at
-    // once. The larger side is then taken to be healthy, and on a tie the slow side.
-    let (slow_max, erring_max) = match cluster.reply {
-        Reply::Struct => ((members - 1) / 2, members / 2),
-        Reply::Unit | Reply::Result => (members / 2, members - 1),
-    };
+    // If errors may be hidden, slow members are avoided only while they are a minority.
+    let slow_max = if cluster.reply == Reply::Struct { (members - 1) / 2 } else { members / 2 };
     match kind {
         // Every member is slow.
         0 => _ = compare(cluster, ids(members).map(|id| (id, Sickness::Slow)), |_| 20).await,
@@ -87,7 +80,7 @@ async fn run_episode(cluster: &Cluster, kind: u32, members: u32) {
         // Some members reply with errors at once.
         4 => {
             let time_ms = [5, 20, 150, 2_000][world.choose(4) as usize];
-            let erring = ids(up_to(erring_max)).map(|id| (id, Sickness::RepliesError));
+            let erring = ids(up_to(members - 1)).map(|id| (id, Sickness::RepliesError));
             compare(cluster, erring, |_| time_ms).await;
         }
         // The calls are long polls.

@@ -40,13 +40,7 @@ impl<T: 'static, E: 'static, C: 'static> ErrorsOf<Encoded<Result<T, E>, C>> {
     });
 }
 
-macro_rules! without_errors {
-    ($($type:ty),*) => {
-        $(impl ErrorsOf<$type> {
-            /// The test of a type that has no place for an error.
-            pub const TEST: ErrorTest = Some(|_| false);
-        })*
-    };
+impl ErrorsOf<()> {
+    /// The test of a type that has no place for an error.
+    pub const TEST: ErrorTest = Some(|_| false);
 }
-
-without_errors!((), u32, u64, u128, usize);

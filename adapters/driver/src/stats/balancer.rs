@@ -18,6 +18,9 @@ const BAD_CALLS: u32 = 5;
 /// The time without a reply that is always allowed. A busy host can cause such a delay.
 const SILENCE_MIN: Duration = Duration::from_millis(500);
 
+/// The time within which a reply counts as immediate, as that of a member that fails fast.
+const AT_ONCE: Duration = Duration::from_millis(5);
+
 /// Each reply lowers a member's longest time by one part in this number.
 const LONGEST_DECAY: u32 = 128;
 
@@ -48,6 +51,8 @@ struct Record {
     failures: u8,
     /// The same for errors of any kind.
     errors: u8,
+    /// The same for the last 128 replies that came at once and may hide an error.
+    immediate: u128,
     /// Whether the last call was refused, as by a member without the service.
     has_refused: bool,
     /// The times of the latest reply and of the longest recent one. They are zero before the first.
@@ -139,6 +144,8 @@ impl Balancer {
         if is_reply {
             (self.latest, self.may_hide_errors) = (Some(took), outcome == OpaqueReply);
             self.quickest = Some(took.min(self.quickest.unwrap_or(took)));
+            let is_immediate = self.may_hide_errors && took < AT_ONCE;
+            record.immediate = record.immediate << 1 | u128::from(is_immediate);
             record.latest = took;
             record.longest = took.max(record.longest - record.longest / LONGEST_DECAY);
         }
@@ -149,10 +156,10 @@ impl Balancer {
     pub(crate) fn judge(&mut self, now: Instant, member: NodeId, among: &Topology) -> Verdict {
         let record = self.record(member);
         let has_stand_in = |symptom| {
-            // The only member that still answers may be one whose quick errors are hidden.
-            let needs_majority = symptom == Symptom::Silent && self.may_hide_errors;
-            let mut stand_ins = among.iter().filter(|id| self.record(*id).may_succeed(now));
-            stand_ins.nth(if needs_majority { among.len() / 2 } else { 0 }).is_some()
+            among.iter().map(|id| self.record(id)).filter(|it| it.may_succeed(now)).any(|it| {
+                symptom == Symptom::Failing
+                    || it.silence(now) < record.silence(now) / 2 && !it.may_fail_fast(&record)
+            })
         };
         let symptom =
             record.symptom(now).filter(|it| !record.is_trial_due(now) && has_stand_in(*it));
@@ -168,8 +175,8 @@ impl Balancer {
 
     /// Returns `member`, or one of `others` that has fewer open calls.
     ///
-    /// A member that fails fast has no open calls. So only those with no more errors than `member`
-    /// count. If errors may be hidden, the median member gets the call in place of the least busy.
+    /// A member that fails fast has no open calls, so it does not count. If errors may be hidden,
+    /// the median member gets the call in place of the least busy.
     pub(crate) fn less_busy(
         &self,
         now: Instant,
@@ -181,7 +188,10 @@ impl Balancer {
             return member;
         }
         let mut ranking = Vec::from_iter(
-            self.healthy(now, others.chain([member]))
+            others
+                .chain([member])
+                .map(|id| (id, self.record(id)))
+                .filter(|(_, it)| it.symptom(now).is_none() && !it.may_fail_fast(&own))
                 .filter(|(_, it)| it.errors.count_ones() <= own.errors.count_ones())
                 .map(|(id, it)| (it.open, it.latest, id)),
         );
@@ -192,7 +202,7 @@ impl Balancer {
 
     /// Returns `member`, which was selected for its low load, unless quick errors may be the cause
     /// of that. The turn then goes to the member that has waited longest for one, or a less busy
-    /// one.
+    /// one. `others` must have no ejected member.
     pub(crate) fn limit_to_turn(
         &mut self,
         now: Instant,
@@ -201,9 +211,8 @@ impl Balancer {
     ) -> NodeId {
         let (own, all) = (self.record(member), others.iter().copied().chain([member]));
         let may_fail = (own.errors != 0 || self.may_hide_errors) && own.symptom(now).is_none();
-        let next =
-            self.healthy(now, all.clone()).filter(|_| may_fail).min_by_key(|(_, it)| it.turn);
-        let next = next.map_or(member, |(id, _)| id);
+        let next = all.clone().filter(|_| may_fail).min_by_key(|id| self.record(*id).turn);
+        let next = next.unwrap_or(member);
         self.turns += 1;
         self.members.entry(next).and_modify(|record| record.turn = self.turns);
         self.less_busy(now, next, all.filter(|id| may_fail && *id != next))
@@ -212,14 +221,6 @@ impl Balancer {
     /// Returns whether `other` would count as silent if it took as long as `member` last has.
     pub(crate) fn is_far_slower(&self, member: NodeId, other: NodeId) -> bool {
         self.record(other).silence_max().is_some_and(|max| self.record(member).latest > max)
-    }
-
-    fn healthy(
-        &self,
-        now: Instant,
-        members: impl Iterator<Item = NodeId>,
-    ) -> impl Iterator<Item = (NodeId, Record)> {
-        members.map(|id| (id, self.record(id))).filter(move |(_, it)| it.symptom(now).is_none())
     }
 
     fn record(&self, member: NodeId) -> Record {
@@ -242,6 +243,12 @@ impl Record {
         let is_late = self.silence_max().is_some_and(|max| self.silence(now) > max / 2);
         let is_erring = self.failures.count_ones() > 1 || self.errors == u8::MAX;
         self.is_trial_due(now) || !is_erring && !self.has_refused && !is_late
+    }
+
+    /// Returns whether the member's quick replies may be hidden errors, because `other` has lately
+    /// never replied as quickly.
+    fn may_fail_fast(&self, other: &Self) -> bool {
+        self.immediate & 1 == 1 && other.immediate == 0
     }
 
     fn is_trial_due(&self, now: Instant) -> bool {

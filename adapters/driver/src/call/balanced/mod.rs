@@ -58,10 +58,14 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// last reply has taken so long that the other member would have counted as silent.
 ///
 /// The errors that count are a [`Status`], and the `Err` of a `Result` that a macro declares as the
-/// reply. Any other reply than that, `()` or an unsigned integer of 32 bits or more may hide an
-/// error. A member is then ejected for silence only if most members answer, and gives up its turn
-/// only if most are less busy. So the slow one of two members keeps its calls, and a majority that
-/// fails fast in this way attracts calls.
+/// reply. Any other reply but `()` may hide an error, so two more rules apply to it:
+///
+/// * A member gives up its turn only if most members are less busy. So the slow one of two members
+///   keeps its calls.
+/// * A member that replies within 5 ms stands in for a slow or silent one only if that has also
+///   done so in its last 128 replies.
+///
+/// A majority whose hidden errors pass both rules looks healthy, and attracts calls.
 ///
 /// # Waiting and retries
 ///

@@ -41,9 +41,7 @@ fn a_member_is_ejected_for_failure_or_silence_while_another_may_succeed() {
     assert_eq!(verdict(&[(&[Failure; 5], 0), (&[Success], 0)], 0), failing);
     assert_eq!(verdict(&[(&[Unanswered; 5], 0), (&[Failure; 5], 0), (&[], 0)], 0), failing);
     assert_eq!(verdict(&[(&[Success], 5), (&[Success], 0)], 541), silent);
-    let opaque = &[OpaqueReply][..];
-    assert_eq!(verdict(&[(opaque, 5), (opaque, 0), (opaque, 0)], 541), silent);
-    assert_eq!(verdict(&[(opaque, 5), (opaque, 5), (opaque, 0)], 541), Verdict::Admit);
+    assert_eq!(verdict(&[(&[OpaqueReply], 5), (&[OpaqueReply], 0)], 541), silent);
     for (members, ms) in [
         ([(&[Failure; 4][..], 0), (&[Success], 0)], 0),
         ([(&[RequestError; 8], 0), (&[Success], 0)], 0),
@@ -54,6 +52,7 @@ fn a_member_is_ejected_for_failure_or_silence_while_another_may_succeed() {
         ([(&[Success], 5), (&[Success], 0)], 540),
         ([(&[Success], 4), (&[Success], 0)], 900),
         ([(&[Success], 5), (&[Success], 1)], 900),
+        ([(&[Success], 5), (&[], 1)], 900),
         ([(&[], 5), (&[Success], 0)], 900),
     ] {
         assert_eq!(verdict(&members, ms), Verdict::Admit, "{members:?} after {ms} ms");
@@ -107,6 +106,22 @@ fn a_busy_member_gives_its_turn_to_one_that_is_not_idle_because_of_errors() {
     assert_eq!(chosen(&[(&[OpaqueReply], 3), (&[OpaqueReply], 0)]), 1);
     assert_eq!(chosen(&[(&[OpaqueReply], 3), (&[OpaqueReply], 2), (&[OpaqueReply], 0)]), 2);
     assert_eq!(chosen(&[(&[Failure; 5], 3), (&[Success], 0)]), 1, "this call is its trial");
+}
+
+#[test]
+fn immediate_opaque_replies_take_no_turn_from_a_member_that_never_replies_as_quickly() {
+    for (own_ms, chosen, verdict) in
+        [(5, 1, Verdict::Admit), (4, 3, Verdict::Eject(Symptom::Silent))]
+    {
+        let mut fixture = Fixture::new(&[(&[][..], 0); 3]);
+        for (id, took_ms) in [(1, own_ms), (1, 20), (2, 1), (3, 1)] {
+            fixture.call(NodeId::new(id), took_ms, OpaqueReply);
+        }
+        let Fixture { balancer, among, now } = &mut fixture;
+        (0..5).for_each(|_| balancer.begin(*now, FIRST, among));
+        assert_eq!(balancer.less_busy(*now, FIRST, among.iter().skip(1)).get(), chosen);
+        assert_eq!(fixture.verdict_after(541), verdict);
+    }
 }
 
 #[test]
