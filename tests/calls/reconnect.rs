@@ -175,11 +175,28 @@ fn s5_8_3_new_calls_and_messages_work_within_two_seconds_after_a_partition() {
             }
         }
         world.run_for(secs(2)).await;
-        // A channel moves to the new connection with its next message.
-        client.one_way(&Note(numbered(messages, 0))).expect("accepted");
-        world.run_for(millis(10)).await;
-        assert_eq!(worker.begun(0)[1..], Vec::from_iter(0..=messages));
+        assert_eq!(worker.begun(0)[1..], Vec::from_iter(0..messages));
         assert!(timed(&world, call(client, answering(1))).await < millis(10));
+    });
+}
+
+/// No call begins during the fault. The connection loses only a reply, or a probe's ping.
+#[test]
+fn s5_8_3_a_connection_is_replaced_also_if_no_call_began_during_the_partition() {
+    check(0..3, |world| async move {
+        let (nodes, _) = cluster(&world, 2).await;
+        let guest = guest(&world, 0, &nodes[0]).await;
+        let client = if world.seed() % 3 == 0 { nodes[0].client(2) } else { guest.client(2) };
+        let open_call = [None, Some(secs(3)), Some(FAR)][(world.seed() % 3) as usize];
+        let long_call = |timeout| call(client.clone().timeout(timeout), waiting(2_000));
+        let _open = spawn_all(&nodes[0], open_call.into_iter().map(long_call));
+        call(client.clone(), answering(1)).await.expect("answered");
+        world.run_for(secs(1)).await;
+        let half_open = Quality { half_open: 1_000_000, ..Quality::default() };
+        world.now_goes_wrong().lasting(secs(7)).links(half_open);
+        world.now_goes_wrong().lasting(secs(7)).partition([0], [1]);
+        world.run_for(secs(9)).await;
+        assert!(timed(&world, call(client.clone(), answering(1))).await < millis(10));
     });
 }
 

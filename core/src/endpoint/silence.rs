@@ -17,7 +17,7 @@ const TEST_EVERY: Duration = Duration::from_secs(1);
 /// The time that a replacement gets before the tests go on. It is the default `hello_timeout`.
 const REPLACEMENT_TIME: Duration = Duration::from_secs(5);
 
-/// The silence of one connection since it has sent a call or message.
+/// The silence of one connection on which an answer is expected.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Silence {
     next: Option<(Instant, SilenceStep)>,

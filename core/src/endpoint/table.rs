@@ -117,7 +117,7 @@ impl Table {
     }
 
     /// Dials beside the [silent](super::Silence) connection `id`, if that still carries a member's
-    /// calls. It goes on doing so until the new one has its hello (`docs/protocol.md` §5.8.3).
+    /// calls. It carries them until the new one has its hello (`docs/protocol.md` §5.8.3).
     pub fn replace(&mut self, now: Instant, id: ConnectionId) {
         let member = self.get(id).and_then(|it| it.member).filter(|it| self.route(*it) == Some(id));
         if let Some(to) = member.and_then(|member| self.destination(member)) {

@@ -195,6 +195,12 @@ impl Link {
         Ok(())
     }
 
+    /// Has the connection replaced unless something arrives on it soon (docs/protocol.md §5.8.3).
+    pub(crate) fn watch_for_silence(&self, now: Now) {
+        self.state.lock().silence.handle_sent(now.mono);
+        self.task_waker.wake();
+    }
+
     /// Closes the connection and fails its pending calls at once. Used when the peer has died or
     /// restarted, or is an idle non-member whose connection slot is needed.
     pub(crate) fn peer_gone(&self, now: Now) {

@@ -15,6 +15,7 @@ use std::task::{Context, Poll};
 use chinwag_core::address::Address;
 use chinwag_core::drain::{Drain, Phase};
 use chinwag_core::endpoint::{ConnectionId, Output, Report};
+use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Destination, Event};
 use chinwag_core::seal::OVERHEAD;
 use chinwag_core::time::{Instant, Now};
@@ -298,6 +299,17 @@ impl NodeTask {
         if self.shared.links.get(id).is_none_or(|link| link.gossip(now, &self.transmit).is_err()) {
             self.shared.node.inbox.report(Report::Undelivered(to));
         }
+        let probed = endpoint(&self.shared).membership().on_trial();
+        if let Some((member, ..)) = probed.filter(|(member, ..)| to.id == Some(*member)) {
+            self.watch_for_silence(member);
+        }
+    }
+
+    /// Checks the connection to a `member` that has missed datagrams, and so perhaps segments too.
+    fn watch_for_silence(&self, member: NodeId) {
+        if let Some(link) = self.shared.links.find(member) {
+            link.watch_for_silence(self.shared.node.runtime.now());
+        }
     }
 
     fn publish(&mut self) -> bool {
@@ -327,7 +339,7 @@ impl NodeTask {
         true
     }
 
-    /// Logs `event`, and tells the drain of an eviction or an acknowledged leave.
+    /// Logs `event`, and passes it to the connection or the drain that it concerns.
     fn act_on(&mut self, event: &Event) {
         self.was_joined |= matches!(event, Event::Joined(_));
         // A node that has never joined does not log `Isolated`: it logs why each seed failed. Nor
@@ -338,6 +350,7 @@ impl NodeTask {
             report(self.shared.node.id, &self.shared.node.cluster, event);
         }
         match event {
+            Event::Recovered(member) => self.watch_for_silence(member.id),
             Event::Evicted => drain::begin(&self.shared, Drain::handle_evicted),
             Event::LeaveCompleted { acked, needed } => {
                 self.shared.node.life.leave.handle_acknowledged(LeaveReport::new(*acked, *needed));

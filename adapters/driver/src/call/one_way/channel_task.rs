@@ -112,11 +112,14 @@ impl ChannelTask {
     /// Processes the peer's receipts (acknowledgements) and expired timers, and sends queued
     /// messages. Returns the event to wait for next, or `None` if the shared channel is closed.
     fn tend(&self, now: Now, is_link_open: bool) -> Option<Want> {
+        let is_connected = self.target.shared.links.is_connected(self.target.peer);
         self.shared_channel.with(now, By::Task, |channel, carrier| {
             channel.handle_timeout(now.mono);
             match carrier {
                 Carrier::Connection(_) => Want::News,
                 _ if channel.is_idle() => Want::Nothing,
+                // The connection was replaced, and may never deliver its messages (§5.8.3).
+                Carrier::None if is_connected => Want::Link,
                 _ if channel.needs_connection(carrier, is_link_open) => Want::Link,
                 _ => Want::News,
             }

@@ -432,7 +432,7 @@ impl LinkTask {
         let is_kept = self.links.is_lifeline(&self.link);
         let is_idle = {
             let mut state = self.link.state.lock();
-            state.machine.handle_timeout(now);
+            silence::run_timers(&mut state, now);
             let is_quiet = self.link.idle_at(&state).is_some_and(|at| at <= now.mono);
             if is_quiet {
                 state.used_at = now.mono;

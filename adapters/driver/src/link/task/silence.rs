@@ -6,6 +6,17 @@ use chinwag_core::endpoint::SilenceStep;
 use chinwag_core::time::Now;
 
 use super::LinkTask;
+use crate::link::state::State;
+
+/// Runs the connection's timers. Watches for silence if they send a keepalive or end a call, whose
+/// reply may be stuck in the peer's backoff.
+pub(super) fn run_timers(State { machine, silence, .. }: &mut State, now: Now) {
+    let (queued, open) = (machine.queued_len(), machine.calls_open());
+    machine.handle_timeout(now);
+    if machine.queued_len() > queued || machine.calls_open() < open {
+        silence.handle_sent(now.mono);
+    }
+}
 
 impl LinkTask {
     /// Sends the ping or begins the test dial, if one is due.
@@ -22,7 +33,7 @@ impl LinkTask {
         }
     }
 
-    /// Dials a replacement if the test dial has succeeded. Drops that dial once the silence is over.
+    /// Dials a replacement if the test dial has succeeded. Drops that dial if the silence is over.
     #[cold]
     pub(super) fn poll_test_dial(&mut self, cx: &mut Context<'_>, now: Now) {
         let is_silent = self.link.state.lock().silence.poll_timeout().is_some();
@@ -32,7 +43,7 @@ impl LinkTask {
             return;
         };
         if result.is_ok() && self.link.state.lock().silence.handle_reached(now.mono) {
-            tracing::debug!(target: "chinwag::link", link = self.link.key, "replacing: it is silent");
+            tracing::debug!(target: "chinwag::link", link = self.link.key, "replacing: silent");
             self.links.table(|table| table.replace(now.mono, self.link.id()));
         }
     }
