@@ -9,4 +9,6 @@ mod oracles;
 mod planes;
 mod pods;
 mod rows;
+mod shared_cpu;
 mod splits;
+mod starvation;

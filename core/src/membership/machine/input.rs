@@ -138,6 +138,7 @@ impl Membership {
     pub fn handle_heard(&mut self, id: NodeId, epoch: Epoch) {
         if !self.config.probes_as_published {
             self.prober.probe.heard(Run { id, epoch });
+            self.prober.starvation.handle_heard(Run { id, epoch });
         }
     }
 
@@ -154,6 +155,10 @@ impl Membership {
     /// once.
     pub fn handle_timeout(&mut self, now: Now) {
         let mut next = self.next_timeout();
+        if let Some((due, _)) = next {
+            let (late, others) = (now.mono.since(due), self.live_count());
+            self.prober.starvation.handle_timer(now.mono, late, others, &self.config);
+        }
         if let Some(late) = next.and_then(|(due, _)| self.lateness_of(due, now)) {
             self.excuse_pause(now, late);
             next = self.next_timeout();
@@ -282,7 +287,9 @@ impl Membership {
         // §4.16.3: a node in quarantine blames its own link, and accuses no member.
         let may_accuse = !self.fitness.is_in_quarantine();
         match self.prober.pass(&mut cx, next) {
-            Some(ProbeStep::AskedHelpers { target, ends }) if may_accuse => {
+            Some(ProbeStep::AskedHelpers { target, ends })
+                if may_accuse && !self.prober.starvation.delays(ends, cx.config) =>
+            {
                 self.roll_call.sample(&mut cx, target, ends);
             }
             Some(ProbeStep::Heard(run)) => {
@@ -295,7 +302,8 @@ impl Membership {
                     // Try the seeds: all members that this node knows may have been replaced.
                     self.join.hurry(now.mono);
                 }
-                if may_accuse {
+                let (starvation, run) = (&mut self.prober.starvation, cx.table.run(slot));
+                if starvation.handle_failed(now.mono, run, began, cx.config) && may_accuse {
                     self.accuse(now, slot, &witnesses);
                 }
             }

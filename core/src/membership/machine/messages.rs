@@ -372,6 +372,7 @@ impl Membership {
                     self.prober.observe(now.mono, now.mono.since(sent), &mut self.claims);
                 }
                 self.prober.awareness.better();
+                self.prober.starvation.handle_heard(subject);
                 let mut cx = context!(self, now);
                 self.prober.rest(&mut cx);
                 self.roll_call.probe_answered();

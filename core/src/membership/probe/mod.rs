@@ -17,6 +17,7 @@ pub(super) mod contact;
 pub(super) mod fallback;
 pub(super) mod relay;
 pub(super) mod roll_call;
+mod starvation;
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +28,7 @@ use smallvec::SmallVec;
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::claims::Claims;
 use crate::membership::probe::awareness::{Awareness, RoundTrip};
+use crate::membership::probe::starvation::Starvation;
 use crate::membership::shared::context::Context;
 use crate::membership::shared::outbox::{Body, Intent, Plane};
 use crate::membership::shared::pings::Purpose;
@@ -59,6 +61,7 @@ pub(crate) struct Prober {
     pub(crate) probe: Probe,
     pace: Pace,
     pub(crate) awareness: Awareness,
+    pub(crate) starvation: Starvation,
     pub(crate) round_trip: RoundTrip,
 }
 
@@ -69,6 +72,7 @@ impl Prober {
             probe: Probe::Idle { due: first },
             pace: Pace::new(),
             awareness: Awareness::new(config.awareness_max),
+            starvation: Starvation::default(),
             round_trip: RoundTrip::default(),
         }
     }
@@ -260,7 +264,7 @@ impl Prober {
         let next = turn.saturating_add(1 + u64::from(self.awareness.score()));
         let after = claims.probed(next)?;
         self.pace.wait_for(now, config.probe_interval, next, claims.table().get(after).id);
-        claims.probed(turn)
+        self.starvation.probe_again(claims.table()).or_else(|| claims.probed(turn))
     }
 
     /// Returns whether the current probe accepts an ack sent by `from`: its target, or a member

@@ -188,7 +188,8 @@ pub struct Config {
     /// is no accusation, and news waits for the gossip tick. Default false.
     pub probes_as_published: bool,
     /// Whether a node detects its own pauses, and does not count the paused time against other
-    /// members. A timer that is late by more than `probe_timeout_max` means a pause. Default true.
+    /// members. A timer that is late by more than `probe_timeout_max` means a pause. In a large
+    /// cluster, a node that runs late also delays its accusations (§4.4.2). Default true.
     pub pause_guard: bool,
 
     /// The time between gossip ticks while rumours are queued. Default 200 ms.
