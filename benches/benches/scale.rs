@@ -34,6 +34,9 @@ struct Args {
     /// Each member also runs the registry, topics and leases
     #[arg(long)]
     extensions: bool,
+    /// After forming, the members get this many different nice values, so that some starve
+    #[arg(long, default_value = "1", value_parser = clap::value_parser!(u8).range(1..=20))]
+    priorities: u8,
     /// Runs the member with this id, in place of the bench
     #[arg(long, hide = true)]
     id: Option<u64>,
@@ -48,11 +51,12 @@ fn main() -> Result<(), Failure> {
     }
     let mut table =
         Table::new("scale", "Real processes on one host", "see each row", Better::Lower).about(
-            "The host is calm once three seconds in a row take under 1.5 times the idle CPU.",
+            "The host is calm once three seconds in a row take under 1.5 times the idle CPU, \
+             and under half of the CPU that was spare.",
         );
     let count = if args.common.quick || args.common.test { 1 } else { args.members.len() };
     for &members in &args.members[..count] {
-        for (row, value) in measure(members.into(), args.extensions)? {
+        for (row, value) in measure(members.into(), &args)? {
             table.add(Role::Chinwag, row, &format!("{members} members"), vec![value]);
         }
     }
@@ -65,11 +69,12 @@ fn sizes(members: usize) -> [usize; 3] {
     [members, members - 1, members - 1 - members / 10]
 }
 
-fn measure(members: usize, has_extensions: bool) -> Result<Vec<(&'static str, f64)>, Failure> {
-    let mut fleet = Fleet::start(members, has_extensions)?;
+fn measure(members: usize, args: &Args) -> Result<Vec<(&'static str, f64)>, Failure> {
+    let mut fleet = Fleet::start(members, args.extensions)?;
     let mut rows = vec![("seconds to form", fleet.agreement()?)];
     fleet.cores_during(Duration::from_secs(15))?;
     rows.push(("descriptors of a member, 15 s later", fleet.descriptors()?));
+    fleet.spread_priorities(args.priorities.into())?;
     fleet.cores_during(Duration::from_secs(15))?;
 
     let before = fleet.bytes_sent()?;

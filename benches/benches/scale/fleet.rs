@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
-use std::process::{Child, Command};
+use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
@@ -57,6 +57,13 @@ impl Fleet {
         Ok(fleet)
     }
 
+    /// Gives the processes the nice values below `count`, in turn.
+    pub(crate) fn spread_priorities(&self, count: usize) -> Result<(), Failure> {
+        (1..count.min(self.live)).try_for_each(|nice| {
+            run_on("renice", &nice.to_string(), self.processes[nice..].iter().step_by(count))
+        })
+    }
+
     pub(crate) fn kill_last(&mut self) {
         self.set_live(self.live - 1);
         _ = self.processes[self.live].kill();
@@ -66,7 +73,7 @@ impl Fleet {
     pub(crate) fn shrink_to(&mut self, live: usize) -> Result<(), Failure> {
         let leavers = live..self.live;
         self.set_live(live);
-        signal("-TERM", &self.processes[leavers])
+        run_on("kill", "-TERM", &self.processes[leavers])
     }
 
     /// Returns the seconds from the last change until every member has seen it.
@@ -79,17 +86,18 @@ impl Fleet {
     /// Returns the seconds from the last change until the members need little more than `idle`
     /// cores.
     pub(crate) fn calm(&mut self, idle: f64) -> Result<f64, Failure> {
+        let calm_max = idle.midpoint(thread::available_parallelism()?.get() as f64).min(1.5 * idle);
         let (mut busy_for, mut calm_seconds) = (Duration::ZERO, 0);
         while calm_seconds < CALM_SECONDS && busy_for < WAIT_MAX {
             calm_seconds += 1;
-            if self.cores_during(Duration::from_secs(1))? > 1.5 * idle {
+            if self.cores_during(Duration::from_secs(1))? > calm_max {
                 (busy_for, calm_seconds) = (self.changed_at.elapsed(), 0);
             }
         }
         Ok(busy_for.min(WAIT_MAX).as_secs_f64())
     }
 
-    /// Waits for `time`, and returns the cores that the live members have used meanwhile.
+    /// Waits for `time`, and returns the cores that the processes have used meanwhile.
     pub(crate) fn cores_during(&mut self, time: Duration) -> Result<f64, Failure> {
         let cpu_nanos = |process: &Child| {
             let line = fs::read_to_string(format!("/proc/{}/schedstat", process.id()))?;
@@ -110,7 +118,7 @@ impl Fleet {
     /// Returns the mean number of bytes that a member's membership has sent so far.
     pub(crate) fn bytes_sent(&mut self) -> Result<f64, Failure> {
         self.sent.clear();
-        signal("-USR1", &self.processes[..self.live])?;
+        run_on("kill", "-USR1", &self.processes[..self.live])?;
         match self.listen(Instant::now() + WAIT_MAX, |it| it.sent.len() == it.live)? {
             true => Ok(self.sent.iter().sum::<u64>() as f64 / self.live as f64),
             false => Err("a member does not report its traffic".into()),
@@ -126,7 +134,7 @@ impl Fleet {
     }
 
     fn sum(&self, of: impl Fn(&Child) -> Result<f64, Failure>) -> Result<f64, Failure> {
-        self.processes[..self.live].iter().map(of).sum()
+        self.processes.iter().map(of).sum()
     }
 
     /// Records reports until `is_done`, but not beyond `until`. Returns whether it is done.
@@ -156,8 +164,13 @@ impl Drop for Fleet {
     }
 }
 
-fn signal(name: &str, processes: &[Child]) -> Result<(), Failure> {
-    let ids = processes.iter().map(|process| process.id().to_string());
-    let status = Command::new("kill").arg(name).args(ids).status()?;
-    if status.success() { Ok(()) } else { Err(format!("`kill {name}`: {status}").into()) }
+/// Runs `program` with `argument` and the ids of `processes`.
+fn run_on<'a>(
+    program: &str,
+    argument: &str,
+    processes: impl IntoIterator<Item = &'a Child>,
+) -> Result<(), Failure> {
+    let ids = processes.into_iter().map(|process| process.id().to_string());
+    let status = Command::new(program).arg(argument).args(ids).stdout(Stdio::null()).status()?;
+    if status.success() { Ok(()) } else { Err(format!("`{program} {argument}`: {status}").into()) }
 }

@@ -34,6 +34,10 @@ pub(crate) async fn run(
     let node = Node::builder(id, "127.0.0.1:0".parse()?).seed_addrs(seed).start().await?;
     let mut watch = node.watch();
     report(&Report::Listens(node.local_addr()))?;
+    if has_extensions {
+        // All members then dial each other at once, so that their dials cross.
+        node.wait_for(|view| view.live() == members, WAIT_MAX).await?;
+    }
     let _extensions = match has_extensions {
         true => Some((
             node.add_extension(RegistryExtension::new()).await?,
