@@ -1,7 +1,7 @@
-//! That the oracle detects defects: stores that are wrong in one way each, under the same faults.
+//! Shows that the swarm's oracle can fail, by running it on stores with one defect each.
 //!
-//! What is wrong is beneath the store, in its storage: the rules of §6.2.1, §6.5.1 and the promise
-//! to be durable are kept or broken there, and the store has no switch that could be left on.
+//! Each defect is in the storage, where it breaks §6.2.1, §6.5.1 or durability. So the store itself
+//! needs no switch for tests.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -15,21 +15,21 @@ use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Version};
 use super::cluster::{Disk, contents};
 use super::swarm::{Scene, power_failure, swarm, users_write_and_things_go_wrong};
 
-/// What is wrong.
+/// A defect of a storage.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wrong {
-    /// Of two writes with one stamp, that which comes later stays.
+    /// Of two writes with one stamp, the one that arrives later wins.
     TiesByArrival,
     /// Tombstones are gone after a second.
     PurgesByAge,
-    /// What is merged is on the disk half a second later, and in memory until then.
+    /// A write is acknowledged half a second before it is durable.
     AcknowledgesFirst,
 }
 
 struct Mutant {
     wrong: Wrong,
     disk: Disk,
-    /// What the process sees, if that is not what is on the disk.
+    /// The documents that the process sees, including those that are not yet durable.
     memory: Arc<MemoryStorage>,
 }
 
@@ -128,7 +128,7 @@ impl Storage for Mutant {
             self.memory.purge(keyspace, entries).await?;
             let (below, keyspace, entries) =
                 (self.disk.below.clone(), keyspace.to_owned(), entries.to_vec());
-            // In the order of what was merged.
+            // Writes become durable in their order.
             later(&self.disk.node, async move {
                 below.purge(&keyspace, &entries).await.expect("infallible");
             });
@@ -146,11 +146,11 @@ impl Storage for Mutant {
     }
 }
 
-/// What the search says that finds it.
+/// Searches for the defect, and returns the message of the failure.
 fn found(trouble: fn(&World), open: fn(Disk) -> Mutant) -> String {
     let search = || {
         check(0..200, |world| async move {
-            // Only what users see: that tombstones are gone too soon is no harm by itself.
+            // Only values are compared, because users cannot see that a tombstone is missing.
             let looked_at = |document: &Document| !document.is_tombstone();
             let scene = Scene { looked_at, ..Scene::new(trouble, open) };
             users_write_and_things_go_wrong(&world, scene).await;

@@ -1,22 +1,18 @@
-//! The results that users of stores got, and what must hold of them in the end
-//! (PROTOCOL.md §6.3.2, §6.3.6, §6.5).
+//! The swarm's oracle. It compares the results that users got with the final documents (PROTOCOL.md
+//! §6.3.2, §6.3.6, §6.5).
 //!
-//! For each key:
+//! For each key, it checks these promises:
 //!
-//! * what a replica holds, or a read has shown, was written, and not by a write of which its user
-//!   was told that it is nowhere;
-//! * what is there in the end is not older than any write that a replica which is there in the end,
-//!   and kept its storage, has had durably, by the results that users got: that is of each write
-//!   that succeeded, or failed and was kept, if the host it was written on is such a one, or more
-//!   replicas had it than are gone;
-//! * if nothing is there, it was deleted, and no write that must have survived is newer than all
-//!   deletes.
+//! - Every value that is stored or was read comes from a write. That write's error did not say that
+//!   nothing was stored.
+//! - The final document is at least as new as each write that must survive.
+//! - If the key is absent in the end, a delete was at least as new as each write that must survive.
+//! - A read at `Quorum` or `All` sees the writes that were acknowledged at these levels before it
+//!   began. This is checked only in runs in which no replica is gone or forgotten.
 //!
-//! The second is more than the store promises of `Quorum`: one of the replicas that acknowledged is
-//! enough. Where replicas are forgotten, it holds of what was acknowledged by all of them.
-//!
-//! Where all replicas keep their storages and are counted all the time, a read at `Quorum` or `All`
-//! sees what was acknowledged at one of these levels before it began.
+//! A replica is *gone* if it has lost its storage, or is down at the end. A stored write *must
+//! survive* if its writer is not gone, or if more replicas acknowledged it than are gone. In a run
+//! that forgets replicas, it must survive only if all replicas acknowledged it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +23,7 @@ use chinwag_store::{Document, IsKept, Key, Version, WriteError, Written};
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) key: u64,
-    /// What was written; `None` is a delete.
+    /// The written value, or `None` for a delete.
     pub(crate) value: Option<Bytes>,
     pub(crate) host: NodeId,
     pub(crate) outcome: WriteResult,
@@ -35,11 +31,11 @@ pub(crate) struct Write {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteResult {
-    /// The process died first, or the error says that it may be kept.
+    /// The write may be stored: its process died before the result, or its error says so.
     Unknown,
-    /// It is nowhere.
+    /// The error says that no replica has stored the write.
     Nowhere,
-    /// So many replicas have it.
+    /// The result says that `replicas` replicas have stored the write.
     Kept { version: Version, replicas: usize, is_ok: bool },
 }
 
@@ -60,37 +56,37 @@ impl From<Result<Written, WriteError>> for WriteResult {
     }
 }
 
-/// All that users did.
+/// The reads and writes of all users in one run.
 #[derive(Debug, Default)]
 pub(crate) struct UserLog {
     writes: Vec<Write>,
     /// Keys and values that reads gave.
     reads: BTreeSet<(u64, Bytes)>,
-    /// Of each key the greatest version that was acknowledged at `Quorum` or `All`.
+    /// For each key, the greatest version that was acknowledged at `Quorum` or `All`.
     promised: BTreeMap<u64, Version>,
-    /// Reads at these levels: the key, what was promised as they began, and what they found.
+    /// For each read at these levels: its key, the version that it had to see, and the one it saw.
     looked: Vec<(u64, Version, Option<Version>)>,
 }
 
-/// What the replicas of a run have gone through.
+/// The events of a run that excuse the loss of a write.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Past {
     /// Hosts that have lost their storage, or are down in the end.
     pub(crate) gone: BTreeSet<NodeId>,
-    /// Replicas that were away were forgotten.
+    /// Whether absent replicas were forgotten.
     pub(crate) forgets: bool,
-    /// How many replicas there are.
+    /// The number of replicas.
     pub(crate) count: usize,
 }
 
 impl UserLog {
-    /// A write begins; gives its number.
+    /// Records the start of a write, and returns its number.
     pub(crate) fn begin(&mut self, key: u64, value: Option<Bytes>, host: NodeId) -> usize {
         self.writes.push(Write { key, value, host, outcome: WriteResult::Unknown });
         self.writes.len() - 1
     }
 
-    /// It has ended; `is_promised` if it was at `Quorum` or `All`.
+    /// Records the result of a write. `is_promised` says that its level was `Quorum` or `All`.
     pub(crate) fn end(&mut self, number: usize, outcome: WriteResult, is_promised: bool) {
         let write = &mut self.writes[number];
         write.outcome = outcome;
@@ -102,24 +98,24 @@ impl UserLog {
         }
     }
 
-    /// What a read at `Quorum` or `All` that begins now must see.
+    /// Returns the oldest version that a read at `Quorum` or `All` may return if it begins now.
     pub(crate) fn promised(&self, key: u64) -> Option<Version> {
         self.promised.get(&key).copied()
     }
 
-    /// What a read gave, and what it had to see.
+    /// Records the result of a read, and the version that was `promised` at its start.
     pub(crate) fn read(&mut self, key: u64, found: Option<Document>, promised: Option<Version>) {
         let version = found.as_ref().map(|found| found.version);
         self.looked.extend(promised.map(|promised| (key, promised, version)));
         self.reads.extend(found.and_then(|found| Some((key, found.value?))));
     }
 
-    /// How many reads had to see something.
+    /// Returns the number of reads that had to see an earlier write.
     pub(crate) fn looked(&self) -> usize {
         self.looked.len()
     }
 
-    /// How many ended well, failed and were kept, were nowhere, and nobody knows of.
+    /// Counts the writes that succeeded, failed but were stored, were not stored, and are unknown.
     pub(crate) fn counts(&self) -> [usize; 4] {
         let mut counts = [0; 4];
         for write in &self.writes {
@@ -133,7 +129,7 @@ impl UserLog {
         counts
     }
 
-    /// Whether each read has seen what was acknowledged before it began.
+    /// Checks that each read saw the writes that were acknowledged before it began.
     pub(crate) fn check_reads(&self) -> Result<(), String> {
         let missed = self.looked.iter().filter(|(_, promised, found)| *found < Some(*promised));
         for (key, promised, found) in missed {
@@ -145,7 +141,7 @@ impl UserLog {
         Ok(())
     }
 
-    /// What does not hold, if anything.
+    /// Checks the final documents `held` and all reads, and returns the first violation.
     pub(crate) fn check(
         &self,
         held: &BTreeMap<(String, Key), Document>,
@@ -179,7 +175,7 @@ impl UserLog {
     }
 }
 
-/// Whether there may have been a delete that is not older.
+/// Returns whether a delete with the version `than` or a newer one may have been stored.
 fn is_deleted(writes: &[&Write], than: Version) -> bool {
     writes.iter().filter(|write| write.value.is_none()).any(|write| match write.outcome {
         WriteResult::Kept { version, .. } => version >= than,
@@ -213,7 +209,7 @@ fn check_key(writes: &[&Write], held: Option<&Document>, past: &Past) -> Result<
     Ok(())
 }
 
-/// That is a write that may be seen, with that version where its user knows it.
+/// Checks that a write of `value` may have been stored, and reported no other `version`.
 fn is_written(
     writes: &[&Write],
     value: &Option<Bytes>,

@@ -1,5 +1,8 @@
 //! Watches for the events after which the guide promises less: a replica is given up, or empty
 //! replicas found a second store.
+//!
+//! A host is *given up* when it is forgotten, is absent for `forget_after`, or loses its disk
+//! without a hand-over. The writes that only such hosts hold may be lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -91,8 +94,8 @@ impl Operator {
         (0..HOSTS).any(has_left) && !self.pending().contains(&host)
     }
 
-    /// Gives up the hosts that a replica may have missed for `forget_after`. One that has handed
-    /// over stays a holder, so that a wrong hand-over is not excused.
+    /// Gives up each host that some replica may not have seen for `forget_after`. A host that has
+    /// handed over is not given up, because that would excuse the losses of a faulty hand-over.
     pub(super) fn watch_absences(&self) {
         let (deployment, now) = (&self.deployment, self.deployment.world.now());
         let view = |host: &u32| Some((*host, deployment.running(*host)?.replicas()));
@@ -122,7 +125,7 @@ impl Operator {
         }
     }
 
-    /// Notes each store of which a first replica has taken the roster of another one.
+    /// Detects the start of a merge: a replica saves a roster with another origin than its last.
     pub(super) fn watch_merges(&self) {
         let mut excuses = self.excuses.borrow_mut();
         for mark in self.deployment.take_saved_rosters() {
@@ -137,7 +140,7 @@ impl Operator {
         }
     }
 
-    /// Excuses the reads of this episode so far if there were two stores. Returns whether so.
+    /// Returns whether two stores have merged in this episode, and then excuses its stale reads.
     pub(super) fn excuse_second_store(&self) -> bool {
         self.watch_merges();
         let has_merged = !std::mem::take(&mut self.excuses.borrow_mut().merged).is_empty();

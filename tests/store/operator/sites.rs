@@ -12,7 +12,7 @@ use futures_lite::future::block_on;
 
 use super::super::deployment::Deployment;
 
-/// A read asks for the keys of so many latest writes.
+/// The number of latest writes whose keys a read asks for.
 const RECENT: usize = 16;
 
 /// The number of documents in a backlog, and the bytes of each.
@@ -52,12 +52,12 @@ struct Write {
     spread: Spread,
 }
 
-/// What is known of the copies of a write.
+/// The replicas that are known to hold a write. That decides which reads must see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Spread {
-    /// A majority of each site that acknowledged it has it.
+    /// A majority holds the write in each site that acknowledged it.
     Majority,
-    /// Its level or a disorderly change may have left it on a minority.
+    /// Only a minority may hold the write, because of its level or an unsafe change of its site.
     Unknown,
     Everywhere,
 }
@@ -202,7 +202,7 @@ impl SiteUsers {
         self.record().required.remove(site);
     }
 
-    /// Strikes `host` from the acknowledgements. Returns the keys that have none left, and are
+    /// Removes `host` from the acknowledgements. Returns the keys that have none left, and are
     /// neither known to be on every replica nor given up.
     pub(super) fn remove_holder(&self, host: u32) -> BTreeSet<u64> {
         for write in self.record().acknowledged.values_mut() {
@@ -223,7 +223,7 @@ impl SiteUsers {
         self.record().given_up.extend(keys);
     }
 
-    /// Drops the findings so far. Losses are judged afterwards.
+    /// Drops the violations so far, which a second store explains. Lost writes are judged later.
     pub(super) fn excuse_findings(&self) {
         self.record().violations.clear();
     }
@@ -278,7 +278,7 @@ impl SiteUsers {
         }
     }
 
-    /// Returns how many results were judged, or what an oracle has found.
+    /// Returns how many results were judged, or the violations.
     pub(super) fn verdict(&self) -> Result<u64, String> {
         let record = self.record();
         let found = record.violations.iter().map(|(oracle, what)| format!("{oracle}: {what}"));
