@@ -64,6 +64,9 @@ impl Store {
 
     /// Returns the replicas that `Quorum` counts but that are not live. When a read or write finds
     /// too few replicas, start these, or [`forget`](Self::forget) the ones that are gone for good.
+    ///
+    /// A replica that leaves normally loses its vote, but the last three keep theirs. So after all
+    /// replicas have left, start all of them again.
     pub fn missing(&self) -> Vec<NodeId> {
         self.shared.replica.census(|census| census.missing()).unwrap_or_default()
     }
@@ -96,6 +99,8 @@ impl Store {
     ///
     /// Forgetting half of the voters or more can lose `Quorum` writes, and splits the store if they
     /// still run. So never forget a replica that may be running.
+    ///
+    /// A dead replica can seem live for over a minute, and is refused meanwhile.
     ///
     /// # Errors
     /// [`ForgetError`] if the replica is live or unknown, the majority ends before the removal, or
@@ -135,6 +140,10 @@ impl Store {
     /// A replica that finds no other replica is also ready: at once if its node has no seeds,
     /// otherwise after the [`timeout`](crate::StoreExtension::timeout). Set
     /// [`replicas_at_least`](crate::StoreExtension::replicas_at_least) to make it wait for others.
+    ///
+    /// A replica takes writes before it is ready. If such a write reaches no ready voter, the other
+    /// replicas may not list its writer in [`pending_hand_overs`](Self::pending_hand_overs). If it
+    /// arrives more than `purge_after` late, it can replace a newer delete.
     ///
     /// # Errors
     /// [`ReadError::Closed`] if the store was closed or its node ended first.
