@@ -64,6 +64,23 @@ fn a_read_joins_no_group_that_has_begun() {
 }
 
 #[test]
+fn a_grouped_read_has_exactly_its_timeout() {
+    for (delay, succeeds) in [(900, true), (1_500, false)] {
+        check(0..1, |world| async move {
+            let shape = Shape { configure: |it| it.timeout(secs(1)), ..Shape::new(2, 2) };
+            let keyspace = Deployment::start(&world, shape).await.keyspace(0);
+            let quality = Quality { delay: millis(delay), ..Quality::default() };
+            world.now_goes_wrong().fault(Fault::Link { from: vec![1], to: vec![0], quality });
+            world.run_for(millis(1)).await;
+            let begun = world.now();
+            let read = join_all((0..4).map(|key| keyspace.get(key, All))).await;
+            assert!(read.iter().all(|it| it.is_ok() == succeeds), "{read:?}");
+            assert!(world.now() - begun < millis(1_020), "{:?}", world.now() - begun);
+        });
+    }
+}
+
+#[test]
 fn only_the_superseded_write_of_a_group_says_so() {
     check(0..2, |world| async move {
         let deployment = Deployment::start(&world, Shape::new(2, 2)).await;

@@ -139,7 +139,7 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Vec<Option<Document>>, ReadError> {
         let keys = limited(keys.into_iter().map(|key| key.into_key().map_err(LimitError::from)))?;
-        self.read(keys, level).await
+        self.read(keys, level, self.shared.config.timeout).await
     }
 }
 

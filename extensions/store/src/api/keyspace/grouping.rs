@@ -5,9 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use chinwag::{Bytes, Consistency};
-use futures_lite::future::{or, yield_now};
+use futures_lite::future::{or, pending, yield_now};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::{Keyspace, Written};
@@ -30,88 +33,24 @@ const _: () =
 /// The groups of all keyspaces of a store.
 #[derive(Default)]
 pub(crate) struct Groups {
-    puts: Mutex<Queue<Put>>,
-    gets: Mutex<Queue<Get>>,
-}
-
-/// The operations of one kind.
-struct Queue<O: Operation> {
-    /// The number of callers that wait, in a group or not.
-    callers: usize,
-    /// The groups that have not begun, by their numbers.
-    open: BTreeMap<u64, Group<O>>,
-    next: u64,
-}
-
-impl<O: Operation> Default for Queue<O> {
-    fn default() -> Self {
-        Self { callers: 0, open: BTreeMap::new(), next: 0 }
-    }
-}
-
-struct Group<O: Operation> {
-    keyspace: Arc<str>,
-    level: Consistency,
-    members: Vec<(O, oneshot::Sender<Option<Outcome<O>>>)>,
-}
-
-type Outcome<O> = Result<<O as Operation>::Output, <O as Operation>::Error>;
-
-/// A read or a write of one key.
-trait Operation: Sized + Send + 'static {
-    type Output: Send;
-    type Error: From<Failure> + Send;
-
-    fn queue(groups: &Groups) -> &Mutex<Queue<Self>>;
-
-    /// Returns the outcome of each of `all`, in their order, or `None` if each must run alone.
-    fn run(
-        all: Vec<Self>,
-        keyspace: &Keyspace,
-        level: Consistency,
-    ) -> impl Future<Output = Option<Vec<Outcome<Self>>>> + Send;
+    puts: Mutex<Queue<Put, Result<Written, WriteError>>>,
+    gets: Mutex<Queue<Key, Got>>,
 }
 
 /// A key, and its new value or `None` to delete it.
 type Put = (Key, Option<Bytes>);
-type Get = Key;
 
-impl Operation for Put {
-    type Output = Written;
-    type Error = WriteError;
-
-    fn queue(groups: &Groups) -> &Mutex<Queue<Self>> {
-        &groups.puts
-    }
-
-    async fn run(
-        all: Vec<Self>,
-        keyspace: &Keyspace,
-        level: Consistency,
-    ) -> Option<Vec<Outcome<Self>>> {
-        keyspace.write_each(all, level).await
-    }
-}
-
-impl Operation for Get {
-    type Output = Option<Document>;
-    type Error = ReadError;
-
-    fn queue(groups: &Groups) -> &Mutex<Queue<Self>> {
-        &groups.gets
-    }
-
-    async fn run(
-        all: Vec<Self>,
-        keyspace: &Keyspace,
-        level: Consistency,
-    ) -> Option<Vec<Outcome<Self>>> {
-        // A failure or a delay may be due to one key, whose document is unreadable or large.
-        let (runtime, patience) =
-            (keyspace.shared.replica.runtime(), keyspace.shared.config.timeout / 4);
-        let documents = runtime.timeout(patience, keyspace.read(all, level)).await.ok()?.ok()?;
-        Some(documents.into_iter().map(Ok).collect())
-    }
+/// The outcome of one read of a group.
+enum Got {
+    Found(Option<Document>),
+    /// The group has failed or is slow. That may be due to another key, whose document is
+    /// unreadable or large, so the caller also reads its key alone.
+    Unfinished {
+        /// The group's result for this key. It stays pending if the group fails.
+        late: BoxFuture<'static, Option<Document>>,
+        /// The time that remains of the read's `timeout`.
+        left: Duration,
+    },
 }
 
 impl Keyspace {
@@ -124,9 +63,10 @@ impl Keyspace {
         let caller =
             (level != Consistency::None && is_small).then(|| Caller::enter(&self.groups.puts));
         if caller.as_ref().is_some_and(|it| !it.is_alone)
-            && let Some(outcome) = self.in_group(put.clone(), level).await
+            && let Some(written) =
+                self.in_group(|it| &it.puts, put.clone(), level, Self::write_group).await?
         {
-            return outcome;
+            return written;
         }
         self.write(vec![put], level).await
     }
@@ -138,38 +78,103 @@ impl Keyspace {
     ) -> Result<Option<Document>, ReadError> {
         let waits = level != Consistency::None || self.shared.replica.has_storage_waited();
         let caller = waits.then(|| Caller::enter(&self.groups.gets));
-        if caller.as_ref().is_some_and(|it| !it.is_alone)
-            && let Some(outcome) = self.in_group(key.clone(), level).await
-        {
-            return outcome;
+        let got = match caller.as_ref().is_some_and(|it| !it.is_alone) {
+            true => self.in_group(|it| &it.gets, key.clone(), level, Self::read_group).await?,
+            false => None,
+        };
+        let alone = |timeout| async move {
+            Ok(self.read(vec![key], level, timeout).await?.pop().flatten())
+        };
+        match got {
+            Some(Got::Found(document)) => Ok(document),
+            Some(Got::Unfinished { late, left }) => or(late.map(Ok), alone(left)).await,
+            None => alone(self.shared.config.timeout).await,
         }
-        Ok(self.read(vec![key], level).await?.pop().flatten())
     }
 
-    async fn in_group<O: Operation>(&self, operation: O, level: Consistency) -> Option<Outcome<O>> {
+    async fn write_group(
+        self,
+        all: Vec<Put>,
+        level: Consistency,
+    ) -> Vec<Result<Written, WriteError>> {
+        self.write_each(all, level).await.unwrap_or_default()
+    }
+
+    async fn read_group(self, keys: Vec<Key>, level: Consistency) -> Vec<Got> {
+        let (runtime, timeout) = (self.shared.replica.runtime(), self.shared.config.timeout);
+        let (begun, count) = (runtime.now().mono, keys.len());
+        let mut read = async move { self.read(keys, level, timeout).await.ok() }.boxed();
+        let read = match runtime.timeout(timeout / 4, &mut read).await {
+            Ok(Some(documents)) => return documents.into_iter().map(Got::Found).collect(),
+            Ok(None) => pending().boxed(),
+            Err(_) => read,
+        };
+        let left = timeout.saturating_sub(runtime.now().mono.since(begun));
+        let read = async move {
+            let Some(documents) = read.await else { return pending().await };
+            Arc::new(documents)
+        };
+        let read = read.shared();
+        let late = |at: usize| read.clone().map(move |documents| documents[at].clone()).boxed();
+        (0..count).map(|at| Got::Unfinished { late: late(at), left }).collect()
+    }
+
+    /// Adds `operation` to a group in `queue`, and returns its outcome. `run` returns the outcomes
+    /// of a whole group in order, or none if each operation must run alone.
+    async fn in_group<O: Send + 'static, R: Send + 'static, F>(
+        &self,
+        queue: fn(&Groups) -> &Mutex<Queue<O, R>>,
+        operation: O,
+        level: Consistency,
+        run: fn(Self, Vec<O>, Consistency) -> F,
+    ) -> Result<Option<R>, Failure>
+    where
+        F: Future<Output = Vec<R>> + Send + 'static,
+    {
         let (sender, receiver) = oneshot::channel();
-        let opened = lock(O::queue(&self.groups)).join(&self.name, level, (operation, sender));
+        let opened = lock(queue(&self.groups)).join(&self.name, level, (operation, sender));
         if let Some(number) = opened {
-            let runner = Runner { keyspace: self.clone(), queue: O::queue, number };
+            let runner = Runner { keyspace: self.clone(), queue, number };
             if let Ok(node) = self.shared.replica.node() {
-                node.spawn(runner.run());
+                node.spawn(runner.run(run));
             }
         }
         if let Ok(outcome) = receiver.await {
-            return outcome;
+            return Ok(outcome);
         }
         self.shared.replica.runtime().cooperate().await;
-        Some(Err(Failure::Closed.into()))
+        Err(Failure::Closed)
     }
 }
 
-impl<O: Operation> Queue<O> {
+/// The operations of the kind `O`, each of which has an outcome `R`.
+struct Queue<O, R> {
+    /// The number of callers that wait, in a group or not.
+    callers: usize,
+    /// The groups that have not begun, by their numbers.
+    open: BTreeMap<u64, Group<O, R>>,
+    next: u64,
+}
+
+impl<O, R> Default for Queue<O, R> {
+    fn default() -> Self {
+        Self { callers: 0, open: BTreeMap::new(), next: 0 }
+    }
+}
+
+struct Group<O, R> {
+    keyspace: Arc<str>,
+    level: Consistency,
+    members: Vec<(O, oneshot::Sender<Option<R>>)>,
+}
+
+impl<O, R> Queue<O, R> {
     /// Adds `member` to a group. Returns the group's number if it is new, and so needs a task.
     fn join(
         &mut self,
         keyspace: &Arc<str>,
         level: Consistency,
-        member: (O, oneshot::Sender<Option<Outcome<O>>>),
+        member: (O, oneshot::Sender<Option<R>>),
     ) -> Option<u64> {
         let latest =
             self.open.values_mut().rfind(|it| it.level == level && it.keyspace == *keyspace);
@@ -185,34 +190,34 @@ impl<O: Operation> Queue<O> {
 }
 
 /// A guard that counts one caller in its queue.
-struct Caller<'a, O: Operation> {
-    queue: &'a Mutex<Queue<O>>,
+struct Caller<'a, O, R> {
+    queue: &'a Mutex<Queue<O, R>>,
     is_alone: bool,
 }
 
-impl<'a, O: Operation> Caller<'a, O> {
-    fn enter(queue: &'a Mutex<Queue<O>>) -> Self {
+impl<'a, O, R> Caller<'a, O, R> {
+    fn enter(queue: &'a Mutex<Queue<O, R>>) -> Self {
         let callers = &mut lock(queue).callers;
         *callers += 1;
         Self { queue, is_alone: *callers == 1 }
     }
 }
 
-impl<O: Operation> Drop for Caller<'_, O> {
+impl<O, R> Drop for Caller<'_, O, R> {
     fn drop(&mut self) {
         lock(self.queue).callers -= 1;
     }
 }
 
 /// The task of one group. If it is dropped because the node has ended, the group's callers fail.
-struct Runner<O: Operation> {
+struct Runner<O, R> {
     keyspace: Keyspace,
-    queue: fn(&Groups) -> &Mutex<Queue<O>>,
+    queue: fn(&Groups) -> &Mutex<Queue<O, R>>,
     number: u64,
 }
 
-impl<O: Operation> Runner<O> {
-    async fn run(self) {
+impl<O, R> Runner<O, R> {
+    async fn run<F: Future<Output = Vec<R>>>(self, run: fn(Keyspace, Vec<O>, Consistency) -> F) {
         // The callers that the previous group has woken get to join first.
         yield_now().await;
         let Some(Group { level, members, .. }) = self.take() else { return };
@@ -222,22 +227,21 @@ impl<O: Operation> Runner<O> {
             for sender in &mut senders {
                 sender.closed().await;
             }
-            None
+            Vec::new()
         };
-        let outcomes = or(abandoned, O::run(all, &self.keyspace, level)).await;
-        let mut outcomes = outcomes.into_iter().flatten();
+        let mut outcomes = or(abandoned, run(self.keyspace.clone(), all, level)).await.into_iter();
         for sender in senders {
             let _wanted_or_not = sender.send(outcomes.next());
         }
     }
 
     /// Closes the group. A read that joined later could miss a write which ended before it began.
-    fn take(&self) -> Option<Group<O>> {
+    fn take(&self) -> Option<Group<O, R>> {
         lock((self.queue)(&self.keyspace.groups)).open.remove(&self.number)
     }
 }
 
-impl<O: Operation> Drop for Runner<O> {
+impl<O, R> Drop for Runner<O, R> {
     fn drop(&mut self) {
         drop(self.take());
     }

@@ -1,6 +1,7 @@
 //! Reads at a consistency level, with read repair (PROTOCOL.md §6.3.5).
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Consistency, Node, NodeId, Status};
@@ -46,16 +47,17 @@ struct Answer {
 }
 
 impl Keyspace {
+    /// Waits up to `timeout` for enough live replicas, and as long again for their answers.
     pub(super) async fn read(
         &self,
         keys: Vec<Key>,
         level: Consistency,
+        timeout: Duration,
     ) -> Result<Vec<Option<Document>>, ReadError> {
         let (shared, node) = (&self.shared, self.shared.replica.node_for_user().await?);
         let plan_by = |until| shared.plan(&node, (level, Access::Read), until);
-        let mut plan =
-            plan_by(node.now().mono + shared.config.timeout).await.map_err(ReadError::Select)?;
-        let until = node.now().mono + shared.config.timeout;
+        let mut plan = plan_by(node.now().mono + timeout).await.map_err(ReadError::Select)?;
+        let until = node.now().mono + timeout;
         loop {
             let few = match self.read_by(&node, &plan, &keys, until).await? {
                 Ok(documents) => return Ok(documents),
