@@ -39,8 +39,8 @@ pub(crate) struct Disk {
     pub(crate) node: WeakNode,
     /// How much real time each operation takes besides. None of it is time of the simulated world.
     pub(crate) real_time: Duration,
-    /// How often it has called back.
-    pub(crate) called_back: Arc<AtomicU64>,
+    /// The number of calls back into the node, or `None` to make none.
+    pub(crate) called_back: Option<Arc<AtomicU64>>,
     /// How many milliseconds a merge takes besides.
     pub(crate) stalls: Arc<AtomicU64>,
     pub(crate) under_way: Arc<UnderWay>,
@@ -82,7 +82,7 @@ impl Disk {
             below,
             node: node.downgrade(),
             real_time: Duration::ZERO,
-            called_back: Arc::default(),
+            called_back: Some(Arc::default()),
             stalls: Arc::default(),
             under_way: Arc::default(),
             merged: None,
@@ -92,10 +92,10 @@ impl Disk {
 
     /// Takes every lock of the node that users can reach.
     fn calls_back(&self) {
-        if let Some(node) = self.node.upgrade() {
+        if let Some((count, node)) = self.called_back.as_ref().zip(self.node.upgrade()) {
             drop((node.stats(), node.members()));
             let _ = node.clock().now();
-            self.called_back.fetch_add(1, Ordering::Relaxed);
+            count.fetch_add(1, Ordering::Relaxed);
         }
     }
 

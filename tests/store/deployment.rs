@@ -119,6 +119,8 @@ impl Deployment {
                 return Ok(());
             }
             let mut disk = Disk::new(disks.of(node.id()), node);
+            // Calls back into the node are slow, and the swarm covers them.
+            disk.called_back = None;
             disk.rosters = Some(rosters.clone());
             let extension = StoreExtension::new(disk).may_found(may_found.load(Relaxed));
             let (extension, own) = ((shape.configure)(extension), node.clone());

@@ -4,7 +4,7 @@
 //! | oracle | the promise that it checks |
 //! |---|---|
 //! | a read misses a write | a `Quorum` read sees every acknowledged `Quorum` write, or fails |
-//! | a get or an export misses a write | so do a group of reads and a backup |
+//! | a get or an export misses a write | grouped reads and backups see those writes too |
 //! | two sides write | at most one side of a partition writes at `Quorum` |
 //! | a deleted key returns | no `Quorum` read finds a value from before an acknowledged delete |
 //! | a ready replica lacks a write | a new replica is ready only with all earlier `Quorum` writes |
@@ -30,7 +30,7 @@
 //! An oracle excuses a failure in these cases, for which the guide promises nothing:
 //!
 //! - A jam: a fault came while replicas were stopped for good, and those are now half of the
-//!   voters. It must end when they start again.
+//!   voters. The store must work once they start again.
 //! - A site's read: a site has changed by several voters at once, or during a partition or power
 //!   cut, and the write has not reached every replica since.
 //! - A lost write below `Quorum`: each holder was forgotten, or had not handed over when it was
@@ -54,7 +54,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use chinwag::Consistency::{EachQuorum, LocalQuorum};
-use chinwag::NodeId;
+use chinwag::{Config, NodeId};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{ReplicaState, Store, StoreExtension};
 use chinwag_tests::log::Log;
@@ -73,7 +73,7 @@ use users::Users;
 const HOSTS: u32 = 18;
 const EPISODES: usize = 4;
 const REPLICAS_MAX: usize = 7;
-/// It stands for the week of `forget_after`, and for the hour in which a leaver may be restarting.
+/// The `forget_after` of all runs. It also replaces the hour in which a leaver may be restarting.
 const LONG: Duration = secs(50);
 
 fn hurried(extension: StoreExtension) -> StoreExtension {
@@ -92,6 +92,9 @@ enum Size {
     /// The store begins with two replicas in each of two sites. The operator stops one of the sites
     /// whenever it can, which other runs seldom do without a fault.
     TwoSites,
+    /// The nodes use `Config::wan`, so a successor starts long before a death is seen. The operator
+    /// replaces dead hosts whenever it can.
+    Wan,
 }
 
 struct Operator {
@@ -118,6 +121,8 @@ struct Operator {
     /// Whether empty replicas may found a second store in this episode.
     may_split: Cell<bool>,
     excuses: RefCell<Excuses>,
+    /// The number of the operator's own writes, which makes each value unique.
+    probes: Cell<u32>,
     jams: Cell<u64>,
     merges: Cell<u64>,
 }
@@ -163,8 +168,13 @@ impl Operator {
     /// Makes one change beside up to four faults, and has the oracles judge it.
     async fn episode(&self) -> Change {
         let changes = self.changes();
-        let stops_site = self.size == Size::TwoSites && changes.contains(&Change::StopSite);
-        let change = if stops_site { Change::StopSite } else { self.draw(&changes) };
+        let preferred: &[Change] = match self.size {
+            Size::TwoSites => &[Change::StopSite],
+            Size::Wan => &[Change::RepeatedDeaths, Change::ReplaceHost, Change::RestartAll],
+            Size::Usual | Size::Small => &[],
+        };
+        let preferred = preferred.iter().copied().find(|it| changes.contains(it));
+        let change = preferred.unwrap_or_else(|| self.draw(&changes));
         let faults = self.draw_faults(change);
         self.is_calm.set(faults.iter().all(|fault| *fault == Fault::Delay));
         self.is_connected.set(faults.iter().all(|it| matches!(it, Fault::Delay | Fault::Backlog)));
@@ -184,7 +194,7 @@ impl Operator {
         let votes = |host: u32, of: &u32| deployment.state(host, *of) == Some(ReplicaState::Ready);
         let is_ready =
             |host: &u32| deployment.is_ready(*host) && replicas.iter().all(|of| votes(*host, of));
-        deployment.within(secs(70), || replicas.iter().all(is_ready)).await
+        deployment.within(secs(70) + self.detection_lag(), || replicas.iter().all(is_ready)).await
     }
 
     /// Checks that the store works again. The hosts `stopped` may be needed for that.
@@ -212,17 +222,22 @@ impl Operator {
         }
     }
 
+    /// Returns how much later than with `Config::lan` a death may be seen. Unlike a real
+    /// `forget_after`, `LONG` is too short to cover that.
+    fn detection_lag(&self) -> Duration {
+        if self.size == Size::Wan { secs(60) } else { Duration::ZERO }
+    }
+
     fn has_sites(&self) -> bool {
         (self.site)(0) != (self.site)(1)
     }
 
-    /// Returns how many results of `Users` and of `SiteUsers` were judged, or what an oracle has
-    /// found.
+    /// Returns how many results of `Users` and of `SiteUsers` were judged, or the violations.
     fn verdict(&self) -> Result<(u64, u64), String> {
         Ok((self.users.verdict()?, self.site_users.verdict()?))
     }
 
-    /// Returns those of `stopped` that are voters of a roster in which half of the voters are away.
+    /// Returns the `stopped` voters without which some replica has no live majority.
     fn needed(&self, mut stopped: Vec<u32>) -> Vec<u32> {
         let missing = |host| {
             let store = self.deployment.running(host)?;
@@ -250,7 +265,8 @@ impl Operator {
     async fn uses_quorum(&self, host: u32) -> Result<(), String> {
         let keyspace = self.deployment.keyspace(host);
         self.users.read(&keyspace, host, self.users.keys()).await?;
-        self.users.write(&keyspace, (u64::from(u32::MAX), host, 0), false).await
+        let round = self.probes.replace(self.probes.get() + 1);
+        self.users.write(&keyspace, (u64::from(u32::MAX), host, round), false).await
     }
 
     /// Has each replica read and write at the levels of sites, and judges whether all earlier
@@ -300,7 +316,7 @@ impl Operator {
     }
 }
 
-/// What the runs have met.
+/// Counts of events, which show that the runs have exercised the oracles.
 #[derive(Debug, Default)]
 struct Met {
     changes: BTreeSet<Change>,
@@ -321,6 +337,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         Size::Usual => [3, 5, 4, 3, 7][(world.seed() % 5) as usize],
         Size::Small => [1, 3, 2, 1][(world.seed() % 4) as usize],
         Size::TwoSites => 4,
+        Size::Wan => [3, 3, 5][(world.seed() / 3 % 3) as usize],
     };
     let two_sites = |host| ["east", "west"][host as usize % 2];
     let mut shape = Shape { configure: hurried, ..Shape::new(first, HOSTS) };
@@ -331,6 +348,9 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         3 => shape.site = |host| ["east", "west", "north"][host as usize % 3],
         6 => shape.site = |host| ["east", "west", "east", "west", "north"][host as usize % 5],
         _ => {}
+    }
+    if size == Size::Wan {
+        shape.preset = Config::wan;
     }
     let fewest = if world.seed() % 3 == 2 || first < 3 { 1 } else { 2 };
     if fewest > 1 {
@@ -353,6 +373,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         may_found: world.choose(3) > 0,
         may_split: Cell::new(false),
         excuses: RefCell::default(),
+        probes: Cell::new(0),
         jams: Cell::new(0),
         merges: Cell::new(0),
     };
@@ -436,6 +457,15 @@ fn a_small_store_loses_nothing_and_new_replicas_are_complete_when_ready() {
     let met = met.lock().expect("whole");
     println!("{met:?}");
     assert!(met.judged > 0 && (met.episodes < 30 || met.merges > 0), "{met:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn dead_hosts_are_replaced_before_their_deaths_are_seen() {
+    let met = &Mutex::default();
+    check(seeds!(quick: 1, whole: 2), |world| async move { run(&world, Size::Wan, met).await });
+    let met = met.lock().expect("whole");
+    assert!(met.judged > 0 && met.changes.contains(&Change::RepeatedDeaths), "{met:?}");
 }
 
 #[test]

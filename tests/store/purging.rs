@@ -1,12 +1,16 @@
 //! Purges while replicas die and are replaced (PROTOCOL.md §6.5, §6.10).
 
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use chinwag::Config;
-use chinwag::Consistency::{All, None as Local, Quorum};
+use chinwag::Consistency::{All, None as Local, One, Quorum};
+use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_store::ReplicaState::{Away, Joining, Left, Ready};
-use chinwag_store::StoreExtension;
+use chinwag_store::ReplicaState::{Away, Joining, Left, Ready, Removed};
+use chinwag_store::{StoreExtension, Version};
+use futures_lite::future::poll_once;
 
 use crate::cluster::id;
 use crate::departures::{MINUTE, leave, narrow, write};
@@ -62,22 +66,136 @@ fn tombstones_are_purged_although_some_replica_is_always_pending() {
                     deployment.up([host]).await;
                     deployment.ready([host]).await;
                 }
-                while world.now() < next {
-                    let deleted =
-                        deployment.keyspace(dead + 1).delete(deletes.len() as u64, Quorum).await;
-                    deletes.push((deleted.expect("all vote").version, world.now()));
-                    world.run_for(secs(5)).await;
-                    let oldest = voters.clone().flat_map(|it| deployment.tombstones(it)).min();
-                    let (_, since) =
-                        deletes.iter().find(|it| Some(it.0) == oldest).expect("one waits");
-                    assert!(
-                        world.now() - *since < FORGET_AFTER * 5 / 4,
-                        "a tombstone of {since:?} stays"
-                    );
-                }
+                keep_deleting(&deployment, voters, next, &mut deletes).await;
             }
         });
     }
+}
+
+/// Deletes a key every 5 s, and checks the age of the oldest tombstone on `voters`. `deletes` has
+/// the version and the time of each delete.
+async fn keep_deleting(
+    deployment: &Deployment,
+    voters: Range<u32>,
+    until: Duration,
+    deletes: &mut Vec<(Version, Duration)>,
+) {
+    let (world, keyspace) = (&deployment.world, deployment.keyspace(voters.start));
+    while world.now() < until {
+        let deleted = keyspace.delete(deletes.len() as u64, Quorum).await;
+        deletes.push((deleted.expect("a majority votes").version, world.now()));
+        world.run_for(secs(5)).await;
+        let oldest = voters.clone().flat_map(|it| deployment.tombstones(it)).min();
+        let (_, since) = deletes.iter().find(|it| Some(it.0) == oldest).expect("one waits");
+        assert!(world.now() - *since < FORGET_AFTER * 5 / 4, "a tombstone of {since:?} stays");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn writes_and_purges_go_on_if_each_successor_starts_before_the_death_is_seen() {
+    for preset in [Config::lan, Config::wan] {
+        check(0..2, |world| async move {
+            let shape = Shape { configure: forgetting_soon, preset, ..Shape::new(3, 6) };
+            let (deployment, mut deletes) = (Deployment::start(&world, shape).await, Vec::new());
+            for dead in 0..3 {
+                // A host that has vanished refuses no connection, so its death is seen late.
+                deployment.split(&[dead], 60 * MINUTE);
+                deployment.down([dead], End::Crash).await;
+                world.run_for(secs(world.seed() % 2 * 3)).await;
+                deployment.up([dead + 3]).await;
+                let next = world.now() + secs(215);
+                keep_deleting(&deployment, dead + 1..dead + 4, next, &mut deletes).await;
+                assert_eq!(deployment.state(dead + 1, dead), Some(Removed));
+            }
+        });
+    }
+}
+
+/// Each successor is in another data centre, so the dead replica keeps its vote.
+#[test]
+#[ignore = "slow"]
+fn tombstones_are_purged_although_some_voter_is_always_absent() {
+    check(0..1, |world| async move {
+        let site = |host| if host < 5 { "old" } else { "new" };
+        let shape = Shape { configure: forgetting_soon, site, ..Shape::new(5, 8) };
+        let (deployment, mut deletes) = (Deployment::start(&world, shape).await, Vec::new());
+        for dead in 0..3 {
+            deployment.down([dead], End::Crash).await;
+            deployment.up([dead + 5]).await;
+            let next = world.now() + secs(215);
+            keep_deleting(&deployment, dead + 1..dead + 6, next, &mut deletes).await;
+            assert_eq!(deployment.state(dead + 1, dead), Some(Away));
+        }
+    });
+}
+
+/// Host 0 is forgotten and has the deleted documents. The voter on host 1 misses the purge, so it
+/// has no floor, and does not know that host 0 was forgotten. These two meet first.
+#[test]
+#[ignore = "slow"]
+fn an_absent_voter_holds_back_exactly_the_tombstones_that_it_lacks() {
+    check(0..2, |world| async move {
+        let shape = Shape { configure: forgetting_soon, ..Shape::new(5, 5) };
+        let deployment = Deployment::start(&world, shape).await;
+        let (keyspace, keys) = (deployment.keyspace(2), ["confirmed", "missed"]);
+        keyspace.put_many(keys.map(|key| (key, "x")), All).await.expect("all are there");
+        for (host, key) in (0..).zip(keys) {
+            deployment.down([host], End::Crash).await;
+            keyspace.delete(key, Quorum).await.expect("a majority is live");
+            world.run_for(MINUTE).await;
+        }
+        deployment.store(2).forget(id(0)).await.expect("it is dead");
+        world.run_for(secs(10)).await;
+        let held = keyspace.documents(keys, Local).await.expect("local");
+        deployment.split(&[0, 1], secs(20));
+        deployment.up([0, 1]).await;
+        world.run_for(2 * MINUTE).await;
+        let found = keyspace.get_many(keys, All).await.expect("all are there");
+        assert_eq!(found, [None, None], "a deleted key returns");
+        assert_eq!(Vec::from_iter(held.iter().map(Option::is_some)), [false, true]);
+        assert_eq!((0..5).flat_map(|host| deployment.tombstones(host)).count(), 0);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_write_from_before_a_receipt_is_refused_after_the_purge() {
+    check(0..1, |world| async move {
+        let configure = |it| forgetting_soon(it).purge_interval(secs(30));
+        let deployment = Deployment::start(&world, Shape { configure, ..Shape::new(5, 5) }).await;
+        // The write is stored, but is not sent until it is polled again.
+        let writer = deployment.keyspace(1);
+        let mut write = Box::pin(writer.put("later", "old", One));
+        assert!(poll_once(&mut write).await.is_none());
+        deployment.split(&[0], secs(100));
+        world.run_for(secs(1)).await;
+        deployment.keyspace(2).delete("later", Quorum).await.expect("a majority is live");
+        world.run_for(secs(80)).await;
+        deployment.split(&[1], secs(102));
+        world.run_for(secs(102)).await;
+        assert_eq!([1, 2].map(|host| deployment.tombstones(host).count()), [1, 0]);
+        deployment.sees(1, 4).await;
+        write.await.expect("it is sent again, as the tombstone");
+        let stale: u64 = (0..5).map(|host| deployment.store(host).stats().stale).sum();
+        assert!(stale > 0, "the old document is taken");
+    });
+}
+
+#[test]
+fn a_forgotten_replica_joins_again_without_the_keys_that_were_purged() {
+    check(0..1, |world| async move {
+        let shape = Shape { configure: purging_soon, ..Shape::new(3, 3) };
+        let deployment = Deployment::start(&world, shape).await;
+        deployment.keyspace(0).put("later", "x", All).await.expect("all are there");
+        leave(&deployment, 2, 0).await;
+        deployment.store(0).forget(id(2)).await.expect("it has left");
+        assert!(purges(&deployment, 0).await);
+        deployment.up([2]).await;
+        deployment.until(MINUTE, "it votes again", || deployment.is_ready(2)).await;
+        let found = deployment.keyspace(2).get("later", All).await.expect("all are there");
+        assert_eq!(found, None, "a deleted key returns");
+    });
 }
 
 /// The tombstone of "late" is older than one that host 1 has confirmed, but host 1 never had it.
@@ -152,6 +270,53 @@ fn a_new_replica_that_dies_while_it_copies_stops_purges_only_if_it_took_a_write(
             deployment.ready([3]).await;
             world.run_for(secs(30)).await;
             assert_eq!([0, 3].map(|host| deployment.store(host).stats().documents), [1_000; 2]);
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn new_replicas_that_first_saw_only_each_other_stop_no_purge() {
+    check(0..2, |world| async move {
+        let shape = Shape { configure: purging_soon, ..Shape::new(3, 5) };
+        let deployment = Deployment::start(&world, shape).await;
+        write(&deployment, 0, 1_000, All).await;
+        deployment.forbid_founding();
+        deployment.split(&[3, 4], secs(10));
+        world.now_goes_wrong().fault(narrow(&[0, 1, 2], &[3, 4], 20_000));
+        deployment.up([3, 4]).await;
+        deployment.sees(3, 1).await;
+        deployment.sees(0, 4).await;
+        world.run_for(secs(5)).await;
+        assert_eq!([3, 4].map(|host| deployment.state(0, host)), [Some(Joining); 2]);
+        deployment.down([3, 4], End::Crash).await;
+        deployment.sees(0, 2).await;
+        assert!(purges(&deployment, 0).await);
+    });
+}
+
+/// The replica dies later in each run, until the voters have learned of its addition. Its successor
+/// completes any ballot that it has left unfinished.
+#[test]
+#[ignore = "slow"]
+fn a_replica_that_dies_during_the_ballot_for_its_addition_stops_no_purge() {
+    let was_added = &AtomicBool::new(false);
+    for life in (1..).map(|step| millis(150 * step)).take_while(|_| !was_added.load(Relaxed)) {
+        assert!(life < secs(15), "the replica is never added");
+        check(0..1, |world| async move {
+            let shape = Shape { configure: purging_soon, ..Shape::new(3, 5) };
+            let deployment = Deployment::start(&world, shape).await;
+            let quality = Quality { delay: millis(200), ..Quality::default() };
+            world.now_goes_wrong().fault(Fault::Link { from: vec![0, 1, 2], to: vec![3], quality });
+            deployment.up([3]).await;
+            world.run_for(life).await;
+            deployment.down([3], End::Crash).await;
+            world.run_for(secs(20)).await;
+            was_added.store(deployment.state(0, 3) == Some(Away), Relaxed);
+            assert!(purges(&deployment, 0).await, "after a life of {life:?}");
+            deployment.up([4]).await;
+            deployment.ready([4]).await;
+            assert!(purges(&deployment, 0).await, "with a successor, after a life of {life:?}");
         });
     }
 }

@@ -1,5 +1,5 @@
-//! Writers on every node, on few keys, while anything goes wrong. Storages call back into their
-//! nodes all the while.
+//! Every node writes the same few keys under random faults. Meanwhile the storages call back into
+//! their nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,15 +17,15 @@ use super::oracle::{Past, UserLog};
 
 const HOSTS: usize = 5;
 const KEYS: u32 = 6;
-/// Hosts that lose their storage: not a majority.
+/// The most hosts that lose their storage. They are a minority.
 const LOSERS_MAX: usize = 2;
-/// For how long writers write, and things go wrong.
+/// The duration of the writes and faults, in seconds.
 const TIME: u64 = 40;
 
-/// What a run has met, to see that it is no empty one.
+/// Counts of events, which show that the runs have exercised the rules.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Met {
-    /// Writes that succeeded, failed and were kept, are nowhere, and nobody knows of.
+    /// The result of `UserLog::counts`.
     writes: [usize; 4],
     losses: usize,
     purged: u64,
@@ -35,14 +35,14 @@ pub(crate) struct Met {
     pushed: u64,
     /// Calls of storages back into their nodes.
     called_back: u64,
-    /// Reads that had to see what was acknowledged before.
+    /// Reads that had to see an earlier write.
     looked: usize,
     /// Messages refused because their sender was forgotten.
     forgotten: u64,
     dropped: u64,
 }
 
-/// One operation of a user of `keyspace`, and its result.
+/// Runs one read, write or delete, and records its result.
 async fn operate(
     keyspace: Keyspace,
     node: Node,
@@ -100,16 +100,16 @@ async fn users_write(world: &World, stores: &Stores, user_log: &Arc<Mutex<UserLo
     }
 }
 
-/// What a run is like.
+/// The settings of a run.
 #[derive(Clone, Copy)]
 pub(crate) struct Scene<S> {
-    /// What goes wrong while users write.
+    /// Schedules the faults that occur while users write.
     pub(crate) trouble: fn(&World),
     /// Makes a storage of a disk.
     pub(crate) open: fn(Disk) -> S,
     /// Whether the first hosts that come back do so with an empty disk.
     pub(crate) loses_disks: bool,
-    /// In what all are to be alike in the end.
+    /// Selects the documents that must be equal on all replicas in the end.
     pub(crate) looked_at: fn(&Document) -> bool,
     /// Whether replicas that are away for some seconds, or leave, are forgotten (PROTOCOL.md
     /// §6.8.6).
@@ -117,18 +117,18 @@ pub(crate) struct Scene<S> {
 }
 
 impl<S> Scene<S> {
-    /// Disks are kept, and nobody is forgotten.
+    /// Returns a scene in which no disk is lost and no replica is forgotten.
     pub(crate) fn new(trouble: fn(&World), open: fn(Disk) -> S) -> Self {
         Self { trouble, open, loses_disks: false, looked_at: |_| true, forgets: false }
     }
 }
 
-/// Whatever the seed draws.
+/// Schedules random faults.
 pub(crate) fn swarm(world: &World) {
     world.swarm(secs(TIME));
 }
 
-/// All hosts stop at once, just after the last writes, and start again with the calm.
+/// Crashes all hosts at once just after the last writes, and restarts them a second later.
 pub(crate) fn power_failure(world: &World) {
     let at = world.now() + secs(TIME) - millis(150) + millis(u64::from(world.choose(100)));
     (0..HOSTS).for_each(|host| {
@@ -136,7 +136,7 @@ pub(crate) fn power_failure(world: &World) {
     });
 }
 
-/// Whatever the seed draws, and all hosts leave and come back, one after the other.
+/// Schedules random faults, and a rolling restart of all hosts.
 fn restarts(world: &World) {
     swarm(world);
     for host in 0..u32::try_from(HOSTS).expect("few") {
@@ -149,7 +149,7 @@ fn forgetful(extension: StoreExtension) -> StoreExtension {
     quick(extension).forget_after(secs(15))
 }
 
-/// A run. Panics if something does not hold.
+/// Runs one seed, and panics if a promise is broken.
 pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     world: &World,
     scene: Scene<S>,
@@ -169,7 +169,7 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
             lost.insert(node.id());
         }
         let mut disk = Disk::new(opened.of(node.id()), node);
-        disk.called_back = calls.clone();
+        disk.called_back = Some(calls.clone());
         open(disk)
     };
     let configure = if forgets { forgetful } else { quick };
@@ -178,13 +178,13 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     let user_log = Arc::new(Mutex::new(UserLog::default()));
     users_write(world, &stores, &user_log).await;
     world.calm().converges_within(secs(200)).await;
-    // What was under way comes to its end, and connections that died of the faults are found out.
+    // Pending operations finish, and nodes notice the connections that the faults have broken.
     world.run_for(secs(40)).await;
     let up = |host: &usize| world.node(u32::try_from(*host).expect("few")).is_some();
     let hosts: Vec<usize> = (0..HOSTS).filter(up).collect();
     let held = alike_within(world, &disks, &hosts, secs(60), looked_at).await;
     let losers = losers.lock().expect("whole").clone();
-    // A host that is still down keeps what only it has to itself.
+    // A host that is still down excuses the loss of the writes that only it holds.
     let down = (0..HOSTS).filter(|host| !up(host)).map(|host| NodeId::new(host as u64 + 1));
     let gone = losers.iter().copied().chain(down).collect();
     let past = Past { gone, forgets, count: HOSTS };
@@ -215,12 +215,12 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     met
 }
 
-/// After the calm, each replica alone says what all together say.
+/// Checks that, after the faults, a local read on each replica agrees with a quorum.
 async fn reads_agree(stores: &Stores, hosts: &[usize]) {
     let together = match hosts.len() {
         HOSTS => Consistency::All,
         live if live > HOSTS / 2 => Consistency::Quorum,
-        // The seed has killed most of them for good: a minority is right to refuse.
+        // The seed has killed most replicas for good, so the rest are right to refuse.
         _ => Consistency::None,
     };
     for key in 0..u64::from(KEYS) {
@@ -237,7 +237,7 @@ async fn reads_agree(stores: &Stores, hosts: &[usize]) {
     }
 }
 
-/// Runs seeds, and shows that the runs met what they are for.
+/// Runs seeds, and checks that they have exercised the rules.
 #[test]
 #[ignore = "slow"]
 fn nothing_acknowledged_is_lost_and_all_become_equal() {
@@ -266,7 +266,7 @@ fn nothing_acknowledged_is_lost_and_all_become_equal() {
         ("reads that had to see a write", sum(|met| met.looked as u64)),
     ];
     println!("{} seeds met {met:?}, stale {}", all.len(), sum(|met| met.stale));
-    // A single seed may be lucky.
+    // A single seed may miss a kind of event.
     if all.len() >= 30 {
         assert!(met.iter().all(|(_, count)| *count > 0), "{met:?}");
     }
@@ -282,8 +282,8 @@ fn nothing_acknowledged_is_lost_when_the_power_fails() {
     });
 }
 
-/// PROTOCOL.md §6.5.6, §6.8.6: what all replicas have had is kept, and all become equal and
-/// take writes again.
+/// PROTOCOL.md §6.5.6, §6.8.6: a write that all replicas acknowledged survives. The replicas
+/// converge and take writes again.
 #[test]
 #[ignore = "slow"]
 fn nothing_that_all_have_had_is_lost_when_replicas_are_forgotten() {

@@ -112,7 +112,7 @@ impl Operator {
             Change::Forget => self.shrink(self.draw(&[1, 2, REPLICAS_MAX]).min(spare), end).await,
             Change::RestartAll => self.restart_all(end).await,
             Change::EmptyDisk => self.empty_disk(end).await,
-            Change::ReplaceHost => self.replace_host(self.some(1)[0], &[0, 3_000, 10_000]).await,
+            Change::ReplaceHost => self.replace_host(self.some(1)[0]).await,
             Change::RepeatedDeaths => self.lose_hosts_repeatedly().await,
             Change::InterruptedJoin => self.interrupt_join().await,
             Change::NewIds => self.change_ids().await,
@@ -253,10 +253,10 @@ impl Operator {
         self.start(&[host]).await;
     }
 
-    pub(super) async fn replace_host(&self, host: u32, after_millis: &[u64]) {
+    pub(super) async fn replace_host(&self, host: u32) {
         self.deployment.within(2 * LONG, || self.is_whole()).await;
         self.stop(&[host], End::Crash).await;
-        self.pause(after_millis).await;
+        self.pause(&[0, 3_000, 10_000]).await;
         while (self.site)(self.unused.get()) != (self.site)(host) {
             self.unused.set(self.unused.get() + 1);
         }

@@ -7,19 +7,20 @@ use chinwag_sim::secs;
 use super::{HOSTS, LONG, Operator};
 use crate::deployment::End;
 
-/// The waits for so many dead hosts overlap for longer than a tombstone may stay.
+/// The number of deaths in a row. Together, their waits last longer than a tombstone may stay.
 pub(super) const DEATHS: usize = 4;
 
 impl Operator {
     /// Replaces hosts at such a pace that one is always pending, and judges the age of tombstones.
     pub(super) async fn lose_hosts_repeatedly(&self) {
         let (world, mut first_seen) = (&self.deployment.world, BTreeMap::new());
+        let age_max = 2 * LONG + self.detection_lag();
         for _ in 0..DEATHS {
             let has_spare = |host: &u32| {
                 (self.unused.get()..HOSTS).any(|it| (self.site)(it) == (self.site)(*host))
             };
             let Some(host) = self.some(self.count()).into_iter().find(has_spare) else { return };
-            self.replace_host(host, &[10_000]).await;
+            self.replace_host(host).await;
             if !self.are_ready().await {
                 return;
             }
@@ -28,7 +29,7 @@ impl Operator {
                 for version in
                     self.replicas.borrow().iter().flat_map(|it| self.deployment.tombstones(*it))
                 {
-                    if world.now() > *first_seen.entry(version).or_insert(world.now()) + 2 * LONG {
+                    if world.now() > *first_seen.entry(version).or_insert(world.now()) + age_max {
                         self.fail(&format!("a tombstone stays: {version}"));
                     }
                 }

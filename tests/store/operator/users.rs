@@ -13,7 +13,8 @@ use super::super::cluster::contents;
 use super::super::deployment::{Deployment, id_of};
 use super::sites::host_of;
 
-/// Users write one of so many latest keys. A later write therefore seldom hides a lost one.
+/// The number of latest keys that users write. Older keys stay as they are, so that no later write
+/// hides a lost one.
 const RECENT: u32 = 3;
 
 /// The most reads and writes that begin at once on one replica, which runs them as a group.
@@ -34,7 +35,8 @@ struct Record {
     values: BTreeMap<(u64, Version), Option<Bytes>>,
     /// The hosts that acknowledged each write, unless the operator has stopped them since.
     holders: BTreeSet<(u32, Version)>,
-    /// The version of the latest delete that may have happened; `None` while it is not known.
+    /// The version of each delete that may be stored, by its key, host and round. It is `None`
+    /// while the result is unknown.
     deletes: BTreeMap<(u64, u32, u32), Option<Version>>,
     /// The writes that were acknowledged before a host started with an empty disk, until that host
     /// is ready.
@@ -71,7 +73,7 @@ impl Record {
 
     /// Returns whether `found` is the write `due` of `key`, or a later state.
     fn is_current(&self, key: u64, due: Acknowledged, found: Option<&Document>) -> bool {
-        // A tombstone is purged in the end, and an older one may outlive it.
+        // Once a delete is purged, the key is absent or shows the tombstone of an earlier delete.
         found.is_some_and(|found| found.version >= due.version)
             || found.is_none_or(Document::is_tombstone) && self.may_be_deleted(key, due.version)
     }
@@ -88,7 +90,8 @@ impl Record {
         self.violations.entry(oracle).or_insert(what);
     }
 
-    /// Judges a value by the version with which it was written or read before.
+    /// Judges a result that has no version. Values are unique, so an earlier write or read gives
+    /// the version. A value that neither has shown yet passes.
     fn judge_unversioned(
         &mut self,
         oracle: &'static str,
@@ -209,8 +212,7 @@ impl Users {
             .await
             .map_err(|why| format!("host {host} cannot export: {why}"))?;
         let exported = BTreeMap::from_iter(documents_in(&backup, "k"));
-        // The values of the operator's own key repeat, so they name no version.
-        for (key, due) in due.into_iter().filter(|(key, _)| *key != u64::from(u32::MAX)) {
+        for (key, due) in due {
             self.record().judge_unversioned(
                 "an export misses a write",
                 host,
@@ -316,7 +318,7 @@ impl Users {
         record.due_at_ready.clear();
     }
 
-    /// Returns how many results were judged, or what an oracle has found.
+    /// Returns how many results were judged, or the violations.
     pub(super) fn verdict(&self) -> Result<u64, String> {
         let record = self.record();
         let found = record.violations.iter().map(|(oracle, what)| format!("{oracle}: {what}"));

@@ -33,8 +33,7 @@ impl StoreExtension {
         Self { storage: Arc::new(Arc::new(storage)), config: Config::default() }
     }
 
-    /// Sets how long a read or write waits for other replicas. Default 5 s. A `get` that was sent
-    /// together with others, and is tried again alone, can take a quarter longer.
+    /// Sets how long a read or write waits for other replicas. Default 5 s.
     ///
     /// A message of an exchange (a comparison of two replicas) has up to about 4 MiB and may take
     /// twelve times as long. Raise the timeout for links below 1 Mbit/s.
@@ -73,8 +72,8 @@ impl StoreExtension {
 
     /// Sets how long an absent replica is waited for. Default one week.
     ///
-    /// Until then a voter counts for quorums, and blocks all purges. A removed replica that has not
-    /// handed over its documents blocks those of the tombstones that it may lack.
+    /// Until then an absent voter counts for quorums, and the tombstones that it may lack are not
+    /// purged. Purges also wait for a removed replica that has not handed over its documents.
     /// [`Store::forget`] ends the wait sooner.
     #[must_use]
     pub fn forget_after(mut self, time: Duration) -> Self {
@@ -107,6 +106,10 @@ impl StoreExtension {
     /// Turn it off once the store exists. Otherwise empty replicas that reach only each other found
     /// a second store, whose reads miss the writes of the first until the two merge. With `false`,
     /// an empty replica is not ready until it has reached a store or a replica that founds one.
+    ///
+    /// If one of two stores purges a delete before they merge, the key gets the other's value,
+    /// however old. Either roster can win the merge. If the winner has no live majority, `Quorum`
+    /// fails until you start or forget its absent voters.
     #[must_use]
     pub fn may_found(mut self, may_found: bool) -> Self {
         self.config.may_found = may_found;

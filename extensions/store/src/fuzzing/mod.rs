@@ -39,6 +39,6 @@ impl Digest {
 
     /// Returns the version and key of every tombstone, oldest first.
     pub fn tombstones(&self) -> Vec<(Version, Key)> {
-        self.0.oldest_tombstones(usize::MAX).cloned().collect()
+        self.0.tombstones_after(None).cloned().collect()
     }
 }

@@ -130,11 +130,6 @@ impl Index {
         self.tombstones.contains(&(version, key.clone()))
     }
 
-    /// Returns up to `max` tombstones, oldest first.
-    pub(crate) fn oldest_tombstones(&self, max: usize) -> impl Iterator<Item = &(Version, Key)> {
-        self.tombstones.iter().take(max)
-    }
-
     /// Returns the tombstones that follow `after`, oldest first.
     pub(crate) fn tombstones_after(
         &self,

@@ -259,7 +259,7 @@ impl Replica {
     /// (sequence number). Call it before reading the documents or choosing their versions
     /// (PROTOCOL.md §6.5.2). `ticket` comes from the receiver's `Stale` reply, if there was
     /// one.
-    pub(crate) fn origin(&self, ticket: Option<Ticket>) -> Result<FreshnessClaim, Failure> {
+    pub(crate) fn freshness(&self, ticket: Option<Ticket>) -> Result<FreshnessClaim, Failure> {
         let turn = self.turn()?;
         let cleansed = lock(&self.state).ledger.cleansed;
         Ok(Freshness { turn, cleansed, ticket: ticket.unwrap_or_default() }.into())

@@ -167,7 +167,7 @@ impl Replica {
         self.become_keeper().await?;
         let _gate = self.enter(keyspace).await?;
         // The gate is held, so no purge happens between taking the turn and reading the index.
-        let origin = (self.origin(None)?, self.badge());
+        let origin = (self.freshness(None)?, self.badge());
         let wall = self.node()?.now().wall;
         if self.is_clock_wrong()? {
             return Err(WriteError::Clock);

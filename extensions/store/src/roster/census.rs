@@ -262,8 +262,8 @@ impl<'a> Census<'a> {
     /// members that have left, each with whether it ran an earlier release.
     pub(crate) fn reviewed(&self, wall: WallTime, leavers: &[(NodeId, bool)]) -> State {
         let (mut state, roster) = (self.state.clone(), self.roster());
-        // A replica that may be among the founders of a roster must be a keeper before it votes.
-        if state.is_seated() || !self.peers.is_empty() && self.peers.iter().all(Peer::is_joining) {
+        // A new replica must be a keeper before it votes.
+        if state.is_seated() {
             state.begin_first_term(wall);
         }
         // New replicas without a roster do not record each other, so none waits for another later.

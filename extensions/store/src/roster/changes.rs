@@ -91,6 +91,18 @@ impl Census<'_> {
             self.voting_peers().any(|peer| peer.is_old) || self.merging().contains(&self.state.me);
         let is_due = |peer: &&Peer<'_>| needs_all || peer.data_center == self.data_center;
         self.voting_peers().filter(is_due).all(|peer| compared.contains(&peer.id))
+            && (self.state.own_record().admission.term > 0 || self.is_known_as_keeper())
+    }
+
+    /// Returns whether so many voters hold the local replica's record that it reaches every later
+    /// roster (PROTOCOL.md §6.10.2). Absent voters that are no keepers are not needed.
+    fn is_known_as_keeper(&self) -> bool {
+        let agrees = |it: &&Peer<'_>| it.heard.is_some_and(|it| self.state.agrees(&it.badge));
+        let holders = self.peers.iter().filter(agrees).map(|peer| peer.id);
+        let holders = holders.filter(|id| !self.is_gone(*id)).collect();
+        self.suffice(&self.with_me(&holders), |id| {
+            !self.is_live(id) && !self.state.keepers().contains(id)
+        })
     }
 
     fn with_me(&self, ids: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
@@ -162,8 +174,12 @@ impl Census<'_> {
             (self.has_left(id) || !self.is_live(id) && is_near(it)) && !self.is_last_of_site(id)
         };
         let absent = || voters.iter().find(|(id, it)| is_replaced(**id, it));
+        let is_silent = |it: &Peer<'_>| it.data_center == self.data_center && it.heard.is_none();
         match gone.or_else(|| absent().map(|(id, _)| id)) {
             Some(id) => Some(Change::Remove(*id)),
+            // A silent voter may be the one that this replica replaces. Adding a voter beside a dead
+            // one would raise the quorum, so wait until it answers or is declared dead.
+            None if self.voting_peers().any(is_silent) => None,
             None if voters.len() < ROSTER_MAX => Some(Change::Add(self.state.me, self.own_voter())),
             None => None,
         }
@@ -171,6 +187,14 @@ impl Census<'_> {
 
     pub(super) fn own_voter(&self) -> Voter {
         Voter { storage: self.state.agreement.storage, data_center: Some(self.data_center.into()) }
+    }
+
+    /// Returns the other live replicas in `roster` that have begun no term.
+    pub(crate) fn new_peers_in(&self, roster: &Roster) -> Vec<NodeId> {
+        let terms = self.peers.iter().filter_map(|peer| peer.heard?.badge.keeper(peer.id));
+        let new =
+            terms.filter(|(it, term)| *term == TERM_BEFORE && roster.seats(it.id, it.storage));
+        new.map(|(keeper, _)| keeper.id).collect()
     }
 
     /// Returns a new roster if the local replica should create one now without a ballot. That
@@ -205,13 +229,6 @@ impl Census<'_> {
         }
         let can_vote = |id: &NodeId| !self.is_live(*id) && !self.is_gone(*id);
         if !self.voting().is_empty() || roster.voters().keys().any(can_vote) {
-            return None;
-        }
-        let is_new = |peer: &Peer<'_>| {
-            peer.heard.and_then(|it| it.badge.suffix).is_some_and(|it| it.term == TERM_BEFORE)
-        };
-        if self.peers.iter().any(is_new) {
-            // It begins its first term as soon as it sees that there is no voter.
             return None;
         }
         let peers = new_peers().map(|peer| (peer.id, peer.voter()));

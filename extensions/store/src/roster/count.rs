@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chinwag::protocol::time::WallTime;
 use chinwag::{Consistency, NodeId};
 
 use super::census::{Census, Peer};
@@ -124,6 +125,15 @@ impl Census<'_> {
                 || is_shrinking()
                 || self.has_moved(self.state.me, self.data_center)
                 || self.peers.iter().any(is_moving))
+    }
+
+    /// Returns whether the replica has just taken the roster of another store, and gossip may yet
+    /// show its voters as live.
+    pub(crate) fn expects_voters(&self, wall: WallTime) -> bool {
+        let is_expected = |id: &NodeId| !self.is_away_for(*id, self.config.timeout, wall);
+        self.state.agreement.keeps_all
+            && !self.state.is_seated()
+            && self.missing().iter().any(is_expected)
     }
 
     /// Returns whether `id` is a voter whose data centre in the roster differs from `data_center`.

@@ -83,6 +83,11 @@ impl Record {
         Self { term: number, ..Self::default() }
     }
 
+    /// Returns the record of a new replica, which has begun no term.
+    pub(crate) fn of_new_replica() -> Self {
+        Self { released: TERM_BEFORE, ..Self::of_term(TERM_BEFORE) }
+    }
+
     /// Returns whether the replica is a keeper.
     pub(crate) const fn is_open(&self) -> bool {
         self.term > self.released

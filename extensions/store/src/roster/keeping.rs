@@ -52,8 +52,7 @@ impl State {
     /// Gives the replica a record, if it has none.
     pub(super) fn enter_keepers(&mut self) {
         if self.own_record() == Record::default() {
-            let new = Record { released: TERM_BEFORE, ..Record::of_term(TERM_BEFORE) };
-            self.note_own(self.upgraded_record().unwrap_or(new));
+            self.note_own(self.upgraded_record().unwrap_or_else(Record::of_new_replica));
         }
     }
 
@@ -87,8 +86,8 @@ impl State {
         self.advance_unsettled();
     }
 
-    /// Returns whether the storage has had no term. It has then neither taken a write nor asked
-    /// for a vote, so no purge has to wait for it (PROTOCOL.md §6.10.1).
+    /// Returns whether the storage has had no term. It has then neither taken a write nor voted,
+    /// so no purge has to wait for it (PROTOCOL.md §6.10.1).
     pub(crate) fn is_new(&self) -> bool {
         self.join.is_joining && self.keeping.terms.is_empty() && !self.own_record().is_open()
     }

@@ -8,7 +8,7 @@ use chinwag::{NodeId, Timestamp};
 
 use super::Site;
 use super::census::{Census, Peer};
-use super::keepers::KeeperId;
+use super::keepers::{KeeperId, Record};
 use super::state::State;
 
 impl Census<'_> {
@@ -103,6 +103,23 @@ impl Census<'_> {
         let keepers = self.state.keepers().open().map(|(keeper, _)| keeper.id);
         let ids: BTreeSet<NodeId> = self.missing().into_iter().chain(keepers).collect();
         ids.into_iter().filter(|id| !self.is_live(*id) && self.owes_hand_over(*id)).collect()
+    }
+
+    /// Returns whether the live replicas may confirm a purge: all of them vote, and they are a
+    /// majority (PROTOCOL.md §6.5.3).
+    pub(crate) fn may_purge(&self) -> bool {
+        2 * self.voting().len() > self.roster().voters().len()
+            && self.peers.iter().all(|peer| self.votes(peer) && !peer.is_old)
+    }
+
+    /// Returns the replicas whose receipts a purge needs: the keepers outside the roster, and the
+    /// absent voters unless they are new.
+    pub(crate) fn unable_to_confirm(&self) -> Vec<KeeperId> {
+        let absent = self.roster().voters().iter().filter(|(id, _)| !self.is_live(**id));
+        let absent = absent.map(|(id, voter)| KeeperId { id: *id, storage: voter.storage });
+        let absent =
+            absent.filter(|it| self.state.keepers().record(*it) != Record::of_new_replica());
+        absent.chain(self.state.unseated_keepers().map(|(keeper, _)| keeper)).collect()
     }
 
     /// Returns the live replicas of a store that has lost a merge, if they do not vote yet and the

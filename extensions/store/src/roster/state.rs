@@ -150,7 +150,7 @@ impl State {
         if !self.is_seated() {
             self.start_joining();
             self.agreement.keeps_all |= former.is_some_and(|former| former != origin);
-        } else if origin != Origin::UPGRADED && former != Some(origin) {
+        } else if origin != Origin::UPGRADED && former != Some(origin) && !self.is_new() {
             // This replica is a founder of the new roster, so it has missed no purge.
             self.finish_joining();
         }

@@ -50,6 +50,7 @@ fn empty() -> State {
 /// Returns replica 1 once it has adopted a roster of these voters.
 fn holding(voters: &[u64]) -> State {
     let mut state = empty();
+    state.begin_first_term(WallTime::from_nanos(0));
     state.handle_roster(&roster(7, ORIGIN, voters));
     state
 }

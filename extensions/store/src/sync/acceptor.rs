@@ -31,6 +31,10 @@ pub(crate) async fn vote(
         arrived
     };
     match motion {
+        // The proposer is about to found a roster with this replica (PROTOCOL.md §6.10.1).
+        Motion::Prepare { removes: None, .. } if replica.state().is_new() => {
+            replica.become_keeper().await.map(|()| Vote::default())
+        }
         Motion::Prepare { ballot, removes } => {
             if replica.census(|census| removes.is_some_and(|id| census.objects(proposer, id)))? {
                 return Ok(Vote::default());

@@ -2,57 +2,37 @@
 //! differences (PROTOCOL.md §6.4).
 
 mod bootstrap;
+mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use chinwag::protocol::time::Instant;
-use chinwag::{Client, Code, Handler, Message, NodeId, Received, Reply, Status, Timestamp};
+use chinwag::{Code, NodeId, Status, Timestamp};
 
-use crate::model::document::{Document, Entry, Version};
+use crate::model::document::{Entry, Version};
 use crate::model::key::Key;
-use crate::model::limits::{
-    BATCH_MAX, COMPARE_MAX, EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX, KEYSPACES_MAX, LISTED_MAX,
-    RANGES_MAX,
-};
+use crate::model::limits::{BATCH_MAX, COMPARE_MAX, KEYSPACES_MAX, LISTED_MAX, RANGES_MAX};
 use crate::model::lock;
 use crate::model::range::{CHILDREN, DEPTH_MAX, Range, hash_of};
 use crate::replica::index::Listed;
-use crate::replica::taking::Sender;
-use crate::replica::wire::{
-    self, ArchivedCompared, ArchivedFetched, ArchivedReplicateReply, ArchivedRootsReply, Compare,
-    Fetch, Freshness, Invalid, Replicate, ReplicateReply,
-};
+use crate::replica::wire::{self, ArchivedCompared, ArchivedRootsReply, Compare, Invalid};
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::{Badge, Phase};
 use crate::roster::ledger::Statement;
 use crate::roster::state::State;
 use crate::sync::evidence::Tick;
-use crate::sync::peers::{self, NOT_A_REPLICA};
+use crate::sync::peers;
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 
-/// The error message for an exchange that has reached its deadline.
-const TOO_LONG: &str = "the exchange took too long, and goes on with the next one";
-
-/// The error message for an exchange that sent `EXCHANGE_IDLE_MAX` requests in a row without
-/// transferring a newer document.
-const IDLE: &str = "not allowed: an exchange that moves nothing";
-
-/// The error message for an exchange whose peer has stopped voting or has replaced its storage.
-const EMPTIED: &str = "the peer has lost its storage or its vote during the exchange";
+pub(crate) use transfer::is_unfinished;
+use transfer::{EMPTIED, Transfer};
 
 /// The number of `Compare` requests after which pending differences are transferred even if they do
 /// not fill a message. An interrupted exchange resumes from the last such checkpoint.
 const ROUNDS_MAX: usize = 16;
-
-/// Returns whether an exchange that failed with `status` should be retried without waiting for the
-/// regular interval.
-pub(crate) fn is_unfinished(status: &Status) -> bool {
-    [TOO_LONG, IDLE, EMPTIED, NOT_A_REPLICA].contains(&&*status.message)
-}
 
 /// The goal of an exchange: to make both replicas equal, or only to send the local documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,14 +46,10 @@ pub(crate) enum Purpose {
 pub(crate) struct Exchange<'a> {
     shared: &'a Shared,
     replica: &'a Arc<Replica>,
-    client: Client<StoreService>,
+    transfer: Transfer<'a>,
     peer: NodeId,
     terms: Terms,
     begun: Tick,
-    /// The time after which the exchange sends no more requests.
-    deadline: Instant,
-    /// The number of requests since a transfer last gave either side a newer document.
-    idle: AtomicUsize,
     /// The number of dropped documents that are newer than the replica's latest hand-over.
     lost: AtomicUsize,
 }
@@ -173,16 +149,12 @@ impl<'a> Exchange<'a> {
             true => Surplus::Sent(Timestamp::default()),
             false => Surplus::Kept,
         };
-        // On a slow link, a batch takes far longer than the timeout of a user's write.
-        let time_max = timeout.saturating_mul(EXCHANGE_TIMEOUTS_MAX);
-        let node = replica.node()?;
-        let (client, deadline) = (client.timeout(time_max), node.now().mono + time_max);
-        let epoch = node.members().get(peer).map(|member| member.epoch.get());
-        drop(node);
-        let (terms, idle) = (Terms { epoch, badge, fetches: !is_handing_over, surplus }, 0.into());
-        let mut exchange =
-            Self { shared, replica, client, peer, terms, begun, deadline, idle, lost: 0.into() };
-        if is_voter && is_behind && shared.readiness.must_cleanse(&state) {
+        let epoch = replica.node()?.members().get(peer).map(|member| member.epoch.get());
+        let terms = Terms { epoch, badge, fetches: !is_handing_over, surplus };
+        let transfer = Transfer::new(replica, peer, badge)?;
+        let mut exchange = Self { shared, replica, transfer, peer, terms, begun, lost: 0.into() };
+        // A peer that lacks this replica's record may still purge without it.
+        if is_voter && is_behind && state.agrees(&badge) && shared.readiness.must_cleanse(&state) {
             exchange.cleanse(&state, &theirs, &roots).await?;
         }
         let begun = exchange.keyspaces(&roots).await?;
@@ -209,7 +181,8 @@ impl<'a> Exchange<'a> {
             return Ok(());
         }
         replica.raise_floor(theirs.floor).await?;
-        if theirs.floor > Timestamp::default() && !replica.census(|census| census.keeps_all())? {
+        // A peer without a floor may have missed a purge. The walk then fetches its tombstones.
+        if !replica.census(|census| census.keeps_all())? {
             let surplus = replace(&mut self.terms.surplus, Surplus::Dropped(theirs.floor));
             let walked = self.keyspaces(roots).await;
             self.report_loss();
@@ -295,7 +268,8 @@ impl<'a> Exchange<'a> {
             let stack = &mut differences.compare;
             let ranges: Vec<Range> = stack.split_off(stack.len().saturating_sub(COMPARE_MAX));
             let asked = ranges.iter().map(|range| (range.depth, range.start)).collect();
-            let reply = self.ask(&Compare { keyspace: name.to_owned(), ranges: asked }).await?;
+            let reply =
+                self.transfer.ask(&Compare { keyspace: name.to_owned(), ranges: asked }).await?;
             if reply.len() != ranges.len() {
                 return Err(self.replica.refuse("the number of answers"));
             }
@@ -424,8 +398,6 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    // ---- transferring ----
-
     /// Transfers the pending differences if they fill a message, and otherwise does nothing.
     async fn move_some(&self, name: &str, differences: &mut Differences) -> Result<(), Status> {
         if differences.fetch.len() >= RANGES_MAX || differences.surplus.len() >= BATCH_MAX {
@@ -439,7 +411,7 @@ impl<'a> Exchange<'a> {
             Differences { compare: take(&mut differences.compare), ..Differences::default() };
         let Differences { fetch, mut surplus, .. } = replace(differences, rest);
         for ranges in fetch.chunks(RANGES_MAX) {
-            self.fetch(name, ranges).await?;
+            self.transfer.fetch(name, ranges).await?;
         }
         // The floor does not apply to own writes that were never handed over. Versions up to 0.1.4
         // would refuse them.
@@ -454,7 +426,8 @@ impl<'a> Exchange<'a> {
                     entry.version.stamp > floor || is_upgraded && is_unsettled(entry)
                 });
                 for entries in surplus.chunks(BATCH_MAX) {
-                    self.push(name, entries.iter().map(|entry| entry.key.clone()).collect())
+                    self.transfer
+                        .push(name, entries.iter().map(|entry| entry.key.clone()).collect())
                         .await?;
                 }
             }
@@ -471,107 +444,6 @@ impl<'a> Exchange<'a> {
         }
         Ok(())
     }
-
-    async fn fetch(&self, name: &str, mut ranges: &[Range]) -> Result<(), Status> {
-        let mut after: Option<Key> = None;
-        while !ranges.is_empty() {
-            let asked = ranges.iter().map(|range| (range.depth, range.start)).collect();
-            let from = after.as_ref().map(|key| key.as_bytes().to_vec());
-            let ticket = self.replica.ticket()?;
-            let fetch = Fetch { keyspace: name.to_owned(), ranges: asked, after: from };
-            let reply = self.ask(&fetch).await?;
-            let bounds = self.replica.bounds()?;
-            let documents = self.replica.checked(wire::documents(&reply.documents, &bounds))?;
-            let origin = self.replica.checked(reply.origin.check_answer(ticket))?;
-            let more = self.replica.checked(rest_of(&reply, ranges, after.as_ref()))?;
-            let count = documents.len();
-            match self.take(name, origin, documents).await? {
-                ReplicateReply::Kept { .. } => self.replica.counters().fetched += count as u64,
-                _ => return Err(not_allowed("to take in what it gave")),
-            }
-            let Some((at, next)) = more else { return Ok(()) };
-            (ranges, after) = (&ranges[at..], next);
-        }
-        Ok(())
-    }
-
-    /// Stores documents from a reply of the peer. Resets the count of idle requests if any document
-    /// is newer than the local one.
-    async fn take(
-        &self,
-        name: &str,
-        origin: Freshness,
-        documents: Vec<(Key, Document)>,
-    ) -> Result<ReplicateReply, Failure> {
-        let is_newer = |(key, document): &(Key, Document)| {
-            self.replica.index(name, |index| index.version(key)) < Some(document.version)
-        };
-        if documents.iter().any(is_newer) {
-            self.idle.store(0, Relaxed);
-        }
-        let sender = Sender { id: self.peer, origin, badge: self.terms.badge };
-        self.replica.take(sender, name, documents).await
-    }
-
-    async fn push(&self, name: &str, mut keys: Vec<Key>) -> Result<(), Status> {
-        let (mut is_again, mut ticket) = (false, None);
-        while !keys.is_empty() {
-            self.may_ask()?;
-            let (origin, badge) = (self.replica.origin(ticket)?, self.replica.badge());
-            let got = self.replica.get_some(name, &keys).await.map_err(Failure::Storage)?;
-            let documents = self.replica.docs(&got)?;
-            let count = documents.len();
-            let message = Replicate { origin, keyspace: name.to_owned(), documents };
-            match *self.body_of(peers::send(&self.client, &message, badge).await?)? {
-                ArchivedReplicateReply::Kept { newer } => {
-                    if (newer.to_native() as usize) < count {
-                        self.idle.store(0, Relaxed);
-                    }
-                    self.replica.counters().pushed += count as u64;
-                    keys.drain(..got.len());
-                    is_again = false;
-                }
-                ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
-                    (is_again, ticket) = (true, Some(given.check()));
-                }
-                _ => return Err(not_allowed("it did not take what it was given")),
-            }
-        }
-        Ok(())
-    }
-
-    /// Sends a request to the peer and returns the reply's body. Fails if the exchange has reached
-    /// its limits, or if the peer has lost its storage or vote.
-    async fn ask<M: Message>(&self, question: &M) -> Result<Received<M::Reply>, Status>
-    where
-        StoreService: Handler<M>,
-    {
-        self.may_ask()?;
-        self.body_of(self.client.request::<M>(question).send().await?)
-    }
-
-    /// Returns the body of `reply`. Fails if the peer has replaced its storage or become joining
-    /// since the exchange began: an emptied peer would make the local replica seem up to date.
-    fn body_of<M: Message>(&self, reply: Reply<M>) -> Result<Received<M::Reply>, Status> {
-        let (then, now) = (self.terms.badge, self.replica.checked(Badge::of(&reply.headers))?);
-        let storage = |badge: Badge| badge.holder.map(|holder| holder.storage);
-        if storage(now) != storage(then) || now.is_joining() && !then.is_joining() {
-            return Err(Status::new(Code::AppError, EMPTIED));
-        }
-        Ok(reply.body)
-    }
-
-    /// Counts one request. Fails if the exchange is past its deadline or has sent too many requests
-    /// without progress, so that a peer cannot prolong it forever (PROTOCOL.md §6.4.5).
-    fn may_ask(&self) -> Result<(), Status> {
-        if self.replica.node()?.now().mono >= self.deadline {
-            return Err(Status::new(Code::AppError, TOO_LONG));
-        }
-        if self.idle.fetch_add(1, Relaxed) >= EXCHANGE_IDLE_MAX {
-            return Err(Status::new(Code::AppError, IDLE));
-        }
-        Ok(())
-    }
 }
 
 /// Validates a `Roots` reply, and returns the peer's root hash for each keyspace.
@@ -580,31 +452,6 @@ fn roots_of(reply: &ArchivedRootsReply) -> Result<BTreeMap<String, u64>, Invalid
         return Err(Invalid("the number of its keyspaces"));
     }
     reply.roots.iter().map(|it| Ok((wire::keyspace(&it.0)?.to_owned(), it.1.to_native()))).collect()
-}
-
-/// Returns the resume point of a fetch: an index into `ranges`, and the last key covered in that
-/// range. Returns `None` if the fetch is complete. Fails unless the point is past `after`, because
-/// the fetch might never end.
-fn rest_of(
-    reply: &ArchivedFetched,
-    ranges: &[Range],
-    after: Option<&Key>,
-) -> Result<Option<(usize, Option<Key>)>, Invalid> {
-    let Some(more) = reply.more.as_ref() else { return Ok(None) };
-    let at = more.0.to_native() as usize;
-    let next = more.1.as_ref().map(|key| wire::key(key)).transpose()?;
-    let range = ranges.get(at).ok_or(Invalid("to go on beyond the end"))?;
-    let goes_on = match (next.as_ref().map(|key| (hash_of(key), key)), after) {
-        (None, _) => at > 0,
-        (Some((hash, _)), _) if hash < range.start || hash > range.end() => false,
-        (Some(place), Some(after)) if at == 0 => place > (hash_of(after), after),
-        (Some(_), _) => true,
-    };
-    if goes_on { Ok(Some((at, next))) } else { Err(Invalid("an answer that does not go on")) }
-}
-
-fn not_allowed(what: &str) -> Status {
-    Status::new(Code::AppError, format!("not allowed: {what}"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! [`Janitor`]: purges old tombstones once every keeper has confirmed them (PROTOCOL.md §6.5).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chinwag::protocol::time::{WallTime, nanos};
@@ -15,6 +15,7 @@ use crate::replica::wire::{ArchivedTicket, Confirm, Named, Purge, ReadTurn};
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::Badge;
 use crate::roster::census::Census;
+use crate::roster::keepers::KeeperId;
 use crate::roster::state::State;
 use crate::sync::peers;
 use crate::sync::service::StoreService;
@@ -22,8 +23,8 @@ use crate::sync::service::StoreService;
 /// The task that purges old tombstones. Every replica runs it, but only the live voter with the
 /// lowest id acts.
 ///
-/// Each step of a purge returns `None` if nothing can be purged this time: a voter is absent or has
-/// not confirmed, or a call or the storage has failed.
+/// Each step of a purge returns `None` if nothing can be purged this time: a keeper has not
+/// confirmed, or a call or the storage has failed.
 pub(crate) struct Janitor {
     replica: Arc<Replica>,
 }
@@ -81,14 +82,20 @@ impl Janitor {
                 self.replica.tombstones(&keyspace, before).take_while(|_| self.is_first())
             {
                 let (state, count) = (self.replica.state(), tombstones.len());
-                let Some(turns) = self.keep_receipted(&state, &keyspace, &mut tombstones) else {
+                let (voters, absent) =
+                    self.replica.census_of(&self.replica.node()?, &state, |it| {
+                        (it.may_purge().then(|| it.voting()), it.unable_to_confirm())
+                    });
+                let turns = self.keep_receipted(&absent, &keyspace, &mut tombstones);
+                let Some((voters, turns)) = voters.zip(turns) else {
                     is_complete = false;
                     break;
                 };
                 is_complete &= tombstones.len() == count;
                 if tombstones.is_empty() {
                     yield_now().await;
-                } else if self.purge(&state, &keyspace, &tombstones, turns).await.is_none() {
+                } else if self.purge(&state, &voters, &keyspace, &tombstones, turns).await.is_none()
+                {
                     // The next round retries with fresh state.
                     is_complete = false;
                     break;
@@ -107,17 +114,17 @@ impl Janitor {
         self.replica.census(is_first).unwrap_or(false)
     }
 
-    /// Keeps those `tombstones` of which each keeper outside the roster has given a receipt, and
+    /// Keeps those `tombstones` of which each of the keepers `absent` has given a receipt, and
     /// returns the turns of these keepers. Returns `None` if one has given no receipt at all.
     fn keep_receipted(
         &self,
-        state: &State,
+        absent: &[KeeperId],
         keyspace: &str,
         tombstones: &mut Tombstones,
     ) -> Option<Turns> {
         let (receipts, mut turns) = (lock(&self.replica.receipts), Turns::new());
-        for (keeper, _) in state.unseated_keepers() {
-            let held = receipts.get(&keeper)?;
+        for keeper in absent {
+            let held = receipts.get(keeper)?;
             tombstones.retain(|tombstone| held.contains(keyspace, tombstone));
             let turn = turns.entry(keeper.id).or_default();
             *turn = held.turn.max(*turn);
@@ -125,41 +132,33 @@ impl Janitor {
         Some(turns)
     }
 
-    /// Purges one batch in two phases: every voter confirms the tombstones under the roster and
-    /// keepers of `state`, and then all remove them. `turns` has those of the other keepers.
-    /// Returns `None` if a voter is absent, a live replica is joining or of an earlier release, or
-    /// a step fails.
+    /// Purges one batch in two phases: the live `voters` confirm the tombstones under the roster
+    /// and keepers of `state`, and then all remove them. `turns` has those of the other keepers.
     async fn purge(
         &self,
         state: &State,
+        voters: &BTreeSet<NodeId>,
         keyspace: &str,
         tombstones: &Tombstones,
         mut turns: Turns,
     ) -> Option<()> {
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let (replica, badge) = (&self.replica, state.badge(true, &self.replica.config));
-        let (roster, me) = (state.roster(), replica.me);
-        let are_all_there = |census: &Census<'_>| {
-            census.voting().len() == roster.voters().len()
-                && census.peers.iter().all(|peer| census.votes(peer) && !peer.is_old)
-        };
-        if !replica.census(are_all_there).ok()? {
-            return None;
-        }
+        let me = replica.me;
         // This replica confirms like every other voter: it holds the tombstones durably, and its
         // later messages get later turns.
         if !replica.amend(|state| state.handle_confirm(&badge, horizon)).await.ok()? {
             return None;
         }
         turns.insert(me, replica.turn().ok()?);
-        let (origin, name) = (replica.origin(None).ok()?, keyspace.to_owned());
+        let (origin, name) = (replica.freshness(None).ok()?, keyspace.to_owned());
         let message = Confirm {
             origin,
             keyspace: name,
             tombstones: Named::all_of(tombstones),
             without: Vec::new(),
         };
-        let others = || roster.voters().keys().copied().filter(|id| *id != me);
+        let others = || voters.iter().copied().filter(|id| *id != me);
         let confirmed = join_all(others().map(|id| self.confirm(id, &message, state))).await;
         for (id, turn) in others().zip(confirmed) {
             turns.insert(id, turn?);
@@ -178,7 +177,7 @@ impl Janitor {
         let ticket = reply.body.stale.as_ref().map(ArchivedTicket::check);
         if let Some(ticket) = ticket {
             // Resend the same tombstones: even one that was purged meanwhile cannot revive a key.
-            let origin = self.replica.origin(Some(ticket)).ok()?;
+            let origin = self.replica.freshness(Some(ticket)).ok()?;
             reply =
                 peers::send(&client, &Confirm { origin, ..message.clone() }, badge).await.ok()?;
         }

@@ -71,7 +71,7 @@ impl Replica {
     /// Returns the age of the oldest tombstone, or zero if there is none.
     pub(crate) fn tombstone_age(&self) -> Duration {
         let oldest =
-            |name: &String| self.index(name, |it| Some(it.oldest_tombstones(1).next()?.0.stamp));
+            |name: &String| self.index(name, |it| Some(it.tombstones_after(None).next()?.0.stamp));
         let Some(stamp) = self.keyspaces().iter().filter_map(oldest).min() else {
             return Duration::ZERO;
         };

@@ -9,6 +9,7 @@ use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::{Instant, nanos};
 use chinwag::{NodeId, Status};
 use futures_util::StreamExt as _;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use super::evidence::RequestId;
@@ -99,9 +100,6 @@ impl Proposer {
             return self.found(drawn).await;
         }
         let Some((change, next)) = proposal else { return Ok(idle) };
-        if matches!(change, Change::Add(..)) {
-            replica.become_keeper().await?;
-        }
         let removes = if let Change::Remove(id) = change { Some(id) } else { None };
         if std::mem::replace(&mut self.under, under) != under {
             (self.ballot, self.failures) = (0, 0);
@@ -133,8 +131,17 @@ impl Proposer {
                 return Ok(Some(until));
             }
         }
+        // Founders vote at once, so they must first be keepers and hold each other's records.
+        let (state, new) = (replica.state(), replica.census(|it| it.new_peers_in(&roster))?);
+        if state.is_new() || !new.is_empty() {
+            replica.become_keeper().await?;
+            let motion = (&Motion::Prepare { ballot: 1, removes: None }, self.request);
+            let until = now + self.shared.config.timeout;
+            let invite = |id| peers::agree(replica, id, state.roster(), motion, until);
+            join_all(new.into_iter().map(invite)).await;
+            return Ok(Some(now + UPKEEP_EVERY));
+        }
         self.founds_since = None;
-        replica.become_keeper().await?;
         replica.adopt(&roster).await.map(|()| None)
     }
 

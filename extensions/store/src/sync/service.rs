@@ -133,7 +133,7 @@ impl Handler<Read> for StoreService {
         let bounds = self.admit_question(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let questions = self.replica.checked(wire::questions(&asked.keys, &bounds))?;
-        let origin = self.replica.origin(None)?;
+        let origin = self.replica.freshness(None)?;
         self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
         let held: Vec<_> = self
             .replica
@@ -182,7 +182,7 @@ impl Handler<Fetch> for StoreService {
         let ranges = self.replica.checked(wire::ranges(&asked.ranges, RANGES_MAX))?;
         let after = asked.after.as_ref().map(|key| wire::key(key));
         let after = self.replica.checked(after.transpose())?;
-        let origin = self.replica.origin(None)?;
+        let origin = self.replica.freshness(None)?;
         self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
         self.fetch(origin, keyspace, &ranges, after).await
     }
@@ -225,7 +225,7 @@ impl Handler<Scan> for StoreService {
         let replica = &self.replica;
         let keyspace = replica.checked(wire::keyspace(&asked.keyspace))?;
         let last = replica.checked(asked.after.as_ref().map(|key| wire::key(key)).transpose())?;
-        let (origin, (documents, tombstones)) = (replica.origin(None)?, replica.held());
+        let (origin, (documents, tombstones)) = (replica.freshness(None)?, replica.held());
         let total = (documents + tombstones) as u64;
         let mut scanned = Scanned { origin, documents: Vec::new(), last: None, total };
         let here = replica.index(keyspace, |index| index.documents() + index.tombstones());
@@ -282,7 +282,7 @@ impl Handler<Confirm> for StoreService {
             && self.confirm(sender, horizon).await?;
         let stale = if let ReplicateReply::Stale { ticket } = taken { Some(ticket) } else { None };
         // Take the turn last, so that messages with later turns reflect these tombstones.
-        let origin = self.replica.origin(None)?;
+        let origin = self.replica.freshness(None)?;
         Ok(Confirmed { is_held, stale, origin, roster: self.state(cx)? })
     }
 }

@@ -131,7 +131,9 @@ impl Shared {
             let waits = match planned {
                 Ok(_) => is_starting && !replica.has_heard_all(node),
                 Err(_) => {
-                    is_starting || counts && replica.census(|it| it.is_in_flux()).unwrap_or(false)
+                    let wall = node.now().wall;
+                    let may_improve = |it: &Census<'_>| it.is_in_flux() || it.expects_voters(wall);
+                    is_starting || counts && replica.census(may_improve).unwrap_or(false)
                 }
             };
             if !waits || now >= until || replica.node().is_err() {

@@ -174,7 +174,7 @@ impl Spread {
         let (mut is_again, mut ticket) = (false, None);
         while !keys.is_empty() {
             let node = replica.node()?;
-            let (origin, badge) = (replica.origin(ticket)?, replica.badge());
+            let (origin, badge) = (replica.freshness(ticket)?, replica.badge());
             let got = replica.get_some(keyspace, &keys).await.map_err(Failure::Storage)?;
             let documents = replica.docs(&got)?;
             let message = Replicate { origin, keyspace: keyspace.to_owned(), documents };

@@ -330,7 +330,7 @@ impl Sending<'_> {
     /// documents were read after it (PROTOCOL.md §6.5.2).
     async fn read_again(&self, ticket: Ticket) -> Result<Replicate, Status> {
         let replica = &self.keyspace.shared.replica;
-        let origin = replica.origin(Some(ticket))?;
+        let origin = replica.freshness(Some(ticket))?;
         let keys: Vec<Key> = self.documents.iter().map(|(key, _)| key.clone()).collect();
         let got = replica.get(&self.keyspace.name, keys.clone()).await.map_err(Failure::Storage)?;
         let held: Vec<_> = keys.into_iter().zip(got).collect();

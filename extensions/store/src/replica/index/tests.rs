@@ -39,8 +39,7 @@ fn sums_are_those_of_the_entries() {
     let tombstones = model.values().filter(|entry| entry.is_tombstone).count();
     assert!(tombstones > 20 && model.len() > 100);
     assert_eq!((index.documents(), index.tombstones()), (model.len() - tombstones, tombstones));
-    let oldest: Vec<Version> =
-        index.oldest_tombstones(1_000).map(|(version, _)| *version).collect();
+    let oldest: Vec<Version> = index.tombstones_after(None).map(|(version, _)| *version).collect();
     assert!(oldest.is_sorted() && oldest.len() == tombstones);
     let mut fresh = Index::default();
     model.values().for_each(|entry| fresh.put(entry.clone()));

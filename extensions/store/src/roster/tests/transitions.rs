@@ -177,3 +177,21 @@ fn each_event_leads_to_its_state() {
         assert_eq!(pair.stage(), *to, "{from:?} {events:?}");
     }
 }
+
+/// PROTOCOL.md §6.10.2. Only the replica itself and the voter 3 hold its record.
+#[test]
+fn a_replica_first_votes_when_a_majority_holds_its_record() {
+    for (voters, is_forgotten, may_vote) in
+        [(&[1, 2, 3][..], false, true), (&[1, 2, 3, 4], false, false), (&[1, 2, 3, 4], true, true)]
+    {
+        let mut pair = Pair::at(Stage::New);
+        pair.set_voters(voters);
+        pair.handle(Event::Review);
+        assert_eq!(pair.stage(), Stage::Entered);
+        pair.keeper
+            .keeping
+            .keepers
+            .release(|it, _| is_forgotten && [id(2), id(4)].contains(&it.id));
+        assert_eq!(census(&pair.keeper, |it| it.may_vote(&[id(3)].into())), may_vote, "{voters:?}");
+    }
+}

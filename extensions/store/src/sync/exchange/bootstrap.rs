@@ -6,6 +6,7 @@ use std::time::Duration;
 use chinwag::{Code, Status};
 
 use super::Exchange;
+use super::transfer::not_allowed;
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, SCANNED_MAX};
 use crate::replica::wire::{self, ArchivedScanned, Invalid, ReplicateReply, Scan};
@@ -26,7 +27,7 @@ impl Exchange<'_> {
             let from = after.as_ref().map(|key| key.as_bytes().to_vec());
             let ticket = replica.ticket()?;
             let scan = Scan { keyspace: name.to_owned(), after: from, held: held as u64 };
-            let reply = match self.ask(&scan).await {
+            let reply = match self.transfer.ask(&scan).await {
                 // The peer runs an earlier release without `Scan`. The comparison fetches
                 // everything.
                 Err(status) if status.code == Code::UnknownMethod => return Ok(()),
@@ -40,10 +41,10 @@ impl Exchange<'_> {
             replica.counters().source_keys = reply.total.to_native();
             let mut is_stale = false;
             for part in documents.chunks(BATCH_MAX) {
-                match self.take(name, origin, part.to_vec()).await? {
+                match self.transfer.take(name, origin, part.to_vec()).await? {
                     ReplicateReply::Kept { .. } => replica.counters().copied += part.len() as u64,
                     ReplicateReply::Stale { .. } => is_stale = true,
-                    _ => return Err(super::not_allowed("to take in what it gave")),
+                    _ => return Err(not_allowed("to take in what it gave")),
                 }
             }
             // A purge happened between the request and the reply, so request the same page again.

@@ -2,13 +2,15 @@ use chinwag::protocol::time::WallTime;
 use chinwag::{AddServiceError, Context, Handler, Methods, Node, Service, View};
 use chinwag_sim::{World, check, millis, secs};
 
+use super::transfer::TOO_LONG;
 use super::*;
+use crate::limits::EXCHANGE_TIMEOUTS_MAX;
 use crate::replica::wire::{
-    Compared, Doc, Fetched, FreshnessClaim, ReadTurn, Roots, RootsReply, Ticket,
+    Compared, Doc, Fetch, Fetched, FreshnessClaim, ReadTurn, Replicate, Roots, RootsReply, Ticket,
 };
 use crate::roster::claims::later;
 use crate::roster::ledger::{self, Ledger};
-use crate::{Consistency, MemoryStorage, Storage, Store, StoreExtension};
+use crate::{Consistency, Document, MemoryStorage, Storage, Store, StoreExtension};
 
 /// How a peer answers wrongly.
 #[derive(Clone, Copy, Debug)]

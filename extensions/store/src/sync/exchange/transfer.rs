@@ -1,0 +1,192 @@
+//! [`Transfer`]: sends the requests of an exchange within its limits, and moves documents
+//! (PROTOCOL.md §6.4.5).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use chinwag::protocol::time::Instant;
+use chinwag::{Client, Code, Handler, Message, NodeId, Received, Reply, Status};
+
+use crate::model::document::Document;
+use crate::model::key::Key;
+use crate::model::limits::{EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX};
+use crate::model::range::{Range, hash_of};
+use crate::replica::taking::Sender;
+use crate::replica::wire::{
+    self, ArchivedFetched, ArchivedReplicateReply, Fetch, Freshness, Invalid, Replicate,
+    ReplicateReply,
+};
+use crate::replica::{Failure, Replica};
+use crate::roster::badge::Badge;
+use crate::sync::peers::{self, NOT_A_REPLICA};
+use crate::sync::service::StoreService;
+
+/// The error message for an exchange that has reached its deadline.
+pub(super) const TOO_LONG: &str = "the exchange took too long, and goes on with the next one";
+
+/// The error message for an exchange that sent `EXCHANGE_IDLE_MAX` requests in a row without
+/// transferring a newer document.
+const IDLE: &str = "not allowed: an exchange that moves nothing";
+
+/// The error message for an exchange whose peer has stopped voting or has replaced its storage.
+pub(super) const EMPTIED: &str = "the peer has lost its storage or its vote during the exchange";
+
+/// Returns whether an exchange that failed with `status` should be retried without waiting for the
+/// regular interval.
+pub(crate) fn is_unfinished(status: &Status) -> bool {
+    [TOO_LONG, IDLE, EMPTIED, NOT_A_REPLICA].contains(&&*status.message)
+}
+
+/// The client of one exchange.
+pub(super) struct Transfer<'a> {
+    replica: &'a Arc<Replica>,
+    client: Client<StoreService>,
+    /// The peer's badge at the start of the exchange.
+    badge: Badge,
+    /// The time after which the exchange sends no more requests.
+    deadline: Instant,
+    /// The number of requests since a transfer last gave either side a newer document.
+    idle: AtomicUsize,
+}
+
+impl<'a> Transfer<'a> {
+    pub(super) fn new(
+        replica: &'a Arc<Replica>,
+        peer: NodeId,
+        badge: Badge,
+    ) -> Result<Self, Failure> {
+        // On a slow link, a batch takes far longer than the timeout of a user's write.
+        let time_max = replica.config.timeout.saturating_mul(EXCHANGE_TIMEOUTS_MAX);
+        let node = replica.node()?;
+        let (client, deadline) = (node.client(peer).timeout(time_max), node.now().mono + time_max);
+        Ok(Self { replica, client, badge, deadline, idle: 0.into() })
+    }
+
+    /// Fetches and stores the peer's documents in `ranges` of the keyspace `name`.
+    pub(super) async fn fetch(&self, name: &str, mut ranges: &[Range]) -> Result<(), Status> {
+        let mut after: Option<Key> = None;
+        while !ranges.is_empty() {
+            let asked = ranges.iter().map(|range| (range.depth, range.start)).collect();
+            let from = after.as_ref().map(|key| key.as_bytes().to_vec());
+            let ticket = self.replica.ticket()?;
+            let fetch = Fetch { keyspace: name.to_owned(), ranges: asked, after: from };
+            let reply = self.ask(&fetch).await?;
+            let bounds = self.replica.bounds()?;
+            let documents = self.replica.checked(wire::documents(&reply.documents, &bounds))?;
+            let origin = self.replica.checked(reply.origin.check_answer(ticket))?;
+            let more = self.replica.checked(rest_of(&reply, ranges, after.as_ref()))?;
+            let count = documents.len();
+            match self.take(name, origin, documents).await? {
+                ReplicateReply::Kept { .. } => self.replica.counters().fetched += count as u64,
+                _ => return Err(not_allowed("to take in what it gave")),
+            }
+            let Some((at, next)) = more else { return Ok(()) };
+            (ranges, after) = (&ranges[at..], next);
+        }
+        Ok(())
+    }
+
+    /// Stores documents from a reply of the peer. Resets the count of idle requests if any document
+    /// is newer than the local one.
+    pub(super) async fn take(
+        &self,
+        name: &str,
+        origin: Freshness,
+        documents: Vec<(Key, Document)>,
+    ) -> Result<ReplicateReply, Failure> {
+        let is_newer = |(key, document): &(Key, Document)| {
+            self.replica.index(name, |index| index.version(key)) < Some(document.version)
+        };
+        if documents.iter().any(is_newer) {
+            self.idle.store(0, Relaxed);
+        }
+        let sender = Sender { id: self.client.peer(), origin, badge: self.badge };
+        self.replica.take(sender, name, documents).await
+    }
+
+    /// Sends the current documents of `keys` to the peer.
+    pub(super) async fn push(&self, name: &str, mut keys: Vec<Key>) -> Result<(), Status> {
+        let (mut is_again, mut ticket) = (false, None);
+        while !keys.is_empty() {
+            self.may_ask()?;
+            let (origin, badge) = (self.replica.freshness(ticket)?, self.replica.badge());
+            let got = self.replica.get_some(name, &keys).await.map_err(Failure::Storage)?;
+            let documents = self.replica.docs(&got)?;
+            let count = documents.len();
+            let message = Replicate { origin, keyspace: name.to_owned(), documents };
+            match *self.body_of(peers::send(&self.client, &message, badge).await?)? {
+                ArchivedReplicateReply::Kept { newer } => {
+                    if (newer.to_native() as usize) < count {
+                        self.idle.store(0, Relaxed);
+                    }
+                    self.replica.counters().pushed += count as u64;
+                    keys.drain(..got.len());
+                    is_again = false;
+                }
+                ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
+                    (is_again, ticket) = (true, Some(given.check()));
+                }
+                _ => return Err(not_allowed("it did not take what it was given")),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a request to the peer and returns the reply's body. Fails if the exchange has reached
+    /// its limits, or if the peer has lost its storage or vote.
+    pub(super) async fn ask<M: Message>(&self, question: &M) -> Result<Received<M::Reply>, Status>
+    where
+        StoreService: Handler<M>,
+    {
+        self.may_ask()?;
+        self.body_of(self.client.request::<M>(question).send().await?)
+    }
+
+    /// Returns the body of `reply`. Fails if the peer has replaced its storage or become joining
+    /// since the exchange began: an emptied peer would make the local replica seem up to date.
+    fn body_of<M: Message>(&self, reply: Reply<M>) -> Result<Received<M::Reply>, Status> {
+        let (then, now) = (self.badge, self.replica.checked(Badge::of(&reply.headers))?);
+        let storage = |badge: Badge| badge.holder.map(|holder| holder.storage);
+        if storage(now) != storage(then) || now.is_joining() && !then.is_joining() {
+            return Err(Status::new(Code::AppError, EMPTIED));
+        }
+        Ok(reply.body)
+    }
+
+    /// Counts one request. Fails if the exchange is past its deadline or has sent too many requests
+    /// without progress, so that a peer cannot prolong it forever (PROTOCOL.md §6.4.5).
+    fn may_ask(&self) -> Result<(), Status> {
+        if self.replica.node()?.now().mono >= self.deadline {
+            return Err(Status::new(Code::AppError, TOO_LONG));
+        }
+        if self.idle.fetch_add(1, Relaxed) >= EXCHANGE_IDLE_MAX {
+            return Err(Status::new(Code::AppError, IDLE));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the resume point of a fetch: an index into `ranges`, and the last key covered in that
+/// range. Returns `None` if the fetch is complete. Fails unless the point is past `after`, because
+/// the fetch might never end.
+fn rest_of(
+    reply: &ArchivedFetched,
+    ranges: &[Range],
+    after: Option<&Key>,
+) -> Result<Option<(usize, Option<Key>)>, Invalid> {
+    let Some(more) = reply.more.as_ref() else { return Ok(None) };
+    let at = more.0.to_native() as usize;
+    let next = more.1.as_ref().map(|key| wire::key(key)).transpose()?;
+    let range = ranges.get(at).ok_or(Invalid("to go on beyond the end"))?;
+    let goes_on = match (next.as_ref().map(|key| (hash_of(key), key)), after) {
+        (None, _) => at > 0,
+        (Some((hash, _)), _) if hash < range.start || hash > range.end() => false,
+        (Some(place), Some(after)) if at == 0 => place > (hash_of(after), after),
+        (Some(_), _) => true,
+    };
+    if goes_on { Ok(Some((at, next))) } else { Err(Invalid("an answer that does not go on")) }
+}
+
+pub(super) fn not_allowed(what: &str) -> Status {
+    Status::new(Code::AppError, format!("not allowed: {what}"))
+}
