@@ -404,6 +404,8 @@ impl World {
 
     /// Ends every fault now, and restarts the hosts that a swarm has crashed. A host stays down if
     /// the test itself has crashed it without [`At::lasting`], or if its node has left.
+    ///
+    /// It takes effect when the test next awaits, so it also ends faults that are added until then.
     pub fn calm(&self) -> Calm {
         self.orders(|orders| orders.calm = true);
         Calm { world: self.clone() }
