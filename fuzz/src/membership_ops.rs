@@ -78,6 +78,8 @@ struct Story {
     reached: Reached,
     /// Whether the node's leave is complete, after which it ignores all input.
     is_over: bool,
+    /// The time until which the node may delay accusations (§4.4.2).
+    starved_until: Instant,
     /// The data centre that the user has set.
     data_center: Option<String>,
     /// Whether the machine has reported that its datagrams are blocked.
@@ -124,6 +126,7 @@ impl Story {
             past: Vec::new(),
             reached: Reached::default(),
             is_over: false,
+            starved_until: Instant::ZERO,
             data_center: None,
             is_blocked: false,
         }
@@ -395,6 +398,10 @@ impl Story {
         let overdue =
             self.machine.poll_timeout().map_or(Duration::ZERO, |due| self.mono.since(due));
         let (before, probed, now) = (self.machine.stats(), self.machine.probed(), self.now());
+        let config = self.machine.config();
+        if self.machine.live_count() > 16 && overdue > config.probe_timeout_max / 5 {
+            self.starved_until = self.mono + config.pause_forgiven;
+        }
         self.machine.handle_timeout(now);
         let (after, sent) = (self.machine.stats(), self.drain());
         let rounds = || (after.probes - before.probes, after.probes_failed - before.probes_failed);
@@ -418,8 +425,12 @@ impl Story {
             }
             self.model.declare_due_dead(self.nanos(), ends.min(self.mono).as_nanos().into());
             let life = (id.get(), epoch.get(), incarnation.get());
-            // There are no witnesses, because no input sends a nack.
-            self.model.accuse(self.nanos(), life);
+            if self.machine.has_delayed_accusation() {
+                assert!(self.mono < self.starved_until, "§4.4.2: only a starved node delays");
+            } else {
+                // There are no witnesses, because no input sends a nack.
+                self.model.accuse(self.nanos(), life);
+            }
         }
         if is_awake {
             self.decide_late(&sent, self.nanos());

@@ -291,8 +291,8 @@ fn s5_12_13_a_service_that_hangs_delays_no_other() {
     }
 }
 
-/// Jobs arrive at 133 % of the workers' rate, evenly or at random, and have 5 s each. The workers can
-/// finish about 120.
+/// Jobs arrive at 133 % of the workers' rate, evenly or at random, and have 5 s each. The workers
+/// can finish about 120.
 #[test]
 #[ignore = "slow"]
 fn s5_12_13_long_jobs_beyond_the_capacity_fare_no_worse_balanced_than_in_rotation() {

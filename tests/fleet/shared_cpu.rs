@@ -29,6 +29,7 @@ const UNREAD_MAX: usize = 200;
 
 const WALL_START: WallTime = WallTime::from_nanos(1_700_000_000_000_000_000);
 
+#[derive(Default)]
 pub(crate) struct SharedCpu {
     /// The CPU time per second and member. With `None`, work takes no time.
     pub(crate) share: Option<Duration>,
@@ -84,18 +85,7 @@ impl SharedCpu {
         };
         let processes = (0..count).map(start).collect();
         let timers = (0..count).map(|index| (now.mono, index)).collect();
-        let (share, timer_delay, falsely_dead, runnable, used_min, used_max) = Default::default();
-        Self {
-            share,
-            timer_delay,
-            falsely_dead,
-            now: now.mono,
-            processes,
-            timers,
-            runnable,
-            used_min,
-            used_max,
-        }
+        Self { processes, timers, ..Self::default() }
     }
 
     /// Stops or continues a process.

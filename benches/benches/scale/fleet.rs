@@ -133,6 +133,7 @@ impl Fleet {
         (self.live, self.changed_at, self.seen_at) = (live, Instant::now(), Vec::new());
     }
 
+    /// Sums over all processes. Those that have ended stay in `/proc` until the fleet is dropped.
     fn sum(&self, of: impl Fn(&Child) -> Result<f64, Failure>) -> Result<f64, Failure> {
         self.processes.iter().map(of).sum()
     }

@@ -35,9 +35,9 @@ pub enum SilenceStep {
 }
 
 impl Silence {
-    /// Records that the connection has sent something that the peer must answer.
+    /// Starts the wait for any bytes from the peer, as after a call, unless it runs already.
     #[inline]
-    pub fn handle_sent(&mut self, now: Instant) {
+    pub fn expect_answer(&mut self, now: Instant) {
         self.next.get_or_insert_with(|| (now + PING_AFTER, SilenceStep::Ping));
     }
 
@@ -79,8 +79,8 @@ mod tests {
     fn s5_8_3_only_a_dial_that_overtakes_the_ping_replaces_a_connection() {
         let (at, mut silence) =
             (|ms| Instant::ZERO + Duration::from_millis(ms), Silence::default());
-        silence.handle_sent(at(0));
-        silence.handle_sent(at(400));
+        silence.expect_answer(at(0));
+        silence.expect_answer(at(400));
         assert!(!silence.handle_reached(at(450)), "that dial is of an earlier silence");
         let steps = [499, 500, 1_499, 1_500, 2_500].map(|ms| silence.poll_step(at(ms)));
         assert_eq!(steps, [None, Some(Ping), None, Some(TestDial), Some(TestDial)]);

@@ -167,7 +167,7 @@ impl Link {
                 state.admit_call()?;
                 let id = request(&mut state.machine)?;
                 state.used_at = now.mono;
-                state.silence.handle_sent(now.mono);
+                state.silence.expect_answer(now.mono);
                 if let Some(port) = port {
                     state.ports.open(StreamRef::Call(id), port.clone());
                 }
@@ -197,7 +197,7 @@ impl Link {
 
     /// Has the connection replaced unless something arrives on it soon (docs/protocol.md §5.8.3).
     pub(crate) fn watch_for_silence(&self, now: Now) {
-        self.state.lock().silence.handle_sent(now.mono);
+        self.state.lock().silence.expect_answer(now.mono);
         self.task_waker.wake();
     }
 

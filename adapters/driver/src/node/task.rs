@@ -305,7 +305,7 @@ impl NodeTask {
         }
     }
 
-    /// Checks the connection to a `member` that has missed datagrams, and so perhaps segments too.
+    /// Has the connection to `member` replaced if it stays silent, as it does after lost packets.
     fn watch_for_silence(&self, member: NodeId) {
         if let Some(link) = self.shared.links.find(member) {
             link.watch_for_silence(self.shared.node.runtime.now());

@@ -164,6 +164,12 @@ impl Membership {
         let round = self.prober.probe.round()?;
         Some((round.target.id, round.life, round.ends))
     }
+
+    /// Returns whether the last probe has failed without an accusation (§4.4.2).
+    #[cfg(feature = "fuzzing")]
+    pub const fn has_delayed_accusation(&self) -> bool {
+        self.prober.starvation.has_delayed()
+    }
 }
 
 /// Encodes queued messages with the node's current records, rumours and clock.

@@ -73,10 +73,43 @@ impl Starvation {
         at < self.until && self.silent.is_none_or(|(_, since)| at < since + config.pause_forgiven)
     }
 
+    #[cfg(feature = "fuzzing")]
+    pub(crate) const fn has_delayed(&self) -> bool {
+        self.silent.is_some()
+    }
+
     /// Returns the member to probe again, in place of the next one. Forgets it if it is gone.
     pub(crate) fn probe_again(&mut self, table: &Table) -> Option<Slot> {
         let slot = table.find_live(self.silent?.0);
         self.silent.take_if(|_| slot.is_none());
         slot
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::tests::bench::Bench;
+
+    #[test]
+    fn s4_4_2_a_late_node_of_a_large_cluster_accuses_only_after_a_long_silence() {
+        let (bench, config) = (Bench::new(1), Config::lan());
+        let (table, at) = (bench.claims.table(), |secs| Instant::ZERO + Duration::from_secs(secs));
+        for (late_ms, others, heard_at, accused_at) in
+            [(100, 17, 0, 1), (101, 16, 0, 1), (101, 17, 0, 8), (101, 17, 3, 11)]
+        {
+            let (mut starvation, late) = (Starvation::default(), Duration::from_millis(late_ms));
+            for second in 1..=accused_at {
+                starvation.handle_timer(at(second), late, others, &config);
+                let accuses =
+                    starvation.handle_failed(at(second), table.run(1), at(second - 1), &config);
+                assert_eq!(accuses, second == accused_at);
+                assert_eq!(starvation.probe_again(table), (!accuses).then_some(1));
+                if second == heard_at {
+                    starvation.handle_heard(table.run(1));
+                }
+            }
+            assert!(!starvation.delays(at(accused_at + 8), &config), "it is no longer starved");
+        }
     }
 }

@@ -129,8 +129,9 @@ pub struct Config {
     /// `"chinwag"`.
     pub cluster: String,
     /// The longest pause of a member's process or host that does not get it declared dead, at any
-    /// cluster size. A member that is silent for longer is declared dead soon after (§4.5). At
-    /// least twice `probe_timeout_max`. Default 8 s.
+    /// cluster size. A member that is silent for longer is declared dead soon after (§4.5), or
+    /// after twice this time if the others run late (see `pause_guard`). At least
+    /// twice `probe_timeout_max`. Default 8 s.
     pub pause_forgiven: Duration,
     /// The transports in use. Default [`Planes::Both`].
     pub planes: Planes,

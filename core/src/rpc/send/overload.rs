@@ -29,8 +29,8 @@ const TIGHT_MISS_WEIGHT: u32 = 8;
 /// The most answers that are needed to end a streak of failures.
 const SURPLUS_MAX: u32 = 1_024;
 
-/// The time for which outcomes are remembered while no call waits, beyond the time that the last
-/// call needs. Refusals can empty a queue whose callers fill it again at once.
+/// The time for which outcomes are remembered after the calls that had to wait should have
+/// ended. Refusals can empty a queue whose callers fill it again at once.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 
 /// The durations of the calls that had to wait, by method.
@@ -139,7 +139,8 @@ impl Overload {
     pub(crate) fn judge(&mut self, now: Instant, call: CallId, waiting: Wait) -> Verdict {
         let (times, waited) = (CallTimes::of(waiting, now), now.since(waiting.since));
         let method = self.methods.entry(times.method).or_default();
-        self.remembered_until = now + REMEMBERED_FOR + method.needs.unwrap_or(waited);
+        let ends_at = now + method.needs.unwrap_or(waited);
+        self.remembered_until = self.remembered_until.max(ends_at + REMEMBERED_FOR);
         method.handle_age(waited);
         let is_too_late = |timeout| {
             waiting.is_limited && waited >= limited_wait_max(timeout)

@@ -116,8 +116,8 @@ impl<'a> Chooser<'a> {
         let selected = match preference {
             Preference::DataCenter => selected,
             Preference::LowLoad => {
-                let others =
-                    usable(&mut on.after(selected).filter(|id| !self.is_ejected(*id, &on)));
+                let next = on.after(selected).take(COMPARED_MAX);
+                let others = usable(&mut next.filter(|id| !self.is_ejected(*id, &on)));
                 lock(&self.meter.balancer).limit_to_turn(now, selected, &others)
             }
             // The order may matter to the user, so it holds unless its member is clearly slow.

@@ -65,7 +65,8 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// * A member that replies within 5 ms stands in for a slow or silent one only if that has also
 ///   done so in its last 128 replies.
 ///
-/// A majority whose hidden errors pass both rules looks healthy, and attracts calls.
+/// A majority whose hidden errors pass both rules looks healthy, and attracts calls. One member
+/// that passes the second rule also gets the calls of silent members, until those answer.
 ///
 /// # Waiting and retries
 ///

@@ -123,7 +123,7 @@ impl SharedChannel {
         let mut to_wake = None;
         if let Some((link, linked)) = &mut linked {
             if linked.machine.queued_len() > 0 {
-                linked.silence.handle_sent(now.mono);
+                linked.silence.expect_answer(now.mono);
             }
             let machine = &mut linked.machine;
             if machine.has_trash() {

@@ -14,7 +14,7 @@ pub(super) fn run_timers(State { machine, silence, .. }: &mut State, now: Now) {
     let (queued, open) = (machine.queued_len(), machine.calls_open());
     machine.handle_timeout(now);
     if machine.queued_len() > queued || machine.calls_open() < open {
-        silence.handle_sent(now.mono);
+        silence.expect_answer(now.mono);
     }
 }
 
