@@ -1,11 +1,14 @@
 //! Upgrades a cluster of three processes (`node.rs`) one node at a time, and takes it back.
 //!
-//! Arguments: `FOLDER RELEASED_NODE RELEASED_TOOL NODE TOOL`.
+//! Arguments: `FOLDER RELEASED_NODE RELEASED_TOOL NODE TOOL`. With
+//! `FOLDER RELEASED_REPLICA REPLICA`, it runs `keepers.rs` instead.
+
+mod keepers;
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{BufRead, BufReader, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
@@ -18,11 +21,10 @@ const IDS: [u8; 3] = [1, 2, 3];
 /// Writes that a node misses while it is stopped, at least.
 const WRITES_MISSED: usize = 6;
 
-/// The programs of one side of the upgrade.
+/// The node program of one side of the upgrade.
 struct Build {
     name: &'static str,
     node: PathBuf,
-    tool: PathBuf,
 }
 
 /// A running node. Dropping it kills the process.
@@ -86,6 +88,12 @@ impl Cluster {
         Ok(held)
     }
 
+    fn kill(&mut self, id: u8) -> Outcome {
+        self.processes.remove(&id);
+        self.ports.remove(&id);
+        self.expect("ended").map(drop)
+    }
+
     /// Gives the nodes a command, waits for all of them, and returns the number in the last answer.
     fn command(&mut self, ids: &[u8], command: &str) -> Outcome<usize> {
         for id in ids {
@@ -144,7 +152,7 @@ impl Cluster {
     }
 
     /// Has a tool join through a node and question it.
-    fn question(&self, build: &Build, id: u8) -> Outcome {
+    fn question(&self, (build, tool): (&Build, &Path), id: u8) -> Outcome {
         let (seed, node) = (format!("127.0.0.1:{}", self.ports[&id]), self.processes[&id].build);
         for (command, key, lines_min) in [
             ("members".to_owned(), "\"alive\"", 3),
@@ -154,7 +162,7 @@ impl Cluster {
             (format!("why {id}"), "\"event\"", 1),
             ("keys list".to_owned(), "\"key\"", 1),
         ] {
-            let mut ask = Command::new(&build.tool);
+            let mut ask = Command::new(tool);
             ask.args(["--json", "--cluster", "rolling", "--timeout", "60s", "--seed", &seed])
                 .arg("--secret")
                 .arg(self.folder.join("secret"))
@@ -184,18 +192,24 @@ impl Cluster {
 
 fn roll() -> Outcome {
     let args: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
-    let [folder, released_node, released_tool, node, tool] =
-        args.try_into().map_err(|_| "FOLDER RELEASED_NODE RELEASED_TOOL NODE TOOL")?;
-    let released = Build { name: "release", node: released_node, tool: released_tool };
-    let tree = Build { name: "tree", node, tool };
+    let build = |name, node: &PathBuf| Build { name, node: node.clone() };
+    if let [folder, released, tree] = &args[..] {
+        let (released, tree) = (build("release", released), build("tree", tree));
+        keepers::roll(folder, &released, &tree)?;
+        return keepers::roll(folder, &tree, &released);
+    }
+    let [folder, released_node, released_tool, node, tool] = &args[..] else {
+        return Err("FOLDER RELEASED_NODE RELEASED_TOOL NODE TOOL".into());
+    };
+    let (released, tree) = (build("release", released_node), build("tree", node));
 
-    let mut cluster = Cluster::new(folder);
+    let mut cluster = Cluster::new(folder.clone());
     for id in IDS {
         cluster.start(id, &released)?;
     }
     cluster.command(&IDS, "load")?;
     cluster.check()?;
-    for (next, other) in [(&tree, &released), (&released, &tree)] {
+    for (next, other) in [(&tree, (&released, &**released_tool)), (&released, (&tree, &**tool))] {
         for id in IDS {
             cluster.replace(id, next)?;
             cluster.question(other, id)?;

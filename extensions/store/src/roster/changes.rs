@@ -177,8 +177,8 @@ impl Census<'_> {
         let is_silent = |it: &Peer<'_>| it.data_center == self.data_center && it.heard.is_none();
         match gone.or_else(|| absent().map(|(id, _)| id)) {
             Some(id) => Some(Change::Remove(*id)),
-            // A silent voter may be the one that this replica replaces. Adding a voter beside a dead
-            // one would raise the quorum, so wait until it answers or is declared dead.
+            // A silent voter may be the one that this replica replaces. Adding a voter beside a
+            // dead one would raise the quorum, so wait until it answers or is declared dead.
             None if self.voting_peers().any(is_silent) => None,
             None if voters.len() < ROSTER_MAX => Some(Change::Add(self.state.me, self.own_voter())),
             None => None,
