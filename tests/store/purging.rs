@@ -1,6 +1,7 @@
 //! Purges while replicas die and are replaced (PROTOCOL.md §6.5, §6.10).
 
 use std::ops::Range;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -130,8 +131,8 @@ fn tombstones_are_purged_although_some_voter_is_always_absent() {
     });
 }
 
-/// Host 0 is forgotten and has the deleted documents. The voter on host 1 misses the purge, so it
-/// has no floor, and does not know that host 0 was forgotten. These two meet first.
+/// Host 0 is forgotten and has the deleted documents. The voter on host 1 misses the purge, so its
+/// floor is low, and it does not know that host 0 was forgotten. These two meet first.
 #[test]
 #[ignore = "slow"]
 fn an_absent_voter_holds_back_exactly_the_tombstones_that_it_lacks() {
@@ -179,6 +180,7 @@ fn a_write_from_before_a_receipt_is_refused_after_the_purge() {
         write.await.expect("it is sent again, as the tombstone");
         let stale: u64 = (0..5).map(|host| deployment.store(host).stats().stale).sum();
         assert!(stale > 0, "the old document is taken");
+        assert!((0..5).all(|host| deployment.keyspace(host).is_empty()), "a deleted key returns");
     });
 }
 
@@ -295,14 +297,14 @@ fn new_replicas_that_first_saw_only_each_other_stop_no_purge() {
     });
 }
 
-/// The replica dies later in each run, until the voters have learned of its addition. Its successor
-/// completes any ballot that it has left unfinished.
+/// The replica dies one round trip later in each run, until it votes. Its successor completes any
+/// ballot that it has left unfinished.
 #[test]
 #[ignore = "slow"]
-fn a_replica_that_dies_during_the_ballot_for_its_addition_stops_no_purge() {
-    let was_added = &AtomicBool::new(false);
-    for life in (1..).map(|step| millis(150 * step)).take_while(|_| !was_added.load(Relaxed)) {
-        assert!(life < secs(15), "the replica is never added");
+fn a_replica_that_dies_while_it_joins_stops_purges_only_if_it_was_about_to_vote() {
+    let (has_voted, waits) = (&AtomicBool::new(false), &Mutex::new(Vec::new()));
+    for life in (1..).map(|step| millis(200 * step)).take_while(|_| !has_voted.load(Relaxed)) {
+        assert!(life < secs(15), "the replica never votes");
         check(0..1, |world| async move {
             let shape = Shape { configure: purging_soon, ..Shape::new(3, 5) };
             let deployment = Deployment::start(&world, shape).await;
@@ -310,13 +312,36 @@ fn a_replica_that_dies_during_the_ballot_for_its_addition_stops_no_purge() {
             world.now_goes_wrong().fault(Fault::Link { from: vec![0, 1, 2], to: vec![3], quality });
             deployment.up([3]).await;
             world.run_for(life).await;
+            has_voted.store(deployment.state(3, 3) == Some(Ready), Relaxed);
             deployment.down([3], End::Crash).await;
             world.run_for(secs(20)).await;
-            was_added.store(deployment.state(0, 3) == Some(Away), Relaxed);
-            assert!(purges(&deployment, 0).await, "after a life of {life:?}");
+            if !purges(&deployment, 0).await {
+                waits.lock().expect("whole").push(life);
+                assert_eq!(deployment.store(0).pending_hand_overs(), [id(3)]);
+                deployment.store(0).forget(id(3)).await.expect("it is dead");
+            }
             deployment.up([4]).await;
             deployment.ready([4]).await;
             assert!(purges(&deployment, 0).await, "with a successor, after a life of {life:?}");
+        });
+        let first = waits.lock().expect("whole").first().copied().unwrap_or(life);
+        assert!(life - first <= millis(400), "purges wait after a life of {first:?}");
+    }
+    assert!(!waits.lock().expect("whole").is_empty(), "no purge waits for a voter");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_voter_that_dies_while_its_successor_copies_is_replaced() {
+    for dead in 0..3 {
+        check(0..1, |world| async move {
+            let deployment = with_a_copying_replica(&world).await;
+            // The copy ends soon after the link has recovered, and before the death is seen.
+            world.run_for(secs(13)).await;
+            assert_eq!(deployment.state(3, 3), Some(Joining));
+            deployment.down([dead], End::Crash).await;
+            deployment.ready([3]).await;
+            assert_eq!(deployment.state(3, dead), Some(Removed));
         });
     }
 }

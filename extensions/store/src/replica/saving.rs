@@ -102,7 +102,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Saves the first term of a new replica, which is about to take a write or to be a founder.
+    /// Saves the first term of a new replica, which is about to take a write or to vote.
     pub(crate) async fn become_keeper(&self) -> Result<(), Failure> {
         if lock(&self.state).is_new() {
             let wall = self.node()?.now().wall;

@@ -234,7 +234,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Purges tombstones that all voters have confirmed. From now on, a node's messages are refused
+    /// Purges tombstones that all keepers have held. From now on, a node's messages are refused
     /// as stale if their sequence number is below its entry in `turns` (PROTOCOL.md §6.5.3).
     ///
     /// Returns the number purged, or `None` without purging if there are too many nodes to track.

@@ -262,10 +262,6 @@ impl<'a> Census<'a> {
     /// members that have left, each with whether it ran an earlier release.
     pub(crate) fn reviewed(&self, wall: WallTime, leavers: &[(NodeId, bool)]) -> State {
         let (mut state, roster) = (self.state.clone(), self.roster());
-        // A new replica must be a keeper before it votes.
-        if state.is_seated() {
-            state.begin_first_term(wall);
-        }
         // New replicas without a roster do not record each other, so none waits for another later.
         let owes = |peer: &Peer<'_>| {
             roster.exists() || !self.state.join.is_joining || peer.is_old || peer.has_store()

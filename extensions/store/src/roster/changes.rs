@@ -91,18 +91,21 @@ impl Census<'_> {
             self.voting_peers().any(|peer| peer.is_old) || self.merging().contains(&self.state.me);
         let is_due = |peer: &&Peer<'_>| needs_all || peer.data_center == self.data_center;
         self.voting_peers().filter(is_due).all(|peer| compared.contains(&peer.id))
-            && (self.state.own_record().admission.term > 0 || self.is_known_as_keeper())
     }
 
     /// Returns whether so many voters hold the local replica's record that it reaches every later
     /// roster (PROTOCOL.md §6.10.2). Absent voters that are no keepers are not needed.
-    fn is_known_as_keeper(&self) -> bool {
+    pub(crate) fn is_known_as_keeper(&self) -> bool {
+        if self.state.own_record().admission.term > 0 {
+            return true;
+        }
         let agrees = |it: &&Peer<'_>| it.heard.is_some_and(|it| self.state.agrees(&it.badge));
         let holders = self.peers.iter().filter(agrees).map(|peer| peer.id);
         let holders = holders.filter(|id| !self.is_gone(*id)).collect();
-        self.suffice(&self.with_me(&holders), |id| {
-            !self.is_live(id) && !self.state.keepers().contains(id)
-        })
+        !self.state.is_new()
+            && self.suffice(&self.with_me(&holders), |id| {
+                !self.is_live(id) && !self.state.keepers().contains(id)
+            })
     }
 
     fn with_me(&self, ids: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
@@ -174,12 +177,8 @@ impl Census<'_> {
             (self.has_left(id) || !self.is_live(id) && is_near(it)) && !self.is_last_of_site(id)
         };
         let absent = || voters.iter().find(|(id, it)| is_replaced(**id, it));
-        let is_silent = |it: &Peer<'_>| it.data_center == self.data_center && it.heard.is_none();
         match gone.or_else(|| absent().map(|(id, _)| id)) {
             Some(id) => Some(Change::Remove(*id)),
-            // A silent voter may be the one that this replica replaces. Adding a voter beside a
-            // dead one would raise the quorum, so wait until it answers or is declared dead.
-            None if self.voting_peers().any(is_silent) => None,
             None if voters.len() < ROSTER_MAX => Some(Change::Add(self.state.me, self.own_voter())),
             None => None,
         }

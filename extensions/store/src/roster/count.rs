@@ -131,9 +131,8 @@ impl Census<'_> {
     /// show its voters as live.
     pub(crate) fn expects_voters(&self, wall: WallTime) -> bool {
         let is_expected = |id: &NodeId| !self.is_away_for(*id, self.config.timeout, wall);
-        self.state.agreement.keeps_all
-            && !self.state.is_seated()
-            && self.missing().iter().any(is_expected)
+        let has_lost_merge = self.state.agreement.keeps_all && !self.state.is_seated();
+        has_lost_merge && self.missing().iter().any(is_expected)
     }
 
     /// Returns whether `id` is a voter whose data centre in the roster differs from `data_center`.

@@ -8,7 +8,7 @@ use chinwag::{NodeId, Timestamp};
 
 use super::Site;
 use super::census::{Census, Peer};
-use super::keepers::{KeeperId, Record};
+use super::keepers::KeeperId;
 use super::state::State;
 
 impl Census<'_> {
@@ -113,12 +113,10 @@ impl Census<'_> {
     }
 
     /// Returns the replicas whose receipts a purge needs: the keepers outside the roster, and the
-    /// absent voters unless they are new.
+    /// absent voters.
     pub(crate) fn unable_to_confirm(&self) -> Vec<KeeperId> {
         let absent = self.roster().voters().iter().filter(|(id, _)| !self.is_live(**id));
         let absent = absent.map(|(id, voter)| KeeperId { id: *id, storage: voter.storage });
-        let absent =
-            absent.filter(|it| self.state.keepers().record(*it) != Record::of_new_replica());
         absent.chain(self.state.unseated_keepers().map(|(keeper, _)| keeper)).collect()
     }
 

@@ -9,6 +9,7 @@ use chinwag::protocol::time::{WallTime, nanos};
 
 use super::census::Census;
 use super::changes::Intent;
+use super::keepers::{KeeperId, Record};
 
 /// The roster size at which a voter that leaves stays in the roster, because two voters could not
 /// tolerate another failure.
@@ -19,17 +20,24 @@ const KEEPS_LEAVERS: usize = 3;
 const RESTART_MAX: Duration = Duration::from_secs(3_600);
 
 impl Census<'_> {
-    /// Returns an absent voter that should be removed now: it is gone, is marked as lost, has left
-    /// and is not kept, or has been absent for `forget_after`.
+    /// Returns an absent voter that should be removed now: it is gone, is marked as lost, is new,
+    /// has left and is not kept, or has been absent for `forget_after`.
     pub(super) fn overdue(&self, wall: WallTime) -> Option<NodeId> {
         let is_overdue = |id: &NodeId| {
-            let is_dropped =
-                self.state.ledger.standing(*id).is_lost || self.has_left(*id) && !self.keeps(*id);
+            let is_dropped = self.state.ledger.standing(*id).is_lost
+                || self.has_left(*id) && !self.keeps(*id)
+                || self.is_new(*id) && !self.is_last_of_site(*id);
             let patience = if is_dropped { Duration::ZERO } else { self.config.forget_after };
             self.is_away_for(*id, patience, wall)
         };
         let ids = || self.roster().voters().keys().copied();
         ids().find(|id| self.is_gone(*id)).or_else(|| ids().find(is_overdue))
+    }
+
+    /// Returns whether the voter `id` has begun no term, and so has never voted.
+    fn is_new(&self, id: NodeId) -> bool {
+        let keeper = self.roster().voters().get(&id).map(|it| KeeperId { id, storage: it.storage });
+        keeper.is_some_and(|it| self.state.keepers().record(it) == Record::of_new_replica())
     }
 
     /// Returns the absent voter that the local one should remove before it departs, because its

@@ -153,8 +153,7 @@ impl<'a> Exchange<'a> {
         let terms = Terms { epoch, badge, fetches: !is_handing_over, surplus };
         let transfer = Transfer::new(replica, peer, badge)?;
         let mut exchange = Self { shared, replica, transfer, peer, terms, begun, lost: 0.into() };
-        // A peer that lacks this replica's record may still purge without it.
-        if is_voter && is_behind && state.agrees(&badge) && shared.readiness.must_cleanse(&state) {
+        if is_voter && is_behind && shared.readiness.must_cleanse(&state) {
             exchange.cleanse(&state, &theirs, &roots).await?;
         }
         let begun = exchange.keyspaces(&roots).await?;
@@ -181,8 +180,7 @@ impl<'a> Exchange<'a> {
             return Ok(());
         }
         replica.raise_floor(theirs.floor).await?;
-        // A peer without a floor may have missed a purge. The walk then fetches its tombstones.
-        if !replica.census(|census| census.keeps_all())? {
+        if theirs.floor > Timestamp::default() && !replica.census(|census| census.keeps_all())? {
             let surplus = replace(&mut self.terms.surplus, Surplus::Dropped(theirs.floor));
             let walked = self.keyspaces(roots).await;
             self.report_loss();

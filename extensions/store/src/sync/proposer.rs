@@ -104,11 +104,27 @@ impl Proposer {
         if std::mem::replace(&mut self.under, under) != under {
             (self.ballot, self.failures) = (0, 0);
         }
-        match self.propose(removes, next).await? {
+        let is_joining = removes.is_none() && replica.is_joining();
+        let must_wait = is_joining && !self.do_local_voters_answer().await?;
+        let chosen = if must_wait { None } else { self.propose(removes, next).await? };
+        match chosen {
             Some(chosen) => replica.adopt(&chosen).await?,
             None => self.back_off(now.mono).await?,
         }
         Ok(None)
+    }
+
+    /// Returns whether every voter of the local data centre that seems live answers now. A silent
+    /// one may be dead, and adding a voter beside it would raise the quorum (PROTOCOL.md §6.8.5).
+    async fn do_local_voters_answer(&self) -> Result<bool, Failure> {
+        let replica = &self.shared.replica;
+        let until = replica.node()?.now().mono + self.shared.config.timeout;
+        let local: Vec<NodeId> = replica.census(|census| {
+            let peers = census.voting_peers().filter(|it| !it.is_old);
+            peers.filter(|it| it.data_center == census.data_center).map(|it| it.id).collect()
+        })?;
+        let answers = join_all(local.into_iter().map(|id| peers::greet(replica, id, until))).await;
+        Ok(answers.iter().all(Result::is_ok))
     }
 
     /// Creates and adopts a new roster without a ballot, with the random origin `drawn`. Returns

@@ -106,8 +106,12 @@ impl Readiness {
                     .is_ok_and(|it| self.replica.census_of(&it, state, has_compared))
         };
         if may_vote(&self.replica.state()) {
+            // The first term begins last, so that a replica which dies earlier holds back no purge.
+            self.replica.become_keeper().await?;
             let finished = self.replica.amend(|state| {
-                if may_vote(state) {
+                let is_known =
+                    |node| self.replica.census_of(&node, state, |it| it.is_known_as_keeper());
+                if may_vote(state) && self.replica.node().is_ok_and(is_known) {
                     state.finish_joining();
                 }
             });

@@ -358,6 +358,9 @@ impl Handler<AskReceipts> for StoreService {
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
         self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
+        // A purge may now pass this voter by. Its tombstones must then reach each replica that
+        // cleanses itself here, and that step is skipped at a floor of 0 (PROTOCOL.md §6.5.8).
+        self.replica.amend(|state| state.raise_floor(Timestamp::from_raw(1))).await?;
         let reply = collector::answer(&self.replica, asked.keeper(), keyspace, &tombstones)?;
         // The badge is taken last, so its list has the writer of every document that was replaced.
         self.show_badge(cx)?;

@@ -186,12 +186,27 @@ fn a_replica_first_votes_when_a_majority_holds_its_record() {
     {
         let mut pair = Pair::at(Stage::New);
         pair.set_voters(voters);
-        pair.handle(Event::Review);
-        assert_eq!(pair.stage(), Stage::Entered);
+        assert!(!census(&pair.keeper, |it| it.is_known_as_keeper()), "it is new");
+        pair.handle(Event::FirstTerm);
         pair.keeper
             .keeping
             .keepers
             .release(|it, _| is_forgotten && [id(2), id(4)].contains(&it.id));
-        assert_eq!(census(&pair.keeper, |it| it.may_vote(&[id(3)].into())), may_vote, "{voters:?}");
+        assert_eq!(census(&pair.keeper, |it| it.is_known_as_keeper()), may_vote, "{voters:?}");
     }
+}
+
+/// PROTOCOL.md §6.9.7.
+#[test]
+fn a_new_replica_is_no_founder() {
+    let mut state = empty();
+    state.handle_roster(&roster(7, ORIGIN, &[1, 2, 3]));
+    assert!(state.is_seated() && !state.is_voting());
+}
+
+/// PROTOCOL.md §6.5.3. Only the voters 1 and 3 are live.
+#[test]
+fn only_a_majority_purges() {
+    assert!(census(&holding(&[1, 2, 3]), |it| it.may_purge()));
+    assert!(!census(&holding(&[1, 2, 3, 4]), |it| it.may_purge()));
 }

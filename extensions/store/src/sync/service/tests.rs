@@ -562,3 +562,19 @@ fn the_messages_do_not_change() -> Result<(), chinwag::LayoutsError> {
     chinwag::check_layouts::<StoreService>("src/replica/wire.layouts")?;
     chinwag::check_layouts::<crate::operator::Operator>("src/api/operator.layouts")
 }
+
+/// PROTOCOL.md §6.5.8.
+#[test]
+fn a_replica_has_a_floor_once_it_was_asked_for_receipts() {
+    check(0..1, |world| async move {
+        let (_store, stranger) = store_and_stranger(&world).await;
+        let tombstones = vec![named(b"a", 6)];
+        let question = AskReceipts { id: 1, storage: 0, keyspace: "k".into(), tombstones };
+        stranger.call(&question).await.expect("an answer");
+        let wall = world.node(1).expect("it runs").now().wall;
+        let roots = Roots { roster: ledger::Ledger::default().to_claim(wall) };
+        let reply = stranger.call(&roots).await.expect("an answer");
+        let statement = reply.roster.check(&Bounds::at(wall), None).expect("it is valid");
+        assert_eq!(statement.floor, Timestamp::from_raw(1));
+    });
+}
