@@ -1,5 +1,5 @@
 //! One replica of the store, for `keepers.rs`. This file is compiled against the release and
-//! the tree, so it may use only what bfe90230 has.
+//! against the tree, so it may use only what bfe90230 has.
 //!
 //! Its arguments and answers are those of `node.rs`. Only replica 1 may found a store.
 //!
@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `ready` | waits until it has caught up |
 //! | `put KEY`, `delete KEY` | writes at `None` |
-//! | `has DOCUMENTS TOMBSTONES PENDING` | waits until it has these numbers |
+//! | `has documents=N tombstones=N pending=N` | waits until it has these numbers |
 //! | `blocked` | waits until two more purges have been put off |
 //! | `leave` | leaves the cluster |
 
@@ -44,7 +44,12 @@ async fn run() -> Outcome {
 
     let numbers = || {
         let (stats, pending) = (store.stats(), store.pending_hand_overs());
-        format!("{} {} {}", stats.documents, stats.tombstones, pending.len())
+        format!(
+            "documents={} tombstones={} pending={}",
+            stats.documents,
+            stats.tombstones,
+            pending.len()
+        )
     };
     // This blocks the main thread alone. The end of stdin ends the node.
     for line in std::io::stdin().lines() {
