@@ -1,13 +1,17 @@
 //! Exports and imports (PROTOCOL.md §6.11).
 
-use chinwag::Bytes;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use chinwag::Consistency::{All, None as Local, Quorum};
+use chinwag::{Bytes, Node};
 use chinwag_sim::{check, millis, secs};
 use chinwag_store::limits::VALUE_LEN_MAX;
-use chinwag_store::{ExportError, ImportError, Key, Store};
+use chinwag_store::{ExportError, ImportError, Key, MemoryStorage, ReadError, Store};
+use chinwag_tests::failing::{DiskFault, Failing};
 use futures_lite::io::{Cursor, sink};
 
-use crate::cluster::{contents, id, quick};
+use crate::cluster::{Stores, contents, id, quick};
 use crate::departures::{narrow, seldom_comparing, write};
 use crate::deployment::{Deployment, End, Shape};
 use crate::keeping::{purges, purging_soon};
@@ -100,6 +104,26 @@ fn an_export_has_the_writes_that_its_replica_has_missed_or_fails() {
             matches!((&new, &apart), (Err(ExportError::NotReady), Err(ExportError::Read(_)))),
             "{new:?} {apart:?}"
         );
+    });
+}
+
+#[test]
+fn an_export_names_the_failure_of_its_own_disk() {
+    check(0..1, |world| async move {
+        let is_full = Arc::new(AtomicBool::new(false));
+        let switch = is_full.clone();
+        let open = move |node: &Node| {
+            let is_full = if node.id() == id(0) { switch.clone() } else { Arc::default() };
+            let fault = Box::new(move || is_full.load(Relaxed).then_some(DiskFault::Full));
+            Failing { below: MemoryStorage::new(), fault }
+        };
+        let stores = Stores::start(&world, 3, open, quick).await;
+        let [broken, other] = [0, 1].map(|host| stores.at(host).expect("started"));
+        world.run_for(secs(2)).await;
+        is_full.store(true, Relaxed);
+        other.keyspace("k").expect("a name").put(1, "x", Quorum).await.expect("two disks work");
+        let result = broken.export(sink()).await;
+        assert!(matches!(result, Err(ExportError::Read(ReadError::Storage(_)))), "{result:?}");
     });
 }
 

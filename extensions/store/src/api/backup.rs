@@ -115,7 +115,11 @@ async fn catch_up(shared: Arc<Shared>) -> Result<(), ReadError> {
             Err(ReadError::Replicas(_)) if runtime.now().mono < until => {
                 runtime.sleep(RETRY_AFTER).await;
             }
-            result => return result,
+            // An exchange that fails on the local storage would be blamed on its peer.
+            Err(error) => {
+                return Err(shared.replica.storage_failure().map_or(error, ReadError::Storage));
+            }
+            Ok(()) => return Ok(()),
         }
     }
 }

@@ -53,10 +53,14 @@ impl Replica {
         self.report();
     }
 
+    /// Returns the latest error of the storage, unless it is known to work again.
+    pub(crate) fn storage_failure(&self) -> Option<StorageError> {
+        lock(&self.failure).clone()
+    }
+
     pub(super) fn report(&self) {
         let Some(condition) = self.condition.get() else { return };
-        let failure = lock(&self.failure).clone();
-        match failure {
+        match self.storage_failure() {
             Some(error) => condition.set_failed(error.to_string()),
             None if self.is_ready() => condition.set_ready(),
             None if !self.config.may_found && !self.state().roster().exists() => {
