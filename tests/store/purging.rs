@@ -14,7 +14,7 @@ use chinwag_store::{StoreExtension, Version};
 use futures_lite::future::poll_once;
 
 use crate::cluster::id;
-use crate::departures::{MINUTE, leave, narrow, write};
+use crate::departures::{MINUTE, leave, narrow, seldom_comparing, two_sites, write};
 use crate::deployment::{Deployment, End, Shape, id_of};
 use crate::keeping::{purges, purging_soon};
 
@@ -189,6 +189,7 @@ fn a_forgotten_replica_joins_again_without_the_keys_that_were_purged() {
     check(0..1, |world| async move {
         let shape = Shape { configure: purging_soon, ..Shape::new(3, 3) };
         let deployment = Deployment::start(&world, shape).await;
+        assert!(purges(&deployment, 0).await);
         deployment.keyspace(0).put("later", "x", All).await.expect("all are there");
         leave(&deployment, 2, 0).await;
         deployment.store(0).forget(id(2)).await.expect("it has left");
@@ -197,6 +198,26 @@ fn a_forgotten_replica_joins_again_without_the_keys_that_were_purged() {
         deployment.until(MINUTE, "it votes again", || deployment.is_ready(2)).await;
         let found = deployment.keyspace(2).get("later", All).await.expect("all are there");
         assert_eq!(found, None, "a deleted key returns");
+    });
+}
+
+/// The second replica cleanses itself against the first, and has no exchange with the other site.
+#[test]
+#[ignore = "slow"]
+fn the_forgotten_replicas_of_a_site_join_again_at_once() {
+    check(0..8, |world| async move {
+        let configure = |it| seldom_comparing(purging_soon(it));
+        let shape = Shape { site: two_sites, configure, ..Shape::new(5, 5) };
+        let deployment = Deployment::start(&world, shape).await;
+        for host in [4, 3] {
+            leave(&deployment, host, 0).await;
+        }
+        deployment.store(0).forget(id(3)).await.expect("it has left");
+        assert!(purges(&deployment, 0).await);
+        deployment.up([3]).await;
+        world.run_for(millis(100 * (world.seed() % 8))).await;
+        deployment.up([4]).await;
+        deployment.until(secs(5), "both vote", || (3..5).all(|it| deployment.is_ready(it))).await;
     });
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use chinwag::{Code, NodeId, Status, Timestamp};
+use futures_util::future::join_all;
 
 use crate::model::document::{Entry, Version};
 use crate::model::key::Key;
@@ -177,6 +178,9 @@ impl<'a> Exchange<'a> {
         // Under an earlier release, the peer may have missed the same purges as this replica.
         let agreed = replica.census(|census| census.own_absence())?;
         if theirs.absence(replica.me).generation < agreed.generation {
+            // The other voters' ledgers may instead be from before this replica was seated.
+            let until = replica.node()?.now().mono + replica.config.timeout;
+            join_all(replica.peers().into_iter().map(|id| peers::hail(replica, id, until))).await;
             return Ok(());
         }
         replica.raise_floor(theirs.floor).await?;
