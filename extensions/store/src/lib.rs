@@ -6,6 +6,7 @@
 //!
 //! Configure a [`StoreExtension`] and add it to a node to get a [`Store`]. Read and write the
 //! store's [`Keyspace`]s at a [`Consistency`] level. [`rules`] lists the guarantees.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
 /// The guide to the store and its guarantees.
