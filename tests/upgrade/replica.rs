@@ -69,7 +69,7 @@ async fn run() -> Outcome {
             ("delete", key) => _ = keyspace.delete(key, Consistency::None).await?,
             ("has", wanted) => until(&|| numbers() == wanted).await?,
             ("blocked", _) => until(&|| store.stats().purges_failed >= put_off + 2).await?,
-            ("leave", _) => node.leave().await?,
+            ("leave", _) => _ = node.leave().await?,
             _ => return Err(format!("no such command: {line}").into()),
         }
         println!("done 0");
