@@ -1,6 +1,7 @@
 //! Purges while replicas die and are replaced (PROTOCOL.md §6.5, §6.10).
 
 use std::ops::Range;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use chinwag_store::{StoreExtension, Version};
 use futures_lite::future::poll_once;
 
 use crate::cluster::id;
-use crate::departures::{MINUTE, leave, narrow, write};
+use crate::departures::{MINUTE, leave, narrow, seldom_comparing, two_sites, write};
 use crate::deployment::{Deployment, End, Shape, id_of};
 use crate::keeping::{purges, purging_soon};
 
@@ -130,8 +131,8 @@ fn tombstones_are_purged_although_some_voter_is_always_absent() {
     });
 }
 
-/// Host 0 is forgotten and has the deleted documents. The voter on host 1 misses the purge, so it
-/// has no floor, and does not know that host 0 was forgotten. These two meet first.
+/// Host 0 is forgotten and has the deleted documents. The voter on host 1 misses the purge, so its
+/// floor is low, and it does not know that host 0 was forgotten. These two meet first.
 #[test]
 #[ignore = "slow"]
 fn an_absent_voter_holds_back_exactly_the_tombstones_that_it_lacks() {
@@ -179,6 +180,7 @@ fn a_write_from_before_a_receipt_is_refused_after_the_purge() {
         write.await.expect("it is sent again, as the tombstone");
         let stale: u64 = (0..5).map(|host| deployment.store(host).stats().stale).sum();
         assert!(stale > 0, "the old document is taken");
+        assert!((0..5).all(|host| deployment.keyspace(host).is_empty()), "a deleted key returns");
     });
 }
 
@@ -187,6 +189,7 @@ fn a_forgotten_replica_joins_again_without_the_keys_that_were_purged() {
     check(0..1, |world| async move {
         let shape = Shape { configure: purging_soon, ..Shape::new(3, 3) };
         let deployment = Deployment::start(&world, shape).await;
+        assert!(purges(&deployment, 0).await);
         deployment.keyspace(0).put("later", "x", All).await.expect("all are there");
         leave(&deployment, 2, 0).await;
         deployment.store(0).forget(id(2)).await.expect("it has left");
@@ -195,6 +198,26 @@ fn a_forgotten_replica_joins_again_without_the_keys_that_were_purged() {
         deployment.until(MINUTE, "it votes again", || deployment.is_ready(2)).await;
         let found = deployment.keyspace(2).get("later", All).await.expect("all are there");
         assert_eq!(found, None, "a deleted key returns");
+    });
+}
+
+/// The second replica cleanses itself against the first, and has no exchange with the other site.
+#[test]
+#[ignore = "slow"]
+fn the_forgotten_replicas_of_a_site_join_again_at_once() {
+    check(0..8, |world| async move {
+        let configure = |it| seldom_comparing(purging_soon(it));
+        let shape = Shape { site: two_sites, configure, ..Shape::new(5, 5) };
+        let deployment = Deployment::start(&world, shape).await;
+        for host in [4, 3] {
+            leave(&deployment, host, 0).await;
+        }
+        deployment.store(0).forget(id(3)).await.expect("it has left");
+        assert!(purges(&deployment, 0).await);
+        deployment.up([3]).await;
+        world.run_for(millis(100 * (world.seed() % 8))).await;
+        deployment.up([4]).await;
+        deployment.until(secs(5), "both vote", || (3..5).all(|it| deployment.is_ready(it))).await;
     });
 }
 
@@ -295,14 +318,14 @@ fn new_replicas_that_first_saw_only_each_other_stop_no_purge() {
     });
 }
 
-/// The replica dies later in each run, until the voters have learned of its addition. Its successor
-/// completes any ballot that it has left unfinished.
+/// The replica dies one round trip later in each run, until it votes. Its successor completes any
+/// ballot that it has left unfinished.
 #[test]
 #[ignore = "slow"]
-fn a_replica_that_dies_during_the_ballot_for_its_addition_stops_no_purge() {
-    let was_added = &AtomicBool::new(false);
-    for life in (1..).map(|step| millis(150 * step)).take_while(|_| !was_added.load(Relaxed)) {
-        assert!(life < secs(15), "the replica is never added");
+fn a_replica_that_dies_while_it_joins_stops_purges_only_if_it_was_about_to_vote() {
+    let (has_voted, waits) = (&AtomicBool::new(false), &Mutex::new(Vec::new()));
+    for life in (1..).map(|step| millis(200 * step)).take_while(|_| !has_voted.load(Relaxed)) {
+        assert!(life < secs(15), "the replica never votes");
         check(0..1, |world| async move {
             let shape = Shape { configure: purging_soon, ..Shape::new(3, 5) };
             let deployment = Deployment::start(&world, shape).await;
@@ -310,13 +333,36 @@ fn a_replica_that_dies_during_the_ballot_for_its_addition_stops_no_purge() {
             world.now_goes_wrong().fault(Fault::Link { from: vec![0, 1, 2], to: vec![3], quality });
             deployment.up([3]).await;
             world.run_for(life).await;
+            has_voted.store(deployment.state(3, 3) == Some(Ready), Relaxed);
             deployment.down([3], End::Crash).await;
             world.run_for(secs(20)).await;
-            was_added.store(deployment.state(0, 3) == Some(Away), Relaxed);
-            assert!(purges(&deployment, 0).await, "after a life of {life:?}");
+            if !purges(&deployment, 0).await {
+                waits.lock().expect("whole").push(life);
+                assert_eq!(deployment.store(0).pending_hand_overs(), [id(3)]);
+                deployment.store(0).forget(id(3)).await.expect("it is dead");
+            }
             deployment.up([4]).await;
             deployment.ready([4]).await;
             assert!(purges(&deployment, 0).await, "with a successor, after a life of {life:?}");
+        });
+        let first = waits.lock().expect("whole").first().copied().unwrap_or(life);
+        assert!(life - first <= millis(400), "purges wait after a life of {first:?}");
+    }
+    assert!(!waits.lock().expect("whole").is_empty(), "no purge waits for a voter");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_voter_that_dies_while_its_successor_copies_is_replaced() {
+    for dead in 0..3 {
+        check(0..1, |world| async move {
+            let deployment = with_a_copying_replica(&world).await;
+            // The copy ends soon after the link has recovered, and before the death is seen.
+            world.run_for(secs(13)).await;
+            assert_eq!(deployment.state(3, 3), Some(Joining));
+            deployment.down([dead], End::Crash).await;
+            deployment.ready([3]).await;
+            assert_eq!(deployment.state(3, dead), Some(Removed));
         });
     }
 }

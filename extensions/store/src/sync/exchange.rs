@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use chinwag::{Code, NodeId, Status, Timestamp};
+use futures_util::future::join_all;
 
 use crate::model::document::{Entry, Version};
 use crate::model::key::Key;
@@ -153,8 +154,7 @@ impl<'a> Exchange<'a> {
         let terms = Terms { epoch, badge, fetches: !is_handing_over, surplus };
         let transfer = Transfer::new(replica, peer, badge)?;
         let mut exchange = Self { shared, replica, transfer, peer, terms, begun, lost: 0.into() };
-        // A peer that lacks this replica's record may still purge without it.
-        if is_voter && is_behind && state.agrees(&badge) && shared.readiness.must_cleanse(&state) {
+        if is_voter && is_behind && shared.readiness.must_cleanse(&state) {
             exchange.cleanse(&state, &theirs, &roots).await?;
         }
         let begun = exchange.keyspaces(&roots).await?;
@@ -178,11 +178,13 @@ impl<'a> Exchange<'a> {
         // Under an earlier release, the peer may have missed the same purges as this replica.
         let agreed = replica.census(|census| census.own_absence())?;
         if theirs.absence(replica.me).generation < agreed.generation {
+            // The other voters' ledgers may instead be from before this replica was seated.
+            let until = replica.node()?.now().mono + replica.config.timeout;
+            join_all(replica.peers().into_iter().map(|id| peers::hail(replica, id, until))).await;
             return Ok(());
         }
         replica.raise_floor(theirs.floor).await?;
-        // A peer without a floor may have missed a purge. The walk then fetches its tombstones.
-        if !replica.census(|census| census.keeps_all())? {
+        if theirs.floor > Timestamp::default() && !replica.census(|census| census.keeps_all())? {
             let surplus = replace(&mut self.terms.surplus, Surplus::Dropped(theirs.floor));
             let walked = self.keyspaces(roots).await;
             self.report_loss();
