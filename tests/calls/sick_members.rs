@@ -278,6 +278,22 @@ fn a_slow_member_is_avoided_although_some_requests_are_slower_anywhere() {
 }
 
 #[test]
+fn a_member_that_works_on_a_long_call_keeps_its_share_of_the_short_ones() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::in_one_data_center(&world, 5).await;
+        let client = || ServerClient(cluster.caller.balanced().timeout(FAR));
+        let long = [(); 4].map(|()| client()).map(async |it| it.lookup(50_000).await);
+        let _long = spawn_all(&cluster.caller, long.into_iter());
+        world.run_for(millis(10)).await;
+        for _ in 0..100 {
+            client().lookup(50).await.expect("answered");
+        }
+        let calls = cluster.take_calls();
+        assert!(calls.values().all(|count| *count >= 15), "{calls:?}");
+    });
+}
+
+#[test]
 fn the_slow_one_of_two_members_is_avoided_if_errors_are_visible() {
     check(0..2, |world| async move {
         let mut cluster = Cluster::in_one_data_center(&world, 2).await;

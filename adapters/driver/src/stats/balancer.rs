@@ -28,6 +28,9 @@ const LONGEST_DECAY: u32 = 128;
 const TRIAL_WAIT_MIN: Duration = Duration::from_secs(1);
 const TRIAL_WAIT_MAX: Duration = Duration::from_secs(16);
 
+/// A member, and the number of a call to it.
+pub(crate) type Call = (NodeId, u64);
+
 /// The recent balanced calls of one method, by member.
 #[derive(Debug, Default)]
 pub(crate) struct Balancer {
@@ -47,6 +50,10 @@ pub(crate) struct Balancer {
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
     open: u32,
+    /// The numbers of the latest call, and of the latest that has got a reply.
+    begun: u64,
+    answered: u64,
+    begun_at: Instant,
     /// The last eight calls that failed or were unanswered, with the latest in the lowest bit.
     failures: u8,
     /// The same for errors of any kind.
@@ -103,8 +110,8 @@ pub(crate) enum Symptom {
 }
 
 impl Balancer {
-    /// Records the start of a call. Forgets the members that are not in `view`, the whole cluster.
-    pub(crate) fn begin(&mut self, now: Instant, member: NodeId, view: &Topology) {
+    /// Records the start of a call, and forgets the members outside of `view`, the whole cluster.
+    pub(crate) fn begin(&mut self, now: Instant, member: NodeId, view: &Topology) -> Call {
         if std::mem::replace(&mut self.version, view.version()) != view.version() {
             let is_member = |id| id == view.local() || view.load(id).is_some();
             self.members.retain(|id, record| record.open > 0 || is_member(*id));
@@ -115,14 +122,15 @@ impl Balancer {
             *record = Record { longest: record.longest, turn: record.turn, ..Record::default() };
         }
         record.awaited_since = record.awaited_since.filter(|_| record.open > 0).or(Some(now));
-        record.open += 1;
+        (record.open, record.begun, record.begun_at) = (record.open + 1, record.begun + 1, now);
         record.trial_at = Some(now + TRIAL_WAIT_MAX);
+        (member, record.begun)
     }
 
     /// Records the end of a call that `took` this long.
-    pub(crate) fn end(&mut self, now: Instant, member: NodeId, took: Duration, outcome: Outcome) {
+    pub(crate) fn end(&mut self, now: Instant, call: Call, took: Duration, outcome: Outcome) {
         use Outcome::{Abandoned, Failure, OpaqueReply, Refusal, Success, Unanswered};
-        let Some(record) = self.members.get_mut(&member) else { return };
+        let Some(record) = self.members.get_mut(&call.0) else { return };
         record.open -= 1;
         // The wait doubles with each failed trial. An unanswered one may be an idle long poll.
         record.failing_since = record.failing_since.or(Some(now)).filter(|_| outcome == Failure);
@@ -146,7 +154,7 @@ impl Balancer {
             self.quickest = Some(took.min(self.quickest.unwrap_or(took)));
             let is_immediate = self.may_hide_errors && took < AT_ONCE;
             record.immediate = record.immediate << 1 | u128::from(is_immediate);
-            record.latest = took;
+            (record.latest, record.answered) = (took, record.answered.max(call.1));
             record.longest = took.max(record.longest - record.longest / LONGEST_DECAY);
         }
     }
@@ -155,11 +163,14 @@ impl Balancer {
     /// member is ejected only while another can be expected to succeed.
     pub(crate) fn judge(&mut self, now: Instant, member: NodeId, among: &Topology) -> Verdict {
         let record = self.record(member);
-        let has_stand_in = |symptom| {
-            among.iter().map(|id| self.record(id)).filter(|it| it.may_succeed(now)).any(|it| {
-                symptom == Symptom::Failing
-                    || it.silence(now) < record.silence(now) / 2 && !it.may_fail_fast(&record)
-            })
+        let fit = || among.iter().map(|id| self.record(id)).filter(|it| it.may_succeed(now));
+        let answers =
+            |it: &Record| it.silence(now) < record.silence(now) / 2 && !it.may_fail_fast(&record);
+        // The few members that still answer may be those whose errors are hidden.
+        let too_few = if self.may_hide_errors { among.len() / 2 } else { 0 };
+        let has_stand_in = |symptom| match symptom {
+            Symptom::Failing => fit().next().is_some(),
+            Symptom::Silent => fit().filter(answers).nth(too_few).is_some(),
         };
         let symptom =
             record.symptom(now).filter(|it| !record.is_trial_due(now) && has_stand_in(*it));
@@ -173,7 +184,7 @@ impl Balancer {
         }
     }
 
-    /// Returns `member`, or one of `others` that has fewer open calls.
+    /// Returns `member`, or one of `others` that has a smaller backlog.
     ///
     /// A member that fails fast has no open calls, so it does not count. If errors may be hidden,
     /// the median member gets the call in place of the least busy.
@@ -184,20 +195,17 @@ impl Balancer {
         others: impl Iterator<Item = NodeId>,
     ) -> NodeId {
         let own = self.record(member);
-        if own.open == 0 || own.symptom(now).is_some() {
+        // A call now and then shows whether the member is slow, or only its open calls are.
+        if own.backlog() == 0 || own.begun_at + TRIAL_WAIT_MIN < now || own.symptom(now).is_some() {
             return member;
         }
-        let mut ranking = Vec::from_iter(
-            others
-                .chain([member])
-                .map(|id| (id, self.record(id)))
-                .filter(|(_, it)| it.symptom(now).is_none() && !it.may_fail_fast(&own))
-                .filter(|(_, it)| it.errors.count_ones() <= own.errors.count_ones())
-                .map(|(id, it)| (it.open, it.latest, id)),
-        );
+        let all = others.chain([member]).map(|id| (id, self.record(id)));
+        let fit = all.filter(|(_, it)| it.symptom(now).is_none() && !it.may_fail_fast(&own));
+        let fit = fit.filter(|(_, it)| it.errors.count_ones() <= own.errors.count_ones());
+        let mut ranking = Vec::from_iter(fit.map(|(id, it)| (it.backlog(), it.latest, id)));
         ranking.sort_unstable();
-        let (open, _, id) = ranking[if self.may_hide_errors { ranking.len() / 2 } else { 0 }];
-        if open < own.open { id } else { member }
+        let (backlog, _, id) = ranking[if self.may_hide_errors { ranking.len() / 2 } else { 0 }];
+        if backlog < own.backlog() { id } else { member }
     }
 
     /// Returns `member`, which was selected for its low load, unless quick errors may be the cause
@@ -249,6 +257,11 @@ impl Record {
     /// never replied as quickly.
     fn may_fail_fast(&self, other: &Self) -> bool {
         self.immediate & 1 == 1 && other.immediate == 0
+    }
+
+    /// Returns the number of open calls, less those that a later call has overtaken.
+    fn backlog(&self) -> u64 {
+        (self.begun - self.answered).min(self.open.into())
     }
 
     fn is_trial_due(&self, now: Instant) -> bool {

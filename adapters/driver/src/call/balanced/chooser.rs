@@ -17,7 +17,7 @@ use crate::base::sync::lock;
 use crate::call::group::Group;
 use crate::call::target::OutboundRequest;
 use crate::serve::shared::Shared;
-use crate::stats::balancer::{Outcome, Verdict};
+use crate::stats::balancer::{Call, Outcome, Verdict};
 use crate::stats::meter::Meter;
 
 /// The most times that `search` asks the selector for a single member before it asks for several.
@@ -48,7 +48,7 @@ enum Choice {
 /// A guard that reports the `outcome` of one attempt to the method's balancer when dropped.
 pub(super) struct Observation<'a> {
     chooser: &'a Chooser<'a>,
-    member: NodeId,
+    call: Call,
     since: Instant,
     outcome: Outcome,
 }
@@ -70,8 +70,8 @@ impl<'a> Chooser<'a> {
     pub(super) fn observe(&self, member: NodeId) -> Option<Observation<'_>> {
         self.with_selector(|selector| selector.allows_ejection()).then(|| {
             let (since, view) = (self.now(), self.shared.view.topology());
-            lock(&self.meter.balancer).begin(since, member, &view);
-            Observation { chooser: self, member, since, outcome: Outcome::Abandoned }
+            let call = lock(&self.meter.balancer).begin(since, member, &view);
+            Observation { chooser: self, call, since, outcome: Outcome::Abandoned }
         })
     }
 
@@ -340,8 +340,8 @@ impl Observation<'_> {
 
 impl Drop for Observation<'_> {
     fn drop(&mut self) {
-        let Self { chooser, member, since, outcome } = *self;
+        let Self { chooser, call, since, outcome } = *self;
         let now = chooser.now();
-        lock(&chooser.meter.balancer).end(now, member, now.since(since), outcome);
+        lock(&chooser.meter.balancer).end(now, call, now.since(since), outcome);
     }
 }

@@ -54,19 +54,19 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// long as such errors have lasted, up to 16 s.
 ///
 /// A slow member gives its turn to a member of its data centre that has fewer open calls, and no
-/// more errors among its last eight replies. Your own selector keeps its order, unless the member's
-/// last reply has taken so long that the other member would have counted as silent.
+/// more errors among its last eight replies. It keeps one turn each second. An open call no longer
+/// counts once the member has answered a later one. Your own selector keeps its order, unless the
+/// member's last reply took over 0.5 s plus twice the other member's longest.
 ///
 /// The errors that count are a [`Status`], and the `Err` of a `Result` that a macro declares as the
 /// reply. Any other reply but `()` may hide an error, so two more rules apply to it:
 ///
-/// * A member gives up its turn only if most members are less busy. So the slow one of two members
-///   keeps its calls.
-/// * A member that replies within 5 ms stands in for a slow or silent one only if that has also
-///   done so in its last 128 replies.
+/// * A member gives up its turn only if most members are less busy, and is ejected for silence only
+///   if most members answer. So the slow one of two members keeps its calls.
+/// * A reply within 5 ms may be a quick error. Its member takes calls from a slow or silent member
+///   only if one of that member's last 128 replies was as quick.
 ///
-/// A majority whose hidden errors pass both rules looks healthy, and attracts calls. One member
-/// that passes the second rule also gets the calls of silent members, until those answer.
+/// A majority whose hidden errors pass the second rule looks healthy, and attracts calls.
 ///
 /// # Waiting and retries
 ///

@@ -18,14 +18,14 @@ impl Fixture {
         let mut fixture = Self { balancer: Balancer::default(), among, now: Instant::ZERO };
         for (id, (outcomes, open)) in ids.zip(members) {
             outcomes.iter().for_each(|outcome| fixture.call(id, 20, *outcome));
-            (0..*open).for_each(|_| fixture.balancer.begin(fixture.now, id, &fixture.among));
+            (0..*open).for_each(|_| _ = fixture.balancer.begin(fixture.now, id, &fixture.among));
         }
         fixture
     }
 
     fn call(&mut self, member: NodeId, took_ms: u64, outcome: Outcome) {
-        self.balancer.begin(self.now, member, &self.among);
-        self.balancer.end(self.now, member, Duration::from_millis(took_ms), outcome);
+        let call = self.balancer.begin(self.now, member, &self.among);
+        self.balancer.end(self.now, call, Duration::from_millis(took_ms), outcome);
     }
 
     fn verdict_after(&mut self, ms: u64) -> Verdict {
@@ -41,7 +41,9 @@ fn a_member_is_ejected_for_failure_or_silence_while_another_may_succeed() {
     assert_eq!(verdict(&[(&[Failure; 5], 0), (&[Success], 0)], 0), failing);
     assert_eq!(verdict(&[(&[Unanswered; 5], 0), (&[Failure; 5], 0), (&[], 0)], 0), failing);
     assert_eq!(verdict(&[(&[Success], 5), (&[Success], 0)], 541), silent);
-    assert_eq!(verdict(&[(&[OpaqueReply], 5), (&[OpaqueReply], 0)], 541), silent);
+    let opaque = &[OpaqueReply][..];
+    assert_eq!(verdict(&[(opaque, 5), (opaque, 0), (opaque, 0)], 541), silent);
+    assert_eq!(verdict(&[(opaque, 5), (opaque, 5), (opaque, 0)], 541), Verdict::Admit);
     for (members, ms) in [
         ([(&[Failure; 4][..], 0), (&[Success], 0)], 0),
         ([(&[RequestError; 8], 0), (&[Success], 0)], 0),
@@ -118,7 +120,7 @@ fn immediate_opaque_replies_take_no_turn_from_a_member_that_never_replies_as_qui
             fixture.call(NodeId::new(id), took_ms, OpaqueReply);
         }
         let Fixture { balancer, among, now } = &mut fixture;
-        (0..5).for_each(|_| balancer.begin(*now, FIRST, among));
+        (0..5).for_each(|_| _ = balancer.begin(*now, FIRST, among));
         assert_eq!(balancer.less_busy(*now, FIRST, among.iter().skip(1)).get(), chosen);
         assert_eq!(fixture.verdict_after(541), verdict);
     }
