@@ -177,6 +177,8 @@ async fn a_panic_fails_a_read_and_stops_a_replica_that_applies() {
 #[ignore = "slow"]
 fn s5_15_8_a_guest_that_follows_the_minority_of_a_partition_reaches_the_majority() {
     check(0..3, |world| async move {
+        // Members without a vote can make the minority's side the larger one.
+        let count = 5 + (world.seed() % 3) as u32;
         world.spare_hosts(1);
         let (voters, disks) = ([1, 2, 3, 4, 5], world.clone());
         let boot = move |node: Node| {
@@ -186,14 +188,14 @@ fn s5_15_8_a_guest_that_follows_the_minority_of_a_partition_reaches_the_majority
                 Replicated::start(&node, voters, log, Map::default()).await
             }
         };
-        let (nodes, _) = world.cluster_of(5, boot).await;
+        let (nodes, _) = world.cluster_of(count as usize, boot).await;
         let guest = Guest::builder_at([nodes[0].advertised_addr()]);
-        let guest = guest.connect_on(world.runtime(5)).await.expect("connects");
+        let guest = guest.connect_on(world.runtime(count)).await.expect("connects");
         let map = Replicated::<Map>::guest(&guest, voters);
         map.write(put("a", "1")).await.expect("written");
-        world.now_goes_wrong().partition([0, 1], [2, 3, 4]);
+        world.now_goes_wrong().partition((0..2).chain(5..count), [2, 3, 4]);
         world.run_for(secs(20)).await;
-        assert_eq!(nodes[0].members().live(), 2);
+        assert_eq!(nodes[0].members().live(), count as usize - 3);
         assert_eq!(map.write(put("a", "2")).await.expect("three of five"), Some("1".into()));
     });
 }

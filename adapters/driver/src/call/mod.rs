@@ -11,6 +11,7 @@ pub(crate) mod options;
 mod refusal;
 pub(crate) mod route;
 mod sending;
+pub(crate) mod silent_members;
 mod source;
 pub(crate) mod stream_call;
 pub(crate) mod target;

@@ -359,6 +359,7 @@ impl Target {
         let caller =
             || (self.depth_now() > 0 && is_gone()).then(|| self.shared.links.caller(self.peer))?;
         let Some(to) = member.or_else(caller) else {
+            self.dial_if_silent(now, &members);
             return Err(self.not_a_member(members.members().len()));
         };
         if self.shared.node.life.is_view_stale() && self.shared.links.is_backing_off(now, to) {

@@ -12,7 +12,7 @@ use chinwag_core::drain::Phase;
 use chinwag_core::endpoint::Table;
 use chinwag_core::guest::{View, is_isolated};
 use chinwag_core::id::NodeId;
-use chinwag_core::membership::{Cause, Destination, Snapshot, State};
+use chinwag_core::membership::{Destination, Snapshot, State};
 use chinwag_core::rng::Rng;
 
 use crate::base::limits::{BACKOFF_MAX, BACKOFF_MIN, FOLLOW_TIMEOUT, LOOKUP_TIMEOUT};
@@ -20,6 +20,7 @@ use crate::base::runtime::{Alarm, Runtime};
 use crate::base::seeds::Source;
 use crate::base::sync::lock;
 use crate::call::client::Client;
+use crate::call::silent_members::silent_members;
 use crate::call::stream_call::StreamCall;
 use crate::call::target::Target;
 use crate::serve::guests::{Follow, Guests};
@@ -146,10 +147,7 @@ pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut r
 /// Returns the addresses of the members that have died by silence, if they outnumber the live ones.
 /// They may be the larger side of a partition (`docs/protocol.md` §5.15.8).
 pub(super) fn silent_majority(view: &Snapshot) -> Vec<SocketAddr> {
-    let gone = view.gone().iter().map(|it| &it.member);
-    let silent =
-        gone.filter(|it| it.death.as_ref().is_some_and(|death| death.cause == Cause::Silence));
-    let addrs = Vec::from_iter(silent.map(|member| member.addr));
+    let addrs = Vec::from_iter(silent_members(view).map(|member| member.addr));
     if addrs.len() > view.live() { addrs } else { Vec::new() }
 }
 
