@@ -115,13 +115,15 @@ impl Fleet {
         Ok(self.sum(open)? / self.live as f64)
     }
 
-    /// Returns the mean number of bytes that a member's membership has sent so far.
+    /// Returns the mean number of bytes that a member's membership has sent so far. Leaves out the
+    /// members that are too starved to report.
     pub(crate) fn bytes_sent(&mut self) -> Result<f64, Failure> {
         self.sent.clear();
         run_on("kill", "-USR1", &self.processes[..self.live])?;
-        match self.listen(Instant::now() + WAIT_MAX, |it| it.sent.len() == it.live)? {
-            true => Ok(self.sent.iter().sum::<u64>() as f64 / self.live as f64),
-            false => Err("a member does not report its traffic".into()),
+        self.listen(Instant::now() + WAIT_MAX, |it| it.sent.len() == it.live)?;
+        match self.sent.len() {
+            0 => Err("no member reports its traffic".into()),
+            count => Ok(self.sent.iter().sum::<u64>() as f64 / count as f64),
         }
     }
 

@@ -6,7 +6,8 @@ use chinwag_core::time::Now;
 
 use super::target::Target;
 
-/// Returns the members that others have declared dead because they did not answer.
+/// Returns the members that others have declared dead because they did not answer. A member in
+/// quarantine is its own observer, and is left out.
 pub(crate) fn silent_members(view: &Snapshot) -> impl Iterator<Item = &Member> {
     view.gone().iter().map(|it| &it.member).filter(|member| {
         let is_by_silence = |death: &Death| {

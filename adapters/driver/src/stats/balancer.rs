@@ -167,10 +167,11 @@ impl Balancer {
         let answers =
             |it: &Record| it.silence(now) < record.silence(now) / 2 && !it.may_fail_fast(&record);
         // The few members that still answer may be those whose errors are hidden.
-        let too_few = if self.may_hide_errors { among.len() / 2 } else { 0 };
+        let serving = || among.iter().filter(|id| !self.record(*id).has_refused).count();
+        let too_few = || if self.may_hide_errors { serving() / 2 } else { 0 };
         let has_stand_in = |symptom| match symptom {
             Symptom::Failing => fit().next().is_some(),
-            Symptom::Silent => fit().filter(answers).nth(too_few).is_some(),
+            Symptom::Silent => fit().filter(answers).nth(too_few()).is_some(),
         };
         let symptom =
             record.symptom(now).filter(|it| !record.is_trial_due(now) && has_stand_in(*it));
@@ -196,7 +197,8 @@ impl Balancer {
     ) -> NodeId {
         let own = self.record(member);
         // A call now and then shows whether the member is slow, or only its open calls are.
-        if own.backlog() == 0 || own.begun_at + TRIAL_WAIT_MIN < now || own.symptom(now).is_some() {
+        let is_due = own.begun_at + own.latest.clamp(TRIAL_WAIT_MIN, TRIAL_WAIT_MAX) < now;
+        if own.backlog() == 0 || is_due || own.symptom(now).is_some() {
             return member;
         }
         let all = others.chain([member]).map(|id| (id, self.record(id)));

@@ -54,7 +54,7 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// long as such errors have lasted, up to 16 s.
 ///
 /// A slow member gives its turn to a member of its data centre that has fewer open calls, and no
-/// more errors among its last eight replies. It keeps one turn each second. An open call no longer
+/// more errors among its last eight replies. It keeps a turn now and then. An open call no longer
 /// counts once the member has answered a later one. Your own selector keeps its order, unless the
 /// member's last reply took over 0.5 s plus twice the other member's longest.
 ///

@@ -43,6 +43,7 @@ fn a_member_is_ejected_for_failure_or_silence_while_another_may_succeed() {
     assert_eq!(verdict(&[(&[Success], 5), (&[Success], 0)], 541), silent);
     let opaque = &[OpaqueReply][..];
     assert_eq!(verdict(&[(opaque, 5), (opaque, 0), (opaque, 0)], 541), silent);
+    assert_eq!(verdict(&[(opaque, 5), (opaque, 0), (opaque, 0), (&[Refusal], 0)], 541), silent);
     assert_eq!(verdict(&[(opaque, 5), (opaque, 5), (opaque, 0)], 541), Verdict::Admit);
     for (members, ms) in [
         ([(&[Failure; 4][..], 0), (&[Success], 0)], 0),
