@@ -299,6 +299,23 @@ fn a_new_replica_that_dies_while_it_copies_stops_purges_only_if_it_took_a_write(
 
 #[test]
 #[ignore = "slow"]
+fn a_failed_write_of_a_new_replica_undoes_no_later_delete() {
+    check(0..1, |world| async move {
+        let deployment = with_a_copying_replica(&world).await;
+        deployment.split(&[3], MINUTE);
+        world.run_for(millis(1)).await;
+        deployment.keyspace(3).put("later", "x", Quorum).await.expect_err("it is cut off");
+        deployment.sees(0, 2).await;
+        assert!(purges(&deployment, 0).await);
+        world.run_for(MINUTE).await;
+        deployment.ready([3]).await;
+        let found = deployment.keyspace(0).get("later", All).await.expect("all are there");
+        assert_eq!(found, None, "a deleted key returns");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn new_replicas_that_first_saw_only_each_other_stop_no_purge() {
     check(0..2, |world| async move {
         let shape = Shape { configure: purging_soon, ..Shape::new(3, 5) };

@@ -105,6 +105,15 @@ impl Census<'_> {
         ids.into_iter().filter(|id| !self.is_live(*id) && self.owes_hand_over(*id)).collect()
     }
 
+    /// Returns whether purges are known to wait for the local replica: it has voted, or a voter
+    /// holds its record.
+    pub(crate) fn is_announced(&self) -> bool {
+        let knows = |it: &Peer<'_>| it.heard.is_some_and(|it| self.state.shares_keepers(&it.badge));
+        !self.state.join.is_joining
+            || self.state.own_record().admission.term > 0
+            || !self.state.is_new() && self.voting_peers().any(knows)
+    }
+
     /// Returns whether the live replicas may confirm a purge: all of them vote, and they are a
     /// majority (PROTOCOL.md §6.5.3).
     pub(crate) fn may_purge(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Writes at a consistency level (PROTOCOL.md §6.3.1 to §6.3.4).
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Bytes, Consistency, Node, NodeId, Status};
+use chinwag::{Bytes, Consistency, Node, NodeId, SelectError, Status};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 
@@ -13,6 +13,7 @@ use crate::replica::Failure;
 use crate::replica::error::{LimitError, TooFew, WriteError};
 use crate::replica::wire::{ArchivedReplicateReply, Doc, FreshnessClaim, Replicate, Ticket};
 use crate::roster::badge::Badge;
+use crate::roster::count::Counted;
 use crate::storage::any::StorageError;
 use crate::sync::gather::gather;
 use crate::sync::peers;
@@ -76,9 +77,12 @@ impl Keyspace {
         check(&values)?;
         let (shared, node) = (&self.shared, self.shared.replica.node_for_user().await?);
         // Select the replicas before writing, so that an error for too few replicas has no effect.
-        let plan =
-            shared.plan(&node, (level, Access::Write), node.now().mono + shared.config.timeout);
+        let until = node.now().mono + shared.config.timeout;
+        let plan = shared.plan(&node, (level, Access::Write), until);
         let plan = plan.await.map_err(WriteError::Select)?;
+        if self.must_announce(&plan) {
+            Box::pin(self.announce(until)).await?;
+        }
         let (stored, mut rest) = self.store(node, values).await?;
         stored.sending(self, &stored.documents).finish(level, plan, &mut rest).await
     }
@@ -96,7 +100,8 @@ impl Keyspace {
         let (shared, count) = (&self.shared, values.len());
         let node = shared.replica.node().ok().filter(|_| shared.replica.has_room_for_batch())?;
         let until = node.now().mono + shared.config.timeout;
-        let plan = shared.plan(&node, (level, Access::Write), until).now_or_never()?.ok()?;
+        let plan = shared.plan(&node, (level, Access::Write), until).now_or_never()?;
+        let plan = plan.ok().filter(|it| !self.must_announce(it))?;
         let (stored, mut rest) = match self.store(node, values).await {
             Ok(stored) => stored,
             Err(WriteError::Exhausted) => return None,
@@ -131,6 +136,21 @@ impl Keyspace {
                 .or_else(|_| share(&stored.documents[at]))
         };
         Some(join_all((0..count).map(alone)).await)
+    }
+
+    fn must_announce(&self, plan: &Plan) -> bool {
+        plan.counted != Counted::Copies
+            && plan.state.join.is_joining
+            && self.shared.replica.census(|it| !it.is_announced()).unwrap_or(false)
+    }
+
+    /// Makes the replica a keeper, and waits until a voter knows that. A write that fails could
+    /// otherwise outlive the purge of a later delete (PROTOCOL.md §6.10.1).
+    async fn announce(&self, until: Instant) -> Result<(), WriteError> {
+        let (shared, replica) = (&self.shared, self.shared.replica.clone());
+        shared.replica.to_the_end(async move { replica.become_keeper().await }).await??;
+        let announced = shared.wait_for(until, |it| it.is_announced().then_some(())).await?;
+        announced.ok_or(WriteError::Select(SelectError::NotEnoughNodes { live: 0, required: 1 }))
     }
 
     /// Gives `values` their versions, and stores them locally.
