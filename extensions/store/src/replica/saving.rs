@@ -47,6 +47,7 @@ pub(super) async fn load(
     let mut state = State::open(node.id(), (ledger, agreement, join), saved.map(|it| it.0), drawn);
     let unseated: Vec<_> = state.unseated_keepers().map(|(keeper, _)| keeper).collect();
     if was_rolled_back
+        && state.ledger.floor > ledger::FLOOR_MIN
         && !unseated.is_empty()
         && has_purged_up_to(storage, state.ledger.floor).await.map_err(OpenError::Storage)?
     {

@@ -198,6 +198,9 @@ fn removed(header: &[u8], left: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
 /// The name of the storage record (mark) that holds the ledger.
 pub(crate) const MARK: &str = "roster";
 
+/// The lowest floor above 0. It says that a purge may follow, not that one has happened.
+pub(crate) const FLOOR_MIN: Timestamp = Timestamp::from_raw(1);
+
 impl Ledger {
     /// Returns the value of the header `store` to send with this ledger: a byte for `is_joining`,
     /// then the ids of the nodes that have left but are not removed. If they exceed `WAITING_MAX`,

@@ -23,6 +23,7 @@ use crate::replica::{Failure, Replica};
 use crate::roster::badge::{self, Badge};
 use crate::roster::claims::Bounds;
 use crate::roster::keepers::KeepersClaim;
+use crate::roster::ledger::FLOOR_MIN;
 use crate::roster::ledger::{self, LedgerClaim};
 use crate::storage::any::StorageError;
 use crate::sync::evidence::RequestId;
@@ -360,7 +361,7 @@ impl Handler<AskReceipts> for StoreService {
         self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
         // A purge may now pass this voter by. Its tombstones must then reach each replica that
         // cleanses itself here, and that step is skipped at a floor of 0 (PROTOCOL.md §6.5.8).
-        self.replica.amend(|state| state.raise_floor(Timestamp::from_raw(1))).await?;
+        self.replica.amend(|state| state.raise_floor(FLOOR_MIN)).await?;
         let reply = collector::answer(&self.replica, asked.keeper(), keyspace, &tombstones)?;
         // The badge is taken last, so its list has the writer of every document that was replaced.
         self.show_badge(cx)?;
