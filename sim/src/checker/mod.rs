@@ -36,6 +36,7 @@
 //!   among four or more nodes, while a healthy node has intact links to both of its ends.
 //!   Among the rare faults, only take-overs, restarts, impostors, moves and
 //!   suspensions excuse deaths, and a twin never excuses that of its original.
+//! - **A bare machine that leaves while it is cut off** may be declared dead once it has ended.
 //! - **`--faults mild`** excuses nothing. It adds delays of up to 20 ms and one pause of up to 2 s
 //!   to those harmless faults.
 //! - **Corruption** without a secret is forgery, so it disables the oracles of identity, accuracy

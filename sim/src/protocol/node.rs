@@ -345,7 +345,9 @@ impl World {
         let is_gone = |machine: &Membership| machine.has_left() && machine.poll_timeout().is_none();
         if host.machine.as_ref().is_some_and(is_gone) {
             if host.impostor.is_none() {
-                self.oracles.deaths.is(node, Truth::Left);
+                // Members may never hear the leave of a node that is cut off (§4.11.7).
+                let is_unheard = host.machine.as_ref().is_some_and(Membership::is_cut_off);
+                self.oracles.deaths.is(node, if is_unheard { Truth::Absent } else { Truth::Left });
             }
             host.stop();
             self.trace.record(self.now, node, || RecordKind::Stop { why: "left".into() });
