@@ -164,8 +164,8 @@ impl Balancer {
     pub(crate) fn judge(&mut self, now: Instant, member: NodeId, among: &Topology) -> Verdict {
         let record = self.record(member);
         let fit = || among.iter().map(|id| self.record(id)).filter(|it| it.may_succeed(now));
-        let answers =
-            |it: &Record| it.silence(now) < record.silence(now) / 2 && !it.may_fail_fast(&record);
+        let is_quicker = |it: &Record| it.latest.max(it.silence(now)) < record.silence(now) / 2;
+        let answers = |it: &Record| is_quicker(it) && !it.may_fail_fast(&record);
         // The few members that still answer may be those whose errors are hidden.
         let serving = || among.iter().filter(|id| !self.record(*id).has_refused).count();
         let too_few = || if self.may_hide_errors { serving() / 2 } else { 0 };
