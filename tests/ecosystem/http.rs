@@ -16,6 +16,7 @@ use chinwag_sim::secs;
 use chinwag_tests::twice::twice_with_tokio;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::service::TowerToHyperService;
 use tokio::time::{sleep, timeout};
 use tower::BoxError;
 
@@ -25,18 +26,33 @@ use crate::outages::{TIMEOUT, WORK, partition_and_kill};
 fn an_axum_route_answers_again_after_a_partition_and_a_kill() {
     for version in [Version::HTTP_11, Version::HTTP_2] {
         twice_with_tokio(0..4, |world| async move {
-            world.cluster_of(2, boot).await;
+            world.cluster_of(2, move |_: Node| serve(version)).await;
             let count = || async move { timeout(TIMEOUT, request(version)).await? };
             partition_and_kill(&world, count).await;
         });
     }
 }
 
-async fn boot(_: Node) -> io::Result<()> {
+async fn serve(version: Version) -> io::Result<()> {
     let app = Router::new().route("/count", post(count)).with_state(Arc::default());
     let listener = Listener(TcpListener::bind("0.0.0.0:80").await?);
-    tokio::spawn(axum::serve(listener, app).into_future());
+    if version == Version::HTTP_2 {
+        tokio::spawn(serve_http2(listener, app));
+    } else {
+        tokio::spawn(axum::serve(listener, app).into_future());
+    }
     Ok(())
+}
+
+/// `axum::serve` guesses the version with hyper-util. Its release 0.1.22 takes an HTTP/2 preface
+/// that arrives in parts for a bad HTTP/1 request, and simulated streams split at any byte.
+async fn serve_http2(mut listener: Listener, app: Router) {
+    let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+    loop {
+        let (stream, _) = axum::serve::Listener::accept(&mut listener).await;
+        let service = TowerToHyperService::new(app.clone());
+        tokio::spawn(server.serve_connection(TokioIo::new(stream), service));
+    }
 }
 
 async fn count(State(calls): State<Arc<AtomicU32>>) -> String {

@@ -153,7 +153,12 @@ async fn s5_8_3_a_new_connection_takes_over_after_seven_seconds_of_loss() {
     }
     cluster.converges().await;
     all_reach_all(&mut cluster).await;
-    let dialed = ask(&mut cluster[0], "stats").await["dialed"].as_u64().expect("a count");
+    // Either end may replace the connection.
+    let dials = async |cluster: &mut Cluster| {
+        let (one, two) = (ask(&mut cluster[0], "stats").await, ask(&mut cluster[1], "stats").await);
+        [one, two].map(|stats| stats["dialed"].as_u64().expect("a count"))
+    };
+    let dialed = dials(&mut cluster).await;
 
     network.wire.set_between(&[1], &[2], CUT);
     let fault = tokio::time::sleep(Duration::from_secs(7));
@@ -162,7 +167,7 @@ async fn s5_8_3_a_new_connection_takes_over_after_seven_seconds_of_loss() {
     network.wire.set_between(&[1], &[2], Line::default());
     let healed = tokio::time::Instant::now();
     let redialed = async {
-        while cluster[0].ask("stats").await?["dialed"] == dialed {
+        while dials(&mut cluster).await == dialed {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Ok(())
