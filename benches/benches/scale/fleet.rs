@@ -87,7 +87,8 @@ impl Fleet {
     /// cores.
     pub(crate) fn calm(&mut self, idle: f64) -> Result<f64, Failure> {
         let calm_max = idle.midpoint(thread::available_parallelism()?.get() as f64).min(1.5 * idle);
-        let (mut busy_for, mut calm_seconds) = (Duration::ZERO, 0);
+        // On a saturated host, sending the signals can take seconds.
+        let (mut busy_for, mut calm_seconds) = (self.changed_at.elapsed(), 0);
         while calm_seconds < CALM_SECONDS && busy_for < WAIT_MAX {
             calm_seconds += 1;
             if self.cores_during(Duration::from_secs(1))? > calm_max {
