@@ -8,6 +8,7 @@
 //! [`ForgetReplica`], [`SetVoters`], [`TakeBackup`]).
 //!
 //! The extension does not start, stop or supervise processes, and it keeps nothing on disk.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
 mod answers;
