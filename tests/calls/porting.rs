@@ -2,7 +2,7 @@
 //! (`docs/porting.md`).
 
 use chinwag::codec::Cbor;
-use chinwag::{Bytes, Context, NodeOrGuest, service};
+use chinwag::{Bytes, Context, NodeOrGuest, Raw, service};
 
 use super::*;
 
@@ -26,8 +26,8 @@ impl Desk {
     }
 
     #[method(name = "echo")]
-    async fn echo(&self, body: Bytes) -> Bytes {
-        body
+    async fn echo(&self, body: Bytes) -> Raw {
+        Raw(body)
     }
 
     #[method(name = "file", one_way)]
@@ -116,8 +116,7 @@ fn a_higher_message_len_max_needs_no_other_setting() {
             let configure = move |builder: Builder<_>, _| builder.rpc(config.clone());
             let boot = |node: &Node| node.add_service(Desk);
             let nodes = world.cluster_with(2, Config::lan(), configure, boot).await;
-            // The archive of the reply adds eight bytes.
-            let body = chinwag::Raw::from(vec![0; message_len_max as usize - 8]);
+            let body = Raw::from(vec![0; message_len_max as usize]);
             for desk in [1, 2].map(|id| DeskClient(nodes[0].client(id))) {
                 assert_eq!(desk.echo(&body).await.expect("answered").len(), body.0.len());
                 desk.file(&body).await.expect("accepted");
