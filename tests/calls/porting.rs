@@ -2,7 +2,7 @@
 //! (`docs/porting.md`).
 
 use chinwag::codec::Cbor;
-use chinwag::{Bytes, Context, NodeOrGuest, Raw, service};
+use chinwag::{Bytes, Context, NodeOrGuest, Raw, Snapshot, service};
 
 use super::*;
 
@@ -58,6 +58,19 @@ fn the_same_code_calls_all_members_by_address_from_a_node_and_from_a_guest() {
                 caller.client_at::<Desk>(([10, 9, 9, 9], 1).into()).expect_err("no member");
             assert!(status.never_sent() && status.message.contains("10.9.9.9:1"), "{status}");
         }
+    });
+}
+
+#[test]
+fn a_node_that_takes_over_the_address_of_a_younger_member_calls_itself_there() {
+    check(0..1, |world| async move {
+        let nodes = desks(&world).await;
+        let (node, addr) = (&nodes[0], nodes[2].advertised_addr());
+        world.now_goes_wrong().partition([0, 1], [2]);
+        node.set_advertised(addr).await.expect("a valid address");
+        let has_both = |view: &Snapshot| view.all().filter(|it| it.addr == addr).count() == 2;
+        node.wait_for(has_both, secs(1)).await.expect("node 3 is not yet dead");
+        assert_eq!(node.client_at::<Desk>(addr).expect("it is a member").peer(), node.id());
     });
 }
 

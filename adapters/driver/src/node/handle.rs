@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chinwag_core::id::{Epoch, NodeId};
+use chinwag_core::membership::State;
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_core::time::{Instant, Now};
@@ -140,15 +141,19 @@ impl Node {
     }
 
     /// Returns a [client](Node::client) for the live member that advertises `addr`, which may be
-    /// this node. The client stays with that member's id, so ask again for each call if a process
-    /// can restart there under another id.
+    /// this node. The client always calls that member's id. If another id can take over the
+    /// address, call `client_at` before each call.
+    ///
+    /// An earlier owner of the address stays in the view until it is declared dead. Meanwhile this
+    /// node is preferred, then a member that is not suspected, and then the one that started last.
     ///
     /// # Errors
     /// `Unavailable` if the view has no such member.
     pub fn client_at<S: Service>(&self, addr: SocketAddr) -> Result<Client<S>, Status> {
         let members = self.members();
-        // An earlier process at that address stays in the view until it is found dead.
-        let member = members.all().filter(|it| it.addr == addr).max_by_key(|it| it.epoch);
+        let candidates = members.all().filter(|it| it.addr == addr);
+        let member =
+            candidates.max_by_key(|it| (it.id == self.id(), it.state == State::Alive, it.epoch));
         let unknown =
             || Status::unsent(Code::Unavailable, format!("no live member advertises {addr}"));
         member.map(|member| self.client(member.id)).ok_or_else(unknown)
