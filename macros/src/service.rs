@@ -150,11 +150,11 @@ impl Service {
                 block.refuse(Error::new_spanned(&function.sig.ident, why));
             }
         }
-        let (calls, deferred) = block.finish()?;
         if !item.generics.params.is_empty() {
             let why = "the trait of a service has no generics: its messages are fixed types";
             return Err(Error::new_spanned(&item.generics, why));
         }
+        let (calls, deferred) = block.finish()?;
         item.colon_token.get_or_insert_default();
         item.supertraits.push(parse_quote!(::core::marker::Send));
         item.supertraits.push(parse_quote!(::core::marker::Sync));

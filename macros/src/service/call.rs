@@ -306,7 +306,7 @@ fn check_fixed_types(block: &Block, signature: &Signature, reply: Option<&Type>)
     });
     let why = "the messages of a method cannot depend on a generic parameter: take and return \
                `Bytes` and encode the value yourself, or put `#[service]` on an `impl` block for \
-               one concrete type";
+               each concrete type, in separate modules";
     let generic = inputs.chain(reply).find(|ty| block.has_parameter_in(ty));
     generic.map_or(Ok(()), |ty| Err(Error::new_spanned(ty, why)))
 }

@@ -14,4 +14,10 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
     }
 }
 
+#[service(name = "queue")]
+trait Queue<T> {
+    #[method(name = "push")]
+    async fn push(&self, item: Json<T>);
+}
+
 fn main() {}
