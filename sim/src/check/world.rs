@@ -340,6 +340,8 @@ impl World {
     /// });
     /// ```
     ///
+    /// Do not start a member on it, because the oracles know only those that the world has started.
+    ///
     /// [`Guest`]: chinwag::Guest
     ///
     /// # Panics

@@ -8,9 +8,9 @@ use crate::node::on;
 
 /// A [`Node`] or a [`Guest`], for client code that runs on both. Make one with `into()`.
 ///
-/// It has the methods of a guest, each of which a node has too. On a node they act as the node's
-/// own: services see a member call, and `shutdown` ends the node. Like any handle, it keeps the
-/// node or guest alive.
+/// It has the methods of a guest, each of which a node has too. If it holds a node, handlers see
+/// that member as the caller, and `shutdown` stops the node. Like any handle, it keeps the node or
+/// guest alive.
 #[derive(Clone, Debug)]
 pub struct NodeOrGuest(Guest);
 

@@ -129,7 +129,8 @@ pub struct Config {
     /// Bytes of the peer's requests and one-way messages over 8 KiB that may be in memory,
     /// including those that handlers keep: ..=1 GiB, and at least twice the sum of
     /// `message_len_max` (rounded up to a multiple of 16) and 128. Default 64 MiB: four of the
-    /// largest messages, or thousands of 10 KB. The default grows to fit `message_len_max`.
+    /// largest messages, or thousands of 10 KB. The default is raised to that minimum if
+    /// necessary. Any other value below the minimum is an error.
     ///
     /// Nested calls may exceed it by one message for each depth up to 7, so that they cannot
     /// deadlock. The same number of bytes limits the one-way messages queued for the peer.
@@ -161,7 +162,7 @@ pub struct Config {
     /// of the node's overflow budget: to this size if it is taken within four round trips or
     /// 100 ms, and from there to twice its size whenever it is taken within two round trips.
     pub stream_window: u32,
-    /// Bytes to which the window of a stream that is read fast may grow: at least `stream_window`.
+    /// Bytes to which the window of a stream that is read fast may grow: `stream_window`..=1 GiB.
     /// A quarter of `stream_pool_max` caps it too. Default 4 MiB.
     pub stream_window_max: u32,
     /// Bytes of responses over 8 KiB that the peer may send at first: 16 KiB..=64 MiB. Default 1

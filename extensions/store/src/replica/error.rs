@@ -111,7 +111,7 @@ impl fmt::Display for WriteError {
             ),
             Self::Storage(error) => write!(f, "{error}; the write may be kept"),
             Self::Closed => f.write_str("the replica has ended; the write may be kept"),
-            Self::Replicas { few, .. } => write!(f, "kept here, and to spread, but {few}"),
+            Self::Replicas { few, .. } => write!(f, "the write is kept and will spread, but {few}"),
         }
     }
 }

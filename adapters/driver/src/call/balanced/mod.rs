@@ -145,6 +145,9 @@ impl<S: Service> Balanced<S> {
 
     /// Lets the selector choose this node too, like any member of its data centre. With
     /// [`among`](Balanced::among), the node must be in the group. It changes nothing on a guest.
+    ///
+    /// The default selector prefers other data centres. If there are any, also set the
+    /// [selector](Balanced::selector) `Nearest`.
     #[must_use]
     pub fn including_local(mut self) -> Self {
         self.includes_local = true;
