@@ -16,7 +16,7 @@ struct Shard {
     counts: BTreeMap<String, u64>,
 }
 
-/// Returns the new count and the shard's `since`, by which a caller notices a loss.
+/// Returns the new count and `since`. If `since` changes, the shard's counters were lost.
 #[message(name = "add", reply = (u64, u64))]
 struct Add {
     key: String,
