@@ -118,7 +118,7 @@ const CORE: &str = "Counted by callgrind. A frame is counted without its socket,
 const REMOTE: &str = "An echo of 32 bytes over loopback TCP: both sides and tokio on one thread, \
     without the kernel. The rows are those of the tables of calls above. The nodes' clock is \
     stepped, so that short handlers count as short under callgrind. The count of one-way messages \
-    can vary by a fifth, because a run does not wait until all are handled.";
+    varies between runs, which do not wait until all are handled.";
 
 /// Instructions of an iteration.
 fn count(case: usize) -> f64 {
