@@ -106,10 +106,10 @@ fn spread(tables: &[Table], id: &str, group: &str, rows: [&str; 2]) -> Option<St
 fn wins(tables: &[Table]) -> String {
     let mut text = String::from("| figure | peer | peer / chinwag |\n|---|---|---|\n");
     for table in tables {
-        let Some(main) = table.main() else { continue };
         for (row, name) in peers(table) {
+            let Some(own_row) = same_setup(table, name).or(table.main()) else { continue };
             let cases = table.groups.iter().enumerate().filter_map(|(column, group)| {
-                let (peer, own) = (table.median(row, column)?, table.median(main, column)?);
+                let (peer, own) = (table.median(row, column)?, table.median(own_row, column)?);
                 let is_win = cost(table, peer) < cost(table, own) && figure(peer) != figure(own);
                 is_win.then(|| format!("{group}: {}/{}", figure(peer), figure(own)))
             });
@@ -120,6 +120,12 @@ fn wins(tables: &[Table]) -> String {
         }
     }
     text
+}
+
+/// Returns chinwag's row with the setup of `peer`, such as "chinwag, durable" for "Valkey, durable".
+fn same_setup(table: &Table, peer: &str) -> Option<usize> {
+    let (_, setup) = peer.split_once(", ")?;
+    table.contenders.iter().position(|row| row.name.strip_prefix("chinwag, ") == Some(setup))
 }
 
 /// Returns the row and name of each peer.

@@ -35,6 +35,15 @@ fn a_win_follows_the_shown_medians_even_if_most_rounds_were_lost() {
 }
 
 #[test]
+fn a_peer_is_compared_with_chinwag_in_the_same_setup() {
+    let mut table = Table::new("puts", "Puts", "µs", Better::Lower);
+    table.add(Role::Main, "chinwag, in memory", "one", vec![10.0]);
+    table.add(Role::Chinwag, "chinwag, durable", "one", vec![900.0]);
+    table.add(Role::Peer, "other, durable", "one", vec![300.0]);
+    assert!(generated("wins", table).ends_with("| other, durable | one: 300/900 |\n"));
+}
+
+#[test]
 fn the_summary_has_the_best_peer() {
     let mut table = Table::new("rpc-one", "Calls", "calls a second", Better::Higher);
     table.add(Role::Main, "chinwag", "32 B", vec![500.0]);
