@@ -39,7 +39,7 @@ const TABLES: [(&str, &str, &str, &str); Metric::MeshMemory as usize + 1] = [
     ("rpc-allocated", "Bytes allocated by a call", "bytes, both sides", ALLOCATIONS),
     ("rpc-behind-p50", "A small call behind large ones, median", "us", BEHIND),
     ("rpc-behind-p99", "A small call behind large ones, p99", "us", BEHIND),
-    ("rpc-behind-calls", "The large ones meanwhile", RATE, LARGE),
+    ("rpc-behind-calls", "Large calls beside small ones", RATE, LARGE),
     ("rpc-memory", "Peak memory", "MB", MEMORY),
     ("node-heap", "Heap of a node on tokio", "kB", ""),
     ("mesh-calls", "A mesh", RATE, MESH),

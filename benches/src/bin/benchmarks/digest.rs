@@ -122,7 +122,7 @@ fn wins(tables: &[Table]) -> String {
     text
 }
 
-/// Returns chinwag's row with the setup of `peer`, such as "chinwag, durable" for "Valkey, durable".
+/// Returns chinwag's row with the setup of `peer`: "chinwag, durable" for "Valkey, durable".
 fn same_setup(table: &Table, peer: &str) -> Option<usize> {
     let (_, setup) = peer.split_once(", ")?;
     table.contenders.iter().position(|row| row.name.strip_prefix("chinwag, ") == Some(setup))
