@@ -291,7 +291,7 @@ impl Deaths {
     /// - At most two nodes run, so no third can vote that the member lives (`docs/protocol.md`
     ///   §4.15.4).
     /// - Two faults overlap: a firewall rejects connections to the member, and another fault makes
-    ///   the member silent.
+    ///   the member silent, or cuts `observer` off.
     fn refused(&self, observer: u32, subject: u32, epoch: u64) -> Check {
         let truth = self.truth[subject as usize];
         let is_gone = !matches!(truth, Truth::Up | Truth::Left)
@@ -299,7 +299,8 @@ impl Deaths {
             || matches!(self.touched[subject as usize], Some("take_over" | "host_moves"));
         let up = self.truth.iter().filter(|&&truth| truth == Truth::Up).count();
         let looks_gone = self.rejected[subject as usize].iter().any(|rejected| {
-            let mut silenced = self.silenced[subject as usize].iter();
+            let ends = [subject, observer].map(|node| &self.silenced[node as usize]);
+            let mut silenced = ends.into_iter().flatten();
             silenced.any(|silent| silent.start < rejected.end && rejected.start < silent.end)
         });
         ensure(is_gone || looks_gone || up <= 2, "refusal", || {

@@ -24,6 +24,7 @@
 //! | `rests` | once all views agree and no fault is left, no healthy node is suspected |
 //! | `awareness` | the local health score stays within its range |
 //! | `convergence` | after the faults, views become correct and UDP blocks end, in bounded time |
+//! | `detection` | then any number of up to 17 nodes die, and the others know in time |
 //!
 //! Views are compared whole up to 16 nodes, and sampled beyond. A run also fails, as `vacuity`,
 //! unless nodes joined and calls were answered, and as `one_cluster` if the cluster stays split
@@ -54,6 +55,8 @@ pub(crate) mod calm;
 #[cfg(feature = "lab")]
 pub mod clocks;
 pub mod deaths;
+#[cfg(feature = "lab")]
+pub(crate) mod detection;
 #[cfg(feature = "lab")]
 pub mod groups;
 #[cfg(feature = "lab")]

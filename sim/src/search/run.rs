@@ -17,7 +17,7 @@ use crate::checker::calm::Simulation;
 use crate::checker::deaths::{Detection, converges_within, seconds};
 use crate::checker::mutant::Mutant;
 use crate::checker::oracles::Oracles;
-use crate::checker::{Check, Violation, ensure};
+use crate::checker::{Check, Violation, detection, ensure};
 use crate::fault::Plan;
 use crate::fault::swarm;
 use crate::node::Calls;
@@ -237,6 +237,9 @@ fn drive(scenario: &Scenario, world: &mut World, outcome: &mut RunOutcome) -> Ch
     })?;
     if scenario.calms && !plan.forges() && !plan.parts_for_ever() && world.can_meet() {
         outcome.healed = Some(world.calm(config, *nodes, plan)?);
+        if detection::is_promised(config) && !plan.disturbs_for_ever() {
+            detection::check(world, config, plan, scenario.seed)?;
+        }
     }
     Ok(())
 }
