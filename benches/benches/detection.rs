@@ -1,11 +1,11 @@
 //! `cargo bench -p chinwag-benches --features peers --bench detection [-- --quick] [--json FILE]`:
-//! the time to detect a failed member, and false deaths on a lossy network, for chinwag and other
+//! the time to detect failed members, and false deaths on a lossy network, for chinwag and other
 //! projects. It uses virtual time, so a busy host does not change the results.
 
 use chinwag_benches::args::Common;
 use chinwag_benches::cluster::{self, Ending, Virtual};
 use chinwag_benches::detection::{
-    DetectionTimes, KNOWN_FOR_MAX, end_nodes, leave_alone, percentile,
+    DetectionTimes, KNOWN_FOR_MAX, end_nodes, end_together, leave_alone, percentile,
 };
 use chinwag_benches::table::{Better, Role, Table, figure};
 use chinwag_core::membership::Config;
@@ -93,6 +93,7 @@ fn main() {
     };
     let (nodes, seconds, runs) = if common.test { (8, 5, 1) } else { (128, 120, 3) };
     let mut tables = ends(sizes, count);
+    tables.extend(outages(if common.test { &OUTAGES[..2] } else { &OUTAGES }, count));
     tables.extend(losses(nodes, seconds, if common.quick { 1 } else { runs }));
     common.report(tables);
 }
@@ -150,6 +151,40 @@ fn add(
     let nodes = if nodes < 1_000 { nodes.to_string() } else { figure(f64::from(nodes)) };
     table.add(kind.role, kind.name, &format!("{nodes} nodes, p50"), times);
     table.add(kind.role, kind.name, &format!("{nodes} nodes, p99"), vec![longest]);
+}
+
+/// The outages that are measured: the number of members that fail together, and of all members.
+const OUTAGES: [(u32, u32); 6] = [(1, 3), (2, 3), (3, 5), (4, 5), (6, 7), (33, 100)];
+
+/// Returns two tables: the times until all survivors know of several lost hosts, and of several
+/// killed processes. Each figure comes from `runs` clusters.
+fn outages(sizes: &[(u32, u32)], runs: usize) -> Vec<Table> {
+    let about = format!(
+        "{CLUSTERS}Random members of {runs} clusters fail at the same moment. A failure that is \
+            still unknown after {KNOWN_FOR_MAX} s counts as {KNOWN_FOR_MAX} s."
+    );
+    let kinds_of_outage = [
+        ("outage-vanished", "Several hosts vanish: until all survivors know", Ending::Vanished),
+        ("outage-killed", "Several processes are killed: until all survivors know", Ending::Killed),
+    ];
+    let measure = |(id, title, ending)| {
+        let table = Table::new(id, title, "seconds", Better::Lower);
+        let mut table = table.about(&about).base("chinwag");
+        for &(lost, nodes) in sizes {
+            for kind in KINDS {
+                let ending = if kind.has_connections { ending } else { Ending::Vanished };
+                let run = |seed| {
+                    let mut cluster = (kind.start)(nodes, 0, seed);
+                    end_together(&mut *cluster, nodes, lost, ending, seed)
+                };
+                let mut times: Vec<f64> = (1..=runs as u64).map(run).collect();
+                times.sort_by(f64::total_cmp);
+                table.add(kind.role, kind.name, &format!("{lost} of {nodes}"), times);
+            }
+        }
+        table
+    };
+    kinds_of_outage.map(measure).into()
 }
 
 /// The percentage of datagrams that are lost.

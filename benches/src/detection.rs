@@ -60,6 +60,38 @@ pub fn end_nodes(
     known
 }
 
+/// Lets `cluster` of `nodes` join, and then stops `lost` of them at once. `seed` chooses them and
+/// the moment. Returns the seconds until all survivors have declared all of them dead.
+pub fn end_together(
+    cluster: &mut dyn Virtual,
+    nodes: u32,
+    lost: u32,
+    ending: Ending,
+    seed: u64,
+) -> f64 {
+    let mut rng = Rng::new(seed);
+    join(cluster);
+    cluster.run_for(rng.below_u64(APART * SECOND));
+    let mut survivors: Vec<u32> = (0..nodes).collect();
+    let dead: Vec<u32> =
+        (0..lost).map(|_| survivors.swap_remove(rng.index(survivors.len()))).collect();
+    let mut unknown = BTreeSet::new();
+    for &node in &dead {
+        cluster.end(node, ending);
+        unknown.extend(survivors.iter().map(|&survivor| (survivor, node)));
+    }
+    let ended = cluster.now();
+    while cluster.now() < ended + KNOWN_FOR_MAX * SECOND {
+        cluster.run_for(SECOND);
+        for death in cluster.take_deaths() {
+            if unknown.remove(&(death.observer, death.subject)) && unknown.is_empty() {
+                return (death.at - ended) as f64 / SECOND as f64;
+            }
+        }
+    }
+    KNOWN_FOR_MAX as f64
+}
+
 /// Gives a cluster a minute to join, then measures it for `seconds` without failures. The wait is
 /// fixed because a cluster with packet loss may never converge.
 pub fn leave_alone(cluster: &mut dyn Virtual, nodes: u32, seconds: u64) -> Calm {
