@@ -211,6 +211,10 @@ impl Stream {
     fn read(&mut self, now: Now, id: ConnectionId, endpoint: &mut Endpoint<Ring>) -> Result<()> {
         match self.socket.as_mut().map(|socket| socket.read(self.receiver.buffer())) {
             Some(Ok(len @ 1..)) => self.machine.handle_received(now, &mut self.receiver, len),
+            Some(Ok(0)) => {
+                endpoint.handle_end_of_stream(now, id);
+                self.machine.handle_closed(now);
+            }
             Some(Err(error)) if error.kind() == ErrorKind::WouldBlock => {}
             None if self.dial.is_some() => {}
             _ => self.machine.handle_closed(now),

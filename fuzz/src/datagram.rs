@@ -256,7 +256,12 @@ impl Story {
             8 => {
                 let head = forge::head(input);
                 let peer = forge::stream_peer(input, &head);
-                self.both(|machine, now| machine.handle_lost(now, peer));
+                // No further input is read, so that saved inputs keep their meaning.
+                let is_orderly = peer.id.get().is_multiple_of(2);
+                self.both(|machine, now| match is_orderly {
+                    true => machine.handle_closed(now, peer),
+                    false => machine.handle_lost(now, peer),
+                });
             }
             9 => {
                 let addr = forge::addr(input);

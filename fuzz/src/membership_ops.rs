@@ -9,6 +9,7 @@
 mod beliefs;
 mod checks;
 mod mutated;
+mod silence;
 #[cfg(test)]
 mod tests;
 
@@ -80,6 +81,8 @@ struct Story {
     is_over: bool,
     /// The time until which the node may delay accusations (§4.4.2).
     starved_until: Instant,
+    /// The arrival of the last payload over a live member's connection (§4.18.5).
+    heard_at: Instant,
     /// The data centre that the user has set.
     data_center: Option<String>,
     /// Whether the machine has reported that its datagrams are blocked.
@@ -127,6 +130,7 @@ impl Story {
             reached: Reached::default(),
             is_over: false,
             starved_until: Instant::ZERO,
+            heard_at: Instant::ZERO,
             data_center: None,
             is_blocked: false,
         }
@@ -253,6 +257,9 @@ impl Story {
         let state = beliefs::doubt(&self.machine, head.sender.id);
         for message in messages {
             self.reached.meet(state, kind_of(message));
+        }
+        if self.gossip_of(head.sender, is_stream) == Origin::Link {
+            self.heard_at = self.mono;
         }
         if is_stream {
             self.machine.handle_stream(now, mutated::peer(head.sender, from), &bytes);
@@ -402,6 +409,7 @@ impl Story {
         if self.machine.live_count() > 16 && overdue > config.probe_timeout_max / 5 {
             self.starved_until = self.mono + config.pause_forgiven;
         }
+        let (step, step_due) = self.machine.silence();
         self.machine.handle_timeout(now);
         let (after, sent) = (self.machine.stats(), self.drain());
         let rounds = || (after.probes - before.probes, after.probes_failed - before.probes_failed);
@@ -416,6 +424,11 @@ impl Story {
             self.checks.sleep(overdue);
         }
         let is_awake = after.pauses == before.pauses;
+        let step_due = if is_awake { step_due } else { step_due + overdue };
+        let is_step_first = probed.is_none_or(|(.., ends)| step_due < ends);
+        if is_awake && is_step_first {
+            self.take_silence_step(step, step_due, &sent);
+        }
         if after.probes_failed > before.probes_failed
             && let Some((id, (epoch, incarnation), ends)) = probed
         {
@@ -432,10 +445,14 @@ impl Story {
                 self.model.accuse(self.nanos(), life);
             }
         }
+        self.model.sleep(i128::try_from(overdue.as_nanos()).unwrap_or(i128::MAX));
+        if !is_awake || !is_step_first {
+            self.take_silence_step(step, step_due, &sent);
+        }
         if is_awake {
             self.decide_late(&sent, self.nanos());
         }
-        self.model.pass(self.nanos(), i128::try_from(overdue.as_nanos()).unwrap_or(i128::MAX));
+        self.model.pass(self.nanos(), 0);
         self.look_up();
         for _ in 0..TURNS_MAX {
             if !self.decide_due(&sent, self.nanos()) {

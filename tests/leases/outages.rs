@@ -14,10 +14,10 @@ use crate::stories::{cluster, elect, host};
 #[test]
 #[ignore = "slow"]
 fn a_stall_of_the_network_or_of_two_voters_loses_nothing() {
-    check(0..4, |world| async move {
+    check(0..8, |world| async move {
         let mut caller = Caller::new(&world, 5).await;
         world.run_for(millis(world.choose(2_000).into())).await;
-        let length = secs([4, 5, 12][usize::try_from(world.seed() / 2 % 3).expect("small")]);
+        let length = secs([4, 5, 12, 30][usize::try_from(world.seed() / 2 % 4).expect("small")]);
         let fault = || world.now_goes_wrong().lasting(length);
         if world.seed().is_multiple_of(2) {
             (1..5).for_each(|host| fault().partition([host], 0..host));

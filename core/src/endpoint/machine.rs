@@ -90,6 +90,9 @@ pub enum Report {
     Lost(StreamPeer),
     /// The hello from this address named another cluster.
     Foreign(SocketAddr, String),
+    /// As `Lost`, but the stream has ended in an orderly way. [`Endpoint::handle_end_of_stream`]
+    /// handles this case by itself.
+    Closed(StreamPeer),
 }
 
 impl<C: Cryptography> Endpoint<C> {
@@ -205,6 +208,19 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         }
     }
 
+    /// Reports that a read of connection `id` has returned no bytes, and no error. Call it before
+    /// the connection's [`handle_closed`](rpc::Connection::handle_closed).
+    /// [`Membership::handle_closed`] gives the reason.
+    pub fn handle_end_of_stream(&mut self, now: Now, id: ConnectionId) {
+        let peer = self.table(|table| {
+            let entry = table.get(id).filter(|entry| entry.is_usable)?;
+            entry.member.and(entry.peer)
+        });
+        if let Some(peer) = peer {
+            self.handle_report(now, Report::Closed(peer));
+        }
+    }
+
     fn handle_closed(&mut self, now: Now, id: ConnectionId, reason: &CloseReason) {
         let Some(entry) = self.table(|table| table.get(id).cloned()) else { return };
         self.table(|table| table.handle_closed(now.mono, id, Some(reason.to_string())));
@@ -240,6 +256,10 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
             Report::Gossip(peer, frame) => membership.handle_stream(now, peer, &frame),
             Report::Lost(peer) => {
                 membership.handle_lost(now, peer);
+                self.lifelines_at = Some(now.mono + LIFELINE_AGAIN);
+            }
+            Report::Closed(peer) => {
+                membership.handle_closed(now, peer);
                 self.lifelines_at = Some(now.mono + LIFELINE_AGAIN);
             }
             Report::Foreign(from, name) => membership.handle_foreign_hello(now, from, &name),

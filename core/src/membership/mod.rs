@@ -6,9 +6,9 @@
 //!         handle_*                                           v
 //!             v      +------------------------------- Membership -------------------------------+
 //!             +----->| Claims { Table, Rumors, Suspicions }   AddressChecks   Addresses         |
-//!                    | Prober   CrashDetector { Refusals }   AntiEntropy   Join   Reconnect     |
+//!                    | Prober   CrashDetector { Refusals, Outage }   AntiEntropy   Join         |
 //!                    | Leave   Fitness { LinkCheck }   Contact   Ticks   Foreigners   Pings     |
-//!                    | RollCall   Fallback   Broadcasts                                         |
+//!                    | RollCall   Silence   Fallback   Broadcasts   Reconnect                   |
 //!                    +----------------------------------v---------------------------------------+
 //!                                                    Outbox
 //!                               v                        v                         v
@@ -41,6 +41,7 @@
 //!     GossipFailed(Destination),
 //!     ConnectionRefused(SocketAddr),
 //!     ConnectionBroke(StreamPeer),
+//!     EndOfStream(StreamPeer),
 //!     ForeignHello(SocketAddr, String),
 //!     Dialed(SocketAddr, Dialed),
 //!     Seeds(Vec<SocketAddr>),
@@ -66,6 +67,7 @@
 //!             Input::GossipFailed(to) => machine.handle_stream_failed(now, to),
 //!             Input::ConnectionRefused(addr) => machine.handle_refused(now, addr),
 //!             Input::ConnectionBroke(peer) => machine.handle_lost(now, peer),
+//!             Input::EndOfStream(peer) => machine.handle_closed(now, peer),
 //!             Input::ForeignHello(from, name) => machine.handle_foreign_hello(now, from, &name),
 //!             Input::Dialed(addr, outcome) => machine.handle_dialed(now, addr, outcome),
 //!             Input::Seeds(addrs) => machine.handle_seeds(now, &addrs),
@@ -175,6 +177,8 @@ pub use crash::refusals::Dialed;
 pub use gossip::broadcasts::{BroadcastError, SendError};
 pub use leave::EvictError;
 pub use machine::Membership;
+#[cfg(feature = "fuzzing")]
+pub use probe::silence::SilenceStep;
 pub use shared::outbox::{Destination, Plane, Transmit};
 pub use types::config::*;
 pub use types::death::{Cause, Death};

@@ -28,6 +28,25 @@ impl Model {
         ModelOutcome::Changed
     }
 
+    /// Suspects every alive member, because this node hears none (§4.18.5).
+    pub fn suspect_all(&mut self, now: Nanos) {
+        self.open.clear();
+        let alive = self.records.iter().filter(|(_, record)| record.state == State::Alive);
+        let alive: Vec<u64> = alive.map(|(&id, _)| id).collect();
+        for id in alive {
+            self.suspect(now, id, &[self.own.id]);
+        }
+    }
+
+    /// Cuts every suspicion to its minimum length, because this node still hears no member
+    /// (§4.18.5).
+    pub fn shorten_all(&mut self) {
+        self.open.clear();
+        for suspicion in self.records.values_mut().filter_map(|record| record.suspicion.as_mut()) {
+            suspicion.shorten(&self.config);
+        }
+    }
+
     pub(super) fn hear_of_other(
         &mut self,
         now: Nanos,

@@ -7,14 +7,7 @@ impl Model {
     /// the tested machine's earliest deadline, or 0.
     pub fn pass(&mut self, now: Nanos, overdue: Nanos) {
         self.open.clear();
-        // §4.4.1: a very late timer means that the node was paused.
-        if self.config.pause_guard && overdue > self.config.probe_timeout_max {
-            for record in self.records.values_mut() {
-                if let Some(suspicion) = &mut record.suspicion {
-                    suspicion.sleep(overdue);
-                }
-            }
-        }
+        self.sleep(overdue);
         // §4.5: "when it runs out, the member is dead".
         while let Some(id) = self.first_to_die(now) {
             self.die(now, id);
@@ -36,6 +29,17 @@ impl Model {
             }
         }
         self.keep_tombstones_max();
+    }
+
+    /// Postpones all suspicions if a timer is so `overdue` that the node was paused (§4.4.1).
+    pub fn sleep(&mut self, overdue: Nanos) {
+        if self.config.pause_guard && overdue > self.config.probe_timeout_max {
+            for record in self.records.values_mut() {
+                if let Some(suspicion) = &mut record.suspicion {
+                    suspicion.sleep(overdue);
+                }
+            }
+        }
     }
 
     /// Returns the earliest time at which a suspicion can run out.

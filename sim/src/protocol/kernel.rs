@@ -22,8 +22,10 @@ const LATER: u64 = 20_000_000;
 /// A notification from the kernel to a node about one of its connections.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Notice {
-    /// The connection to this peer has ended without a go-away frame.
+    /// The connection to this peer was reset.
     Lost(StreamPeer),
+    /// The kernel of this peer has closed the connection, without a go-away frame.
+    Closed(StreamPeer),
     /// The result of dialling this address.
     Dialed(SocketAddr, Dialed),
 }
@@ -32,6 +34,7 @@ impl Notice {
     pub(crate) fn deliver(self, machine: &mut Membership, now: Now) {
         match self {
             Self::Lost(peer) => machine.handle_lost(now, peer),
+            Self::Closed(peer) => machine.handle_closed(now, peer),
             Self::Dialed(addr, dialed) => machine.handle_dialed(now, addr, dialed),
         }
     }
@@ -78,7 +81,7 @@ impl World {
         let others = 0..self.count();
         for other in others.filter(|&other| other != node) {
             if self.are_connected(node, other) {
-                self.break_connection(node, other);
+                self.end_connection(node, other, Notice::Closed);
             }
         }
     }
@@ -94,9 +97,14 @@ impl World {
         self.hosts[other as usize].machine.is_some() && (keeps(node, other) || keeps(other, node))
     }
 
-    /// Schedules a notice to `other` that its connection to `node` has ended, unless the host of
-    /// `node` is down or the path is cut.
+    /// Resets the connection that `other` has to `node`.
     pub(super) fn break_connection(&mut self, node: u32, other: u32) {
+        self.end_connection(node, other, Notice::Lost);
+    }
+
+    /// Schedules the `notice` to `other` that its connection to `node` has ended, unless the host
+    /// of `node` is down or the path is cut.
+    fn end_connection(&mut self, node: u32, other: u32, notice: fn(StreamPeer) -> Notice) {
         let host = &self.hosts[node as usize];
         let Some(machine) = &host.machine else { return };
         if host.is_off || self.network.is_stream_cut(node, other, false) {
@@ -105,7 +113,7 @@ impl World {
         let addr = self.network.addresses.home(node, host.port);
         let local = machine.local();
         let peer = StreamPeer { id: local.id, epoch: local.epoch, addr };
-        self.notify(other, nanos(LATENCY_MIN), Notice::Lost(peer));
+        self.notify(other, nanos(LATENCY_MIN), notice(peer));
     }
 
     fn notify(&mut self, node: u32, takes: u64, said: Notice) {

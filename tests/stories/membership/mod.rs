@@ -3,6 +3,7 @@
 mod guests;
 mod health;
 mod identity;
+mod outages;
 mod refusal;
 mod seeds;
 mod unreachable;

@@ -55,7 +55,7 @@ impl Inbox {
     /// `false` if the queue for its kind is full.
     pub(crate) fn report(&self, report: Report) -> bool {
         let (kind, len_max) = match report {
-            Report::Lost(_) => (0, INBOX_FAILURES_MAX),
+            Report::Lost(_) | Report::Closed(_) => (0, INBOX_FAILURES_MAX),
             Report::Probed(..) => (1, INBOX_FAILURES_MAX),
             Report::Gossip(..) => (2, INBOX_FRAMES_MAX),
             Report::Undelivered(_) => (3, INBOX_FAILURES_MAX),

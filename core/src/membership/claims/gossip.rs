@@ -11,7 +11,7 @@ use crate::membership::shared::speaker::Via;
 use crate::membership::table::ring::Slot;
 use crate::membership::table::{LOCAL, NOWHERE};
 use crate::membership::types::since::Since;
-use crate::membership::{Config, RELAYED_RUMORS_MAX, State};
+use crate::membership::{Cause, Config, Plane, RELAYED_RUMORS_MAX, State};
 use crate::time::Instant;
 use crate::wire::datagram::encode;
 use crate::wire::update::{Accusers, Details, Update};
@@ -113,11 +113,12 @@ impl Claims {
 
     /// Fills `buf` up to `limit` bytes with queued rumours, least sent first and each at most once,
     /// and counts them as sent. The queues take turns at going first, so that a long one cannot
-    /// starve the others.
+    /// starve the others. `plane` is the way that the payload takes.
     pub(crate) fn write_rumors(
         &mut self,
         now: Instant,
         config: &Config,
+        plane: Plane,
         limit: usize,
         buf: &mut Vec<u8>,
     ) {
@@ -128,7 +129,7 @@ impl Claims {
         }
         let sent_max = self.transmissions_max(config);
         for at in (first..self.queues.len()).chain(0..first) {
-            self.write_queue(at, now, sent_max, limit, buf);
+            self.write_queue(at, now, plane, sent_max, limit, buf);
         }
     }
 
@@ -138,20 +139,22 @@ impl Claims {
         &mut self,
         at: usize,
         now: Instant,
+        plane: Plane,
         sent_max: u32,
         limit: usize,
         buf: &mut Vec<u8>,
     ) {
         let queue = &self.queues[at];
         let mut written: SmallVec<[u32; 64]> = SmallVec::new();
-        let (mut next, mut misfits) = (queue.first(), 0);
+        let mut next = queue.first();
+        let mut misfits = 0;
         while let Some(entry) = next
             && misfits < MISFITS_MAX
         {
             next = queue.after(entry);
             let len = buf.len();
             if let Some(slot) = queue.member(entry) {
-                self.write_record(slot, now, false, buf);
+                self.write_rumor(slot, now, plane, buf);
             } else if let Some(Broadcast { origin, seq, stamp, payload }) = queue.broadcast(entry) {
                 encode::broadcast(buf, *origin, *seq, *stamp, payload);
             } else {
@@ -171,6 +174,17 @@ impl Claims {
                 *rumor = NOWHERE;
             }
         }
+    }
+
+    /// Appends the record in `slot` to `buf` as a rumour.
+    fn write_rumor(&self, slot: Slot, now: Instant, plane: Plane, buf: &mut Vec<u8>) {
+        let Some(mut update) = self.update_of(slot, now, false) else { return };
+        // §4.15.5: over a connection this cause is believed unchecked. A rumour may be old, or the
+        // verdict of one node alone.
+        if plane == Plane::Stream && update.cause == Some(Cause::Refused) {
+            update.cause = None;
+        }
+        encode::update(buf, &update);
     }
 
     /// Trims a long gossip queue after this node's member table was found equal to a peer's. Drops

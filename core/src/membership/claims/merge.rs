@@ -237,27 +237,48 @@ impl Claims {
     ) -> Changed {
         let mut changed = Changed::default();
         let known = self.table.get(slot).rank();
-        let subject = self.table.get(slot).id;
         let mut accusers: Accusers = [self.table.local().id].into_iter().collect();
         accusers.extend(witnesses.iter().copied());
         match known.state {
             State::Alive => {
-                let members = self.cluster_size();
-                let (life, config) = (known.life(), inputs.config);
-                let suspicion =
-                    Suspicion::new(life, subject, &accusers, members, config, inputs.now);
-                self.table.update(slot, inputs.rng, inputs.now, |record| {
-                    record.state = State::Suspect;
-                });
-                self.suspicions.start(slot, suspicion);
+                self.suspect(inputs, slot, &accusers);
                 self.settle(inputs, slot, known, Via::Gossip, &mut changed);
             }
-            State::Suspect if self.suspicions.confirm(slot, subject, &accusers) => {
+            // Gossip also without a new accuser: `suspect_unheard` may have begun the suspicion.
+            State::Suspect => {
+                self.suspicions.confirm(slot, self.table.get(slot).id, &accusers);
                 self.spread(slot, &mut changed);
             }
-            _ => {}
+            State::Dead | State::Left => {}
         }
         changed
+    }
+
+    /// Suspects the member in `slot` if it is alive, because no member at all is heard (§4.18.5).
+    /// The suspicion is not gossiped: a node that can only send would make every member refute.
+    pub(crate) fn suspect_unheard(&mut self, inputs: &mut ClaimInputs<'_>, slot: Slot) -> Changed {
+        let known = self.table.get(slot).rank();
+        if known.state != State::Alive {
+            return Changed::default();
+        }
+        self.suspect(inputs, slot, &[self.table.local().id]);
+        Changed { event: self.transition(known, slot), ..Changed::default() }
+    }
+
+    /// Makes the alive member in `slot` a suspect, accused by `accusers`.
+    fn suspect(&mut self, inputs: &mut ClaimInputs<'_>, slot: Slot, accusers: &[NodeId]) {
+        let record = self.table.get(slot);
+        let life = record.rank().life();
+        let members = self.cluster_size();
+        let suspicion =
+            Suspicion::new(life, record.id, accusers, members, inputs.config, inputs.now);
+        self.table.update(slot, inputs.rng, inputs.now, |record| record.state = State::Suspect);
+        self.suspicions.start(slot, suspicion);
+    }
+
+    /// Shortens the suspicion of the member in `slot`, if there is one, to its minimum length.
+    pub(crate) fn shorten_suspicion(&mut self, slot: Slot) {
+        self.suspicions.shorten(slot);
     }
 
     /// Evicts the member in `slot`: declares it dead in the highest possible incarnation, so that

@@ -1,7 +1,8 @@
 //! Fast crash detection: a member is declared dead when its host refuses connections to it
 //! (`docs/protocol.md` §4.15). This module connects the member table and the outbox to
-//! [`Refusals`], which judges the evidence.
+//! [`Refusals`], which judges the evidence, and to [`Outage`].
 
+mod outage;
 pub(super) mod refusals;
 pub(super) mod rings;
 #[cfg(test)]
@@ -15,19 +16,20 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use crate::id::NodeId;
+use crate::membership::crash::outage::Outage;
 use crate::membership::crash::refusals::{
     CASE_LIFETIME, CASES_MAX, Effect, Observer, Observers, PING_FIRST, RefusalInputs, Refusals,
     WALK_INTERVAL,
 };
 use crate::membership::crash::rings::{Neighbours, observers_of};
+use crate::membership::probe::roll_call;
 use crate::membership::shared::context::Context;
 use crate::membership::shared::outbox::{Body, Destination, Plane};
 use crate::membership::shared::pings::Purpose;
 use crate::membership::shared::speaker::{Speaker, Via, rank};
 use crate::membership::table::ring::Slot;
 use crate::membership::table::{LOCAL, Table};
-use crate::membership::{Cause, Death, Dialed, Event, Member, State};
-use crate::rng::Rng;
+use crate::membership::{ACCUSERS_MAX, Cause, Death, Dialed, Event, Member, State};
 use crate::time::Instant;
 use crate::wire::REFUSAL_COUNTS;
 use crate::wire::datagram::{Run, Vote};
@@ -40,9 +42,15 @@ const WALK_MEMBERS: usize = 256;
 /// connected and pinged without delay. A crash right after the start of a small cluster is then
 /// detected quickly, rumours still reach every member, and the cost is negligible.
 const FEW: usize = 16;
-/// The number of live members drawn at random to find one to dial as a test of the local network,
-/// on neither the local host nor that of the possibly crashed member.
-const OTHERS_DRAWN: usize = 8;
+
+/// A result of crash detection that the rest of the machine must act on.
+#[derive(Debug)]
+pub(crate) enum Finding {
+    /// The process of this run has ended.
+    Dead(Run, Arc<Death>),
+    /// A member looks killed, but its observers have no verdict: call the roll (§4.15.10).
+    Undecided,
+}
 
 /// Detects crashed members by their broken and refused connections. Holds the members that this
 /// node watches and is watched by, the connections to keep, and the evidence.
@@ -51,6 +59,7 @@ const OTHERS_DRAWN: usize = 8;
 #[derive(Debug, Default)]
 pub(crate) struct CrashDetector {
     pub(crate) refusals: Refusals,
+    pub(crate) outage: Outage,
     neighbours: Neighbours,
     /// The time at which to recompute which members this node watches for a crash, and which watch
     /// it; `None` until the member table changes.
@@ -85,7 +94,17 @@ fn is_alone_with_one(table: &Table) -> bool {
 /// a member has to answer a ping after its host has refused a connection.
 fn inputs(cx: &Context<'_>, ping_wait: Duration) -> RefusalInputs {
     let own = Observer { id: cx.table.local().id, host: cx.table.addr(LOCAL).ip() };
-    RefusalInputs { now: cx.now, ping_wait, vote_wait: cx.config.probe_timeout_max, own }
+    RefusalInputs { now: cx.now, ping_wait, vote_wait: roll_call::step(cx.config), own }
+}
+
+/// Returns the death to record if the suspect in `slot` turns out to have crashed. Its observers
+/// are the local node and the suspect's accusers.
+fn suspected_crash(cx: &Context<'_>, slot: Slot) -> Death {
+    let own = cx.table.local().id;
+    let suspicion = cx.claims.suspicions().get(slot);
+    let accusers = suspicion.into_iter().flat_map(|suspicion| suspicion.accusers.iter().copied());
+    let observers = core::iter::once(own).chain(accusers.filter(|&accuser| accuser != own));
+    Death::new(Cause::Refused, observers.take(ACCUSERS_MAX))
 }
 
 /// Returns zero if at most `FEW` other members are live, and otherwise `wait`. Small clusters thus
@@ -96,8 +115,7 @@ fn unless_few(table: &Table, wait: Duration) -> Duration {
 
 impl CrashDetector {
     pub(crate) fn due(&self) -> Option<Instant> {
-        let due = self.refusals.due();
-        self.walk_at.map_or(due, |at| Some(due.map_or(at, |due| due.min(at))))
+        [self.refusals.due(), self.walk_at, self.outage.due()].into_iter().flatten().min()
     }
 
     /// Handles due timers: recomputes the members to watch for a crash if that is due, and advances
@@ -107,7 +125,17 @@ impl CrashDetector {
             self.walk_at = None;
             self.find_neighbours(cx.now, cx.table);
         }
+        while let Some(slot) = self.outage.poll_suspect(cx) {
+            self.examine(cx, ping_wait, slot, Arc::new(suspected_crash(cx, slot)));
+        }
         self.refusals.pass(inputs(cx, ping_wait), &mut self.effects);
+    }
+
+    /// Drops all evidence after a pause of the local node, during which answers may have arrived
+    /// unread.
+    pub(crate) fn forget_evidence(&mut self) {
+        self.refusals.forget_cases();
+        self.outage.abandon();
     }
 
     /// Handles a change of the record of `member`: drops its obsolete crash checks, and schedules a
@@ -115,6 +143,11 @@ impl CrashDetector {
     pub(crate) fn review(&mut self, cx: &Context<'_>, member: &Member) {
         let live = member.state.is_live().then_some(Run { id: member.id, epoch: member.epoch });
         self.refusals.changed(member.id, live);
+        if member.state == State::Suspect
+            && let Some(slot) = cx.table.find(member.id)
+        {
+            self.outage.handle_suspected(cx, slot);
+        }
         self.arm_walk(cx);
     }
 
@@ -150,6 +183,7 @@ impl CrashDetector {
     /// Handles a connection to the process `run` that ended without a graceful close. Starts a
     /// crash check if this node is one of those that watch `run` for a crash.
     pub(crate) fn lost(&mut self, cx: &Context<'_>, ping_wait: Duration, run: Run) {
+        self.refusals.note_broken(cx.now, run.id);
         if !self.refusals.is_observed(run) || cx.table.has_left() {
             return;
         }
@@ -192,11 +226,14 @@ impl CrashDetector {
         subject: Run,
         vote: Vote,
     ) {
-        let (table, out) = (cx.table, &mut *cx.out);
-        let is_member = speaker.via(table) == Via::Link;
-        let observer =
-            observer(table, speaker.run.id).filter(|_| is_member && cx.config.counts_refusals());
-        let Some(observer) = observer else { return out.stats.misdirected += 1 };
+        let table = cx.table;
+        let out = &mut *cx.out;
+        if speaker.via(table) != Via::Link || !cx.config.counts_refusals() {
+            return out.stats.misdirected += 1;
+        }
+        let Some(observer) = observer(table, speaker.run.id) else {
+            return out.stats.misdirected += 1;
+        };
         let Some(slot) = table.find_live(subject) else {
             // The subject is gone or replaced, and the accuser has missed that: send it the record.
             if vote == Vote::Dead && table.find(subject.id).is_some() {
@@ -217,27 +254,31 @@ impl CrashDetector {
     /// Starts the node's own crash check of the member in `slot`, after a report of its crash that
     /// could not be trusted (§4.15.5).
     pub(crate) fn look_into(&mut self, cx: &Context<'_>, ping_wait: Duration, slot: Slot) {
-        let (table, suspicion) = (cx.table, cx.claims.suspicions().get(slot));
+        let suspicion = cx.claims.suspicions().get(slot);
         let reported = suspicion.and_then(|suspicion| suspicion.reported.clone());
-        let Some(death) = reported.filter(|death| death.cause == Cause::Refused) else { return };
-        if cx.config.counts_refusals() && table.get(slot).versions & REFUSAL_COUNTS != 0 {
-            let (run, addr) = (table.run(slot), table.addr(slot));
+        if let Some(death) = reported.filter(|death| death.cause == Cause::Refused) {
+            self.examine(cx, ping_wait, slot, death);
+        }
+    }
+
+    /// Dials and pings the suspect in `slot`, unless refusals say nothing about it (§4.15.7). If it
+    /// refuses and is silent, it is declared dead with `death`.
+    fn examine(&mut self, cx: &Context<'_>, ping_wait: Duration, slot: Slot, death: Arc<Death>) {
+        if cx.config.counts_refusals() && cx.table.get(slot).versions & REFUSAL_COUNTS != 0 {
+            let run = cx.table.run(slot);
+            let addr = cx.table.addr(slot);
             self.refusals.reported(inputs(cx, ping_wait), run, addr, death, &mut self.effects);
         }
     }
 
-    /// Performs the queued actions (dials, pings, votes, events) until one declares a run dead, and
-    /// returns that run with its death. Call it again until it returns `None`.
-    pub(crate) fn carry_out(&mut self, cx: &mut Context<'_>) -> Option<(Run, Arc<Death>)> {
+    /// Performs the queued actions (dials, pings, votes, events) until one needs the rest of the
+    /// machine, and returns that one. Call it again until it returns `None`.
+    pub(crate) fn carry_out(&mut self, cx: &mut Context<'_>) -> Option<Finding> {
         let table = cx.table;
         while !self.effects.is_empty() {
             // The list is short, so removing from the front is cheap.
             match self.effects.remove(0) {
                 Effect::Dial(addr) => self.dial(addr),
-                Effect::DialOther(than) => {
-                    let other = self.other_host(than, cx.rng, table);
-                    other.into_iter().for_each(|addr| self.dial(addr));
-                }
                 Effect::Ping(run, addr) => {
                     let seq = cx.expect_ack(run, Purpose::Observe, cx.now + CASE_LIFETIME);
                     let to = Destination::new(addr, Some(run.id));
@@ -249,7 +290,9 @@ impl CrashDetector {
                         cx.out.answer(to, Plane::Stream, Body::Vote { subject, vote });
                     }
                 }
-                Effect::DeclareDead(run, death) => return Some((run, death)),
+                Effect::DeclareDead(run, death) => return Some(Finding::Dead(run, death)),
+                Effect::PassOn(id) => self.pass_on(cx, id, true),
+                Effect::Undecided => return Some(Finding::Undecided),
                 Effect::Unreachable(run) => {
                     if let Some(slot) = table.find_live(run) {
                         cx.out.emit(Event::Unreachable(table.member(slot)));
@@ -268,41 +311,24 @@ impl CrashDetector {
         }
     }
 
-    /// Returns the address of a live member that is not under a crash check, to test the local
-    /// network with. Prefers a random member on a host other than the local one and that of `than`.
-    fn other_host(&self, than: SocketAddr, rng: &mut Rng, table: &Table) -> Option<SocketAddr> {
-        let own = table.addr(LOCAL);
-        let drawn: SmallVec<[SocketAddr; OTHERS_DRAWN]> = (0..OTHERS_DRAWN)
-            .filter_map(|_| table.random_live(rng).map(|slot| table.addr(slot)))
-            .filter(|&addr| !self.refusals.is_examined(addr))
-            .collect();
-        let elsewhere = drawn.iter().find(|addr| ![own.ip(), than.ip()].contains(&addr.ip()));
-        // In a small cluster, every draw may hit a member under a crash check.
-        elsewhere.or(drawn.first()).copied().or_else(|| {
-            let live = table.iter().filter(|(slot, it)| *slot != LOCAL && it.state.is_live());
-            live.map(|(slot, _)| table.addr(slot)).find(|&addr| !self.refusals.is_examined(addr))
-        })
-    }
-
-    /// Returns whether the rate limit allows declaring the member in `slot` crashed now, and if so
-    /// counts its host. Deaths over the limit need a suspicion first, like any reported death
-    /// (§4.15.6).
-    pub(crate) fn admits(&mut self, now: Instant, slot: Slot, table: &Table) -> bool {
-        self.refusals.admits(now, table.addr(slot).ip(), self.neighbours.hosts)
-    }
-
-    /// Returns whether the rate limit allows accepting the crash report `update` without a
-    /// suspicion, and if so counts it.
+    /// Returns whether to believe the crash report `update` of `reporter` unchecked, and if so
+    /// counts it towards the rate limit (§4.15.6).
     pub(crate) fn admits_claim(
         &mut self,
         now: Instant,
         table: &Table,
+        reporter: NodeId,
         update: &Update<'_>,
     ) -> bool {
+        // The reporter may have been beyond a firewall, where this node's side looked killed.
+        if self.refusals.has_broken(now, reporter) {
+            return false;
+        }
         let slot = table.find_live(Run { id: update.id, epoch: update.epoch });
         // A claim that would change nothing does not count towards the limit.
         let slot = slot.filter(|&slot| rank(update) > table.get(slot).rank());
-        slot.is_none_or(|slot| self.admits(now, slot, table))
+        let hosts = self.neighbours.hosts;
+        slot.is_none_or(|slot| self.refusals.admits(now, table.addr(slot).ip(), hosts))
     }
 
     /// Sends the record of `id` over connections to the members that watch this node for a crash
@@ -310,7 +336,7 @@ impl CrashDetector {
     /// centres get it too.
     pub(crate) fn pass_on(&self, cx: &mut Context<'_>, id: NodeId, is_own: bool) {
         let neighbours = &self.neighbours;
-        let abroad = neighbours.abroad.iter().filter(|_| is_own);
+        let abroad: &[NodeId] = if is_own { &neighbours.abroad } else { &[] };
         let mut notified: SmallVec<[NodeId; 16]> = SmallVec::new();
         for &to in neighbours.subjects.iter().chain(&neighbours.observers).chain(abroad) {
             if to == id || notified.contains(&to) {

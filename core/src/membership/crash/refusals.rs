@@ -2,16 +2,16 @@
 //! §4.15).
 //!
 //! ```text
-//! connection lost ──dial──> refused ──pings, another dial──> silent ──vote──> two accuse ──> dead
-//!                             │                                │                │
-//!                 connected ──┴── an answer: it lives ─────────┴──── a veto ────┘
+//! connection lost ──dial──> refused ──pings──> silent ──> all vote, and two accuse ──> dead
+//!                             │                  │                   │
+//!                 connected ──┴──── an answer ───┴───── a veto ──────┴──> it lives
 //! ```
 //!
 //! The kernel closes a killed process's connections and refuses new ones within a millisecond. It
 //! does neither for a paused or overloaded process, but firewalls and proxies can do both for a
 //! healthy one. So a refusal alone proves nothing. An observer that is refused opens a *case* (a
-//! crash check): it pings the member, dials another member to test its own network, and asks the
-//! other observers to vote.
+//! crash check): it pings the member, and asks the other observers to vote. If the votes bring no
+//! verdict, [`outage`](super::outage) takes over.
 //!
 //! Rejected alternatives:
 //!
@@ -25,7 +25,7 @@ mod case;
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
@@ -75,20 +75,14 @@ pub(crate) const PING_FIRST: Duration = Duration::from_secs(1);
 /// The interval between pings to a quiet member that this node watches for a crash. They repeat
 /// until a datagram from the member proves that its datagrams get through.
 const PING_AGAIN: Duration = Duration::from_secs(2);
-/// How long the outcome of a dial counts as evidence of whether the local network works.
-const DIALS_FOR: Duration = Duration::from_secs(5);
-/// The maximum number of dial outcomes kept to judge the node's own network.
-const DIALS_MAX: usize = 128;
-/// The maximum number of other members that one crash check dials to test the local network.
-const OTHERS_MAX: u8 = 3;
-/// The time window of the rate limit on declaring members dead for refused connections. The limit
-/// counts hosts, not members.
+/// The time window of the rate limit on believing that members have crashed. The limit counts
+/// hosts, not members.
 const DEATHS_FOR: Duration = Duration::from_secs(10);
-/// The number of hosts whose members may be declared dead for refused connections within
-/// [`DEATHS_FOR`], however small the cluster is.
+/// The number of hosts whose reported crashes are believed within [`DEATHS_FOR`], however small the
+/// cluster is.
 const DEATHS_MIN: usize = 3;
-/// The divisor that scales the rate limit on declaring members dead for refused connections: one of
-/// the cluster's hosts in this many per `DEATHS_FOR`, if that exceeds `DEATHS_MIN`.
+/// The divisor that scales the rate limit on believing reported crashes: one of the cluster's hosts
+/// in this many per `DEATHS_FOR`, if that exceeds `DEATHS_MIN`.
 const DEATHS_SHARE: usize = 20;
 /// The minimum time between two `Unreachable` events about one run, which refuses connections but
 /// answers pings.
@@ -111,8 +105,7 @@ pub(crate) struct RefusalInputs {
     pub(crate) now: Instant,
     /// The time that a member has to answer the last ping of a crash check.
     pub(crate) ping_wait: Duration,
-    /// The time that the member's other watchers have to vote after this node accuses it of a
-    /// crash.
+    /// The time from this node's accusation until the lack of a verdict is reported.
     pub(crate) vote_wait: Duration,
     /// The local node's id and IP address.
     pub(crate) own: Observer,
@@ -139,15 +132,16 @@ pub(crate) enum Observers {
 pub(crate) enum Effect {
     /// Dial this address, to learn whether it refuses connections.
     Dial(SocketAddr),
-    /// Dial a live member other than the one at this address, on another host if possible, to test
-    /// the local network.
-    DialOther(SocketAddr),
     /// Ping this member's process at this address.
     Ping(Run, SocketAddr),
     /// Send this fellow watcher the local node's vote on whether this process has crashed.
     Vote(NodeId, Run, Vote),
     /// Declare this member's process dead, with this cause and these accusers.
     DeclareDead(Run, Arc<Death>),
+    /// Send this member's record over connections, where its death is believed unchecked.
+    PassOn(NodeId),
+    /// A member looks killed, but its watchers have no verdict. They may have been killed too.
+    Undecided,
     /// Report that this member's process refuses connections but is alive.
     Unreachable(Run),
 }
@@ -163,13 +157,14 @@ struct Subject {
 }
 
 /// The evidence for crash detection by refused connections: the members that this node watches, the
-/// open crash checks, and the recent dials, deaths and reports.
+/// open crash checks, and the recent deaths and reports.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     subjects: SmallVec<[Subject; 8]>,
     cases: Vec<CrashCheck>,
-    dials: VecDeque<(Instant, IpAddr, bool)>,
     deaths: VecDeque<(Instant, IpAddr)>,
+    /// The members whose connections have broken lately, oldest first.
+    broken: VecDeque<(Instant, NodeId)>,
     reported: VecDeque<(Instant, Run)>,
     due: Option<Instant>,
 }
@@ -184,11 +179,6 @@ impl Refusals {
     /// Returns the number of open crash checks.
     pub(crate) fn len(&self) -> usize {
         self.cases.len()
-    }
-
-    /// Returns whether a crash check is open for the member at `addr`.
-    pub(crate) fn is_examined(&self, addr: SocketAddr) -> bool {
-        self.cases.iter().any(|case| case.addr == addr)
     }
 
     /// Replaces the members that this node watches for a crash with `wanted`. New ones get their
@@ -232,7 +222,8 @@ impl Refusals {
         {
             // This runs for each datagram, so `due` is not recomputed. The deadline only moves
             // later, and `pass` notices that.
-            (subject.heard, subject.ping_at) = (Some(now), now + PING_AFTER);
+            subject.heard = Some(now);
+            subject.ping_at = now + PING_AFTER;
         }
         if !self.cases.is_empty() {
             self.lives(now, run, out);
@@ -288,13 +279,13 @@ impl Refusals {
         };
         let Some(addr) = subject.filter(is_heard).map(|subject| subject.addr) else { return };
         if let Some(case) = self.case(inputs, run, addr, out) {
-            case.lose(inputs, observers, out);
+            case.lose(inputs, observers);
         }
-        self.refresh();
+        self.judge(inputs, out);
     }
 
-    /// Starts or continues a crash check to verify another node's untrusted report, `death`, that
-    /// `run` has crashed (§4.15.5).
+    /// Starts or continues a crash check of the suspect `run`, which ends with `death` if the
+    /// suspect refuses and is silent (§4.15.5, §4.15.10).
     pub(crate) fn reported(
         &mut self,
         inputs: RefusalInputs,
@@ -303,6 +294,8 @@ impl Refusals {
         death: Arc<Death>,
         out: &mut Vec<Effect>,
     ) {
+        // The evidence of a finished test may be seconds old, so the test is repeated.
+        self.cases.retain(|case| case.subject != run || !case.is_silent());
         if let Some(case) = self.case(inputs, run, addr, out) {
             case.reported.get_or_insert(death);
         }
@@ -350,8 +343,8 @@ impl Refusals {
         self.cases.get_mut(at)
     }
 
-    /// Records the outcome of a dial to `addr`, passes it to all crash checks, and ends the checks
-    /// that are now decided.
+    /// Passes the outcome of a dial to the crash checks of `addr`, and ends those that are now
+    /// decided.
     pub(crate) fn dialed(
         &mut self,
         inputs: RefusalInputs,
@@ -359,27 +352,8 @@ impl Refusals {
         dialed: Dialed,
         out: &mut Vec<Effect>,
     ) {
-        if dialed != Dialed::Failed {
-            if self.dials.len() >= DIALS_MAX {
-                self.dials.pop_front();
-            }
-            self.dials.push_back((inputs.now, addr.ip(), dialed == Dialed::Connected));
-        }
-        let is_sound = self.is_network_sound(inputs.now);
-        self.cases.retain_mut(|case| case.take_dial(inputs, (addr, dialed), is_sound, out));
+        self.cases.retain_mut(|case| case.addr != addr || case.take_dial(inputs, dialed, out));
         self.judge(inputs, out);
-    }
-
-    /// Returns whether the local network seems to work: at least half of the hosts that responded
-    /// to a dial within `DIALS_FOR` accepted one.
-    fn is_network_sound(&mut self, now: Instant) -> bool {
-        self.dials.retain(|&(at, ..)| now.since(at) < DIALS_FOR);
-        let mut hosts: BTreeMap<IpAddr, bool> = BTreeMap::new();
-        for &(_, host, is_connected) in &self.dials {
-            *hosts.entry(host).or_default() |= is_connected;
-        }
-        let connected = hosts.values().filter(|&&is_connected| is_connected).count();
-        hosts.len() <= 2 * connected
     }
 
     /// Drops the crash checks of the member `id`, whose record has changed, except the one about
@@ -417,9 +391,23 @@ impl Refusals {
         self.refresh();
     }
 
-    /// Returns whether the rate limit allows declaring a member on `host` dead for refused
-    /// connections now, and if so counts that host. `hosts` is the number of hosts in the cluster,
-    /// which scales the limit (§4.15.6).
+    /// Records that the connection to the member `id` has broken.
+    pub(crate) fn note_broken(&mut self, now: Instant, id: NodeId) {
+        self.broken.retain(|&(_, known)| known != id);
+        if self.broken.len() >= CASES_MAX {
+            self.broken.pop_front();
+        }
+        self.broken.push_back((now, id));
+    }
+
+    /// Returns whether the connection to the member `id` has broken within `DEATHS_FOR`.
+    pub(crate) fn has_broken(&self, now: Instant, id: NodeId) -> bool {
+        self.broken.iter().any(|&(at, known)| known == id && now.since(at) < DEATHS_FOR)
+    }
+
+    /// Returns whether the rate limit allows believing now that a member on `host` has crashed, and
+    /// if so counts that host. `hosts` is the number of hosts in the cluster, which scales the
+    /// limit (§4.15.6).
     pub(crate) fn admits(&mut self, now: Instant, host: IpAddr, hosts: usize) -> bool {
         self.deaths.retain(|&(at, _)| now.since(at) < DEATHS_FOR);
         if self.deaths.iter().any(|&(_, known)| known == host) {

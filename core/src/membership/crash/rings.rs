@@ -53,7 +53,7 @@ pub(crate) struct Neighbours {
     /// One member of each other data centre, to notify of a death; at most `ABROAD_MAX`.
     pub(crate) abroad: Members,
     /// The number of distinct IP addresses among the live members and the local node. It scales the
-    /// rate limit on crash verdicts.
+    /// rate limit on believing reported crashes.
     pub(crate) hosts: usize,
 }
 

@@ -10,6 +10,8 @@ use crate::membership::tests::net::{Net, addr, id, is_superseded, millis, secs};
 use crate::membership::{Cause, Config, Event, Plane, State};
 use crate::wire::datagram::{Message, Vote};
 
+mod outages;
+
 /// Long enough for every node to have heard datagrams of those that it observes, and for lifelines.
 const SETTLED: u64 = 5;
 /// How soon the killed are known to all.
@@ -79,11 +81,9 @@ fn s4_15_a_killed_process_is_known_at_once() {
     }
 }
 
-/// §4.15.2: each observer dials the other one, also if it draws the killed member every time. That
-/// happens in one of 128 kills.
 #[test]
 #[ignore = "slow"]
-fn s4_15_2_two_survivors_find_each_other_whatever_they_draw() {
+fn s4_15_4_two_survivors_always_agree_at_once() {
     for seed in 0..1_000 {
         let mut net = settled(seed, Config::lan(), 3);
         net.kill(2);
@@ -298,21 +298,21 @@ fn s4_15_4_a_restart_at_the_same_port_is_no_victim() {
     }
 }
 
-/// §4.15.6: what looks like the end of many hosts at once may be a fault of the network.
+/// A reporter that is wrong about many members kills no more than three of them.
 #[test]
-fn s4_15_6_only_some_hosts_die_at_once() {
-    let mut net = settled(40, Config::lan(), 20);
-    for host in 10..20 {
-        net.kill(host);
+fn s4_15_6_only_some_reported_crashes_are_believed() {
+    let mut net = settled(40, Config::lan(), 10);
+    let death = crate::membership::Death::new(Cause::Refused, [id(1), id(2)]);
+    let reporter = net.peer(1);
+    for host in 3..10 {
+        let subject = net.hosts[host].machine.local();
+        let claim =
+            Forge::of(&net, 1).death(subject.id, subject.epoch, subject.incarnation, &death);
+        net.with(0, |machine, now| machine.handle_stream(now, reporter, &claim));
     }
-    net.run_for(secs(2));
-    for host in &net.hosts[..10] {
-        let dead = (10..20).filter(|&dead| {
-            host.machine.get(id(dead)).is_some_and(|member| member.state == State::Dead)
-        });
-        assert!(dead.count() <= 3);
-    }
-    assert!(net.run_until(secs(90), Net::is_converged), "the others go by silence");
+    assert_eq!(deaths(&net), [3, 4, 5].map(|host| (host, Cause::Refused)));
+    assert!(net.run_until(secs(20), Net::is_converged), "they refute");
+    assert!(deaths(&net).iter().all(|&(host, _)| host <= 5));
 }
 
 /// §4.15.7: behind a proxy a refusal is the proxy's.
@@ -350,14 +350,10 @@ fn s4_15_3_strangers_have_no_vote() {
         net.inject(0, addr(accuser), &vote);
     }
     assert_eq!(net.hosts[0].machine.sizes().refusals, 0);
-    let peer = |net: &Net, host: usize| {
-        let member = net.hosts[host].machine.local();
-        crate::membership::StreamPeer { id: member.id, epoch: member.epoch, addr: member.addr }
-    };
     let mut heard = 0;
     for accuser in (1..30).filter(|&accuser| accuser != 9) {
         let vote = Forge::of(&net, accuser).payload(|out| encode::vote(out, subject, Vote::Dead));
-        let peer = peer(&net, accuser);
+        let peer = net.peer(accuser);
         let before = net.hosts[0].machine.stats().misdirected;
         net.with(0, |machine, now| machine.handle_stream(now, peer, &vote));
         heard += usize::from(net.hosts[0].machine.stats().misdirected == before);
@@ -383,12 +379,7 @@ fn s4_15_5_a_second_hand_refusal_is_believed_or_looked_into() {
         }
         let before = net.now;
         if is_stream {
-            let member = net.hosts[1].machine.local();
-            let peer = crate::membership::StreamPeer {
-                id: member.id,
-                epoch: member.epoch,
-                addr: member.addr,
-            };
+            let peer = net.peer(1);
             net.with(0, |machine, now| machine.handle_stream(now, peer, &emitted));
         } else {
             net.inject(0, addr(1), &emitted);

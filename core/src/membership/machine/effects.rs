@@ -7,6 +7,7 @@ use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::admission::certified::Certified;
 use crate::membership::admission::{Check, Settled};
 use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
+use crate::membership::crash::Finding;
 use crate::membership::gossip::rumors::Broadcast;
 use crate::membership::quarantine::{FitnessInputs, judges_itself};
 use crate::membership::shared::context::context;
@@ -113,7 +114,7 @@ impl Membership {
             self.contact.review(&cx, &event);
             cx.out.streams.review(member);
             if matches!(event, Event::Recovered(_)) {
-                self.roll_call.recovered(&cx);
+                self.roll_call.reminders.recovered(&cx);
             }
             if member.addr == cx.table.addr(LOCAL) {
                 let wait = self.prober.answer_wait(&self.config);
@@ -210,7 +211,9 @@ impl Membership {
             }
             Some(Settled::Ended(run)) => {
                 let death = Death::new(Cause::Refused, [self.local_id()]);
-                self.declare_dead(now, run, Arc::new(death));
+                if self.declare_dead(now, run, Arc::new(death)) {
+                    self.crashes.pass_on(&mut context!(self, now), run.id, true);
+                }
             }
         }
     }
@@ -233,31 +236,25 @@ impl Membership {
     /// Performs the crash detector's pending dials, pings and votes, and declares dead the members
     /// that it has found crashed.
     pub(super) fn carry_out_refusals(&mut self, now: Now) {
-        while let Some((run, death)) = {
-            let mut cx = context!(self, now);
-            self.crashes.carry_out(&mut cx)
-        } {
-            self.declare_dead(now, run, death);
+        while let Some(finding) = self.crashes.carry_out(&mut context!(self, now)) {
+            match finding {
+                Finding::Dead(run, death) => _ = self.declare_dead(now, run, death),
+                Finding::Undecided => self.search_for_crashes(now),
+            }
         }
     }
 
-    /// Declares `run` dead because its process has ended, and notifies this node's crash-detection
-    /// neighbours (§4.15.4). Does nothing if it is not live, or the rate limit on such deaths is
-    /// reached.
-    pub(super) fn declare_dead(&mut self, now: Now, run: Run, death: Arc<Death>) {
-        let table = self.claims.table();
-        let slot = table.find_live(run);
-        let Some(slot) = slot.filter(|&slot| self.crashes.admits(now.mono, slot, table)) else {
-            return;
-        };
-        let is_own = death.observers.first() == Some(&self.local_id());
+    /// Declares `run` dead because its process has ended. Returns `false` if it was not live.
+    fn declare_dead(&mut self, now: Now, run: Run, death: Arc<Death>) -> bool {
+        let Some(slot) = self.claims.table().find_live(run) else { return false };
         self.change_claims(now, |claims, inputs| claims.declare_dead(inputs, slot, death));
-        self.crashes.pass_on(&mut context!(self, now), run.id, is_own);
+        true
     }
 
     /// Starts probes and table exchanges if the member that was just added is the only other live
     /// one.
     pub(super) fn end_solitude(&mut self, now: Now) {
+        self.silence.restart(now.mono, &self.config);
         if self.live_count() == 1 {
             self.join.found();
             let mut cx = context!(self, now);

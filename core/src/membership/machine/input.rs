@@ -104,6 +104,19 @@ impl Membership {
         self.carry_out_refusals(now);
     }
 
+    /// Does the same as [`handle_lost`](Self::handle_lost), for a connection whose stream has ended
+    /// in an orderly way: a read returned no bytes, and no error.
+    ///
+    /// A firewall cannot cause such an end. Without this report, a node whose peers are all killed
+    /// at once needs as long as for their silence (`docs/protocol.md` §4.15.10).
+    pub fn handle_closed(&mut self, now: Now, peer: StreamPeer) {
+        let cx = context!(self, now);
+        if let Some(slot) = cx.table.find_live(Run { id: peer.id, epoch: peer.epoch }) {
+            self.crashes.outage.handle_closed(&cx, cx.table.addr(slot).ip());
+        }
+        self.handle_lost(now, peer);
+    }
+
     /// Handles the outcome of a dial that [`poll_dial`](Self::poll_dial) requested.
     pub fn handle_dialed(&mut self, now: Now, addr: SocketAddr, dialed: Dialed) {
         if self.is_done() {
@@ -179,6 +192,7 @@ impl Membership {
                 TimeoutReason::Quarantine => self.on_quarantine_due(now),
                 TimeoutReason::Contact => self.contact.pass(&mut cx),
                 TimeoutReason::RollCall => self.on_roll_call_due(now),
+                TimeoutReason::Silence => self.on_silence_due(now),
                 TimeoutReason::Datagrams => self.fallback.pass(&mut cx),
                 TimeoutReason::Gossip => self.on_gossip_due(now),
                 TimeoutReason::Sync => {
@@ -205,11 +219,12 @@ impl Membership {
         // Relayed pings that are overdue get no nack.
         self.pings.retain(|ping| ping.due().is_none_or(|due| due > now.mono));
         self.checks.extend_all(late);
-        self.crashes.refusals.forget_cases();
+        self.crashes.forget_evidence();
         self.roll_call.abandon();
         self.fallback.abandon();
         self.fitness.excuse();
         self.contact.extend(late);
+        self.silence.extend(late);
         if !self.has_left() {
             self.prober.probe.abandon(now.mono + self.config.probe_timeout_min);
         }
@@ -308,16 +323,6 @@ impl Membership {
                 }
             }
             Some(ProbeStep::AskedHelpers { .. }) | None => {}
-        }
-    }
-
-    fn on_roll_call_due(&mut self, now: Now) {
-        let wait = self.prober.healthy_wait(&self.config);
-        for (id, witnesses) in self.roll_call.pass(&mut context!(self, now), wait) {
-            if let Some(slot) = self.claims.table().find(id) {
-                self.accuse(now, slot, &witnesses);
-                self.roll_call.accused(&context!(self, now), slot);
-            }
         }
     }
 

@@ -81,10 +81,13 @@ impl Membership {
         let mut via = speaker.via(self.claims.table());
         let lives = self.claims.table().local().rank().life();
         let (mut is_accused, mut has_voted) = (false, false);
-        // §4.9.9: `hearsay` is the number of claims about third parties that a non-member may still
-        // make in this payload; `None` means no limit.
         let is_member = speaker.is_proven
             && self.claims.table().find_live_from(speaker.slot, speaker.run).is_some();
+        if is_member {
+            self.silence.restart(now.mono, &self.config);
+        }
+        // §4.9.9: `hearsay` is the number of claims about third parties that a non-member may still
+        // make in this payload; `None` means no limit.
         let mut hearsay = (!is_member).then_some(HEARSAY_MAX);
         let mut finer: &[u8] = &[];
         let mut ahead = Lookahead::default();
@@ -205,13 +208,16 @@ impl Membership {
         }
         let is_refused = update.cause == Some(Cause::Refused) && via == Via::Link;
         let table = self.claims.table();
-        let is_admitted = !is_refused || self.crashes.admits_claim(now.mono, table, update);
+        let is_admitted =
+            !is_refused || self.crashes.admits_claim(now.mono, table, speaker.run.id, update);
         self.apply(now, update, if is_admitted { via } else { Via::Gossip });
     }
 
     fn on_message(&mut self, now: Now, speaker: &Speaker, message: &Message<'_>) {
         if matches!(message, Message::Ack { .. } | Message::AckFor { .. } | Message::Nack { .. }) {
-            self.contact.answered(&mut context!(self, now), speaker);
+            let mut cx = context!(self, now);
+            self.contact.answered(&mut cx, speaker);
+            self.crashes.outage.handle_answer(&cx, speaker);
             if self.fallback.answered(&mut self.out.streams, speaker) {
                 self.announce_planes(now);
             }

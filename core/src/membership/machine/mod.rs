@@ -5,6 +5,7 @@ mod effects;
 mod input;
 mod messages;
 mod output;
+mod roll_calls;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,7 @@ use crate::membership::probe::Prober;
 use crate::membership::probe::contact::Contact;
 use crate::membership::probe::fallback::Fallback;
 use crate::membership::probe::roll_call::RollCall;
+use crate::membership::probe::silence::Silence;
 use crate::membership::quarantine::Fitness;
 use crate::membership::shared::outbox::Outbox;
 use crate::membership::shared::pings::Pings;
@@ -64,6 +66,7 @@ pub struct Membership {
     pub(super) addresses: Addresses,
     pub(super) prober: Prober,
     pub(super) roll_call: RollCall,
+    pub(super) silence: Silence,
     pub(super) fallback: Fallback,
     pub(super) crashes: CrashDetector,
     pub(super) fitness: Fitness,
@@ -129,6 +132,7 @@ impl Membership {
             addresses: Addresses::default(),
             prober: Prober::new(&config, first_probe),
             roll_call: RollCall::default(),
+            silence: Silence::default(),
             fallback: Fallback::default(),
             crashes: CrashDetector::default(),
             fitness: Fitness::default(),

@@ -8,6 +8,8 @@ use crate::clock::SharedHlc;
 #[cfg(feature = "fuzzing")]
 use crate::id::Incarnation;
 use crate::id::{Epoch, Fence, NodeId};
+#[cfg(feature = "fuzzing")]
+use crate::membership::SilenceStep;
 use crate::membership::claims::Claims;
 use crate::membership::leave;
 use crate::membership::shared::context::context;
@@ -48,7 +50,8 @@ impl Membership {
     // Inlining lets `poll_timeout` skip tracking the reason.
     #[inline(always)]
     pub(super) fn next_timeout(&self) -> Option<(Instant, TimeoutReason)> {
-        let (has_left, farewell) = (self.has_left(), self.leave.due());
+        let has_left = self.has_left();
+        let farewell = self.leave.due();
         if has_left && farewell.is_none() {
             return None;
         }
@@ -56,15 +59,18 @@ impl Membership {
             First { at: Instant::from_nanos(u64::MAX), reason: TimeoutReason::Tombstone };
         if self.is_joined() && !has_left {
             first.offer(Some(self.prober.probe.due()), TimeoutReason::Probe);
+            first.offer(Some(self.silence.due()), TimeoutReason::Silence);
         }
         first.offer(self.claims.suspicions().next_deadline(), TimeoutReason::Suspicion);
         first.offer(self.pings.due(), TimeoutReason::Relay);
         first.offer(self.checks.due(), TimeoutReason::Check);
         first.offer(self.crashes.due(), TimeoutReason::Refusal);
-        first.offer(self.fitness.due().filter(|_| !has_left), TimeoutReason::Quarantine);
-        first.offer(self.contact.due().filter(|_| !has_left), TimeoutReason::Contact);
-        first.offer(self.roll_call.due().filter(|_| !has_left), TimeoutReason::RollCall);
-        first.offer(self.fallback.due().filter(|_| !has_left), TimeoutReason::Datagrams);
+        if !has_left {
+            first.offer(self.fitness.due(), TimeoutReason::Quarantine);
+            first.offer(self.contact.due(), TimeoutReason::Contact);
+            first.offer(self.roll_call.due(), TimeoutReason::RollCall);
+            first.offer(self.fallback.due(), TimeoutReason::Datagrams);
+        }
         first.offer(self.gossip.due(), TimeoutReason::Gossip);
         first.offer(self.sync.due(), TimeoutReason::Sync);
         first.offer(self.join.due(), TimeoutReason::Join);
@@ -165,6 +171,12 @@ impl Membership {
         Some((round.target.id, round.life, round.ends))
     }
 
+    /// Returns the next step of a node that hears no member, and its time (§4.18.5).
+    #[cfg(feature = "fuzzing")]
+    pub const fn silence(&self) -> (SilenceStep, Instant) {
+        (self.silence.step(), self.silence.due())
+    }
+
     /// Returns whether the last probe has failed without an accusation (§4.4.2).
     #[cfg(feature = "fuzzing")]
     pub const fn has_delayed_accusation(&self) -> bool {
@@ -225,7 +237,7 @@ impl Encoder<'_> {
         if intent.carries_rumors {
             // A stream payload takes no more rumours than a datagram. The rest go to other members.
             let limit = limit.min(self.config.datagram_len_max);
-            self.claims.write_rumors(self.now.mono, self.config, limit, buf);
+            self.claims.write_rumors(self.now.mono, self.config, intent.plane, limit, buf);
         }
         debug_assert!(buf.len() <= limit, "a payload fits its datagram or gossip frame");
         buf.len() > header_len

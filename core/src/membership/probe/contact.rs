@@ -7,9 +7,9 @@
 //!      └─────────── an ack or a nack of any member ────────────┘
 //! ```
 //!
-//! A node that is cut off has no witness for a roll call (§4.18), so it keeps its members for
-//! minutes. This timer does not depend on the cluster's size, and accuses no member. Only acks and
-//! nacks count, because a node that hears others may still not be heard.
+//! The view does not show this: an empty one may be right, and in a large cluster a node that is
+//! cut off keeps its members for minutes. This timer accuses no member. Only acks and nacks count,
+//! because a node that hears others may still not be heard.
 
 use core::time::Duration;
 

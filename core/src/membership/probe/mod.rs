@@ -16,7 +16,9 @@ pub(super) mod awareness;
 pub(super) mod contact;
 pub(super) mod fallback;
 pub(super) mod relay;
+pub(super) mod reminders;
 pub(super) mod roll_call;
+pub(super) mod silence;
 mod starvation;
 #[cfg(test)]
 mod tests;

@@ -9,17 +9,18 @@
 //!
 //! Regular probes find one silent member per second, so the small side of a partition would need
 //! minutes. A roll call accuses a member only with a *witness*: another member that also pinged it
-//! in vain. So its suspicions are confirmed from the start, and the roll call of a node that is cut
-//! off or slow accuses no member.
+//! in vain. So its suspicions are confirmed from the start, and the roll call of a node that is
+//! slow accuses no member. [`silence`](super::silence) decides when there is no witness at all.
 //!
 //! Rejected alternative: dividing the members among the survivors, which do not know each other
 //! yet.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::id::{Epoch, Incarnation, NodeId};
+use crate::membership::probe::reminders::Reminders;
 use crate::membership::probe::{Witnesses, whole_millis};
 use crate::membership::shared::context::Context;
 use crate::membership::shared::outbox::{Body, Intent, Plane};
@@ -67,23 +68,13 @@ const PRESENT_MAX: usize = 32;
 const TOLD_MAX: usize = 8;
 /// The number of suspicions that fit into the smallest allowed datagram.
 const SUSPICIONS_PER_DATAGRAM: usize = 24;
-/// The maximum number of reminders (pings that carry the target's suspicion) sent in one step.
-const REMINDERS_PER_STEP: usize = 128;
 
 /// The running roll call (a probe of many members at once), and the pings scheduled to tell the
 /// members that it has accused of their suspicion.
 #[derive(Debug, Default)]
 pub(crate) struct RollCall {
     running: Option<Roll>,
-    /// The times at which suspects are pinged with their suspicion, so that one that is back can
-    /// refute. Gossip alone may have reached only silent members.
-    reminders: BTreeSet<(Instant, NodeId)>,
-    /// The earliest time for the next reminder (a ping that tells a suspect of its suspicion). It
-    /// enforces `REMINDERS_PER_STEP`.
-    reminds_at: Instant,
-    /// The earliest time at which one suspect's refutation may again cause all other suspects to be
-    /// pinged at once.
-    hurries_at: Instant,
+    pub(crate) reminders: Reminders,
 }
 
 #[derive(Debug)]
@@ -153,8 +144,20 @@ impl Request {
     }
 }
 
-fn step(config: &Config) -> Duration {
+/// Returns the time between two steps of a roll call.
+pub(crate) fn step(config: &Config) -> Duration {
     config.probe_timeout_max / STEPS
+}
+
+/// Returns whether `config` allows roll calls, which need other members' nacks.
+pub(crate) const fn is_enabled(config: &Config) -> bool {
+    config.nacks && config.indirect_probes > 0 && !config.probes_as_published
+}
+
+/// Returns the ids of all live members but the local node.
+fn others(table: &Table) -> impl Iterator<Item = NodeId> {
+    let live = table.iter().filter(|&(slot, record)| slot != LOCAL && record.state.is_live());
+    live.map(|(_, record)| record.id)
 }
 
 /// Returns the slot of `id`, if that member is live.
@@ -171,31 +174,31 @@ fn is_confirmed(cx: &Context<'_>, slot: Slot) -> bool {
 impl RollCall {
     #[inline]
     pub(crate) fn due(&self) -> Option<Instant> {
-        let reminder = self.reminders.first().map(|&(at, _)| at.max(self.reminds_at));
-        self.running.as_ref().map(|roll| roll.due).into_iter().chain(reminder).min()
+        self.running.as_ref().map(|roll| roll.due).into_iter().chain(self.reminders.due()).min()
     }
 
     /// Starts pinging a sample of other members to see whether many are silent, because the probe
     /// of `probed`, which runs until `ends`, got no direct ack. Does nothing while all members are
     /// being probed, or if no other member could confirm a silence.
     pub(crate) fn sample(&mut self, cx: &mut Context<'_>, probed: NodeId, ends: Instant) {
-        let config = cx.config;
-        let has_witnesses = config.nacks && config.indirect_probes > 0 && cx.table.live_count() > 1;
-        if config.probes_as_published || !has_witnesses || self.calls_everybody() {
+        if !is_enabled(cx.config) || cx.table.live_count() < 2 || self.calls_everybody() {
             return;
         }
-        let live = cx.table.iter().filter(|&(slot, it)| slot != LOCAL && it.state.is_live());
-        self.running = Some(Roll {
-            seq: cx.out.next_seq(),
-            // Wait one step: a helper usually brings an ack sooner, which cancels the sample.
-            due: cx.now + step(config),
-            scope: Scope::Sample { probed, ends },
-            uncalled: live.map(|(_, record)| record.id).filter(|&id| id != probed).collect(),
-            calls: BTreeMap::new(),
-            present: Vec::new(),
-            has_loss: false,
-            dials: 0,
-        });
+        let mut roll = Roll::new(cx, Scope::Sample { probed, ends });
+        roll.uncalled = others(cx.table).filter(|&id| id != probed).collect();
+        // Wait one step: a helper usually brings an ack sooner, which cancels the sample.
+        roll.due = cx.now + step(cx.config);
+        self.running = Some(roll);
+    }
+
+    /// Starts pinging all members. If a roll call is running, its open calls go on, and the members
+    /// that have answered are called again, because they may have died since.
+    pub(crate) fn call_everybody(&mut self, cx: &mut Context<'_>) {
+        let roll = self.running.get_or_insert_with(|| Roll::new(cx, Scope::Everybody));
+        roll.scope = Scope::Everybody;
+        roll.uncalled = others(cx.table).filter(|id| !roll.calls.contains_key(id)).collect();
+        roll.present.clear();
+        roll.due = cx.now;
     }
 
     /// Returns whether all members are being probed at once, and not just a sample.
@@ -282,16 +285,18 @@ impl RollCall {
         cx: &mut Context<'_>,
         wait: Duration,
     ) -> Vec<(NodeId, Witnesses)> {
-        self.remind(cx);
+        self.reminders.pass(cx);
         let Some(mut roll) = self.running.take_if(|roll| roll.due <= cx.now) else {
             return Vec::new();
         };
         for slot in roll.call_more(cx) {
-            self.remind_last(cx, slot);
+            self.reminders.remind_before_expiry(cx, slot);
         }
         let mut accused = roll.step(cx, wait);
         for (id, _) in accused.extract_if(.., |(_, witnesses)| witnesses.is_empty()) {
-            cx.table.find(id).into_iter().for_each(|slot| self.remind_last(cx, slot));
+            if let Some(slot) = cx.table.find(id) {
+                self.reminders.remind_before_expiry(cx, slot);
+            }
         }
         roll.spread(cx, accused.len());
         let is_over = match roll.scope {
@@ -302,54 +307,23 @@ impl RollCall {
         self.running = (!is_over).then_some(roll);
         accused
     }
-
-    /// Schedules two pings that carry the suspicion to the newly accused member in `slot`: one now,
-    /// and one shortly before the suspicion expires.
-    pub(crate) fn accused(&mut self, cx: &Context<'_>, slot: Slot) {
-        self.reminders.insert((cx.now, cx.table.get(slot).id));
-        self.remind_last(cx, slot);
-    }
-
-    fn remind_last(&mut self, cx: &Context<'_>, slot: Slot) {
-        if let Some(suspicion) = cx.claims.suspicions().get(slot) {
-            let left = suspicion.deadline().since(cx.now);
-            let at = cx.now + left.saturating_sub(cx.config.probe_timeout_max / 2);
-            self.reminders.insert((at, cx.table.get(slot).id));
-        }
-    }
-
-    /// Schedules an immediate ping, carrying the suspicion, for every suspect that has one pending;
-    /// at most once per `probe_interval`. Call it when a suspect refutes, because the others may be
-    /// back too.
-    pub(crate) fn recovered(&mut self, cx: &Context<'_>) {
-        if !self.reminders.is_empty() && cx.now >= self.hurries_at {
-            self.hurries_at = cx.now + cx.config.probe_interval;
-            let ids: Vec<NodeId> = self.reminders.iter().map(|&(_, id)| id).collect();
-            self.reminders.extend(ids.into_iter().map(|id| (cx.now, id)));
-        }
-    }
-
-    /// Sends the due reminders: pings that carry the suspicion to members that are still suspected.
-    fn remind(&mut self, cx: &mut Context<'_>) {
-        let mut sent = 0;
-        while self.reminds_at <= cx.now
-            && let Some(&(_, id)) = self.reminders.first().filter(|&&(at, _)| at <= cx.now)
-        {
-            self.reminders.pop_first();
-            let slot = cx.table.find(id);
-            if let Some(slot) = slot.filter(|&slot| cx.claims.suspicions().get(slot).is_some()) {
-                let body = Body::Warning { seq: cx.out.next_seq(), target: cx.table.run(slot) };
-                cx.send_alone(slot, body);
-                sent += 1;
-            }
-            if sent == REMINDERS_PER_STEP {
-                self.reminds_at = cx.now + step(cx.config);
-            }
-        }
-    }
 }
 
 impl Roll {
+    /// Creates a roll call whose first step is due now, and that has no member to ping yet.
+    fn new(cx: &mut Context<'_>, scope: Scope) -> Self {
+        Self {
+            seq: cx.out.next_seq(),
+            due: cx.now,
+            scope,
+            uncalled: Vec::new(),
+            calls: BTreeMap::new(),
+            present: Vec::new(),
+            has_loss: false,
+            dials: 0,
+        }
+    }
+
     fn heard(&mut self, run: Run) {
         if self.calls.get(&run.id).is_some_and(|call| call.life.0 == run.epoch)
             && let Some(call) = self.calls.remove(&run.id)
@@ -396,8 +370,9 @@ impl Roll {
     /// whose silence is now established, each with its witnesses (those that also pinged in vain).
     /// An empty list means that other nodes confirmed the suspicion meanwhile.
     fn step(&mut self, cx: &mut Context<'_>, wait: Duration) -> Vec<(NodeId, Witnesses)> {
-        let (now, config, table) = (cx.now, cx.config, cx.table);
-        let (seq, pings_wanted) = (self.seq, self.pings_wanted());
+        let Context { now, config, table, .. } = *cx;
+        let seq = self.seq;
+        let pings_wanted = self.pings_wanted();
         self.present.retain(|&id| find_live(table, id).is_some());
         let witnesses_wanted = config.confirmations.min(self.present.len()).max(1);
         let budget = (2 * wait).min(config.probe_timeout_max);
@@ -495,7 +470,8 @@ impl Call {
         let Some(helper) = helper.and_then(|&id| cx.table.find(id)) else { return false };
         self.requests += 1;
         self.request = Some(Request { to: cx.table.get(helper).id, sent: cx.now, budget });
-        let (target, budget_ms) = (cx.table.run(slot), whole_millis(budget).max(1));
+        let target = cx.table.run(slot);
+        let budget_ms = whole_millis(budget).max(1);
         cx.send_alone(helper, Body::PingReq { seq, target, budget_ms });
         true
     }

@@ -72,8 +72,10 @@ fn s4_16_a_link_that_works_one_way_keeps_its_member_out_until_it_works_both_ways
         assert!(net.run_until(secs(120), Net::is_converged), "{link:?}");
         assert_eq!(net.hosts[BAD].machine.local().state, State::Alive);
         assert!(net.hosts[BAD].events.iter().any(|(_, event)| *event == Event::Readmitted));
-        // Nobody else has died.
-        assert_eq!(net.count_emitted("died"), BAD, "{link:?}");
+        // Nobody else has died, except once in the view of a node that hears nothing (§4.18.5).
+        let views_emptied = usize::from(link == Link::HearsNothing);
+        assert_eq!(net.count_emitted("died"), BAD + views_emptied * BAD, "{link:?}");
+        assert!((0..BAD).all(|host| net.emitted(host, BAD).contains(&"died")), "{link:?}");
     }
 }
 

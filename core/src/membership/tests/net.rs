@@ -54,6 +54,8 @@ struct Payload {
 pub(crate) enum Notice {
     /// The one with this peer has ended without a goodbye.
     Lost(StreamPeer),
+    /// The same, by an orderly close instead of a reset.
+    Closed(StreamPeer),
     /// What came of dialling this address.
     Dialed(SocketAddr, Dialed),
 }
@@ -256,39 +258,48 @@ impl Net {
 
     /// Kills the process of `host`: its kernel closes its connections, and refuses new ones.
     pub(crate) fn kill(&mut self, host: usize) {
-        self.break_connections(host, false);
+        for other in self.connected_to(host) {
+            self.notify(other, Notice::Closed(self.peer(host)));
+        }
         self.crash(host);
+    }
+
+    /// Returns `host` as the peer of a connection.
+    pub(crate) fn peer(&self, host: usize) -> StreamPeer {
+        let Member { id, epoch, addr, .. } = self.hosts[host].machine.local();
+        StreamPeer { id, epoch, addr }
     }
 
     /// [`kill`](Self::kill) of a host that has a connection with each other one.
     pub(crate) fn kill_connected(&mut self, host: usize) {
-        let Member { id, epoch, addr, .. } = self.hosts[host].machine.local();
         for other in (0..self.hosts.len()).filter(|&other| other != host) {
-            self.notify(other, Notice::Lost(StreamPeer { id, epoch, addr }));
+            self.notify(other, Notice::Closed(self.peer(host)));
         }
         self.crash(host);
     }
 
     /// Resets all connections of `host`: its peers learn it, and if `sends_reset` so does the host.
     pub(crate) fn break_connections(&mut self, host: usize, sends_reset: bool) {
-        let peer_of = |host: &Host| {
-            let Member { id, epoch, addr, .. } = host.machine.local();
-            StreamPeer { id, epoch, addr }
-        };
-        let subject = peer_of(&self.hosts[host]);
-        let has = |host: &Host, id| host.machine.lifelines().iter().any(|to| to.id == Some(id));
-        for other in (0..self.hosts.len()).filter(|&other| other != host) {
-            let peer = peer_of(&self.hosts[other]);
-            let is_connected =
-                has(&self.hosts[host], peer.id) || has(&self.hosts[other], subject.id);
-            if !is_connected || !self.hosts[other].is_up || self.is_apart(host, other) {
-                continue;
-            }
-            self.notify(other, Notice::Lost(subject));
+        for other in self.connected_to(host) {
+            self.notify(other, Notice::Lost(self.peer(host)));
             if sends_reset {
-                self.notify(host, Notice::Lost(peer));
+                self.notify(host, Notice::Lost(self.peer(other)));
             }
         }
+    }
+
+    /// Returns the running hosts that share a lifeline with `host`, and can reach it.
+    fn connected_to(&self, host: usize) -> Vec<usize> {
+        let keeps = |from: usize, to: usize| {
+            let id = Some(self.peer(to).id);
+            self.hosts[from].machine.lifelines().iter().any(|lifeline| lifeline.id == id)
+        };
+        let is_connected = |&other: &usize| {
+            (keeps(host, other) || keeps(other, host))
+                && self.hosts[other].is_up
+                && !self.is_apart(host, other)
+        };
+        (0..self.hosts.len()).filter(|&other| other != host).filter(is_connected).collect()
     }
 
     fn is_apart(&self, a: usize, b: usize) -> bool {
@@ -327,6 +338,7 @@ impl Net {
         }
         self.with(host, |machine, now| match notice {
             Notice::Lost(peer) => machine.handle_lost(now, peer),
+            Notice::Closed(peer) => machine.handle_closed(now, peer),
             Notice::Dialed(addr, dialed) => machine.handle_dialed(now, addr, dialed),
         });
     }

@@ -37,6 +37,8 @@ pub enum TimeoutReason {
     RollCall,
     /// A member answers only over a connection, and datagrams are tested.
     Datagrams,
+    /// No member is heard at all: the node pings them, suspects them, or declares them dead.
+    Silence,
 }
 
 /// An accumulator for the earliest deadline and its reason; of equal deadlines, the first offered

@@ -130,7 +130,8 @@ pub enum Event {
     /// No member has answered this node for so long that the others have probably declared it dead
     /// (`docs/protocol.md` §4.17). The event comes within twice
     /// [`pause_forgiven`](crate::membership::Config::pause_forgiven) at any cluster size. The view
-    /// is now out of date, and loses its members only over minutes.
+    /// is now out of date. With up to 16 other members it is about to become empty, and with more
+    /// it loses them only over minutes.
     CutOff,
     /// A member answers again after [`Event::CutOff`].
     Reconnected,

@@ -80,8 +80,8 @@ pub(crate) struct LinkTask {
     /// The text of the first error that occurred before the peer's hello.
     dial_error: Option<String>,
     is_refused: bool,
-    /// Whether the socket failed after the hello, while neither side was going away.
-    is_broken: bool,
+    /// How the socket ended, if it did so after the hello, while neither side was going away.
+    broken: Option<Break>,
     /// Whether the link had unfinished work at its last poll during a leave.
     was_busy: bool,
     /// Whether the sending half of the socket is closed.
@@ -96,6 +96,15 @@ enum Io {
     Waiting(Instant),
     Dialing(BoxFuture<std::io::Result<Box<dyn Stream>>>),
     Open(Box<dyn Stream>),
+}
+
+/// The way in which a socket has ended unexpectedly (`docs/protocol.md` §4.15.10).
+#[derive(Clone, Copy)]
+enum Break {
+    /// The peer's host closed the stream in an orderly way.
+    EndOfStream,
+    /// A reset, or any other error.
+    Error,
 }
 
 /// The progress of a write that is delayed by one yield to the scheduler, so that other callers can
@@ -151,7 +160,7 @@ impl LinkTask {
             ended: None,
             dial_error: None,
             is_refused: false,
-            is_broken: false,
+            broken: None,
             was_busy: true,
             is_half_closed: false,
             has_finished: false,
@@ -200,8 +209,17 @@ impl LinkTask {
         self.disconnect(now);
     }
 
+    /// Does the same as [`fail`](Self::fail), for a stream that has ended in an orderly way.
+    fn end_stream(&mut self, now: Now, cause: &dyn Display) {
+        self.fail(now, cause);
+        if let Some(broken) = &mut self.broken {
+            *broken = Break::EndOfStream;
+        }
+    }
+
     fn note_failure(&mut self, error: &dyn Display) {
-        self.is_broken = self.link.peer().is_some() && !self.link.is_leaving();
+        let is_unexpected = self.link.peer().is_some() && !self.link.is_leaving();
+        self.broken = is_unexpected.then_some(Break::Error);
         // Formatting and logging the error can run user code, so both happen with no lock held.
         let error = error.to_string();
         let why = self.link.state.lock().note_trouble(&error).to_owned();
@@ -233,7 +251,12 @@ impl LinkTask {
             Poll::Pending => 0,
             Poll::Ready(Ok(len)) if len > 0 => len,
             Poll::Ready(Ok(_)) => {
-                self.fail(now, &"the peer closed it");
+                self.end_stream(now, &"the peer closed it");
+                0
+            }
+            // A killed process closes its stream, but not the TLS session in it.
+            Poll::Ready(Err(error)) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+                self.end_stream(now, &error);
                 0
             }
             Poll::Ready(Err(error)) => {
@@ -496,8 +519,13 @@ impl LinkTask {
             let (addr, is_refused) = (target.addr, self.is_refused);
             self.node.inbox.post_dial_failure(DialFailure { addr, why, is_refused });
         }
-        if let Some(peer) = self.link.peer().filter(|peer| self.is_broken && !peer.is_guest) {
-            self.node.inbox.report(Report::Lost(peer.into()));
+        if let Some(broken) = self.broken
+            && let Some(peer) = self.link.peer().filter(|peer| !peer.is_guest)
+        {
+            self.node.inbox.report(match broken {
+                Break::EndOfStream => Report::Closed(peer.into()),
+                Break::Error => Report::Lost(peer.into()),
+            });
         }
         if may_move {
             self.move_unsent(now);

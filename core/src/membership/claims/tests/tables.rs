@@ -272,7 +272,13 @@ fn equal_tables_end_a_burst_of_rumours() {
     let send = |bench: &mut Bench, count: u32| {
         for _ in 0..count {
             let mut payload = alloc::vec::Vec::new();
-            bench.claims.write_rumors(bench.now, &bench.config, 60_000, &mut payload);
+            bench.claims.write_rumors(
+                bench.now,
+                &bench.config,
+                crate::membership::Plane::Datagram,
+                60_000,
+                &mut payload,
+            );
         }
     };
     for id in 2..70 {

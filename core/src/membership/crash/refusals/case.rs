@@ -8,8 +8,8 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use super::{
-    ACCEPTED_AGAIN, ACCEPTED_AGAIN_MAX, AGAIN_AFTER, Dialed, Effect, OTHERS_MAX, Observer,
-    Observers, PINGS, RefusalInputs,
+    ACCEPTED_AGAIN, ACCEPTED_AGAIN_MAX, AGAIN_AFTER, Dialed, Effect, Observer, Observers, PINGS,
+    RefusalInputs,
 };
 use crate::id::NodeId;
 use crate::membership::{ACCUSERS_MAX, Cause, Death};
@@ -35,7 +35,7 @@ pub(super) struct CrashCheck {
     pub(super) ends: Instant,
     /// Whether the member has answered a ping that was sent after the check began.
     pub(super) has_acked: bool,
-    /// The death that another node has reported, if any. With it, the verdict needs no votes.
+    /// The death to confirm, if the member is a suspect. With it, the verdict needs no votes.
     pub(super) reported: Option<Arc<Death>>,
     stage: Stage,
     /// The current delay between dials while the member's host accepts them; `None` before the
@@ -51,12 +51,10 @@ pub(super) struct CrashCheck {
     is_alone: bool,
     /// The other nodes that watch the member for a crash, each with its vote if it has voted.
     votes: SmallVec<[(Observer, Option<Vote>); 8]>,
-    /// The number of dials to other members, made to test the local network.
-    others: u8,
-    is_own_network_well: bool,
-    /// The deadline for the other watchers' votes; set when this node accuses the member of a
-    /// crash.
-    votes_until: Option<Instant>,
+    /// Whether the local node has accused the member before the other watchers.
+    is_accusing: bool,
+    /// The time at which the lack of a verdict is reported; set with the accusation.
+    undecided_at: Option<Instant>,
 }
 
 impl CrashCheck {
@@ -74,20 +72,14 @@ impl CrashCheck {
             has_lost: false,
             is_alone: false,
             votes: SmallVec::new(),
-            others: 0,
-            is_own_network_well: false,
-            votes_until: None,
+            is_accusing: false,
+            undecided_at: None,
         }
     }
 
     /// Records that the local node lost its own connection to the member, and adds `observers` to
-    /// the voters. Gathers the remaining evidence if a dial was already refused.
-    pub(super) fn lose(
-        &mut self,
-        inputs: RefusalInputs,
-        observers: Observers,
-        out: &mut Vec<Effect>,
-    ) {
+    /// the voters.
+    pub(super) fn lose(&mut self, inputs: RefusalInputs, observers: Observers) {
         self.has_lost = true;
         match observers {
             Observers::Nobody => self.is_alone = true,
@@ -99,22 +91,19 @@ impl CrashCheck {
                 }
             }
         }
-        self.seek_proof(inputs, out);
+        self.dial_again_if_alone(inputs);
     }
 
-    /// Gathers the remaining evidence once the connection is lost and a dial refused. Dials another
-    /// member to test the local network, or schedules a second dial to the accused if no other
-    /// member exists.
-    fn seek_proof(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
-        if !self.has_lost || !self.is_refused() {
-            return;
-        }
-        if !self.is_alone && self.others == 0 {
-            self.dial_other(out);
-        }
-        if self.is_alone && self.refusals == 1 {
+    /// Schedules a second dial after the first refusal, if no other member exists to confirm it.
+    fn dial_again_if_alone(&mut self, inputs: RefusalInputs) {
+        if self.has_lost && self.is_alone && self.refusals == 1 {
             self.again_at = self.again_at.or(Some(inputs.now + AGAIN_AFTER));
         }
+    }
+
+    /// Returns whether the member has left all pings of this check unanswered.
+    pub(super) fn is_silent(&self) -> bool {
+        self.stage == Stage::Silent
     }
 
     /// Returns whether a payload arriving now proves that the member is alive. After a lost
@@ -132,7 +121,7 @@ impl CrashCheck {
     /// Sends `vote` to the other watchers that accuse the member of a crash. An `Alive` that
     /// withdraws the local node's own accusation goes to all watchers (§4.15.3).
     pub(super) fn answer(&self, vote: Vote, out: &mut Vec<Effect>) {
-        let takes_back = vote == Vote::Alive && self.votes_until.is_some();
+        let takes_back = vote == Vote::Alive && self.is_accusing;
         self.vote(vote, |said| takes_back || said == Some(Vote::Dead), out);
     }
 
@@ -161,28 +150,25 @@ impl CrashCheck {
         };
         // An accuser waits for the local node's vote, so reply if that vote is known.
         let own = match self.stage {
-            Stage::Silent if self.votes_until.is_some() => (!is_asked).then_some(Vote::Dead),
+            Stage::Silent if self.is_accusing => (!is_asked).then_some(Vote::Dead),
             Stage::Silent if !self.has_lost => Some(Vote::Unknown),
             _ => None,
         };
-        if let Some(own) = own.filter(|_| vote == Vote::Dead) {
+        if let Some(own) = own
+            && vote == Vote::Dead
+        {
             out.push(Effect::Vote(observer.id, self.subject, own));
         }
     }
 
-    /// Handles the outcome of a dial, to the checked member or to another one. Returns `false` if
-    /// the check is over because the member's address still accepts connections.
+    /// Handles the outcome of a dial to the member. Returns `false` if the check is over because
+    /// the member's address still accepts connections.
     pub(super) fn take_dial(
         &mut self,
         inputs: RefusalInputs,
-        (addr, dialed): (SocketAddr, Dialed),
-        is_network_sound: bool,
+        dialed: Dialed,
         out: &mut Vec<Effect>,
     ) -> bool {
-        if addr != self.addr {
-            self.take_other(dialed, is_network_sound, out);
-            return true;
-        }
         match dialed {
             // The kernel may close the listener of a killed process after its connections.
             Dialed::Connected if self.may_be_ending() => {
@@ -207,7 +193,7 @@ impl CrashCheck {
             self.stage = Stage::Pinging { next_at: inputs.now, left: PINGS };
             self.pass(inputs, out);
         }
-        self.seek_proof(inputs, out);
+        self.dial_again_if_alone(inputs);
         true
     }
 
@@ -223,26 +209,7 @@ impl CrashCheck {
         self.votes.iter().any(|(_, vote)| *vote == Some(Vote::Dead))
     }
 
-    fn dial_other(&mut self, out: &mut Vec<Effect>) {
-        if self.others < OTHERS_MAX {
-            self.others += 1;
-            out.push(Effect::DialOther(self.addr));
-        }
-    }
-
-    /// Handles the outcome of a dial to another member. Success shows that the local network works
-    /// if `is_network_sound`. Otherwise one more member is dialled, up to `OTHERS_MAX`.
-    fn take_other(&mut self, dialed: Dialed, is_network_sound: bool, out: &mut Vec<Effect>) {
-        if self.others == 0 || self.is_own_network_well {
-            return;
-        }
-        self.is_own_network_well = dialed == Dialed::Connected && is_network_sound;
-        if !self.is_own_network_well {
-            self.dial_other(out);
-        }
-    }
-
-    /// Handles due timers: sends the next ping, dials again, and counts overdue votes as `Unknown`.
+    /// Handles due timers: sends the next ping, dials again, and reports an overdue verdict.
     pub(super) fn pass(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
         if let Stage::Pinging { next_at, left } = self.stage
             && next_at <= inputs.now
@@ -264,9 +231,8 @@ impl CrashCheck {
             self.again_at = None;
             out.push(Effect::Dial(self.addr));
         }
-        if self.votes_until.is_some_and(|at| at <= inputs.now) {
-            // Observers that have not voted in time count as `Unknown`.
-            self.votes.iter_mut().for_each(|(_, vote)| _ = vote.get_or_insert(Vote::Unknown));
+        if self.undecided_at.take_if(|at| *at <= inputs.now).is_some() {
+            out.push(Effect::Undecided);
         }
     }
 
@@ -287,21 +253,20 @@ impl CrashCheck {
         if self.is_alone {
             let is_dead = self.refusals >= 2;
             if is_dead {
-                out.push(self.declare_dead(inputs, core::iter::empty()));
+                self.declare_dead(inputs, core::iter::empty(), out);
             }
             return is_dead;
         }
-        if !self.is_own_network_well {
-            return false;
-        }
-        if self.votes_until.is_none() {
-            self.votes_until = Some(inputs.now + inputs.vote_wait);
+        if !self.is_accusing {
+            self.is_accusing = true;
+            self.undecided_at = Some(inputs.now + inputs.vote_wait);
             self.vote(Vote::Dead, |_| true, out);
         }
         if self.votes.iter().any(|(_, vote)| *vote == Some(Vote::Alive)) {
             return true;
         }
-        if self.has_open_votes() {
+        // An observer that does not vote may be beyond a partition, together with the member.
+        if self.votes.iter().any(|(_, vote)| vote.is_none()) {
             return false;
         }
         // Observers on one host share its firewall, so the second accuser must be on another host,
@@ -311,27 +276,29 @@ impl CrashCheck {
         let accusers = || self.votes.iter().filter(|(_, vote)| *vote == Some(Vote::Dead));
         let is_dead = accusers().any(|(observer, _)| is_one_host || observer.host != own);
         if is_dead {
-            out.push(self.declare_dead(inputs, accusers().map(|(observer, _)| observer.id)));
+            self.declare_dead(inputs, accusers().map(|(observer, _)| observer.id), out);
         }
         is_dead
     }
 
-    fn declare_dead(&self, inputs: RefusalInputs, others: impl Iterator<Item = NodeId>) -> Effect {
+    /// Emits the observers' verdict, in which `others` accuse the member too.
+    fn declare_dead(
+        &self,
+        inputs: RefusalInputs,
+        others: impl Iterator<Item = NodeId>,
+        out: &mut Vec<Effect>,
+    ) {
         let observers = core::iter::once(inputs.own.id).chain(others).take(ACCUSERS_MAX);
-        Effect::DeclareDead(self.subject, Arc::new(Death::new(Cause::Refused, observers)))
+        let death = Arc::new(Death::new(Cause::Refused, observers));
+        out.push(Effect::DeclareDead(self.subject, death));
+        out.push(Effect::PassOn(self.subject.id));
     }
 
     pub(super) fn due(&self) -> Instant {
         let next = match self.stage {
             Stage::Pinging { next_at, .. } => Some(next_at),
-            // Once all votes are in, no timer is needed: only a new vote changes anything.
-            Stage::Silent => self.votes_until.filter(|_| self.has_open_votes()),
-            Stage::Dialing => None,
+            Stage::Dialing | Stage::Silent => None,
         };
-        [next, self.again_at].into_iter().flatten().fold(self.ends, Instant::min)
-    }
-
-    fn has_open_votes(&self) -> bool {
-        self.votes.iter().any(|(_, vote)| vote.is_none())
+        [next, self.again_at, self.undecided_at].into_iter().flatten().fold(self.ends, Instant::min)
     }
 }

@@ -15,7 +15,7 @@ use crate::rng::Rng;
 const SUBJECT: Run = Run { id: NodeId::new(9), epoch: Epoch::new(5) };
 /// Long enough for pings, and for votes.
 const PINGED: Duration = Duration::from_millis(30);
-const VOTED: Duration = Duration::from_millis(500);
+const VOTED: Duration = Duration::from_millis(100);
 
 fn host(id: u8) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(10, 0, 0, id))
@@ -104,11 +104,11 @@ impl Bench {
 
 /// All that it takes, in the usual order.
 #[test]
-fn two_observers_and_a_sound_network_are_enough() {
+fn two_observers_are_enough_once_all_have_voted() {
     let mut bench = Bench::new();
     bench.lost();
     assert_eq!(bench.said, [Effect::Dial(home(9))]);
-    bench.dialed(9, Dialed::Refused).dialed(4, Dialed::Connected);
+    bench.dialed(9, Dialed::Refused);
     assert!(!bench.has_accused(), "it has not had the time to answer");
     bench.pass(PINGED);
     assert!(bench.has_accused());
@@ -117,6 +117,7 @@ fn two_observers_and_a_sound_network_are_enough() {
     assert_eq!(bench.death(), None, "the third has not voted");
     bench.voted(3, Vote::Unknown);
     assert_eq!(bench.death(), Some(Death::new(Cause::Refused, [1, 2].map(NodeId::new))));
+    assert_eq!(bench.said.last(), Some(&Effect::PassOn(SUBJECT.id)));
     assert_eq!(bench.machine.len(), 0);
 }
 
@@ -124,48 +125,37 @@ fn two_observers_and_a_sound_network_are_enough() {
 #[test]
 fn without_any_one_of_these_nobody_dies() {
     type Story = fn(&mut Bench);
-    let table: [(&str, Story); 9] = [
+    let table: [(&str, Story); 8] = [
         ("the own connection was not lost", |bench| {
-            bench.voted(2, Vote::Dead).dialed(9, Dialed::Refused).dialed(4, Dialed::Connected);
+            bench.voted(2, Vote::Dead).dialed(9, Dialed::Refused);
             bench.pass(PINGED).voted(3, Vote::Dead);
         }),
         ("the dial was accepted", |bench| {
-            bench.lost().dialed(9, Dialed::Connected).dialed(4, Dialed::Connected).pass(PINGED);
+            bench.lost().dialed(9, Dialed::Connected).pass(PINGED);
             bench.voted(2, Vote::Dead).voted(3, Vote::Dead);
         }),
         ("the dial has failed otherwise", |bench| {
-            bench.lost().dialed(9, Dialed::Failed).dialed(4, Dialed::Connected).pass(PINGED);
+            bench.lost().dialed(9, Dialed::Failed).pass(PINGED);
             bench.voted(2, Vote::Dead).voted(3, Vote::Dead);
         }),
         ("a ping was answered", |bench| {
-            bench.lost().dialed(9, Dialed::Refused).dialed(4, Dialed::Connected);
+            bench.lost().dialed(9, Dialed::Refused);
             bench.pass(PINGED / 2).heard().pass(PINGED).voted(2, Vote::Dead).voted(3, Vote::Dead);
         }),
-        ("no other member was reached", |bench| {
-            bench.lost().dialed(9, Dialed::Refused);
-            for other in [4, 5, 6] {
-                bench.dialed(other, Dialed::Refused);
-            }
-            bench.pass(PINGED).voted(2, Vote::Dead).voted(3, Vote::Dead);
-        }),
-        ("more hosts refuse than not", |bench| {
-            for other in [4, 5] {
-                bench.dialed(other, Dialed::Refused);
-            }
-            bench.lost().dialed(9, Dialed::Refused).dialed(6, Dialed::Connected).pass(PINGED);
-            bench.voted(2, Vote::Dead).voted(3, Vote::Dead);
+        ("an observer does not vote", |bench| {
+            bench.lost().dialed(9, Dialed::Refused).pass(PINGED).voted(2, Vote::Dead);
         }),
         ("nobody else accuses it", |bench| {
-            bench.lost().dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);
+            bench.lost().dialed(9, Dialed::Refused).pass(PINGED);
             bench.voted(2, Vote::Unknown).voted(3, Vote::Unknown);
         }),
         ("one has a veto", |bench| {
-            bench.lost().dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);
+            bench.lost().dialed(9, Dialed::Refused).pass(PINGED);
             bench.voted(2, Vote::Dead).voted(3, Vote::Alive);
         }),
         ("no datagram of it has come for long", |bench| {
             bench.pass(HEARD_FOR + Duration::from_secs(1));
-            bench.lost().dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);
+            bench.lost().dialed(9, Dialed::Refused).pass(PINGED);
             bench.voted(2, Vote::Dead).voted(3, Vote::Dead);
         }),
     ];
@@ -179,13 +169,23 @@ fn without_any_one_of_these_nobody_dies() {
 }
 
 #[test]
-fn whoever_does_not_vote_is_waited_for_and_no_longer() {
+fn a_missing_vote_is_reported_once_and_still_counts_when_it_comes() {
+    let reports = |bench: &Bench| bench.said.iter().filter(|&it| *it == Effect::Undecided).count();
     let mut bench = Bench::new();
-    bench.lost().dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);
-    bench.voted(2, Vote::Dead).pass(VOTED / 2);
+    bench.lost().dialed(9, Dialed::Refused).pass(PINGED).voted(2, Vote::Dead);
+    assert_eq!(reports(bench.pass(VOTED / 2)), 0);
+    assert_eq!(reports(bench.pass(VOTED * 10)), 1);
     assert_eq!(bench.death(), None);
-    bench.pass(VOTED);
-    assert!(bench.death().is_some());
+    assert!(bench.voted(3, Vote::Unknown).death().is_some());
+}
+
+#[test]
+fn a_suspect_is_dialled_again_although_it_has_refused_before() {
+    let death = Arc::new(Death::new(Cause::Refused, [NodeId::new(1)]));
+    let mut bench = Bench::new();
+    bench.lost().dialed(9, Dialed::Refused).pass(Duration::from_secs(1)).said.clear();
+    bench.machine.reported(bench.inputs(), SUBJECT, home(9), death, &mut bench.said);
+    assert_eq!(bench.pass(PINGED).said, [Effect::Dial(home(9))]);
 }
 
 /// Two on one host share its firewall; where there is one host only, they do for two.
@@ -195,9 +195,12 @@ fn accusers_are_on_two_hosts_if_there_are_two() {
     for (others, dies) in [([neighbour, observer(3)], false), ([neighbour; 2], true)] {
         let mut bench = Bench::new();
         bench.lost_with(Observers::Members(others.into_iter().collect()));
-        bench.dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);
+        bench.dialed(9, Dialed::Refused).pass(PINGED);
         let inputs = bench.inputs();
         bench.machine.voted(inputs, (SUBJECT, home(9)), neighbour, Vote::Dead, &mut bench.said);
+        if others.contains(&observer(3)) {
+            bench.voted(3, Vote::Unknown);
+        }
         bench.pass(VOTED * 2);
         assert_eq!(bench.death().is_some(), dies, "{others:?}");
     }
@@ -238,7 +241,7 @@ fn a_dial_that_is_accepted_once_and_then_refused_is_a_refusal() {
     let mut bench = Bench::new();
     bench.lost().dialed(9, Dialed::Connected).pass(ACCEPTED_AGAIN);
     assert_eq!(bench.said, [Effect::Dial(home(9)), Effect::Dial(home(9))]);
-    bench.dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);
+    bench.dialed(9, Dialed::Refused).pass(PINGED);
     bench.voted(2, Vote::Dead).voted(3, Vote::Unknown);
     assert!(bench.death().is_some());
 }
@@ -259,7 +262,7 @@ fn a_silent_member_is_dialled_until_its_listener_closes_or_it_answers() {
             bench.machine.acked(SUBJECT, bench.now);
             assert_eq!(bench.heard().machine.len(), 0);
         }
-        bench.dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);
+        bench.dialed(9, Dialed::Refused).pass(PINGED);
         bench.voted(2, Vote::Dead).voted(3, Vote::Unknown);
         assert_eq!(bench.death().is_some(), !has_answered);
     }
@@ -286,11 +289,12 @@ fn a_second_hand_death_needs_a_refusal_and_silence() {
         bench.machine.reported(inputs, SUBJECT, home(9), death.clone(), &mut bench.said);
         bench.dialed(9, dialed).pass(PINGED);
         assert_eq!(bench.death(), dies.then(|| Death::clone(&death)), "{dialed:?}");
+        assert!(!bench.said.contains(&Effect::PassOn(SUBJECT.id)), "others check for themselves");
     }
 }
 
 #[test]
-fn a_twentieth_of_the_hosts_may_die_at_once() {
+fn the_crashes_of_a_twentieth_of_the_hosts_are_believed_at_once() {
     for (hosts, most) in [(2, 3), (60, 3), (100, 5)] {
         let mut machine = Refusals::default();
         let admitted = |machine: &mut Refusals, now| {
@@ -317,7 +321,7 @@ fn an_unreachable_member_is_reported_once() {
 #[test]
 fn whoever_takes_its_accusation_back_says_so_to_everybody() {
     let mut bench = Bench::new();
-    bench.lost().dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);
+    bench.lost().dialed(9, Dialed::Refused).pass(PINGED);
     assert!(bench.has_accused());
     bench.heard();
     for other in [2, 3] {

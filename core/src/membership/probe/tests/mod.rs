@@ -1,4 +1,5 @@
 mod contact;
+mod last_survivor;
 mod pace;
 mod roll_call;
 mod rules;

@@ -1,0 +1,137 @@
+//! Several whole nodes die at once, or only seem to (`docs/protocol.md` §4.15.10, §4.18.5).
+
+use std::time::Duration;
+
+use chinwag::{Event, Health, Node, Watch};
+use chinwag_sim::check::{World, check, millis, secs};
+use chinwag_sim::fault::{Fault, Quality};
+use chinwag_tests::keys::secret;
+use chinwag_tests::seeds;
+
+/// Starts `count` nodes, encrypted for odd seeds, and waits until their observers have connected.
+async fn cluster(world: &World, count: u32) -> Vec<Node> {
+    let is_encrypted = world.seed() % 2 == 1;
+    let configure = move |builder: chinwag::Builder<_>, _| match is_encrypted {
+        true => builder.secret(secret(1)),
+        false => builder,
+    };
+    let boot = |_: &Node| Ok::<_, std::fmt::Error>(());
+    let nodes = world.cluster_with(count as usize, chinwag::Config::lan(), configure, boot).await;
+    world.run_for(secs(3) + millis(world.choose(10_000).into())).await;
+    nodes
+}
+
+/// Draws `lost` of `count` hosts. Returns the survivors, and those hosts.
+fn draw(world: &World, lost: u32, count: u32) -> (Vec<u32>, Vec<u32>) {
+    let mut hosts = Vec::from_iter(0..count);
+    let take = |taken| hosts.swap_remove(world.choose(count - taken) as usize);
+    let lost = (0..lost).map(take).collect();
+    (hosts, lost)
+}
+
+fn assert_see_only_each_other(nodes: &[Node], hosts: &[u32]) {
+    for &host in hosts {
+        let view = nodes[host as usize].view();
+        assert_eq!(view.members().len() + 1, hosts.len(), "host {host} of {hosts:?}: {view:?}");
+    }
+}
+
+/// Returns the hosts that `watch` has seen die since the last call.
+fn deaths(watch: &mut Watch) -> Vec<u64> {
+    let events = std::iter::from_fn(|| watch.try_next());
+    let host_of = |event| match event {
+        Event::Died(member) => Some(member.id.get() - 1),
+        _ => None,
+    };
+    events.filter_map(host_of).collect()
+}
+
+/// The outages that are tested: the number of nodes that die, and of all nodes.
+const OUTAGES: [(u32, u32); 5] = [(2, 3), (2, 5), (3, 5), (4, 5), (6, 7)];
+
+#[test]
+#[ignore = "slow"]
+fn nodes_that_are_killed_together_are_known_within_two_seconds() {
+    for (lost, count) in OUTAGES {
+        check(seeds!(quick: 2, whole: 10), move |world| async move {
+            let nodes = cluster(&world, count).await;
+            let (survivors, lost) = draw(&world, lost, count);
+            lost.iter().for_each(|&host| world.now_goes_wrong().kill(host));
+            world.run_for(secs(2)).await;
+            assert_see_only_each_other(&nodes, &survivors);
+            world.run_for(secs(20)).await;
+            assert_eq!(nodes[survivors[0] as usize].health(), Health::Ready);
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn hosts_that_vanish_are_known_within_eleven_seconds_or_fifteen_after_the_last() {
+    for (lost, count) in OUTAGES {
+        check(seeds!(quick: 2, whole: 10), move |world| async move {
+            let nodes = cluster(&world, count).await;
+            let (survivors, lost) = draw(&world, lost, count);
+            let gap = millis((world.choose(2) * world.choose(1_000)).into());
+            for host in lost {
+                world.run_for(gap).await;
+                world.now_goes_wrong().power_off(host);
+            }
+            world.run_for(secs(if gap.is_zero() { 11 } else { 15 })).await;
+            assert_see_only_each_other(&nodes, &survivors);
+            let is_cut_off = nodes[survivors[0] as usize].health() == Health::CutOff;
+            assert_eq!(is_cut_off, survivors.len() == 1);
+        });
+    }
+}
+
+/// Puts host 0 of `count` behind a firewall that resets every connection and drops every datagram.
+fn reject_everything(world: &World, count: u32, time: Duration) {
+    let quality =
+        Quality { reset: 1_000_000, opens_refused: true, no_datagrams: true, ..Quality::default() };
+    let others = Vec::from_iter(1..count);
+    for (from, to) in [(vec![0], others.clone()), (others, vec![0])] {
+        world.now_goes_wrong().lasting(time).fault(Fault::Link { from, to, quality });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn behind_a_firewall_that_resets_everything_nobody_dies_within_the_forgiven_pause() {
+    check(seeds!(quick: 4, whole: 30), |world| async move {
+        let count = 3 + world.choose(5);
+        let nodes = cluster(&world, count).await;
+        let mut watches: Vec<Watch> = nodes.iter().map(Node::watch).collect();
+        let time = millis(world.choose(16_000).into());
+        reject_everything(&world, count, time);
+        world.run_for(secs(8)).await;
+        assert_eq!(deaths(&mut watches[0]), [], "after {time:?} behind the firewall");
+        world.run_for(time.saturating_sub(secs(8))).await;
+        world.calm().converges_within(secs(15)).await;
+        world.run_for(secs(15)).await;
+        for watch in &mut watches[1..] {
+            assert!(deaths(watch).iter().all(|&host| host == 0));
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_stall_of_the_whole_network_empties_every_view_unless_it_is_short() {
+    check(seeds!(quick: 2, whole: 10), |world| async move {
+        let count = 3 + world.choose(5);
+        let nodes = cluster(&world, count).await;
+        let mut watches: Vec<Watch> = nodes.iter().map(Node::watch).collect();
+        for (time, died) in [(millis(7_500), 0), (secs(12), count as usize - 1)] {
+            for host in 1..count {
+                world.now_goes_wrong().lasting(time).partition([host], 0..host);
+            }
+            world.run_for(time).await;
+            world.calm().converges_within(secs(15)).await;
+            world.run_for(secs(60)).await;
+            for watch in &mut watches {
+                assert_eq!(deaths(watch).len(), died, "after a stall of {time:?}");
+            }
+        }
+    });
+}
