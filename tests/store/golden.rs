@@ -197,6 +197,29 @@ async fn a_host_that_f48584e1_has_forgotten_does_not_count() {
     }
 }
 
+/// The exported store also had a tombstone of `alan`.
+#[tokio::test]
+async fn an_export_is_imported_whole_and_written_alike() {
+    let recorded = fs::read(golden("cf7fada8", "store/export.bin")).expect("golden");
+    let node = start(1, None).await;
+    let store = node.add_extension(replica(MemoryStorage::new())).await.expect("it opens");
+    tokio::time::timeout(PATIENCE, store.ready()).await.expect("in time").expect("it is alone");
+    let imported = store.import(&recorded[..], Consistency::All).await.expect("imported");
+    assert_eq!(imported.documents, 4);
+
+    let users = store.keyspace("users").expect("a name");
+    let found = users.get_many(["ada", "alan", "grace"], Consistency::All).await;
+    let expected = [Some("Ada Lovelace".into()), None, Some("Grace Hopper".into())];
+    assert_eq!(found.expect("read"), expected);
+    let blobs = store.keyspace("blobs").expect("a name");
+    let found = blobs.get_many([1, 2], Consistency::All).await;
+    assert_eq!(found.expect("read"), [Some(Bytes::new()), Some(Bytes::from_iter(0..=255))]);
+
+    let mut exported = Vec::new();
+    store.export(&mut exported).await.expect("exported");
+    assert_eq!(exported, recorded);
+}
+
 async fn until_listed(storage: &RedbStorage, standing: (u64, u8)) {
     let listed = async {
         while !standings(storage).await.contains(&standing) {

@@ -4,6 +4,8 @@
 pub(crate) mod condition;
 pub(crate) mod error;
 mod gate;
+#[cfg(test)]
+mod golden;
 mod hearing;
 pub(crate) mod index;
 pub(crate) mod members;

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chinwag::Codec;
 use chinwag::codec::CborCodec;
+use chinwag::{Cbor, Codec, Service};
 use chinwag_tokio::Node;
 use openraft::{EntryPayload, Vote};
 
@@ -12,13 +12,19 @@ use super::bridge::{Proposal, Types};
 use super::identity::Claim;
 use super::service::Replica;
 use super::snapshots::{Snapshots, Summary};
-use super::wire::{Ballot, Ids, Outcome, Position, Report, Standing};
+use super::wire::{Ballot, Ids, Outcome, Position, Probe, Report, Standing};
 use super::{Replicated, Settings, StateMachine};
-use crate::log::encode;
+use crate::log::{Mark, encode};
+use crate::shards::Shards;
 use crate::{RedbLog, verbatim};
 
 /// The id of the group in the files of c5a69bc1.
 const GROUP: u64 = 163_187_152_204_461;
+
+/// The number of the shard in the files of cf7fada8.
+const SHARD: u64 = 258;
+
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A state machine that lists its commands.
 #[derive(Default)]
@@ -113,6 +119,17 @@ fn group_ids_and_differing_replicas_are_read_from_answers() {
 }
 
 #[test]
+fn learners_are_read_from_answers() {
+    let standing: Standing = decoded("cf7fada8", "standing.cbor");
+    assert!(standing.is_learner && !standing.leads);
+    assert_eq!(standing.voters, [Ids::from([1, 2, 3])]);
+    let Outcome::<Report>::Done(report) = decoded("cf7fada8", "report.cbor") else {
+        panic!("an outcome is read as another");
+    };
+    assert_eq!((report.voters, report.learners), ([1, 2, 3].into(), [4].into()));
+}
+
+#[test]
 fn verbatim_entries_are_read_whole_and_written_alike() {
     let body = read("c5a69bc1", "append-verbatim.bin");
     let (request, saved) = verbatim::unpack::<Types<History>>(&body).expect("decoded");
@@ -135,23 +152,43 @@ fn headers_are_written_alike() {
     assert_eq!(lines.concat().as_bytes(), read("c5a69bc1", "headers.txt"));
 }
 
-/// Starts three replicas on the files `1.redb` to `3.redb` in `folder`.
-async fn start_group(folder: &Path) -> Vec<(Node, Replicated<History>)> {
+/// Starts a replica on the file `ID.redb` in `folder`. It joins the first of `others`.
+async fn start_replica(
+    folder: &Path,
+    id: u64,
+    others: &[(Node, Replicated<History>)],
+    voters: &[u64],
+    settings: Settings,
+) -> (Node, Replicated<History>) {
     // An election after a slow sync could fail the write.
-    let settings = Settings::default().may_found(false).election_timeout(Duration::from_secs(3));
-    let mut replicas: Vec<(Node, _)> = Vec::new();
+    let settings = settings.election_timeout(Duration::from_secs(3));
+    let seed = others.first().map(|(node, _)| node.local_addr().to_string());
+    let builder = Node::builder(id, ([127, 0, 0, 1], 0).into()).seeds(seed);
+    let config = chinwag::Config { pause_forgiven: PATIENCE, ..Default::default() };
+    let node = builder.config(config).start().await.expect("started");
+    let log = RedbLog::open(folder.join(format!("{id}.redb"))).await.expect("it opens");
+    let group = Replicated::start_with(&node, voters.to_vec(), log, History::default(), settings);
+    let group = group.await.expect("started").timeout(PATIENCE);
+    (node, group)
+}
+
+/// Starts three replicas on the files `1.redb` to `3.redb` in `folder`.
+async fn start_group(folder: &Path, settings: Settings) -> Vec<(Node, Replicated<History>)> {
+    let settings = settings.may_found(false);
+    let mut replicas = Vec::new();
     for id in 1..=3 {
-        let seed = replicas.first().map(|(node, _)| node.local_addr().to_string());
-        let builder = Node::builder(id, ([127, 0, 0, 1], 0).into()).seeds(seed);
-        let config =
-            chinwag::Config { pause_forgiven: Duration::from_secs(60), ..Default::default() };
-        let node = builder.config(config).start().await.expect("started");
-        let log = RedbLog::open(folder.join(format!("{id}.redb"))).await.expect("it opens");
-        let group = Replicated::start_with(&node, [1, 2, 3], log, History::default(), settings);
-        let group = group.await.expect("started").timeout(Duration::from_secs(60));
-        replicas.push((node, group));
+        replicas.push(start_replica(folder, id, &replicas, &[1, 2, 3], settings).await);
     }
     replicas
+}
+
+/// Returns a folder with copies of the release's logs of these replicas.
+fn copy_logs(release: &str, ids: &[u64]) -> tempfile::TempDir {
+    let folder = tempfile::tempdir().expect("a folder");
+    for file in ids.iter().map(|id| format!("{id}.redb")) {
+        std::fs::copy(golden(release, &file), folder.path().join(&file)).expect("copied");
+    }
+    folder
 }
 
 /// Checks that the group has the commands 0 to 19, and takes another one.
@@ -165,11 +202,8 @@ async fn assert_continues(replicas: &[(Node, Replicated<History>)]) {
 /// The files hold the commands as a snapshot and later entries. Replica 3 had lost its file after
 /// command 9, so it also has the mark of its admission.
 async fn continue_on_the_files_of(release: &str, id: u64) {
-    let folder = tempfile::tempdir().expect("a folder");
-    for file in ["1.redb", "2.redb", "3.redb"] {
-        std::fs::copy(golden(release, file), folder.path().join(file)).expect("copied");
-    }
-    let replicas = start_group(folder.path()).await;
+    let folder = copy_logs(release, &[1, 2, 3]);
+    let replicas = start_group(folder.path(), Settings::default()).await;
     assert_continues(&replicas).await;
     for (_, group) in &replicas {
         assert_eq!(group.router.local().expect("it runs").answer().group(), Some(id));
@@ -190,7 +224,7 @@ async fn a_backup_of_the_release_is_recovered_whole() {
     let (from, to) = (golden("c5a69bc1", "backup.redb"), folder.path().join("1.redb"));
     let end = Replicated::recover(from, to, 1, History::default()).await.expect("recovered");
     assert_eq!((end.term, end.index, end.was_catching_up), (GROUP, 21, false));
-    assert_continues(&start_group(folder.path()).await).await;
+    assert_continues(&start_group(folder.path(), Settings::default()).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -198,5 +232,40 @@ async fn a_group_starts_on_a_file_that_the_release_has_recovered() {
     let folder = tempfile::tempdir().expect("a folder");
     let (from, to) = (golden("c5a69bc1", "recovered.redb"), folder.path().join("1.redb"));
     std::fs::copy(from, to).expect("copied");
-    assert_continues(&start_group(folder.path()).await).await;
+    assert_continues(&start_group(folder.path(), Settings::default()).await).await;
+}
+
+/// `shard.txt` has the name of the service, and the key and the value of a call's header.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shard_continues_on_its_files_and_answers_the_calls_of_the_release() {
+    let folder = copy_logs("cf7fada8", &[1, 2, 3]);
+    let replicas = start_group(folder.path(), Settings::default().shard(SHARD)).await;
+    assert_continues(&replicas).await;
+
+    let call = read("cf7fada8", "shard.txt");
+    let call = Vec::from_iter(str::from_utf8(&call).expect("text").lines());
+    let [service, key, value] = call[..] else { panic!("{call:?}") };
+    assert_eq!(Shards::<Replica<History>>::NAME, service);
+    let value = Vec::from_iter(value.split(' ').map(|byte| byte.parse().expect("a byte")));
+    let client = replicas[0].0.client::<Shards<Replica<History>>>(2).timeout(PATIENCE);
+    let client = client.header(key, &value).expect("it fits");
+    let answer = client.call_method::<Probe<History>>(&Cbor::new(())).await.expect("answered");
+    let recorded: Standing = decoded("cf7fada8", "standing.cbor");
+    assert_eq!(answer.group(), Some(recorded.group().expect("the id of the group")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_reads_its_file_without_a_voter() {
+    let folder = copy_logs("cf7fada8", &[4]);
+    let settings = Settings::default().shard(SHARD).may_found(false).learner(true);
+    let (_node, learner) = start_replica(folder.path(), 4, &[], &[], settings).await;
+    assert_eq!(learner.read_stale(()).await.expect("read"), Vec::from_iter(0..20));
+}
+
+/// Replica 5 named only itself as a voter, and found the group of the others.
+#[tokio::test]
+async fn the_mark_of_a_replica_that_awaits_a_founder_is_read() {
+    let folder = copy_logs("cf7fada8", &[5]);
+    let log = RedbLog::open(folder.path().join("5.redb")).await.expect("it opens");
+    assert_eq!(log.mark(Mark::AwaitsFounder).expect("read"), Some(true));
 }

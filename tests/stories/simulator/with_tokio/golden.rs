@@ -1,8 +1,12 @@
 //! The replay tokens of stories with tokio (`tests/golden/README.md`).
 
+use std::sync::Arc;
+
 use chinwag_sim::net::{TcpListener, TcpStream};
 use chinwag_sim::{World, millis, secs};
+use futures_util::future::join_all;
 use tokio::io::AsyncWriteExt;
+use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::on;
@@ -10,8 +14,11 @@ use chinwag_tests::reports::{is_replay, nothing, replay, report};
 
 /// Has faults of its own, one of them by `choose`, and a swarm. It always fails, so that the report
 /// lists them.
-async fn story(world: World) {
+async fn story(world: World, preempts: bool) {
     world.use_tokio().await;
+    if preempts {
+        world.preempt_tasks();
+    }
     let nodes = world.cluster(3, nothing).await;
     let _listener = on(&nodes[1], TcpListener::bind("0.0.0.0:80")).await.expect("a free port");
     let mut stream = on(&nodes[0], TcpStream::connect("node1:80")).await.expect("it listens");
@@ -29,18 +36,58 @@ async fn story(world: World) {
     panic!("the story has ended");
 }
 
-#[test]
-fn tokens_give_the_same_faults() {
+/// Fails with the order in which twelve tasks have taken a lock. They are the story's tasks, so
+/// the order does not depend on the tasks of the node.
+async fn race(world: World) {
+    world.use_tokio().await;
+    world.cluster(1, nothing).await;
+    world.preempt_tasks();
+    let order = Arc::new(Mutex::new(String::new()));
+    let tasks = ('a'..='l').map(|name| {
+        let order = order.clone();
+        tokio::spawn(async move {
+            for _ in 0..6 {
+                order.lock().await.push(name);
+            }
+        })
+    });
+    join_all(tasks).await;
+    panic!("the order is {}", order.lock().await);
+}
+
+/// Replays each token in `recorded`. The lines below it must be those of its report that contain
+/// `marker`.
+fn assert_replays<S: Future<Output = ()>>(
+    recorded: &str,
+    marker: &str,
+    story: impl Fn(World) -> S + Sync,
+) {
     if is_replay() {
         report(0..1, story);
         return; // This is a replay, and `check` has printed its report.
     }
-    let recorded = include_str!("../../../golden/bfe90230/tokens.txt");
     let mut replayed = Vec::new();
-    for token in recorded.lines().filter(|line| !line.starts_with(' ')) {
+    for token in recorded.lines().filter(|line| !line.contains(marker)) {
         replayed.push(token.to_owned());
-        replayed
-            .extend(replay(token).lines().filter(|it| it.contains(" it needs: ")).map(Into::into));
+        replayed.extend(replay(token).lines().filter(|it| it.contains(marker)).map(Into::into));
     }
     assert_eq!(replayed, Vec::from_iter(recorded.lines()));
+}
+
+#[test]
+fn tokens_give_the_same_faults() {
+    let recorded = include_str!("../../../golden/bfe90230/tokens.txt");
+    assert_replays(recorded, " it needs: ", |world| story(world, false));
+}
+
+#[test]
+fn tokens_with_preemption_give_the_same_faults() {
+    let recorded = include_str!("../../../golden/cf7fada8/tokens.txt");
+    assert_replays(recorded, " it needs: ", |world| story(world, true));
+}
+
+#[test]
+fn tokens_give_the_same_preemptions() {
+    let recorded = include_str!("../../../golden/cf7fada8/preemptions.txt");
+    assert_replays(recorded, " fails: ", race);
 }

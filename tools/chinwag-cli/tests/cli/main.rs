@@ -7,6 +7,7 @@ mod descriptors;
 #[cfg(unix)]
 mod drill;
 mod fleet;
+mod golden;
 mod keys;
 mod leases;
 mod pods;
