@@ -233,18 +233,32 @@ fn a_member_that_replies_with_errors_at_once_gets_only_its_turn() {
 
 #[test]
 #[ignore = "slow"]
-fn a_majority_that_hides_quick_errors_gets_only_its_turns() {
-    check(0..4, |world| async move {
-        let mut cluster = Cluster::in_one_data_center(&world, 3).await;
+fn a_slow_member_of_a_quick_service_is_still_avoided_in_the_fourth_minute() {
+    check(0..1, |world| async move {
+        let mut cluster = Cluster::in_one_data_center(&world, 5).await;
+        cluster.reply = Reply::Struct;
+        assert_eq!(cluster.load_with(5, |client| client, || 1).await.bad, 0);
+        cluster.set_sick([(3, Sickness::Takes(secs(1)))]);
+        let times = cluster.call_every(millis(10), 24_000, |client| client, || 1).await;
+        let fourth_minute = count_bad(&times[18_000..]);
+        assert!(fourth_minute < 180, "{fourth_minute} of 6,000");
+        let last_seconds = count_bad(&times[23_500..]);
+        assert!(last_seconds < 15, "{last_seconds} of 500");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_client_avoids_a_member_of_a_quick_service_that_was_slow_before_its_first_call() {
+    check(0..2, |world| async move {
+        let mut cluster = Cluster::in_one_data_center(&world, 5).await;
         cluster.reply = Reply::Struct;
         if world.seed() % 2 == 1 {
             cluster.caller.set_selector(PowerOfTwo::new(0));
         }
-        cluster.load(1).await;
-        cluster.set_sick([2, 3].map(|id| (id, Sickness::RepliesError)));
-        let time_ms = [150, 2_000][(world.seed() / 2 % 2) as usize];
-        let outcome = cluster.load_with(3, |client| client, || time_ms).await;
-        assert!(outcome.failed <= 410, "{outcome:?}");
+        cluster.set_sick([(3, Sickness::Takes(secs(1)))]);
+        let bad = count_bad(&cluster.call_every(millis(10), 1_000, |client| client, || 1).await);
+        assert!(bad < 30, "{bad} of 1,000");
     });
 }
 

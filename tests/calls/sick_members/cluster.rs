@@ -149,10 +149,23 @@ impl Cluster {
         &self,
         seconds: u64,
         configure: impl Fn(Balanced<Server>) -> Balanced<Server>,
-        mut time_ms: impl FnMut() -> u64,
+        time_ms: impl FnMut() -> u64,
     ) -> Outcome {
+        let times = self.call_every(millis(5), 200 * seconds, configure, time_ms).await;
+        let failed = times.iter().filter(|time| time.is_none()).count();
+        Outcome { failed, bad: count_bad(&times), calls: self.take_calls() }
+    }
+
+    /// Makes `count` calls, and returns the time that each took, or `None` if it failed.
+    pub(super) async fn call_every(
+        &self,
+        interval: Duration,
+        count: u64,
+        configure: impl Fn(Balanced<Server>) -> Balanced<Server>,
+        mut time_ms: impl FnMut() -> u64,
+    ) -> Vec<Option<Duration>> {
         let mut calls = Vec::new();
-        for _ in 0..200 * seconds {
+        for _ in 0..count {
             let client = ServerClient(configure(self.caller.balanced()));
             let (world, reply, time_ms) = (self.world.clone(), self.reply, time_ms());
             calls.push(self.caller.runtime().spawn(async move {
@@ -164,18 +177,20 @@ impl Cluster {
                 };
                 is_ok.then(|| world.now() - start)
             }));
-            self.world.run_for(millis(5)).await;
+            self.world.run_for(interval).await;
         }
-        let count = calls.len();
-        let times = Vec::from_iter(join_all(calls).await.into_iter().flatten().flatten());
-        let good = times.iter().filter(|time| **time <= millis(500)).count();
-        Outcome { failed: count - times.len(), bad: count - good, calls: self.take_calls() }
+        join_all(calls).await.into_iter().map(|time| time.ok().flatten()).collect()
     }
 
     /// Returns the number of calls that each member got since this was last called.
     pub(super) fn take_calls(&self) -> BTreeMap<u64, usize> {
         std::mem::take(&mut lock(&self.server.calls))
     }
+}
+
+/// Returns the number of calls that failed or took over 0.5 s.
+pub(super) fn count_bad(times: &[Option<Duration>]) -> usize {
+    times.iter().filter(|time| time.is_none_or(|time| time > millis(500))).count()
 }
 
 #[derive(Debug)]

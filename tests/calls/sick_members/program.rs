@@ -80,7 +80,9 @@ async fn run_episode(cluster: &Cluster, kind: u32, members: u32) {
         // Some members reply with errors at once.
         4 => {
             let time_ms = [5, 20, 150, 2_000][world.choose(4) as usize];
-            let erring = ids(up_to(members - 1)).map(|id| (id, Sickness::RepliesError));
+            // A majority that hides its errors looks healthy, and attracts calls.
+            let erring_max = if cluster.reply == Reply::Struct { members / 2 } else { members - 1 };
+            let erring = ids(up_to(erring_max)).map(|id| (id, Sickness::RepliesError));
             compare(cluster, erring, |_| time_ms).await;
         }
         // The calls are long polls.

@@ -18,9 +18,6 @@ const BAD_CALLS: u32 = 5;
 /// The time without a reply that is always allowed. A busy host can cause such a delay.
 const SILENCE_MIN: Duration = Duration::from_millis(500);
 
-/// The time within which a reply counts as immediate, as that of a member that fails fast.
-const AT_ONCE: Duration = Duration::from_millis(5);
-
 /// Each reply lowers a member's longest time by one part in this number.
 const LONGEST_DECAY: u32 = 128;
 
@@ -58,8 +55,6 @@ struct Record {
     failures: u8,
     /// The same for errors of any kind.
     errors: u8,
-    /// The same for the last 128 replies that came at once and may hide an error.
-    immediate: u128,
     /// Whether the last call was refused, as by a member without the service.
     has_refused: bool,
     /// The times of the latest reply and of the longest recent one. They are zero before the first.
@@ -152,8 +147,6 @@ impl Balancer {
         if is_reply {
             (self.latest, self.may_hide_errors) = (Some(took), outcome == OpaqueReply);
             self.quickest = Some(took.min(self.quickest.unwrap_or(took)));
-            let is_immediate = self.may_hide_errors && took < AT_ONCE;
-            record.immediate = record.immediate << 1 | u128::from(is_immediate);
             (record.latest, record.answered) = (took, record.answered.max(call.1));
             record.longest = took.max(record.longest - record.longest / LONGEST_DECAY);
         }
@@ -165,13 +158,12 @@ impl Balancer {
         let record = self.record(member);
         let fit = || among.iter().map(|id| self.record(id)).filter(|it| it.may_succeed(now));
         let is_quicker = |it: &Record| it.latest.max(it.silence(now)) < record.silence(now) / 2;
-        let answers = |it: &Record| is_quicker(it) && !it.may_fail_fast(&record);
         // The few members that still answer may be those whose errors are hidden.
         let serving = || among.iter().filter(|id| !self.record(*id).has_refused).count();
         let too_few = || if self.may_hide_errors { serving() / 2 } else { 0 };
         let has_stand_in = |symptom| match symptom {
             Symptom::Failing => fit().next().is_some(),
-            Symptom::Silent => fit().filter(answers).nth(too_few()).is_some(),
+            Symptom::Silent => fit().filter(is_quicker).nth(too_few()).is_some(),
         };
         let symptom =
             record.symptom(now).filter(|it| !record.is_trial_due(now) && has_stand_in(*it));
@@ -202,7 +194,7 @@ impl Balancer {
             return member;
         }
         let all = others.chain([member]).map(|id| (id, self.record(id)));
-        let fit = all.filter(|(_, it)| it.symptom(now).is_none() && !it.may_fail_fast(&own));
+        let fit = all.filter(|(_, it)| it.symptom(now).is_none());
         let fit = fit.filter(|(_, it)| it.errors.count_ones() <= own.errors.count_ones());
         let mut ranking = Vec::from_iter(fit.map(|(id, it)| (it.backlog(), it.latest, id)));
         ranking.sort_unstable();
@@ -253,12 +245,6 @@ impl Record {
         let is_late = self.silence_max().is_some_and(|max| self.silence(now) > max / 2);
         let is_erring = self.failures.count_ones() > 1 || self.errors == u8::MAX;
         self.is_trial_due(now) || !is_erring && !self.has_refused && !is_late
-    }
-
-    /// Returns whether the member's quick replies may be hidden errors, because `other` has lately
-    /// never replied as quickly.
-    fn may_fail_fast(&self, other: &Self) -> bool {
-        self.immediate & 1 == 1 && other.immediate == 0
     }
 
     /// Returns the number of open calls, less those that a later call has overtaken.

@@ -59,14 +59,10 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// member's last reply took over 0.5 s plus twice the other member's longest.
 ///
 /// The errors that count are a [`Status`], and the `Err` of a `Result` that a macro declares as the
-/// reply. Any other reply but `()` may hide an error, so two more rules apply to it:
-///
-/// * A member gives up its turn only if most members are less busy, and is ejected for silence only
-///   if most members answer. So the slow one of two members keeps its calls.
-/// * A reply within 5 ms may be a quick error. Its member takes calls from a slow or silent member
-///   only if one of that member's last 128 replies was as quick.
-///
-/// A majority whose hidden errors pass the second rule looks healthy, and attracts calls.
+/// reply. Any other reply but `()` may hide an error. With such a reply, a member gives up its turn
+/// only if most members are less busy, and is ejected for silence only if most members answer. So
+/// the slow one of two members keeps its calls. A majority that hides quick errors looks healthy,
+/// and attracts the calls of the members that work.
 ///
 /// # Waiting and retries
 ///

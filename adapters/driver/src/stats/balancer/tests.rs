@@ -112,22 +112,6 @@ fn a_busy_member_gives_its_turn_to_one_that_is_not_idle_because_of_errors() {
 }
 
 #[test]
-fn immediate_opaque_replies_take_no_turn_from_a_member_that_never_replies_as_quickly() {
-    for (own_ms, chosen, verdict) in
-        [(5, 1, Verdict::Admit), (4, 3, Verdict::Eject(Symptom::Silent))]
-    {
-        let mut fixture = Fixture::new(&[(&[][..], 0); 3]);
-        for (id, took_ms) in [(1, own_ms), (1, 20), (2, 1), (3, 1)] {
-            fixture.call(NodeId::new(id), took_ms, OpaqueReply);
-        }
-        let Fixture { balancer, among, now } = &mut fixture;
-        (0..5).for_each(|_| _ = balancer.begin(*now, FIRST, among));
-        assert_eq!(balancer.less_busy(*now, FIRST, among.iter().skip(1)).get(), chosen);
-        assert_eq!(fixture.verdict_after(541), verdict);
-    }
-}
-
-#[test]
 fn a_member_that_is_always_selected_gets_only_its_turn_if_it_may_be_failing() {
     for (outcome, expected) in [(Success, 6), (RequestError, 2), (OpaqueReply, 2)] {
         let Fixture { mut balancer, among, now } = Fixture::new(&[(&[outcome][..], 0); 3]);
