@@ -1,5 +1,5 @@
 //! `cargo bench -p chinwag-benches --bench network`: a far peer, and a sick member among five. With
-//! `--features peers`, tonic runs beside chinwag. About five minutes.
+//! `--features peers`, tonic runs beside chinwag. About seven minutes.
 
 #[path = "network/chinwag.rs"]
 mod on_chinwag;
@@ -31,9 +31,31 @@ struct Args {
     common: Common,
 }
 
+/// A column of the table of sick members.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Case {
+    Slow,
+    Failing,
+    /// The reply is a struct, in which the client would not recognise an error.
+    SlowAmongQuick,
+}
+
+impl Case {
+    /// Returns the health of the member `id`. Member 1 is the sick one.
+    fn health_of(self, id: u64) -> Health {
+        match (self, id) {
+            (Self::Slow | Self::SlowAmongQuick, 1) => Health::Slow,
+            (Self::Failing, 1) => Health::Failing,
+            (Self::SlowAmongQuick, _) => Health::Quick,
+            (Self::Slow | Self::Failing, _) => Health::Good,
+        }
+    }
+}
+
 /// The behaviour of a member's handler.
 #[derive(Clone, Copy)]
 enum Health {
+    Quick,
     Good,
     Slow,
     Failing,
@@ -43,6 +65,7 @@ impl Health {
     /// Does the work of one call, and returns whether it has succeeded.
     async fn work(self) -> bool {
         match self {
+            Self::Quick => sleep(Duration::from_millis(1)).await,
             Self::Good => sleep(Duration::from_millis(20)).await,
             Self::Slow => sleep(Duration::from_secs(1)).await,
             Self::Failing => return false,
@@ -102,7 +125,8 @@ fn main() {
     );
     let mut sick = Table::new("network-sick", "A sick member", "% of calls", Better::Lower).about(
         "One client makes 200 calls a second, of 20 ms each, to five members for 10 s. The figure \
-         counts the calls that fail or take over 0.5 s. tonic uses `Channel::balance_list`.",
+         counts the calls that fail or take over 0.5 s. In the last column, the healthy members \
+         reply with a struct after 1 ms. tonic uses `Channel::balance_list`.",
     );
     let megabytes = |len: usize, count: f64| len as f64 * count / 1e6;
     for _ in 0..rounds {
@@ -118,15 +142,19 @@ fn main() {
         #[cfg(feature = "peers")]
         far.cell(Role::Peer, "tonic", "a stream")
             .push(megabytes(CHUNK_LEN, run(on_tonic::far(time))));
-        for (column, health) in [("takes 1 s", Health::Slow), ("fails at once", Health::Failing)] {
+        for (column, case) in [
+            ("takes 1 s", Case::Slow),
+            ("fails at once", Case::Failing),
+            ("takes 1 s, others 1 ms", Case::SlowAmongQuick),
+        ] {
             for (role, name, selector) in [
                 (Role::Main, "chinwag", Selector::Default),
                 (Role::Chinwag, "chinwag, PowerOfTwo", Selector::PowerOfTwo),
             ] {
-                sick.cell(role, name, column).push(run(on_chinwag::sick(health, selector, time)));
+                sick.cell(role, name, column).push(run(on_chinwag::sick(case, selector, time)));
             }
             #[cfg(feature = "peers")]
-            sick.cell(Role::Peer, "tonic", column).push(run(on_tonic::sick(health, time)));
+            sick.cell(Role::Peer, "tonic", column).push(run(on_tonic::sick(case, time)));
         }
     }
     common.report(vec![far, sick]);

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use chinwag_share::{Item, TopicsExtension};
 use chinwag_tokio::{
-    Bytes, Code, Config, Node, Outgoing, Planes, PowerOfTwo, Raw, Status, service,
+    Bytes, Code, Config, Node, Outgoing, Planes, PowerOfTwo, Raw, Status, message, service,
 };
 
 use crate::relay::Relay;
-use crate::{Arrivals, Health, MEMBERS, percent_bad};
+use crate::{Arrivals, Case, Health, MEMBERS, percent_bad};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -42,6 +42,11 @@ impl Far {
     }
 }
 
+#[message]
+struct Row {
+    is_found: bool,
+}
+
 struct Member(Health);
 
 #[service(name = "member")]
@@ -49,6 +54,11 @@ impl Member {
     #[method(name = "work")]
     async fn work(&self) -> Result<(), Status> {
         self.0.work().await.then_some(()).ok_or_else(|| Status::new(Code::Internal, "sick"))
+    }
+
+    #[method(name = "fetch")]
+    async fn fetch(&self) -> Row {
+        Row { is_found: self.0.work().await }
     }
 }
 
@@ -101,15 +111,15 @@ async fn behind_relay(id: u64, seed: Option<&Node>) -> Node {
     node
 }
 
-/// Returns the percentage of bad calls while one member has this `health`.
-pub(crate) async fn sick(health: Health, selector: Selector, time: Duration) -> f64 {
+/// Returns the percentage of bad calls in this `case`.
+pub(crate) async fn sick(case: Case, selector: Selector, time: Duration) -> f64 {
     let builder = |id| Node::builder(id, ([127, 0, 0, 1], 0).into());
     let caller = builder(MEMBERS + 1).start().await.expect("it starts");
     let mut members = Vec::new();
     for id in 1..=MEMBERS {
         let node = builder(id).seeds([caller.local_addr().to_string()]).start().await;
         let node = node.expect("it starts");
-        node.add_service(Member(if id == 1 { health } else { Health::Good })).expect("added");
+        node.add_service(Member(case.health_of(id))).expect("added");
         members.push(node);
     }
     caller.wait_for(|view| view.live() > members.len(), JOIN_TIMEOUT).await.expect("they join");
@@ -118,7 +128,12 @@ pub(crate) async fn sick(health: Health, selector: Selector, time: Duration) -> 
     }
     let call = || {
         let client = MemberClient(caller.balanced());
-        async move { client.work().await.is_ok() }
+        async move {
+            match case {
+                Case::Slow | Case::Failing => client.work().await.is_ok(),
+                Case::SlowAmongQuick => client.fetch().await.is_ok_and(|row| row.is_found),
+            }
+        }
     };
     percent_bad(time, call).await
 }

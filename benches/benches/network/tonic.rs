@@ -14,7 +14,7 @@ use tonic_prost::ProstCodec;
 use tower::service_fn;
 
 use crate::relay::Relay;
-use crate::{Arrivals, CHUNK_LEN, Health, MEMBERS, percent_bad};
+use crate::{Arrivals, CHUNK_LEN, Case, Health, MEMBERS, percent_bad};
 
 const DOWNLOAD: &str = "/bench.Member/Download";
 const WORK: &str = "/bench.Member/Work";
@@ -37,9 +37,9 @@ pub(crate) async fn far(time: Duration) -> f64 {
     arrivals.per_round_trip(time).await
 }
 
-/// Returns the percentage of bad calls while one member has this `health`.
-pub(crate) async fn sick(health: Health, time: Duration) -> f64 {
-    let members = (1..=MEMBERS).map(|id| serve(if id == 1 { health } else { Health::Good }));
+/// Returns the percentage of bad calls in this `case`.
+pub(crate) async fn sick(case: Case, time: Duration) -> f64 {
+    let members = (1..=MEMBERS).map(|id| serve(case.health_of(id)));
     let channel = Channel::balance_list(members.map(endpoint));
     let call = || {
         let mut client = client::Grpc::new(channel.clone());
