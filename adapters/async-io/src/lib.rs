@@ -35,6 +35,7 @@ use async_io::Async;
 use chinwag::protocol::time::{Instant, Now, WallTime};
 use chinwag::runtime::{
     Listener, Stream, Timer, UdpSocket, WallClock, bind_std_listener, bind_std_udp,
+    limit_tcp_backoff,
 };
 
 use gate::Gate;
@@ -115,6 +116,7 @@ impl AsyncIo {
     pub async fn connect(addr: SocketAddr) -> io::Result<Box<dyn Stream>> {
         let stream = Async::<std::net::TcpStream>::connect(addr).await?;
         stream.get_ref().set_nodelay(true)?;
+        limit_tcp_backoff(&stream);
         Ok(Box::new(TcpStream(Socket::new(stream))))
     }
 
@@ -220,6 +222,7 @@ impl Listener for Tcp {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
         let (stream, _from) = ready!(self.0.poll_in(cx, std::net::TcpListener::accept))?;
         stream.set_nodelay(true)?;
+        limit_tcp_backoff(&stream);
         Poll::Ready(Ok(Box::new(TcpStream(Socket::new(Async::new(stream)?)))))
     }
 

@@ -11,7 +11,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use chinwag::runtime::{Listener, Stream, Timer as _, UdpSocket, bind_std_listener, bind_std_udp};
+use chinwag::runtime::{
+    Listener, Stream, Timer as _, UdpSocket, bind_std_listener, bind_std_udp, limit_tcp_backoff,
+};
 use compio::driver::AsFd;
 use compio::runtime::fd::PollFd;
 use send_wrapper::SendWrapper;
@@ -89,6 +91,7 @@ pub(crate) async fn connect(home: Home, addr: SocketAddr) -> io::Result<Box<dyn 
 fn stream(home: Home, tcp: net::TcpStream) -> io::Result<Box<dyn Stream>> {
     tcp.set_nonblocking(true)?;
     tcp.set_nodelay(true)?;
+    limit_tcp_backoff(&tcp);
     Ok(Box::new(Socket::new(home, tcp, None)))
 }
 

@@ -126,6 +126,7 @@ mod node;
 mod serve;
 #[forbid(unsafe_code)]
 mod stats;
+mod tcp;
 
 /// Items used by macro-generated code. They are not part of the API.
 #[doc(hidden)]

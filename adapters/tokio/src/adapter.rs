@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use chinwag::protocol::time::{Instant, Now, WallTime};
 use chinwag::runtime::{
-    Ambient, BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket, WallClock,
+    Ambient, BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket, WallClock, limit_tcp_backoff,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::Handle;
@@ -133,6 +133,7 @@ impl Runtime for Tokio {
         Box::pin(async move {
             let stream = tokio::net::TcpStream::connect(addr).await?;
             stream.set_nodelay(true)?;
+            limit_tcp_backoff(&stream);
             Ok(Box::new(TcpStream { stream, is_stale: false }) as _)
         })
     }
@@ -260,6 +261,7 @@ impl Listener for Tcp {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
         let (stream, _from) = ready!(self.0.poll_accept(cx))?;
         stream.set_nodelay(true)?;
+        limit_tcp_backoff(&stream);
         Poll::Ready(Ok(Box::new(TcpStream { stream, is_stale: false })))
     }
 

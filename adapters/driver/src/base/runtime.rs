@@ -26,7 +26,8 @@
 //! * **Errors** are [`io::Error`]s. A socket that has returned an error may be polled again, and
 //!   may fail again.
 //! * **No delay.** Streams have `TCP_NODELAY` on, those accepted as well as those dialled. (One
-//!   side without it meets delayed acknowledgements: 44 ms a call.)
+//!   side without it meets delayed acknowledgements: 44 ms a call.) Pass each of them to
+//!   [`limit_tcp_backoff`] too, or open streams recover slowly from a partition.
 //! * **Tasks.** A spawned task runs until it returns. If it panics, it ends alone. Tasks may run in
 //!   parallel. A runtime that ends drops its tasks, and those that are spawned later: that is how
 //!   its nodes learn of it. Its timers do not panic then. They keep working, or they expire early
@@ -64,6 +65,8 @@ use chinwag_core::id::NodeId;
 use chinwag_core::time::{Instant, Now, WallTime};
 
 pub use bind::{bind_std_listener, bind_std_udp};
+
+pub use crate::tcp::limit_tcp_backoff;
 
 /// A future that owns what it needs and can be moved to another thread.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;

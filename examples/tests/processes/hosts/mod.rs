@@ -5,6 +5,7 @@
 //! when output is captured.
 
 mod addresses;
+mod backoff;
 mod overheard;
 mod stories;
 mod wire;
@@ -15,11 +16,12 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use chinwag_agent::process::Program;
+use chinwag_agent::process::{Agent, Program};
+use chinwag_agent::runtime::Kind;
 use tokio::task::JoinSet;
 use tun_rs::{AsyncDevice, DeviceBuilder};
 
-use crate::common::{Cluster, program};
+use crate::common::{Cluster, program, within};
 use wire::Wire;
 
 /// The port of every agent.
@@ -131,6 +133,15 @@ impl Network {
         cluster.start_as(&program, id, &listen(at), seeds, &[]).await;
     }
 
+    /// Starts agent `at` with the preset `wan` on host `at`. It joins the agent `seed`.
+    async fn start_far(&self, at: u8, seed: u8, runtime: Kind) -> Agent {
+        let (own, seed) = (listen(at), listen(seed));
+        let line = format!("--id {at} --listen {own} --seed {seed} --preset wan --json --tethered");
+        let args = Vec::from_iter(line.split(' ').chain(["--runtime", runtime.name()]));
+        let program = self.program(usize::from(at - 1));
+        within("it listens", Agent::start_like(&program, at.into(), &args)).await
+    }
+
     /// Returns the program that runs an agent on the host at index `place`.
     fn program(&self, place: usize) -> Program {
         program().started_by("nsenter", &[&self.entry(place)])
@@ -177,16 +188,17 @@ fn sweep() {
 }
 
 fn ip(args: &[&str]) -> io::Result<()> {
-    run("ip", args)
+    run("ip", args).map(drop)
 }
 
-fn run(command: &str, args: &[&str]) -> io::Result<()> {
+/// Runs a command, and returns its output.
+fn run(command: &str, args: &[&str]) -> io::Result<String> {
     let failed =
         |reason: &str| io::Error::other(format!("`{command} {}`: {reason}", args.join(" ")));
     let output =
         Command::new(command).args(args).output().map_err(|error| failed(&error.to_string()))?;
     if output.status.success() {
-        return Ok(());
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     Err(failed(String::from_utf8_lossy(&output.stderr).trim()))
 }

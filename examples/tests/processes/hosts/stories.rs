@@ -4,14 +4,14 @@ use std::io::{self, Write as _};
 use std::process::Command;
 use std::time::Duration;
 
-use chinwag_agent::process::Agent;
+use chinwag_agent::runtime::Kind;
 use serde_json::Value;
 
 use super::wire::Line;
 use super::{Network, listen};
 use crate::common::{Cluster, ask, within};
 
-const CUT: Line = Line {
+pub(super) const CUT: Line = Line {
     is_cut: true,
     loss_percent: 0,
     delay: Duration::ZERO,
@@ -138,18 +138,15 @@ async fn a_host_that_vanishes_is_found_dead_and_welcome_when_it_is_back() {
     all_reach_all(&mut cluster).await;
 }
 
-/// The old connection would next retransmit 5.6 s after the heal. The simulator's test bounds the
-/// time, and this one only prints it.
+/// The old connection stays silent, which is the worst case of TCP's backoff. The simulator's test
+/// bounds the time, and this one only prints it.
 #[tokio::test]
 #[ignore = "slow"]
 async fn s5_8_3_a_new_connection_takes_over_after_seven_seconds_of_loss() {
     let Some(network) = Network::of(2) else { return };
     let mut cluster = Cluster::empty();
-    for (place, at) in [(0, 1), (1, 2)] {
-        let (own, seed, program) = (listen(at), listen(1), network.program(place));
-        let line = format!("--id {at} --listen {own} --seed {seed} --preset wan --json --tethered");
-        let args = Vec::from_iter(line.split(' '));
-        cluster.push(within("it listens", Agent::start_like(&program, at.into(), &args)).await);
+    for at in [1, 2] {
+        cluster.push(network.start_far(at, 1, Kind::Tokio).await);
     }
     cluster.converges().await;
     all_reach_all(&mut cluster).await;
@@ -164,6 +161,7 @@ async fn s5_8_3_a_new_connection_takes_over_after_seven_seconds_of_loss() {
     let fault = tokio::time::sleep(Duration::from_secs(7));
     assert!(ask(&mut cluster[0], "call 2 hello").await["error"].is_string());
     fault.await;
+    network.wire.forget_connections();
     network.wire.set_between(&[1], &[2], Line::default());
     let healed = tokio::time::Instant::now();
     let redialed = async {

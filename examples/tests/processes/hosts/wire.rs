@@ -4,7 +4,7 @@
 //! do not need the module for `tc netem`, which many kernels lack. The hosts still use the kernel's
 //! UDP and TCP.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -52,6 +52,8 @@ struct Switch {
     counts: Counts,
     /// The packets captured since [`Wire::listen`].
     overheard: Option<Vec<u8>>,
+    /// The ports that have dialled since [`Wire::forget_connections`].
+    dialers: Option<BTreeSet<[u8; 2]>>,
     rng: Rng,
 }
 
@@ -64,6 +66,7 @@ impl Wire {
             translated: BTreeMap::new(),
             counts: Counts::default(),
             overheard: None,
+            dialers: None,
             rng,
         })))
     }
@@ -102,6 +105,11 @@ impl Wire {
             self.set_one_way(one, other, line);
             self.set_one_way(other, one, line);
         }
+    }
+
+    /// Drops all further packets of the present TCP connections, as a restarted firewall does.
+    pub(crate) fn forget_connections(&self) {
+        self.switch().dialers = Some(BTreeSet::new());
     }
 
     pub(crate) fn counts(&self) -> Counts {
@@ -161,6 +169,7 @@ impl Switch {
         let is_lost = line.is_cut
             || (is_udp && line.without_udp)
             || (is_tcp && line.without_tcp)
+            || (is_tcp && self.is_forgotten(packet))
             || self.rng.below_u64(100) < u64::from(line.loss_percent);
         let Counts { udp, tcp, udp_lost, tcp_lost } = &mut self.counts;
         match (is_udp, is_tcp, is_lost || end.is_none()) {
@@ -173,6 +182,18 @@ impl Switch {
         let jitter = u64::try_from(line.jitter.as_nanos()).expect("not that long");
         let more = if jitter == 0 { 0 } else { self.rng.below_u64(jitter) };
         end.filter(|_| !is_lost).map(|end| (end, line.delay + Duration::from_nanos(more)))
+    }
+
+    /// Returns whether a TCP packet is of a forgotten connection. Its IPv4 header has no options.
+    fn is_forgotten(&mut self, packet: &[u8]) -> bool {
+        const SYN: u8 = 0x02;
+        const ACK: u8 = 0x10;
+        let Some(dialers) = &mut self.dialers else { return false };
+        let ports = [[packet[20], packet[21]], [packet[22], packet[23]]];
+        if packet[33] & (SYN | ACK) == SYN {
+            dialers.insert(ports[0]);
+        }
+        !ports.iter().any(|port| dialers.contains(port))
     }
 }
 

@@ -1,0 +1,43 @@
+//! The options of TCP that socket2 lacks.
+#![allow(unsafe_code)] // See `set_option`.
+
+#[cfg(target_os = "linux")]
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
+
+/// Makes TCP retransmit at least once a second, so that `stream` moves again soon after a
+/// partition. Otherwise the wait doubles with each loss, up to two minutes. An adapter calls this
+/// for each stream that it accepts or dials.
+///
+/// It needs Linux 6.15, and does nothing on older kernels and other systems.
+///
+/// The kernel ends the connection if its data is unacknowledged, or the peer's window is full, for
+/// 15 minutes. It also does so if a peer with a full window is unreachable for about 15 s.
+#[cfg(target_os = "linux")]
+pub fn limit_tcp_backoff(stream: &impl AsFd) {
+    /// The number of the option in `linux/tcp.h`.
+    const TCP_RTO_MAX_MS: libc::c_int = 44;
+    /// The lowest limit that the kernel accepts.
+    const BACKOFF_MAX_MS: libc::c_int = 1_000;
+    /// The time after which Linux gives up by default. It derives that time from the limit above,
+    /// and would now give up after 15 s.
+    const UNACKNOWLEDGED_MAX_MS: libc::c_int = 15 * 60 * 1_000;
+
+    if set_option(stream.as_fd(), TCP_RTO_MAX_MS, BACKOFF_MAX_MS) {
+        // Each kernel that has the first option has this one too.
+        set_option(stream.as_fd(), libc::TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_MS);
+    }
+}
+
+/// Limits TCP's wait between retransmissions on Linux. It does nothing on this system.
+#[cfg(not(target_os = "linux"))]
+pub fn limit_tcp_backoff<S>(_stream: &S) {}
+
+/// Sets an option of TCP, and returns whether the kernel has accepted it.
+#[cfg(target_os = "linux")]
+fn set_option(socket: BorrowedFd<'_>, name: libc::c_int, value: libc::c_int) -> bool {
+    const LEN: libc::socklen_t = libc::c_int::BITS / 8;
+    let pointer = (&raw const value).cast();
+    // SAFETY: The borrow keeps the descriptor open. The kernel only reads `LEN` bytes at `pointer`,
+    // which are those of `value`, and does not keep the pointer.
+    unsafe { libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, name, pointer, LEN) == 0 }
+}
