@@ -29,7 +29,7 @@
 //! even if the file itself was synced. A power cut undoes the latest of these operations that were
 //! not synced, each as a whole. Directories need not be created.
 //!
-//! Operations take no time unless the disk is [slow](crate::fault::DiskFault::Slow).
+//! Operations take no time unless the disk or its syncs are [slow](crate::fault::DiskFault).
 //!
 //! # A failed sync
 //!
@@ -149,11 +149,25 @@ impl Disk {
             let _unblocked = Unblocked(self);
             work()
         };
-        let idle_at = self.world.state().host_state(self.host).disk.idle_at;
         let mut timer = VirtualTimer::new(&self.world, None);
-        timer.reset(Instant::ZERO + std::time::Duration::from_nanos(idle_at));
+        timer.reset(self.end_of_work(&timer));
         timer.await;
         done
+    }
+
+    /// Returns the time at which the work that has just run in [`Disk::unblock`] ends. If that is
+    /// due to slow syncs, the end of their fault lets `timer` expire.
+    fn end_of_work(&self, timer: &VirtualTimer) -> Instant {
+        let mut state = self.world.state();
+        let now = state.now;
+        let disk = &mut state.host_state(self.host).disk;
+        let sync_time = std::mem::take(&mut disk.sync_time);
+        let mut end = disk.idle_at;
+        if sync_time > 0 {
+            disk.sync_timers.push(timer.id());
+            end = end.max(now).saturating_add(sync_time);
+        }
+        Instant::ZERO + std::time::Duration::from_nanos(end)
     }
 
     fn file(&self, id: FileId) -> File {

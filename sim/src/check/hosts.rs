@@ -172,4 +172,10 @@ impl At {
     pub fn disk(self, node: u32, fault: DiskFault) {
         self.host_fault(node, HostFault::Disk(fault));
     }
+
+    /// Loses the packets of more than `len` bytes to and from the host `node`: see
+    /// [`HostFault::LosesPacketsOver`].
+    pub fn lose_packets_over(self, node: u32, len: usize) {
+        self.host_fault(node, HostFault::LosesPacketsOver(len));
+    }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::{Fault, Timed};
 
-/// A way in which a host dies, or its disk fails. [`At`](crate::check::At) has a method for each. A
-/// host that has died starts again at the end of the fault.
+/// A way in which a host dies, or a part of it fails. [`At`](crate::check::At) has a method for
+/// each. A host that has died starts again at the end of the fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HostFault {
@@ -21,6 +21,9 @@ pub enum HostFault {
     PowerOffInWrite,
     /// The disk has a fault, which also affects later processes of the host.
     Disk(DiskFault),
+    /// Packets of more than this many bytes are lost on their way to or from the host. Such a
+    /// datagram vanishes, and a connection stops at its first such segment until the fault ends.
+    LosesPacketsOver(usize),
 }
 
 /// A way in which a [`Disk`](crate::disk::Disk) goes wrong.
@@ -40,6 +43,10 @@ pub enum DiskFault {
     /// Reads and writes work. Up to three more syncs succeed, and then each one
     /// [fails](crate::disk#a-failed-sync).
     FailingSyncs,
+    /// Each sync takes this time, or returns when the fault ends. So with [`Duration::MAX`] the
+    /// disk hangs. Reads and writes take no time, and syncs do not wait for each other. A sync
+    /// blocks the whole process, unless it runs in [`Disk::unblock`](crate::disk::Disk::unblock).
+    SlowSyncs(Duration),
 }
 
 impl fmt::Display for HostFault {
@@ -52,6 +59,9 @@ impl fmt::Display for HostFault {
             Self::Disk(DiskFault::Slow(time)) => write!(f, "has a disk that takes {time:?}"),
             Self::Disk(DiskFault::Failing) => f.write_str("has a failing disk"),
             Self::Disk(DiskFault::FailingSyncs) => f.write_str("has a disk whose syncs fail"),
+            Self::Disk(DiskFault::SlowSyncs(Duration::MAX)) => f.write_str("has a disk that hangs"),
+            Self::Disk(DiskFault::SlowSyncs(time)) => write!(f, "has syncs that take {time:?}"),
+            Self::LosesPacketsOver(len) => write!(f, "loses packets of over {len} bytes"),
         }
     }
 }
@@ -71,6 +81,7 @@ impl Scheduled {
             // The oracles treat a disk fault as a pause: a process stalls while it waits for its
             // disk, and may give up if the disk fails.
             HostFault::Disk(_) => Fault::FullPause(node),
+            HostFault::LosesPacketsOver(_) => Fault::IoBlock(node),
             _ => Fault::Crash { node, moves: false, keeps_clock: false },
         };
         Self { timed: Timed { at, until, fault }, of_host: Some(of_host) }

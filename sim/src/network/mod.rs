@@ -142,6 +142,9 @@ pub struct Network {
     cuts: Vec<Cut>,
     /// The nodes that have no file descriptors left, keyed by the number of the fault.
     exhausted: BTreeMap<usize, u32>,
+    /// The hosts that lose long packets, each with the greatest length that passes, keyed by the
+    /// number of the fault.
+    packet_limits: BTreeMap<usize, (u32, usize)>,
     troubles: BTreeMap<(u32, u32), Trouble>,
     bottlenecks: BTreeMap<(u32, u32), Bottleneck>,
     /// The mapping between addresses and hosts.
@@ -169,6 +172,7 @@ impl Network {
             exact_losses: BTreeSet::new(),
             cuts: Vec::new(),
             exhausted: BTreeMap::new(),
+            packet_limits: BTreeMap::new(),
             troubles: BTreeMap::new(),
             bottlenecks: BTreeMap::new(),
             addresses: AddressBook::new(nodes),
@@ -237,6 +241,18 @@ impl Network {
         }
     }
 
+    /// Loses the packets of more than `len_max` bytes to and from `host`, until the fault `number`
+    /// ends.
+    pub(crate) fn limit_packets(&mut self, number: usize, host: u32, len_max: usize) {
+        self.packet_limits.insert(number, (host, len_max));
+    }
+
+    /// Returns whether [`Network::limit_packets`] stops a packet of `len` bytes.
+    pub(crate) fn is_too_long(&self, from: u32, to: u32, len: usize) -> bool {
+        let mut limits = self.packet_limits.values();
+        limits.any(|(host, len_max)| [from, to].contains(host) && len > *len_max)
+    }
+
     /// Toggles the flapping partition with the id `number` between on and off.
     pub fn flap(&mut self, number: usize) {
         self.cuts
@@ -250,6 +266,7 @@ impl Network {
         self.ills.retain(|ill| ill.fault != number);
         self.cuts.retain(|cut| cut.fault != number);
         self.exhausted.remove(&number);
+        self.packet_limits.remove(&number);
         self.addresses.end(number);
     }
 
@@ -335,7 +352,8 @@ impl Network {
         }
         let quality = self.quality(from, to);
         let mut ask = |site, odds| ask(choices, Key { site, who: from, whom: to, nth }, odds);
-        if quality.no_datagrams || quality.mtu.is_some_and(|mtu| len > mtu) {
+        let exceeds_mtu = quality.mtu.is_some_and(|mtu| len > mtu);
+        if quality.no_datagrams || exceeds_mtu || self.is_too_long(from, to, len) {
             self.applied.silenced += u64::from(quality.no_datagrams);
             self.applied.too_long += u64::from(!quality.no_datagrams);
             return [None; 2];

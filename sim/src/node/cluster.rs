@@ -466,7 +466,10 @@ impl Cluster {
         self.crash_if_due(number);
         if let (Some(host), Some(&of_host)) = (fault.node(), self.host_faults.get(&number)) {
             self.record(|| format!("ends: node {host} {of_host}"));
-            self.engine.with(|state| state.end_disk_fault(host, number));
+            self.engine.with(|state| {
+                state.end_disk_fault(host, number);
+                state.network.end(number);
+            });
         } else {
             self.record(|| format!("ends: {fault:?}"));
             self.engine.end_fault(number, &fault);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 use super::state::{State, Step};
 use crate::base::choices::{Odds, Site};
@@ -17,6 +18,8 @@ const ROOM_MAX: u32 = 64;
 const GOOD_SYNCS_MAX: u32 = 3;
 /// The most writes and syncs that succeed between arming a power cut and the cut itself.
 const FUSE_MAX: u32 = 15;
+/// The longest time of a slow sync. It outlasts any story, and sums of it do not overflow.
+const SYNC_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// The kind of a disk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +42,10 @@ pub(crate) struct HostDisk {
     blocks_until: u64,
     /// The number of running `Disk::unblock` calls. Operations inside them do not block the thread.
     pub(crate) unblocked: u32,
+    /// The nanoseconds that the slow syncs of the running `Disk::unblock` call have taken.
+    pub(crate) sync_time: u64,
+    /// The timers with which `Disk::unblock` calls have waited for slow syncs.
+    pub(crate) sync_timers: Vec<u64>,
     fuse: Fuse,
     /// The number of syncs that will still succeed under [`DiskFault::FailingSyncs`].
     good_syncs: u32,
@@ -47,6 +54,15 @@ pub(crate) struct HostDisk {
 impl HostDisk {
     fn has(&self, fault: DiskFault) -> bool {
         self.faults.values().any(|begun| *begun == fault)
+    }
+
+    /// Returns the nanoseconds that each sync takes, if syncs are slow.
+    fn time_per_sync(&self) -> Option<u64> {
+        let slow = self.faults.values().filter_map(|fault| match fault {
+            DiskFault::SlowSyncs(time) => Some(nanos(SYNC_TIME_MAX.min(*time))),
+            _ => None,
+        });
+        slow.max()
     }
 
     /// Returns whether an active fault makes this operation fail. A sync uses up one `good_syncs`.
@@ -96,6 +112,9 @@ impl State {
             return Err(dead());
         }
         self.wait_for_disk(host);
+        if let Access::Sync(_) = access {
+            self.wait_for_sync(host);
+        }
         let disk = &mut self.host_state(host).disk;
         if disk.fails(access) {
             if let Access::Sync(Some(id)) = access {
@@ -137,9 +156,25 @@ impl State {
 
     pub(super) fn end_disk_fault(&mut self, host: u32, number: usize) {
         let disk = &mut self.host_state(host).disk;
-        disk.faults.remove(&number);
+        let ended = disk.faults.remove(&number);
         if !disk.has(DiskFault::Full) {
             disk.files.set_room(None);
+        }
+        if matches!(ended, Some(DiskFault::SlowSyncs(_))) && disk.time_per_sync().is_none() {
+            self.finish_syncs(host);
+        }
+    }
+
+    /// Lets the slow syncs of `host` return now.
+    fn finish_syncs(&mut self, host: u32) {
+        let now = self.now;
+        let host_state = self.host_state(host);
+        if host_state.disk.blocks_until > now {
+            host_state.disk.blocks_until = now;
+            host_state.stalled_until = now;
+        }
+        for timer in std::mem::take(&mut host_state.disk.sync_timers) {
+            self.expire_timer(timer);
         }
     }
 
@@ -170,6 +205,20 @@ impl State {
             Fuse::Lit { crash, writes } => *fuse = Fuse::Lit { crash, writes: writes - 1 },
             Fuse::None | Fuse::Blown => {}
         }
+    }
+
+    /// Adds the time of one sync, if syncs are slow. It blocks as in [`State::wait_for_disk`].
+    fn wait_for_sync(&mut self, host: u32) {
+        let now = self.now;
+        let disk = &mut self.host_state(host).disk;
+        let Some(time) = disk.time_per_sync() else { return };
+        if disk.unblocked > 0 {
+            disk.sync_time = disk.sync_time.saturating_add(time);
+            return;
+        }
+        disk.blocks_until = disk.blocks_until.max(now).saturating_add(time);
+        let time = disk.blocks_until - now;
+        self.stall(host, time);
     }
 
     /// Adds the latency of one operation, if the disk is slow. It blocks the thread of the process,

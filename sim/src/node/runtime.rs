@@ -215,6 +215,10 @@ impl VirtualTimer {
         let id = world.state().new_timer(host);
         Self { world: world.clone(), id }
     }
+
+    pub(crate) const fn id(&self) -> u64 {
+        self.id
+    }
 }
 
 impl Timer for VirtualTimer {

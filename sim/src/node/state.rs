@@ -361,6 +361,14 @@ impl State {
         }
     }
 
+    /// Makes the timer `id` expire now, and wakes its task.
+    pub(super) fn expire_timer(&mut self, id: u64) {
+        if let Some(timing) = self.timers.get_mut(&id) {
+            timing.deadline = Instant::ZERO;
+            self.queue_timer(id);
+        }
+    }
+
     pub(crate) fn has_expired(&mut self, id: u64, waker: &Waker) -> bool {
         let Some(timing) = self.timers.get(&id) else { return false };
         let (host, deadline) = (timing.host, timing.deadline);

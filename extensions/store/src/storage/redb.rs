@@ -30,6 +30,7 @@ use chinwag::Bytes;
 use chinwag::text::sync_folder_of;
 use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError};
+use tokio::sync::Semaphore;
 
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
@@ -47,6 +48,9 @@ pub const CACHE_LEN_DEFAULT: usize = 64 << 20;
 /// The capacity of the writer thread's queue, in writes. Further callers wait for space, so the
 /// memory of pending writes is bounded by the callers' own batches.
 const JOBS_MAX: usize = 256;
+/// The most reads that wait for a thread or run on one. The pool keeps a read whose caller has
+/// given up, so they would otherwise pile up behind a disk that hangs.
+const READS_MAX: usize = 256;
 
 /// A storage in one file of redb, an embedded database. Requires the feature `redb`.
 ///
@@ -67,6 +71,10 @@ const JOBS_MAX: usize = 256;
 pub struct RedbStorage {
     /// The writer thread's queue. `None` in the simulator, where calls run on the caller's thread.
     jobs: Option<Sender<Job>>,
+    #[cfg(feature = "sim")]
+    disk: Option<chinwag_sim::disk::Disk>,
+    /// One permit for each of the `READS_MAX` reads.
+    reads: Arc<Semaphore>,
     lease: Option<Lease>,
     /// A channel that closes when the last `Lease` is dropped, and so the file is closed. `drop`
     /// waits on it.
@@ -146,7 +154,15 @@ impl RedbStorage {
         layout::prepare(&database)?;
         let (open, closed) = async_channel::bounded(1);
         let lease = Lease { database: Arc::new(database), _open: open, has_failed: Arc::default() };
-        Ok(Self { jobs: None, lease: Some(lease), closed, path })
+        Ok(Self {
+            jobs: None,
+            #[cfg(feature = "sim")]
+            disk: None,
+            reads: Arc::new(Semaphore::new(READS_MAX)),
+            lease: Some(lease),
+            closed,
+            path,
+        })
     }
 
     /// Returns the path of the database file.
@@ -158,7 +174,13 @@ impl RedbStorage {
         let (answers, answer) = async_channel::bounded(1);
         let Some(jobs) = &self.jobs else {
             let lease = self.lease.as_ref().expect("taken by `drop` alone");
-            return lease.run(|database| writer::commit(database, &[Job { write, answers }]));
+            let commit =
+                || lease.run(|database| writer::commit(database, &[Job { write, answers }]));
+            #[cfg(feature = "sim")]
+            if let Some(disk) = &self.disk {
+                return disk.unblock(commit).await;
+            }
+            return commit();
         };
         jobs.send(Job { write, answers }).await.map_err(|_| RedbError::Stopped)?;
         answer.recv().await.map_err(|_| RedbError::Stopped)?
@@ -168,8 +190,10 @@ impl RedbStorage {
         &self,
         read: impl FnOnce(&Reader) -> Result<T, RedbError> + Send + 'static,
     ) -> Result<T, RedbError> {
+        let permit = self.reads.clone().acquire_owned().await;
         let lease = self.lease.clone().expect("taken by `drop` alone");
         let read = move || {
+            let _permit = permit;
             // The read transaction must end before the lease is dropped, because dropping the last
             // lease signals that the file is closed.
             let read = lease.run(|database| read(&Reader::new(database)?));

@@ -43,22 +43,30 @@ impl Cluster {
         self.start(host);
     }
 
-    /// Begins fault `number`, which is a kill, a power cut or a disk fault of `host`.
+    /// Begins fault `number`, which is `fault` of `host`.
     pub(super) fn begin_host_fault(&mut self, number: usize, host: u32, fault: HostFault) {
         let text = format!("node {host} {fault}");
         self.record(|| format!("begins: {text}"));
         let timed = &self.plan.faults[number];
         // A slow disk is the only disk fault that excuses declaring the node dead.
-        if !matches!(fault, HostFault::Disk(fault) if !matches!(fault, DiskFault::Slow(_))) {
+        let is_slow = |fault| matches!(fault, DiskFault::Slow(_) | DiskFault::SlowSyncs(_));
+        if !matches!(fault, HostFault::Disk(fault) if !is_slow(fault)) {
             self.oracles.deaths.fault(timed, false);
         }
         let is_up = self.node(host).is_some();
-        let family = if let HostFault::Disk(_) = fault { "disk" } else { "crash" };
+        let family = match fault {
+            HostFault::Disk(_) => "disk",
+            HostFault::LosesPacketsOver(_) => "mtu",
+            _ => "crash",
+        };
         self.engine.with(|state| state.network.count_fault(family));
         self.trace(host, || RecordKind::begin(number, family, (vec![host], Vec::new()), text));
         match fault {
             HostFault::Disk(fault) => {
                 self.engine.with(|state| state.begin_disk_fault(host, number, fault));
+            }
+            HostFault::LosesPacketsOver(len) => {
+                self.engine.with(|state| state.network.limit_packets(number, host, len));
             }
             HostFault::PowerOffInWrite if is_up => {
                 self.crashes_due.insert(number);

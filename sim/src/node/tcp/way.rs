@@ -156,9 +156,14 @@ impl State {
             .host_states
             .get(from as usize)
             .is_some_and(|host_state| host_state.conditions.is_blocked());
+        let len = match conn.pipes[pipe].under_way.front() {
+            Some(InFlight { packet: Packet::Data(_, bytes), .. }) => bytes.len(),
+            _ => 0,
+        };
         // A listener gets a connection only after a handshake, which needs both directions.
         let is_cut = from != to
             && (self.network.is_stream_cut(from, to, is_open)
+                || self.network.is_too_long(from, to, len)
                 || is_open && self.network.is_stream_cut(to, from, false));
         is_cut || is_silent || conn.is_forgotten || (there.is_off && !conn.is_proxied)
     }

@@ -14,7 +14,8 @@ impl RedbStorage {
     /// `sim`.
     ///
     /// A simulation has one thread, so every call does its work on the caller's thread. Each write
-    /// is a transaction of its own, and a slow disk blocks the whole process.
+    /// is a transaction of its own. A slow disk delays writes, and blocks the whole process only
+    /// for reads and for opening.
     ///
     /// # Errors
     /// As [`RedbStorage::open`].
@@ -29,7 +30,8 @@ impl RedbStorage {
         if held.len()? == 0 {
             return Err(RedbError::NotAStore);
         }
-        let storage = Self::without_threads(open(held.clone())?, path)?;
+        let mut storage = Self::without_threads(open(held.clone())?, path)?;
+        storage.disk = Some(disk.clone());
         held.release()?;
         Ok(storage)
     }
