@@ -190,10 +190,7 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<Install<C>> for Member<C, M> {
 }
 
 /// Reads a whole stream into memory, if its sender may take part in a group.
-pub(crate) async fn collect<C: RaftGroup>(
-    cx: &Context,
-    incoming: Incoming<Raw>,
-) -> Result<Bytes, Status> {
+async fn collect<C: RaftGroup>(cx: &Context, incoming: Incoming<Raw>) -> Result<Bytes, Status> {
     admit(cx)?;
     Bytes::receive(&mut Chunks::new(incoming, C::TRANSFER_LEN_MAX)).await.map_err(failed)
 }

@@ -111,6 +111,12 @@ impl Journal {
         self.state().tail.last_index()
     }
 
+    /// Returns the number of transactions that have begun, and whether the last one still runs.
+    pub(super) fn transactions(&self) -> (u64, bool) {
+        let state = self.state();
+        (state.queued.number, state.has_writer)
+    }
+
     pub(super) async fn appended(&self, index: u64) {
         loop {
             let has_grown = self.has_grown.notified();

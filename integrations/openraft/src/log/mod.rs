@@ -21,7 +21,7 @@ mod tail;
 use std::fmt;
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chinwag::codec::CborCodec;
@@ -94,6 +94,21 @@ impl RedbLog {
     /// Returns the error with which every call fails, if the log has failed or is closed.
     pub(crate) fn failure(&self) -> Option<LogError> {
         self.journal.mark(Mark::Vote).err()
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.journal.path
+    }
+
+    /// Returns the number of transactions that have begun since the file was opened.
+    pub(crate) fn transactions(&self) -> u64 {
+        self.journal.transactions().0
+    }
+
+    /// Returns the number of the transaction for which changes wait, if there is one.
+    pub(crate) fn running_transaction(&self) -> Option<u64> {
+        let (number, is_running) = self.journal.transactions();
+        is_running.then_some(number)
     }
 
     pub(crate) fn mark<T: Serialize + DeserializeOwned>(

@@ -2,6 +2,7 @@
 //! the rest to openraft.
 
 use std::cmp::Ordering;
+use std::sync::atomic::Ordering::Relaxed;
 
 use chinwag::codec::CborCodec;
 use chinwag::{
@@ -23,8 +24,9 @@ use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
     Vote,
 };
-use crate::service::{admit, collect, failed, owned};
-use crate::verbatim;
+use crate::service::{admit, failed, owned};
+use crate::transfer::Chunks;
+use crate::{RaftGroup, verbatim};
 
 type AppendReply<S> = Result<Cbor<AppendEntriesResponse<Types<S>>>, Status>;
 
@@ -69,6 +71,18 @@ impl<S: StateMachine> Replica<S> {
     async fn append_verbatim(&self, cx: &Context, body: &[u8]) -> AppendReply<S> {
         let (request, originals) = verbatim::unpack::<Types<S>>(body).map_err(failed)?;
         self.append(cx, request, originals).await
+    }
+
+    /// Reads a whole stream into memory, and shows its progress to the leader's probes.
+    async fn collect(&self, cx: &Context, incoming: Incoming<Raw>) -> Result<Bytes, Status> {
+        admit(cx)?;
+        let mut chunks = Chunks::new(incoming, Types::<S>::TRANSFER_LEN_MAX);
+        let mut all = Vec::new();
+        while let Some(chunk) = chunks.next().await.map_err(failed)? {
+            all.extend_from_slice(&chunk);
+            self.received_len.store(all.len() as u64, Relaxed);
+        }
+        Ok(all.into())
     }
 
     /// Runs `change`, which copies entries or a snapshot from the leader with `vote`, unless that
@@ -153,7 +167,7 @@ impl<S: StateMachine> StreamHandler<AppendLarge<Types<S>>> for Replica<S> {
         _: Outgoing<Never>,
     ) -> AppendReply<S> {
         self.member()?;
-        let bytes = collect::<Types<S>>(cx, incoming).await?;
+        let bytes = self.collect(cx, incoming).await?;
         self.append(cx, CborCodec::decode(bytes).map_err(failed)?, Vec::new()).await
     }
 }
@@ -175,7 +189,7 @@ impl<S: StateMachine> StreamHandler<AppendVerbatimLarge<Types<S>>> for Replica<S
         _: Outgoing<Never>,
     ) -> AppendReply<S> {
         self.member()?;
-        self.append_verbatim(cx, &collect::<Types<S>>(cx, incoming).await?).await
+        self.append_verbatim(cx, &self.collect(cx, incoming).await?).await
     }
 }
 
@@ -189,7 +203,7 @@ impl<S: StateMachine> StreamHandler<Install<Types<S>>> for Replica<S> {
     ) -> Result<Cbor<SnapshotResponse<Types<S>>>, Status> {
         let (member, (vote, meta)) = (self.member()?, owned(request));
         let last = meta.last_log_id;
-        let snapshot = Snapshot { meta, snapshot: collect::<Types<S>>(cx, incoming).await? };
+        let snapshot = Snapshot { meta, snapshot: self.collect(cx, incoming).await? };
         let install = member.install(vote, snapshot);
         let is_installed = |reply: &SnapshotResponse<_>| reply.vote == vote;
         self.follow(cx, vote, last.as_slice(), install, is_installed).await.map(Cbor::new)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Code, Status};
+use chinwag::{Code, NodeRuntime, Status};
 use futures_lite::future::zip;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
@@ -35,7 +35,7 @@ impl<S: StateMachine> Leader<S> {
         let now = metrics.borrow_watched();
         let leads = now.state.is_leader()
             && now.membership_config.voter_ids().any(|id| id == now.id)
-            && unheard_for(&now) < Duration::from_millis(lease)
+            && unheard_for(&now, &member.node.runtime()) < Duration::from_millis(lease)
             // With an entry of its own it has applied all earlier ones. Those include entry 1,
             // which gives the group the id that must be saved before any write is accepted.
             && now.last_applied.is_some_and(|last| last.leader_id == now.vote.leader_id);
@@ -237,10 +237,16 @@ pub(super) fn behind<S: StateMachine>(leader: &RaftMetrics<Types<S>>) -> BTreeMa
     confirmed.map(|(&id, last)| (id, end.saturating_sub(last.next_index()))).collect()
 }
 
-/// Returns the time since a majority last acknowledged the leader.
-#[expect(deprecated, reason = "its successor is not set for a leader that is the only voter")]
-pub(super) fn unheard_for<S: StateMachine>(now: &RaftMetrics<Types<S>>) -> Duration {
-    now.millis_since_quorum_ack.map_or(Duration::MAX, Duration::from_millis)
+/// Returns the time since a majority last acknowledged the leader. It reads the clock, because the
+/// metrics stand still while openraft waits for the disk, as when a deposed leader saves its vote.
+pub(super) fn unheard_for<S: StateMachine>(
+    leader: &RaftMetrics<Types<S>>,
+    runtime: &NodeRuntime,
+) -> Duration {
+    if leader.membership_config.voter_ids().eq([leader.id]) {
+        return Duration::ZERO;
+    }
+    leader.last_quorum_acked.map_or(Duration::MAX, |at| runtime.now().mono.since(at.on(runtime)))
 }
 
 fn deposed<T>() -> Outcome<T> {

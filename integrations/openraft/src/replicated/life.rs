@@ -197,6 +197,7 @@ impl<S: StateMachine> Life<S> {
         let probe =
             or(shared.catch_up.track(&member, shared), shared.rivals.search(&member, shared));
         let watch = or(monitor.watch(&member), pause_heartbeats(&member, shared.silence_max));
+        let watch = or(watch, shared.stalls.track(&member));
         let replica = &self.replica;
         let non_voters =
             or(ask_silent_leader(replica, &member, known), drop_gone_learners(replica, &member));

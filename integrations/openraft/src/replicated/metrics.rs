@@ -130,14 +130,14 @@ impl GroupMetrics {
             voters: gauge("chinwag_raft_group_voters", "Voters in this Raft replica's log.")?,
             voters_answering: gauge(
                 "chinwag_raft_group_voters_answering",
-                "Voters that answer this Raft replica if it leads with a majority, else 0.",
+                "Voters that answer and make progress, if this Raft replica leads, else 0.",
             )?,
         })
     }
 
     /// Counts the voters. Of the two `sets` of a change, it takes the one with fewer to spare.
-    pub(super) fn set_voters(&self, sets: &[Ids], silent: &Ids) {
-        let counts = sets.iter().map(|set| (set.len(), set.difference(silent).count()));
+    pub(super) fn set_voters(&self, sets: &[Ids], missing: &Ids) {
+        let counts = sets.iter().map(|set| (set.len(), set.difference(missing).count()));
         let weakest = counts.min_by_key(|(all, answering)| answering.saturating_sub(all / 2));
         let (all, answering) = weakest.unwrap_or_default();
         self.voters.set(all as u64);

@@ -44,6 +44,7 @@ mod settings;
 mod shared;
 mod snapshots;
 mod stale;
+mod stalls;
 mod wire;
 
 use std::fmt;

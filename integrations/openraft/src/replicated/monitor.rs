@@ -16,7 +16,7 @@ use super::leader::{Leader, behind, unheard_for};
 use super::machine::StateMachine;
 use super::metrics::{GroupMetrics, Sample};
 use super::non_voters::is_outgoing;
-use super::operator::silent_voters;
+use super::operator::missing_voters;
 use super::service::MemberOf;
 use super::shared::Shared;
 use super::wire::{Ballot, Ids};
@@ -39,6 +39,8 @@ pub(super) struct Monitor<S> {
     leader: Option<(Ballot, Instant)>,
     /// The voters that this replica has logged as lost since it became the leader.
     lost: Ids,
+    /// Whether the disk hung at the last sample.
+    is_disk_hung: bool,
     /// The last known epoch of each voter, and the time at which it replaced an earlier one.
     runs: BTreeMap<u64, (Epoch, Option<Instant>)>,
 }
@@ -55,7 +57,17 @@ impl<S: StateMachine> Monitor<S> {
         shared.metrics.replace(Sample::default(), published);
         series.set(published);
         let (leader, lost, runs) = Default::default();
-        Self { shared, is_named_voter, published, series, condition, leader, lost, runs }
+        Self {
+            shared,
+            is_named_voter,
+            published,
+            series,
+            condition,
+            leader,
+            lost,
+            is_disk_hung: false,
+            runs,
+        }
     }
 
     /// Samples the running replica again and again.
@@ -78,6 +90,7 @@ impl<S: StateMachine> Monitor<S> {
         let metrics = member.raft.metrics().borrow_watched().clone();
         let silence_max = self.shared.silence_max;
         self.note_leader(&metrics, now);
+        self.note_disk(now);
         if let Some(view) = member.node.upgrade().map(|node| node.members()) {
             self.note_restarts(&metrics, &view, now);
             self.log_lost_voters(&metrics, &view, now, silence_max);
@@ -91,7 +104,7 @@ impl<S: StateMachine> Monitor<S> {
             (voters.contains(&metrics.id) && !is_moved) || (is_log_partial && self.is_named_voter);
         let leads = Leader::of(member).is_some();
         if leads {
-            self.shared.set_leader_heard(now - unheard_for(&metrics));
+            self.shared.set_leader_heard(now - unheard_for(&metrics, &member.node.runtime()));
         }
         let is_outside = self.shared.is_outside();
         let has_leader = self.shared.hears_leader(now) && !is_outside;
@@ -104,10 +117,12 @@ impl<S: StateMachine> Monitor<S> {
         };
         self.shared.metrics.replace(std::mem::replace(&mut self.published, sample), sample);
         self.series.set(sample);
-        let silent = if leads { silent_voters(&metrics, silence_max) } else { voters };
-        self.series.set_voters(sets, &silent);
+        let missing = if leads { missing_voters(&metrics, &self.shared, now) } else { voters };
+        self.series.set_voters(sets, &missing);
 
-        if let Some(rival) = self.shared.rivals.leader().filter(|_| has_leader) {
+        if self.is_disk_hung {
+            self.condition.set_failed(self.hung_disk());
+        } else if let Some(rival) = self.shared.rivals.leader().filter(|_| has_leader) {
             self.condition.set_failed(rivals::complaint(rival));
         } else if sample.lacks_leader
             && member.floor.is_some()
@@ -147,6 +162,26 @@ impl<S: StateMachine> Monitor<S> {
         tracing::info!(target: TARGET, group, shard, leader, term, "the group has a leader");
     }
 
+    /// Logs when the disk begins to hang, and when it works again.
+    fn note_disk(&mut self, now: Instant) {
+        let is_hung = self.shared.is_disk_hung(now);
+        if std::mem::replace(&mut self.is_disk_hung, is_hung) == is_hung {
+            return;
+        }
+        let group = S::NAME;
+        let shard = self.shared.name.shard;
+        if is_hung {
+            let file = self.shared.log.path().display();
+            tracing::warn!(target: TARGET, group, shard, %file, "{}", self.hung_disk());
+        } else {
+            tracing::info!(target: TARGET, group, shard, "the replica's disk works again");
+        }
+    }
+
+    fn hung_disk(&self) -> String {
+        format!("the replica's disk has completed no write for {:?}", self.shared.stalls.stall_max)
+    }
+
     fn note_restarts(&mut self, metrics: &RaftMetrics<Types<S>>, view: &Snapshot, now: Instant) {
         for voter in metrics.membership_config.voter_ids().filter_map(|id| view.get(id.into())) {
             let run = self.runs.entry(voter.id.get()).or_insert((voter.epoch, None));
@@ -164,8 +199,8 @@ impl<S: StateMachine> Monitor<S> {
             || restarted_at.is_some_and(|at| now.since(at) <= silence)
     }
 
-    /// On the leader, logs each voter once when it has been silent for `silence_max`, and once when
-    /// it answers again. A rollout causes such silences, and they are no warnings then.
+    /// On the leader, logs each voter once when it has stalled or been silent for `silence_max`,
+    /// and once when it is back. A rollout causes such silences, and they are no warnings then.
     fn log_lost_voters(
         &mut self,
         metrics: &RaftMetrics<Types<S>>,
@@ -177,12 +212,19 @@ impl<S: StateMachine> Monitor<S> {
             return;
         };
         let (group, shard) = (S::NAME, self.shared.name.shard);
+        let stalled = self.shared.stalls.followers(metrics, now);
         for voter in metrics.membership_config.voter_ids().filter(|&id| id != metrics.id) {
             let last = answered.get(&voter).and_then(Option::as_ref);
             let silence = last.map_or(now.since(elected), |at| at.elapsed());
-            let is_lost = silence >= silence_max;
+            let is_silent = silence >= silence_max;
+            let is_lost = is_silent || stalled.contains(&voter);
             if is_lost && self.lost.insert(voter) {
-                if self.is_restarting(voter, view, now, silence) {
+                if !is_silent {
+                    tracing::warn!(
+                        target: TARGET, group, shard, voter,
+                        "a voter answers but confirms no entries: check its disk and its link"
+                    );
+                } else if self.is_restarting(voter, view, now, silence) {
                     tracing::info!(
                         target: TARGET, group, shard, voter, "a voter has left or restarts"
                     );

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chinwag::part::{Backup, Command, Part, PartStatus};
+use chinwag::protocol::time::Instant;
 use chinwag::{Code, Status};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
@@ -12,6 +13,7 @@ use super::bridge::Types;
 use super::leader::behind;
 use super::machine::StateMachine;
 use super::non_voters::is_outgoing;
+use super::shared::Shared;
 use super::wire::Ids;
 
 /// The handle through which the extension `Admin` reaches this node's replica.
@@ -21,11 +23,13 @@ impl<S: StateMachine> Part for Operator<S> {
     fn status(&self) -> Option<PartStatus> {
         let (replica, runtime) = (self.0.router.local()?, &self.0.router.peers.runtime);
         let (standing, shared, id) = (replica.answer(), &replica.shared, runtime.id().get());
+        let now = runtime.now().mono;
         let mut status = PartStatus::default();
         status.needs_leader = true;
         status.voters = standing.voters;
         // A replica that has lost its file is of no use until it has copied the log again.
-        if shared.is_outside() || standing.progress.is_none_or(|it| it.last < it.floor) {
+        let lacks_log = standing.progress.is_none_or(|it| it.last < it.floor);
+        if lacks_log || shared.is_outside() || shared.is_disk_hung(now) {
             status.missing.insert(id);
         }
         let Some(member) = replica.member.get() else { return Some(status) };
@@ -43,10 +47,10 @@ impl<S: StateMachine> Part for Operator<S> {
         }
         if standing.leads {
             status.leader = Some(id);
-            status.missing = silent_voters(&metrics, shared.silence_max);
+            status.missing = missing_voters(&metrics, shared, now);
             status.lag = behind(&metrics).into_values().max();
         } else if !shared.is_outside() {
-            let is_heard = shared.hears_leader(runtime.now().mono);
+            let is_heard = shared.hears_leader(now);
             status.leader = metrics.current_leader.filter(|leader| is_heard && *leader != id);
             if standing.differs {
                 status.warnings.push(("the state differs from the leader's on".into(), vec![id]));
@@ -67,11 +71,21 @@ impl<S: StateMachine> Part for Operator<S> {
     }
 }
 
-/// Returns the voters that have not answered `leader` within `silence_max`.
-pub(super) fn silent_voters<S: StateMachine>(
+/// Returns the voters on which `leader` cannot count: those that are silent or stalled, which can
+/// include itself.
+pub(super) fn missing_voters<S: StateMachine>(
     leader: &RaftMetrics<Types<S>>,
-    silence_max: Duration,
+    shared: &Shared<S>,
+    now: Instant,
 ) -> Ids {
+    let mut missing = silent_voters(leader, shared.silence_max);
+    missing.extend(shared.stalls.followers(leader, now));
+    missing.extend(shared.is_disk_hung(now).then_some(leader.id));
+    missing
+}
+
+/// Returns the voters that have not answered `leader` within `silence_max`.
+fn silent_voters<S: StateMachine>(leader: &RaftMetrics<Types<S>>, silence_max: Duration) -> Ids {
     let silence = |id: &u64| Some(leader.heartbeat.as_ref()?.get(id)?.as_ref()?.elapsed());
     let others = leader.membership_config.voter_ids().filter(|id| *id != leader.id);
     others.filter(|id| silence(id).is_none_or(|it| it >= silence_max)).collect()

@@ -31,10 +31,11 @@ pub(super) async fn pause_heartbeats<S: StateMachine>(
             if !leads(&metrics.borrow_watched()) {
                 break;
             }
-            patience = silence_max.saturating_sub(unheard_for(&metrics.borrow_watched()));
+            patience = silence_max.saturating_sub(unheard_for(&metrics.borrow_watched(), &runtime));
             if patience.is_zero() {
                 raft.runtime_config().heartbeat(false);
-                let is_over = metrics.wait_until(|it| !leads(it) || unheard_for(it) < silence_max);
+                let is_over =
+                    metrics.wait_until(|it| !leads(it) || unheard_for(it, &runtime) < silence_max);
                 if runtime.timeout(2 * silence_max, is_over).await.is_err() {
                     patience = 2 * silence_max;
                 }

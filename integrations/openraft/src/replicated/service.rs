@@ -1,5 +1,6 @@
 //! [`Replica`]: the service of one replica, for handles and for the other replicas.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use chinwag::{Cbor, Code, Context, Handler, Method, Received, Status};
@@ -12,7 +13,8 @@ use super::leader::Leader;
 use super::machine::StateMachine;
 use super::shared::Shared;
 use super::wire::{
-    AddLearner, Describe, Ids, LOADING, Outcome, Probe, Progress, Read, SetVoters, Standing, Write,
+    Activity, AddLearner, Describe, Ids, LOADING, Outcome, Probe, Progress, Read, SetVoters,
+    Standing, Write,
 };
 use crate::member::Member;
 use crate::methods::{
@@ -37,6 +39,8 @@ pub(super) struct Replica<S: StateMachine> {
     standing: Mutex<Standing>,
     /// The lock that the leader holds during a change of the voters or the learners.
     pub(super) change: Arc<tokio::sync::Mutex<()>>,
+    /// See [`Activity::received_len`].
+    pub(super) received_len: AtomicU64,
 }
 
 impl<S: StateMachine> Replica<S> {
@@ -50,6 +54,7 @@ impl<S: StateMachine> Replica<S> {
             standing: Mutex::new(standing),
             longest_seen: Mutex::default(),
             change: Arc::default(),
+            received_len: AtomicU64::new(0),
         }
     }
 
@@ -74,6 +79,10 @@ impl<S: StateMachine> Replica<S> {
             waits_for: String::new(),
             differs: shared.snapshots.differs(),
             is_catching_up: !leads && !shared.catch_up.is_done(member.node.runtime().now().mono),
+            activity: Some(Activity {
+                transactions: shared.log.transactions(),
+                received_len: self.received_len.load(Ordering::Relaxed),
+            }),
             ..standing
         }
     }

@@ -14,6 +14,10 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 /// for a vote, so the range is narrow.
 const RANGE_DEFAULT: (u64, u64) = (650, 850);
 
+/// The least time without progress after which a replica counts as stalled. A transaction has two
+/// or three syncs, so this forgives syncs of 1.5 s.
+const STALL_MIN: Duration = Duration::from_secs(5);
+
 /// The settings of a replica, for [`Replicated::start_with`](crate::Replicated::start_with).
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
@@ -47,6 +51,9 @@ impl Settings {
     /// second.
     ///
     /// Without this setting, no leader is elected if a round trip and a sync take over 650 ms.
+    ///
+    /// A voter that has work and makes no progress for five times this, and for at least 5 s, is
+    /// reported as missing.
     #[must_use]
     pub fn election_timeout(self, election_timeout: Duration) -> Self {
         Self { election_timeout: Some(election_timeout), ..self }
@@ -111,6 +118,12 @@ impl Settings {
     /// Returns the time after which a replica counts as silent: two election timeouts.
     pub(super) fn silence_max(self) -> Duration {
         self.election_timeout.unwrap_or(TIMEOUT_DEFAULT).saturating_mul(2)
+    }
+
+    /// Returns the time after which a replica with work and no progress counts as stalled: five
+    /// election timeouts, and at least `STALL_MIN`.
+    pub(super) fn stall_max(self) -> Duration {
+        self.election_timeout.unwrap_or(TIMEOUT_DEFAULT).saturating_mul(5).max(STALL_MIN)
     }
 
     pub(super) fn config(self, name: &str) -> Result<Config, ReplicaError> {

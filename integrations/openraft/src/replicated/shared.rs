@@ -19,6 +19,7 @@ use super::name::GroupName;
 use super::rivals::Rivals;
 use super::settings::Settings;
 use super::snapshots::Snapshots;
+use super::stalls::Stalls;
 use super::wire::{LogId, Position};
 use crate::RedbLog;
 use crate::log::Mark;
@@ -35,6 +36,7 @@ pub(super) struct Shared<S> {
     pub(super) metrics: Metrics,
     pub(super) catch_up: CatchUp,
     pub(super) rivals: Rivals,
+    pub(super) stalls: Stalls,
     /// See [`Settings::silence_max`].
     pub(super) silence_max: Duration,
     leader_heard: Mutex<Option<Instant>>,
@@ -59,6 +61,7 @@ impl<S: StateMachine> Shared<S> {
             metrics,
             catch_up: CatchUp::new(settings.silence_max()),
             rivals: Rivals::default(),
+            stalls: Stalls::new(settings.stall_max()),
             silence_max: settings.silence_max(),
             leader_heard: Mutex::default(),
             is_outside: AtomicBool::new(false),
@@ -70,6 +73,11 @@ impl<S: StateMachine> Shared<S> {
     /// writer gets its answer, and openraft's metrics only afterwards.
     pub(super) fn committed(&self) -> Option<Position> {
         self.log.mark::<Option<LogId>>(Mark::Committed).ok()??.map(Into::into)
+    }
+
+    /// Returns whether the log has waited too long for its disk.
+    pub(super) fn is_disk_hung(&self, now: Instant) -> bool {
+        self.stalls.is_disk_hung(&self.log, now)
     }
 
     /// Returns whether this replica has recently accepted a call of a leader, or has led with a

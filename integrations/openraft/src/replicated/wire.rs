@@ -110,6 +110,18 @@ pub(super) struct Standing {
     /// Whether the replica wants the log also while it does not vote.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_learner: bool,
+    /// The work of a running replica. Release 0.1.6 does not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) activity: Option<Activity>,
+}
+
+/// The work of one run of a replica. A greater value shows progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Activity {
+    /// The number of transactions that its log has begun.
+    pub(super) transactions: u64,
+    /// The bytes that it has received of the latest snapshot or streamed batch.
+    pub(super) received_len: u64,
 }
 
 impl Standing {

@@ -45,7 +45,7 @@ impl Instant {
     }
 
     /// Returns this time on the monotonic clock of `runtime`.
-    pub(super) fn on(self, runtime: &NodeRuntime) -> time::Instant {
+    pub(crate) fn on(self, runtime: &NodeRuntime) -> time::Instant {
         match self.clock {
             Clock::Node => time::Instant::ZERO + duration(self.mono),
             Clock::Host => runtime.now().mono + (self - Self::of_host()),
