@@ -33,7 +33,9 @@ impl StoreExtension {
         Self { storage: Arc::new(Arc::new(storage)), config: Config::default() }
     }
 
-    /// Sets how long a read or write waits for other replicas. Default 5 s.
+    /// Sets how long a read or write waits for other replicas, and for a local storage that does
+    /// not answer. Default 5 s. Once the storage has completed no write for this long, further
+    /// writes fail at once until it does.
     ///
     /// A message of an exchange (a comparison of two replicas) has up to about 4 MiB and may take
     /// twelve times as long. Raise the timeout for links below 1 Mbit/s.

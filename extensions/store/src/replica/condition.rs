@@ -16,6 +16,10 @@ const NAME: &str = "store";
 /// The time between two writes that find out whether a storage that has failed works again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The time without a completed write after which a storage has failed. A transaction of redb has
+/// two or three syncs, so this forgives syncs of 1.5 s.
+const STALL_MAX: Duration = Duration::from_secs(5);
+
 /// The way in which a replica has ended while its node goes on.
 #[derive(Clone, Copy)]
 pub(crate) enum End {
@@ -24,8 +28,9 @@ pub(crate) enum End {
 }
 
 impl Replica {
-    /// Adds the condition to `node`, with the task that clears a failure of the storage. A node
-    /// that is not ready gets no requests, so no other write may ever show that the storage works.
+    /// Adds the condition to `node`, with the task that notices a stall and clears a failure of
+    /// the storage. A node that is not ready gets no requests, so no other write may ever show that
+    /// the storage works.
     pub(crate) fn report_to(self: &Arc<Self>, node: &Node) {
         self.condition.get_or_init(|| node.condition(NAME));
         self.report();
@@ -33,19 +38,40 @@ impl Replica {
         node.spawn(async move {
             while replica.node().is_ok() {
                 runtime.sleep(PROBE_INTERVAL).await;
-                if lock(&replica.failure).is_some() && replica.probe_storage().await.is_ok() {
-                    *lock(&replica.failure) = None;
-                }
+                replica.check_storage().await;
                 // Also corrects the outcome of two reports that have crossed.
                 replica.report();
             }
         });
     }
 
+    /// Records a stall as a failure, and clears a failure once a write succeeds. Waits for as long
+    /// as the disk hangs.
+    async fn check_storage(&self) {
+        let local = self.me;
+        let stall = self.stall(STALL_MAX);
+        if let Some(error) = &stall {
+            tracing::warn!(target: "chinwag::store", %local, "{error}");
+            self.counters().storage_errors += 1;
+            self.report_failure(error);
+        }
+        if self.storage_failure().is_none() {
+            return;
+        }
+        self.keep_advertised();
+        if self.probe_storage().await.is_ok() {
+            *lock(&self.failure) = None;
+            self.keep_advertised();
+            if stall.is_some() {
+                tracing::info!(target: "chinwag::store", %local, "the storage works again");
+            }
+        }
+    }
+
     /// Saves a mark again, unchanged.
     async fn probe_storage(&self) -> Result<(), StorageError> {
         let _saving = self.saving.lock().await;
-        self.storage()?.save_mark(join::MARK, self.state().join.to_mark()).await
+        self.tracked(self.storage()?.save_mark(join::MARK, self.state().join.to_mark())).await
     }
 
     pub(super) fn report_failure(&self, error: &StorageError) {

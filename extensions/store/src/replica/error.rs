@@ -75,7 +75,7 @@ pub enum WriteError {
     /// [`CLOCK_APART_MAX`](crate::limits::CLOCK_APART_MAX) from the clocks of most other replicas
     /// (PROTOCOL.md §6.2.5).
     Clock,
-    /// The local storage failed. The write may or may not be stored.
+    /// The local storage failed or hangs. The write may or may not be stored.
     Storage(StorageError),
     /// The node ended, or the store was closed, during the local write. The write may be stored.
     Closed,
@@ -175,7 +175,7 @@ pub enum ReadError {
     /// [`Store::missing`](crate::Store::missing) names the absent ones.
     #[error(fmt = too_few)]
     Select(#[source] SelectError),
-    /// The local storage failed.
+    /// The local storage failed or hangs.
     #[error("{0}")]
     Storage(#[from] StorageError),
     /// The node ended, or the store was closed.

@@ -1,6 +1,6 @@
 //! Finds the cluster members that are replicas, by their metadata (PROTOCOL.md §6.1.1).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag::{Caller, Member, Node, NodeId, Snapshot, State};
 
@@ -9,8 +9,11 @@ use crate::roster::census::{Heard, Peer};
 /// The key of the metadata entry that says that a member is a replica.
 pub(crate) const KEY: &str = "store";
 
-/// Returns the value of the metadata entry `store`. Both values have one byte, so a change always
-/// fits. Earlier releases write neither value, but read `e` as joining and `2` as voting.
+/// The value of that entry on a voter whose storage has failed. Earlier releases read it as voting.
+pub(crate) const FAILED: &str = "x";
+
+/// Returns the value of that entry on any other replica. All values have one byte, so a change
+/// always fits. Earlier releases write neither value, but read `e` as joining and `2` as voting.
 pub(crate) const fn value(is_joining: bool) -> &'static str {
     if is_joining { "e" } else { "2" }
 }
@@ -58,6 +61,13 @@ pub(crate) fn has_met_others(node: &Node) -> bool {
 pub(crate) fn replicas(node: &Node) -> Vec<NodeId> {
     let members = node.members();
     members.members().iter().filter(|member| is_replica(member)).map(|member| member.id).collect()
+}
+
+/// Returns the live voters that say that their storage has failed. They can include the local one.
+pub(crate) fn failed(node: &Node) -> BTreeSet<NodeId> {
+    let view = node.members();
+    let all = view.members().iter().chain([view.local()]);
+    all.filter(|it| it.metadata.get(KEY) == Some(FAILED)).map(|it| it.id).collect()
 }
 
 /// Returns the members that have left and are still in the member table, each with whether it ran a

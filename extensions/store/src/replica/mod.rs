@@ -10,6 +10,7 @@ pub(crate) mod members;
 pub(crate) mod repair;
 mod saving;
 mod shelf;
+mod stall;
 pub(crate) mod taking;
 mod tasks;
 pub(crate) mod watchers;
@@ -65,6 +66,7 @@ pub(crate) struct Replica {
     has_failed: AtomicBool,
     /// The latest failure of the storage, until a probe has found that it works again.
     failure: Mutex<Option<StorageError>>,
+    writes: Mutex<stall::Writes>,
     /// The condition in the node's readiness, once the store is added.
     condition: OnceLock<Condition>,
     /// Set once the wrong wall clock has been logged, so that the warning is not repeated.
@@ -153,6 +155,7 @@ impl Replica {
             is_dropped,
             has_failed: AtomicBool::new(false),
             failure: Mutex::default(),
+            writes: Mutex::default(),
             condition: OnceLock::new(),
             is_clock_reported: Logged::default(),
             is_entry_reported: Logged::default(),

@@ -154,7 +154,7 @@ impl Replica {
         // After a failed or cancelled save, any stored mark may differ from the state in memory.
         let saves_all = std::mem::replace(&mut *is_unsure, true);
         let save = async |name, mark| {
-            let saved = self.storage()?.save_mark(name, mark).await;
+            let saved = self.tracked(self.storage()?.save_mark(name, mark)).await;
             self.counted(saved)
         };
         let floor = state.ledger.floor;
@@ -210,17 +210,24 @@ impl Replica {
     /// (PROTOCOL.md §6.1.1).
     pub(crate) fn advertise(&self, node: &Node) -> Result<(), MetadataError> {
         let mut is_advertised = lock(&self.is_advertised);
-        node.set_metadata_entry(members::KEY, members::value(self.is_joining()))?;
+        node.set_metadata_entry(members::KEY, self.entry_value())?;
         *is_advertised = true;
         Ok(())
     }
 
-    /// Rewrites the metadata entry `store` if the replica has begun or finished joining, or if
-    /// `Node::set_metadata` has dropped the entry. Does nothing unless the replica is advertised.
+    fn entry_value(&self) -> &'static str {
+        match self.storage_failure() {
+            Some(_) if !self.is_joining() => members::FAILED,
+            _ => members::value(self.is_joining()),
+        }
+    }
+
+    /// Rewrites the metadata entry `store` if its value is outdated, or if `Node::set_metadata` has
+    /// dropped the entry. Does nothing unless the replica is advertised.
     pub(crate) fn keep_advertised(&self) {
         let Ok(node) = self.node() else { return };
         let is_advertised = lock(&self.is_advertised);
-        let (key, value) = (members::KEY, members::value(self.is_joining()));
+        let (key, value) = (members::KEY, self.entry_value());
         if !*is_advertised || node.members().local().metadata.get(key) == Some(value) {
             return;
         }

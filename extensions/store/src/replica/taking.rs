@@ -60,7 +60,7 @@ impl Replica {
             replica.enter_sender(&from).await?;
             Ok(replica.take_in(from, &keyspace, documents).await?)
         };
-        self.with_room(len, taken).await?
+        self.unless_stalled(self.with_room(len, taken)).await??
     }
 
     /// Saves the term of a sender whose documents arrive before its list of keepers. They could
@@ -126,7 +126,7 @@ impl Replica {
         let len = room_for(values.iter().map(|it| (&it.0, value_of(it))));
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
         let written = async move { replica.write_down(&keyspace, values, kept).await };
-        self.with_room(len, written).await?
+        self.unless_stalled(self.with_room(len, written)).await??
     }
 
     /// Returns whether a batch would get its memory without a wait.
@@ -220,8 +220,8 @@ impl Replica {
         keyspace: &str,
         documents: &[(Key, Document)],
     ) -> Result<(), StorageError> {
-        let merged = self.storage()?.merge(keyspace.to_owned(), documents.to_vec()).await;
-        if let Err(error) = self.counted(merged) {
+        let merged = self.storage()?.merge(keyspace.to_owned(), documents.to_vec());
+        if let Err(error) = self.counted(self.tracked(merged).await) {
             self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
             return Err(error);
         }
@@ -304,8 +304,8 @@ impl Replica {
         if entries.is_empty() {
             return Ok(0);
         }
-        let purged = self.storage()?.purge(keyspace.to_owned(), entries.clone()).await;
-        if let Err(error) = self.counted(purged) {
+        let purged = self.storage()?.purge(keyspace.to_owned(), entries.clone());
+        if let Err(error) = self.counted(self.tracked(purged).await) {
             self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
             return Err(error);
         }

@@ -8,7 +8,7 @@ use futures_lite::future::or;
 
 use super::shared::UPKEEP_EVERY;
 use crate::model::stats::Stats;
-use crate::replica::{Failure, Replica};
+use crate::replica::{Failure, Replica, members};
 
 /// The name of a counter, its help, and its field.
 type Counted = (&'static str, &'static str, fn(&Stats) -> u64);
@@ -28,7 +28,7 @@ const GAUGES: [(&str, &str); 7] = [
     ("chinwag_store_documents", "Keys with a document in this replica."),
     ("chinwag_store_tombstones", "Keys with a tombstone in this replica."),
     ("chinwag_store_voters", "Voters in the roster of this replica."),
-    ("chinwag_store_voters_missing", "Voters that are not live."),
+    ("chinwag_store_voters_missing", "Voters that are not live, or whose storage has failed."),
     ("chinwag_store_hand_overs_pending", "Absent replicas that have not handed over."),
     ("chinwag_store_tombstone_age_seconds", "The age of the oldest tombstone in this replica."),
     ("chinwag_store_purge_overdue_seconds", "The time since that tombstone was due to be purged."),
@@ -59,8 +59,11 @@ pub(crate) fn export(replica: Arc<Replica>, node: &Node) -> impl Future<Output =
 /// Returns the values of [`GAUGES`], in their order.
 fn measure(replica: &Replica) -> Result<[u64; GAUGES.len()], Failure> {
     let (documents, tombstones) = replica.held();
+    let failed = members::failed(&replica.node()?);
     let [voters, missing, pending] = replica.census(|it| {
-        [it.roster().voters().len(), it.missing().len(), it.pending_hand_overs().len()]
+        let voters = it.roster().voters();
+        let failed = failed.iter().filter(|id| voters.contains_key(id)).count();
+        [voters.len(), it.missing().len() + failed, it.pending_hand_overs().len()]
             .map(|count| count as u64)
     })?;
     let (age, overdue) = (replica.tombstone_age().as_secs(), replica.purge_overdue().as_secs());

@@ -12,9 +12,9 @@ use chinwag::{Code, Consistency, Node, NodeId, SelectError, Status, Topology};
 use super::gather::{Gathered, Quota};
 use super::{nearest, peers};
 use crate::model::lock;
-use crate::replica::Replica;
 use crate::replica::error::TooFew;
 use crate::replica::members::is_replica;
+use crate::replica::{Failure, Replica};
 use crate::roster::badge::Badge;
 use crate::roster::count::{Counted, Group};
 use crate::roster::state::State;
@@ -98,7 +98,8 @@ impl Plan {
         if !agrees {
             // Run in a node task: this locks the state, and the user may stop polling this future.
             let own = replica.clone();
-            replica.to_the_end(async move { peers::greet(&own, peer, until).await }).await??;
+            let greeted = replica.to_the_end(async move { peers::greet(&own, peer, until).await });
+            replica.unless_stalled(greeted).await.map_err(Failure::Storage)???;
         }
         Err(Status::new(Code::AppError, DOES_NOT_COUNT))
     }

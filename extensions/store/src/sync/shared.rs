@@ -118,7 +118,7 @@ impl Shared {
         // The waits are boxed: they are rare, and would enlarge the future of every read and write.
         let is_unsure = counts && self.is_starting(node.now().mono) && self.is_unsure(level);
         if is_unsure {
-            let _closed = Box::pin(self.survey.ask()).await;
+            let _closed_or_stalled = Box::pin(replica.unless_stalled(self.survey.ask())).await;
         }
         loop {
             let stirred = replica.stirred();

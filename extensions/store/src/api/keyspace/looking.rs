@@ -79,7 +79,8 @@ impl Keyspace {
         let (start, end) = (range.start_bound().cloned(), range.end_bound().cloned());
         let Page { items, mut next } = self.entries(start, &end, max).await?;
         let keys: Vec<Key> = items.into_iter().map(|entry| entry.key).collect();
-        let got = self.shared.replica.get_some(&self.name, &keys).await?;
+        let replica = &self.shared.replica;
+        let got = replica.read_in_time(replica.get_some(&self.name, &keys)).await?;
         if got.len() < keys.len() {
             next = got.last().map(|(key, _)| key.clone());
         }
@@ -104,12 +105,12 @@ impl Keyspace {
             Bound::Unbounded => (Vec::new(), None),
             Bound::Excluded(key) => (Vec::new(), Some(key)),
             Bound::Included(key) => {
-                let got = replica.get(&self.name, vec![key.clone()]).await?;
+                let got = self.read_local(vec![key.clone()]).await?;
                 let first = got.into_iter().flatten().map(|document| document.entry(key.clone()));
                 (first.collect(), Some(key))
             }
         };
-        let scanned = replica.scan(&self.name, after, max).await?;
+        let scanned = replica.read_in_time(replica.scan(&self.name, after, max)).await?;
         let is_last = scanned.len() < max;
         items.extend(scanned);
         let mut next = (!is_last || items.len() > max).then(|| items[max - 1].key.clone());

@@ -1,6 +1,7 @@
 //! Reads at a consistency level, with read repair (PROTOCOL.md §6.3.5).
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
@@ -15,6 +16,7 @@ use crate::replica::taking::Sender;
 use crate::replica::wire::{self, Named, Read, ReplicateReply};
 use crate::roster::badge::Badge;
 use crate::roster::count::Counted;
+use crate::storage::any::StorageError;
 use crate::sync::gather::gather;
 use crate::sync::peers;
 use crate::sync::selection::{Access, Plan};
@@ -34,6 +36,8 @@ struct Reading<'a> {
     /// that count for quorums). Set on a joining replica, which may still hold documents that were
     /// deleted elsewhere (PROTOCOL.md §6.8.2).
     is_remote: bool,
+    /// The first failure of the local storage to take a peer's documents.
+    repair_failure: OnceLock<StorageError>,
 }
 
 /// One peer's result for a read: whether it had documents newer than the local ones, and those
@@ -71,6 +75,15 @@ impl Keyspace {
         }
     }
 
+    /// Reads `keys` from the local storage, for at most `timeout`.
+    pub(super) async fn read_local(
+        &self,
+        keys: Vec<Key>,
+    ) -> Result<Vec<Option<Document>>, StorageError> {
+        let replica = &self.shared.replica;
+        replica.read_in_time(replica.get(&self.name, keys)).await
+    }
+
     /// Makes one attempt to read `keys` from the replicas that `plan` selects, by the deadline
     /// `until`. Returns the newest document of each key.
     ///
@@ -88,17 +101,24 @@ impl Keyspace {
         let is_remote = plan.counted != Counted::Copies && !plan.state.is_voting() && !is_merging;
         let mut held = match is_remote {
             true => vec![None; keys.len()],
-            false => replica.get(&self.name, keys.to_vec()).await?,
+            false => self.read_local(keys.to_vec()).await?,
         };
         if plan.quota.needed() == 0 || keys.is_empty() {
             return Ok(Ok(held));
         }
         let versions = held.iter().map(|document| Some(document.as_ref()?.version));
         let asked: Vec<(Key, Option<Version>)> = keys.iter().cloned().zip(versions).collect();
-        let reading = Reading { keyspace: self, node, plan, until, asked: &asked, is_remote };
+        let repair_failure = OnceLock::new();
+        let reading =
+            Reading { keyspace: self, node, plan, until, asked: &asked, is_remote, repair_failure };
         let (patience, is_void) =
             (self.shared.read_patience.wait(config.timeout), || plan.is_void(replica));
         let gathered = gather(node, &plan.quota, patience, is_void, |peer| reading.ask(peer)).await;
+        if gathered.lacking > 0
+            && let Some(error) = reading.repair_failure.get()
+        {
+            return Err(error.clone().into());
+        }
         if gathered.lacking == 0 && is_remote {
             let mut newest = BTreeMap::<Key, Document>::new();
             for (key, document) in gathered.answers.into_iter().flat_map(|(_, it)| it.documents) {
@@ -109,7 +129,7 @@ impl Keyspace {
             return Ok(Ok(keys.iter().map(|key| newest.get(key).cloned()).collect()));
         }
         if gathered.lacking == 0 && gathered.answers.iter().any(|(_, answer)| answer.is_newer) {
-            held = replica.get(&self.name, keys.to_vec()).await?;
+            held = self.read_local(keys.to_vec()).await?;
             self.repair(gathered.answers.iter().map(|(peer, _)| *peer), &asked, &held);
         }
         Ok(if gathered.lacking == 0 && !is_void() { Ok(held) } else { Err(plan.too_few(gathered)) })
@@ -183,7 +203,11 @@ impl Reading<'_> {
         }
         let Keyspace { shared, name, .. } = self.keyspace;
         shared.replica.counters().repaired += documents.len() as u64;
-        match shared.replica.take(from, name, documents).await? {
+        let taken = shared.replica.take(from, name, documents).await;
+        if let Err(Failure::Storage(error)) = &taken {
+            self.repair_failure.get_or_init(|| error.clone());
+        }
+        match taken? {
             ReplicateReply::Kept { .. } => Ok(()),
             // Old documents were refused because they may have been deleted. A level that does not
             // count voters can do without them.

@@ -148,7 +148,8 @@ impl Keyspace {
     /// otherwise outlive the purge of a later delete (PROTOCOL.md §6.10.1).
     async fn announce(&self, until: Instant) -> Result<(), WriteError> {
         let (shared, replica) = (&self.shared, self.shared.replica.clone());
-        shared.replica.to_the_end(async move { replica.become_keeper().await }).await??;
+        let saved = shared.replica.to_the_end(async move { replica.become_keeper().await });
+        shared.replica.unless_stalled(saved).await???;
         let announced = shared.wait_for(until, |it| it.is_announced().then_some(())).await?;
         announced.ok_or(WriteError::Select(SelectError::NotEnoughNodes { live: 0, required: 1 }))
     }
@@ -352,7 +353,7 @@ impl Sending<'_> {
         let replica = &self.keyspace.shared.replica;
         let origin = replica.freshness(Some(ticket))?;
         let keys: Vec<Key> = self.documents.iter().map(|(key, _)| key.clone()).collect();
-        let got = replica.get(&self.keyspace.name, keys.clone()).await.map_err(Failure::Storage)?;
+        let got = self.keyspace.read_local(keys.clone()).await.map_err(Failure::Storage)?;
         let held: Vec<_> = keys.into_iter().zip(got).collect();
         let (keyspace, documents) = (self.keyspace.name.to_string(), Doc::all_of(&held));
         Ok(Replicate { origin, keyspace, documents })
