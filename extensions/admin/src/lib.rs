@@ -3,9 +3,9 @@
 //! # Where to look
 //!
 //! [`Admin`] is the extension, and [`Administration`] the service that it adds. The messages of the
-//! service are questions ([`GetStatus`], [`Describe`], [`ListEvents`], [`ListGone`], [`Count`],
-//! [`ListKeys`]) and commands ([`Leave`], [`Evict`], [`InstallKey`], [`UseKey`], [`RemoveKey`],
-//! [`ForgetReplica`], [`SetVoters`], [`TakeBackup`]).
+//! service are questions ([`GetStatus`], [`CheckLinks`], [`Describe`], [`ListEvents`],
+//! [`ListGone`], [`Count`], [`ListKeys`]) and commands ([`Leave`], [`Evict`], [`InstallKey`],
+//! [`UseKey`], [`RemoveKey`], [`ForgetReplica`], [`SetVoters`], [`TakeBackup`]).
 //!
 //! The extension does not start, stop or supervise processes, and it keeps nothing on disk.
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -13,6 +13,7 @@
 
 mod answers;
 mod history;
+mod links;
 mod messages;
 mod raft;
 mod service;
@@ -22,6 +23,7 @@ mod store;
 pub use answers::{
     ConnectionCounts, Counts, Description, GoneMember, Keys, MethodCounts, SeenEvent,
 };
+pub use links::CheckLinks;
 pub use messages::{
     Count, Describe, Evict, ForgetReplica, InstallKey, Leave, ListEvents, ListGone, ListKeys,
     RemoveKey, UseKey,

@@ -11,6 +11,7 @@ use chinwag::{
 use crate::Admin;
 use crate::answers::{Counts, Description, GoneMember, Keys, SeenEvent};
 use crate::history::History;
+use crate::links::{self, CheckLinks};
 use crate::messages::{
     Count, Describe, Evict, ForgetReplica, InstallKey, Leave, ListEvents, ListGone, ListKeys,
     RemoveKey, UseKey,
@@ -68,6 +69,7 @@ impl Service for Administration {
         methods.add::<Leave>().add::<Evict>().add::<ForgetReplica>();
         methods.add::<ListKeys>().add::<InstallKey>().add::<UseKey>().add::<RemoveKey>();
         methods.add::<GetStatus>().add::<SetVoters>().add_stream::<TakeBackup>();
+        methods.add::<CheckLinks>();
     }
 }
 
@@ -101,6 +103,13 @@ impl Handler<Count> for Administration {
 impl Handler<GetStatus> for Administration {
     async fn handle(&self, _: &Context, _: View<GetStatus>) -> Result<NodeStatus, Status> {
         Ok(NodeStatus::of(&self.node()?))
+    }
+}
+
+impl Handler<CheckLinks> for Administration {
+    async fn handle(&self, cx: &Context, check: View<CheckLinks>) -> Result<Vec<u64>, Status> {
+        let ids = check.ids.iter().map(|id| id.to_native()).collect();
+        Ok(links::unreachable(&self.node()?, ids, cx.remaining()).await)
     }
 }
 

@@ -65,6 +65,11 @@ impl Session {
         Ok(Self { guest, cluster: name, timeout, json: args.json, visits_max })
     }
 
+    #[cfg(test)]
+    pub(crate) fn of_test(guest: Guest, timeout: Duration) -> Self {
+        Self { guest, cluster: String::new(), timeout, json: false, visits_max: usize::MAX }
+    }
+
     /// Returns the names in the guest's view.
     pub(crate) fn names(&self) -> Names {
         Names::of(&self.guest.members())

@@ -1,5 +1,6 @@
 //! `status`: whether each part of the cluster can serve, and if not, why.
 
+mod cuts;
 pub(crate) mod part;
 pub(crate) mod screen;
 pub(crate) mod survey;
@@ -17,40 +18,59 @@ use crate::session::{Failure, Session};
 use crate::who::{Found, Who};
 
 pub(crate) async fn run(session: &Session, without: &[Who]) -> Result<(), Failure> {
-    let (survey, names) = (Survey::take(session).await, session.names());
-    let (mut parts, mut stopped) = (survey.parts(), Ids::new());
-    for who in without {
-        let id = who.any(session).await?.id.get();
-        // A mistyped name must not pass as a node that nothing needs.
-        if !survey.knows(id) && !parts.iter().any(|part| part.voters().contains(&id)) {
-            who.live(session)?;
-        }
-        parts.iter_mut().for_each(|part| part.lose(id));
-        stopped.insert(id);
-    }
-    let screen = Screen::new(&survey, &parts, &names);
+    let Verdict { survey, parts, screen, failure } = Verdict::reach(session, without).await?;
     let printed = if session.json {
+        let names = session.names();
         let members = survey.members.iter().map(|(id, state)| member_json(*id, state, &names));
         let parts = parts.iter().map(|part| part_json(part, &names));
         members.chain(parts).try_for_each(|line| output::json(&line))
     } else {
         screen.print()
     };
-    let unreported = Vec::from_iter(&stopped & &survey.unreported());
-    let doubt = (!unreported.is_empty()).then(|| unknown_votes(&names.list(&unreported)));
     // A closed pipe counts as success, so a failed check takes priority over a failed print.
-    match screen.failure.or(doubt) {
-        None => {
-            if let Some(warning) = &screen.warning {
-                output::warn(warning);
+    if let Some(why) = failure {
+        return Err(Failure::Refused(why));
+    }
+    if let Some(warning) = &screen.warning {
+        output::warn(warning);
+    }
+    printed
+}
+
+/// The result of the command, before it is printed.
+struct Verdict {
+    survey: Survey,
+    parts: Vec<Part>,
+    screen: Screen,
+    /// The reason for the exit code 1, if there is one.
+    failure: Option<String>,
+}
+
+impl Verdict {
+    /// Asks the members, and judges the parts as if the nodes `without` had stopped.
+    async fn reach(session: &Session, without: &[Who]) -> Result<Self, Failure> {
+        let survey = Survey::take(session).await;
+        let names = session.names();
+        let mut parts = survey.parts();
+        let mut stopped = Ids::new();
+        for who in without {
+            let id = who.any(session).await?.id.get();
+            // A mistyped name must not pass as a node that nothing needs.
+            if !survey.knows(id) && !parts.iter().any(|part| part.voters().contains(&id)) {
+                who.live(session)?;
             }
-            printed
+            parts.iter_mut().for_each(|part| part.lose(id));
+            stopped.insert(id);
         }
-        Some(why) if stopped.is_empty() => Err(Failure::Refused(why)),
-        Some(why) => {
+        let screen = Screen::new(&survey, &parts, &names);
+        let unreported = Vec::from_iter(&stopped & &survey.unreported());
+        let doubt = (!unreported.is_empty()).then(|| unknown_votes(&names.list(&unreported)));
+        let mut failure = screen.failure.clone().or(doubt);
+        if !stopped.is_empty() {
             let stopped = names.list(&Vec::from_iter(stopped));
-            Err(Failure::Refused(format!("without {stopped}: {why}")))
+            failure = failure.map(|why| format!("without {stopped}: {why}"));
         }
+        Ok(Self { survey, parts, screen, failure })
     }
 }
 

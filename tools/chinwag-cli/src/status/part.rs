@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag_admin::{ConditionReport, PartReport};
 
+use super::cuts::Cuts;
+
 /// Node ids.
 pub(crate) type Ids = BTreeSet<u64>;
 
@@ -50,10 +52,13 @@ pub(crate) struct Part {
     pub(crate) unknown: Ids,
     pub(super) lag: Option<u64>,
     pub(super) warnings: BTreeMap<String, Ids>,
+    /// The links between voters that do not work.
+    pub(super) cuts: Cuts,
     /// The sets of voters. A part that is only a condition has none.
     sets: Vec<Ids>,
     voters_min: usize,
     shrinks: bool,
+    needs_leader: bool,
     lacks_leader: bool,
     is_ready_nowhere: bool,
 }
@@ -86,7 +91,7 @@ impl State {
 
 impl Part {
     /// Judges a part. `unknown` are the live members that cannot report.
-    pub(super) fn new(name: &str, evidence: &Evidence<'_>, unknown: &Ids) -> Self {
+    pub(super) fn new(name: &str, evidence: &Evidence<'_>, unknown: &Ids, cuts: &Cuts) -> Self {
         let (reports, best) = (&evidence.reports, evidence.best_report());
         let best = best.cloned().unwrap_or_default();
         let reached = best.voters.iter().flatten().filter(|id| !best.missing.contains(id));
@@ -106,9 +111,11 @@ impl Part {
             unknown: if reports.is_empty() { unknown.clone() } else { &reached & unknown },
             lag: reports.values().filter_map(|it| it.lag).max(),
             warnings,
+            cuts: cuts.among(&best.voters.iter().flatten().copied().collect()),
             sets: best.voters.into_iter().map(Ids::from_iter).collect(),
             voters_min: best.voters_min.try_into().unwrap_or(usize::MAX),
             shrinks: best.shrinks,
+            needs_leader: best.needs_leader,
             lacks_leader: best.needs_leader && leader.is_none(),
             is_ready_nowhere: evidence.is_ready_nowhere(),
         }
@@ -151,7 +158,22 @@ impl Part {
         self.spare_among(&(&self.answering | &self.unknown)).is_some()
     }
 
+    /// Returns the spare voters among `counted`, for the node that reaches most of them.
     fn spare_among(&self, counted: &Ids) -> Option<usize> {
+        if self.cuts.is_empty() {
+            return self.spare_of(counted);
+        }
+        // Any voter may have the longest log, so an election needs a majority without a cut link.
+        let needs_election = self.needs_leader && self.leader.is_none();
+        let reached = |&caller: &u64| match needs_election {
+            true => self.cuts.fully_linked(caller, counted),
+            false => self.cuts.reached(caller, counted),
+        };
+        let callers = counted.iter().chain(&self.leader);
+        callers.filter_map(|caller| self.spare_of(&reached(caller))).max()
+    }
+
+    fn spare_of(&self, counted: &Ids) -> Option<usize> {
         let spare = |set: &Ids| {
             set.intersection(counted).count().checked_sub(set.len().max(self.voters_min) / 2 + 1)
         };
@@ -174,7 +196,8 @@ impl Part {
         match self.obstacle() {
             Some(_) if is_lost || self.unknown.is_empty() => State::Down,
             Some(_) => State::Unknown,
-            None if self.answering.len() == self.size() && self.warnings.is_empty() => State::Ok,
+            None if self.answering.len() != self.size() => State::Degraded,
+            None if self.warnings.is_empty() && self.cuts.is_empty() => State::Ok,
             None => State::Degraded,
         }
     }

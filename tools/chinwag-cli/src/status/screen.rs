@@ -173,7 +173,11 @@ pub(super) fn detail(part: &Part, names: &Names) -> String {
     let notes = notes.filter(|(_, nodes)| !nodes.is_empty()).map(|(text, nodes)| {
         format!("{text} {}", names.list(&Vec::from_iter(nodes.iter().copied())))
     });
-    Vec::from_iter(part.obstacle().map(str::to_owned).into_iter().chain(notes)).join("; ")
+    let cuts = part.cuts.pairs().map(|(one, other)| {
+        format!("no link between {} and {}", names.label(one), names.label(other))
+    });
+    let obstacle = part.obstacle().map(str::to_owned);
+    Vec::from_iter(obstacle.into_iter().chain(notes).chain(cuts)).join("; ")
 }
 
 /// Joins the names of parts, with the shards of one group as ranges: `raft kv shards 0-7,9, store`.

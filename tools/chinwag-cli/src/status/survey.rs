@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use chinwag_admin::{GetStatus, NodeStatus};
 use chinwag_tokio::{Code, Status};
 
+use super::cuts::Cuts;
 use super::part::{Evidence, Ids, Part};
 use crate::session::{Session, is_answer, reason};
 
@@ -12,6 +13,7 @@ pub(crate) struct Survey {
     /// The live members and the dead ones.
     pub(crate) members: BTreeMap<u64, MemberState>,
     pub(super) left: Ids,
+    pub(super) cuts: Cuts,
 }
 
 /// The status of a member, or the reason why there is none.
@@ -44,7 +46,9 @@ impl Survey {
                 None => _ = left.insert(member.id.get()),
             }
         }
-        Self { members, left }
+        let mut survey = Self { members, left, cuts: Cuts::default() };
+        survey.cuts = Cuts::find(session, &survey.parts()).await;
+        survey
     }
 
     pub(super) fn knows(&self, id: u64) -> bool {
@@ -88,7 +92,8 @@ impl Survey {
         }
         all.retain(|_, it| !it.reports.is_empty() || it.is_ready_nowhere());
         let unknown = self.unknown();
-        let mut parts = Vec::from_iter(all.iter().map(|(name, it)| Part::new(name, it, &unknown)));
+        let parts = all.iter().map(|(name, it)| Part::new(name, it, &unknown, &self.cuts));
+        let mut parts = Vec::from_iter(parts);
         parts.sort_by(|a, b| split_shard(&a.name).cmp(&split_shard(&b.name)));
         parts
     }

@@ -1,6 +1,11 @@
+mod cluster;
+mod program;
+mod stalls;
+
 use chinwag_admin::{ConditionReport, NodeStatus, PartReport};
 use chinwag_tokio::{Code, Status};
 
+use super::cuts::Cuts;
 use super::*;
 
 /// The report of a Raft replica that has these voters, and hears node 1 as its leader.
@@ -17,9 +22,13 @@ fn fails(code: Code) -> MemberState {
     MemberState::of(Err(Status::new(code, "")))
 }
 
-/// Returns the screen for members with the ids 1, 2 and so on.
+/// Returns the survey of members with the ids 1, 2 and so on.
+fn survey(members: impl IntoIterator<Item = MemberState>) -> Survey {
+    Survey { members: (1..).zip(members).collect(), left: Ids::new(), cuts: Cuts::default() }
+}
+
 fn screen(members: impl IntoIterator<Item = MemberState>, names: &Names) -> Screen {
-    let survey = Survey { members: (1..).zip(members).collect(), left: Ids::new() };
+    let survey = survey(members);
     Screen::new(&survey, &survey.parts(), names)
 }
 
@@ -105,8 +114,29 @@ fn a_departure_causes_a_warning_beside_voters_that_do_not_report() {
         ([fails(Code::UnknownMethod), reports([]), dead()], "the votes of node 1 are unknown"),
         ([silent(), reports([]), dead()], "the votes of node 1 are unknown"),
     ] {
-        let survey = Survey { members: (1..).zip(members).collect(), left: Ids::new() };
+        let survey = survey(members);
         let warnings = losses(&survey, &Found { id: 1.into(), name: String::new() }, Part::leave);
         assert!(matches!(&warnings[..], [only] if only.contains(text)), "{warnings:?}");
+    }
+}
+
+#[test]
+fn a_majority_must_reach_each_other() {
+    let five = || raft(&[&[1, 2, 3, 4, 5]]);
+    let leaderless = || PartReport { needs_leader: false, leader: None, ..five() };
+    // Of the voters 2 to 4, only 3 reaches both others.
+    for (report, stopped, spare) in [
+        (five(), &[][..], Some(2)),
+        (five(), &[3, 5], Some(0)),
+        (five(), &[1, 5], None),
+        (leaderless(), &[1, 5], Some(0)),
+        (leaderless(), &[1, 3], Some(0)),
+    ] {
+        let mut survey = survey([(); 5].map(|()| reports([report.clone()])));
+        survey.cuts.insert(4, 2);
+        let mut part = survey.parts().remove(0);
+        assert_eq!(screen::detail(&part, &Names::default()), "no link between 2 and 4");
+        stopped.iter().for_each(|id| part.lose(*id));
+        assert_eq!(part.spare(), spare, "without {stopped:?}");
     }
 }
