@@ -10,6 +10,7 @@ mod distance;
 mod golden;
 mod grouping;
 mod growing;
+mod hung_disk;
 mod joining;
 mod keeping;
 mod leaks;

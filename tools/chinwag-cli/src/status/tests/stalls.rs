@@ -113,7 +113,8 @@ fn a_follower_that_large_packets_do_not_reach_is_missing() {
         world.start(late).await;
         world.run_for(secs(15)).await;
         // The connection is replaced again and again, and each new one carries a few heartbeats.
-        for _ in 0..40 {
+        let until = world.now() + secs(18);
+        while world.now() < until {
             let status = cluster.status(&[other]).await;
             assert_eq!(status.missing(RAFT), [id(late), id(other)].into());
             assert!(status.failure.is_some() && cluster.gauge(leader, ANSWERING) == 2);

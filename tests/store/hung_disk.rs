@@ -1,0 +1,156 @@
+//! Operations on a replica whose storage does not answer.
+
+use std::convert::Infallible;
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+use chinwag::{Bytes, Consistency, Health, Node};
+use chinwag_sim::{World, check, millis, secs};
+use chinwag_store::{
+    Document, Entry, IsKept, Key, Keyspace, MemoryStorage, ReadError, Storage, StoreExtension,
+    Version, WriteError,
+};
+use futures_util::future::join_all;
+use tokio::sync::RwLock;
+
+/// A storage whose reads or writes wait while the test holds their lock.
+#[derive(Default)]
+struct Hanging {
+    below: MemoryStorage,
+    reads: RwLock<()>,
+    writes: RwLock<()>,
+    /// The number of merges that have begun.
+    merges: AtomicUsize,
+}
+
+impl Storage for Hanging {
+    type Error = Infallible;
+
+    async fn keyspaces(&self) -> Result<Vec<String>, Infallible> {
+        self.below.keyspaces().await
+    }
+
+    async fn scan(
+        &self,
+        keyspace: &str,
+        after: Option<&Key>,
+        max: usize,
+    ) -> Result<Vec<Entry>, Infallible> {
+        drop(self.reads.read().await);
+        self.below.scan(keyspace, after, max).await
+    }
+
+    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, Infallible> {
+        drop(self.reads.read().await);
+        self.below.get(keyspace, keys).await
+    }
+
+    async fn merge(&self, keyspace: &str, all: Vec<(Key, Document)>) -> Result<(), Infallible> {
+        self.merges.fetch_add(1, SeqCst);
+        drop(self.writes.read().await);
+        self.below.merge(keyspace, all).await
+    }
+
+    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Infallible> {
+        drop(self.writes.read().await);
+        self.below.purge(keyspace, entries).await
+    }
+
+    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, Infallible> {
+        self.below.load_mark(name).await
+    }
+
+    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
+        drop(self.writes.read().await);
+        self.below.save_mark(name, mark).await
+    }
+}
+
+/// Starts three replicas. Returns the node, the storage and a keyspace of the first, and a keyspace
+/// of the second.
+async fn cluster(world: &World) -> (Node, Arc<Hanging>, Keyspace, Keyspace) {
+    let boot = |node: Node| async move {
+        let storage = Arc::<Hanging>::default();
+        let store = StoreExtension::new(storage.clone()).replicas_at_least(3);
+        let store = node.add_extension(store).await;
+        store.map(|store| (storage, store.keyspace("k").expect("a name")))
+    };
+    let (mut nodes, replicas) = world.cluster_of(3, boot).await;
+    for node in &nodes {
+        node.ready(secs(20)).await.expect("the store forms");
+    }
+    let (storage, own) = replicas.get(0).expect("it runs");
+    own.put("old", "1", Consistency::All).await.expect("written");
+    (nodes.remove(0), storage, own, replicas.get(1).expect("it runs").1)
+}
+
+/// Returns the error of `operation`, which must come at the default timeout.
+async fn error_of<T: Debug, E>(node: &Node, operation: impl Future<Output = Result<T, E>>) -> E {
+    let began = node.now().mono;
+    let ended = node.runtime().timeout(millis(5_010), operation).await;
+    assert!(node.now().mono.since(began) > millis(4_900), "it has given up early");
+    ended.expect("it ends at its timeout").expect_err("the disk hangs")
+}
+
+#[test]
+fn writes_end_at_their_timeout_and_do_not_pile_up() {
+    check(0..1, |world| async move {
+        let (node, storage, own, other) = cluster(&world).await;
+        let hang = storage.writes.write().await;
+        // The first write runs alone, the next ones in a group, and the last ones wait for memory.
+        let lens = [1; 4].into_iter().chain([1 << 20; 34]);
+        let zeros = Bytes::from(vec![0; 1 << 20]);
+        let put = |(key, len): (u64, usize)| own.put(key, zeros.slice(..len), Consistency::Quorum);
+        let puts = (0..).zip(lens).map(|it| error_of(&node, put(it)));
+        for error in join_all(puts).await {
+            assert!(matches!(error, WriteError::Storage(_)), "{error}");
+            assert_eq!(error.is_kept(), IsKept::Maybe);
+        }
+        let merges = storage.merges.load(SeqCst);
+        for _ in 0..100 {
+            own.delete("old", Consistency::None).await.expect_err("the disk hangs");
+        }
+        other.put("new", "2", Consistency::Quorum).await.expect("two of three");
+        world.run_for(secs(2)).await;
+        assert_eq!(storage.merges.load(SeqCst), merges);
+        assert_eq!(node.health(), Health::Failed);
+        assert_eq!(own.get("old", Consistency::Quorum).await.expect("read"), Some("1".into()));
+
+        // The large values are not worth the time that it takes to spread them.
+        (1..3).for_each(|host| world.now_goes_wrong().kill(host));
+        world.run_for(millis(1)).await;
+        drop(hang);
+        node.ready(secs(1)).await.expect("it recovers");
+        assert!(own.get(0_u64, Consistency::None).await.expect("read").is_some());
+        own.put("new", "3", Consistency::None).await.expect("written");
+    });
+}
+
+#[test]
+fn a_read_that_must_repair_the_local_replica_ends_at_its_timeout() {
+    check(0..1, |world| async move {
+        let (node, storage, own, other) = cluster(&world).await;
+        let hang = storage.writes.write().await;
+        other.put("old", "2", Consistency::None).await.expect("written");
+        let error = error_of(&node, own.get("old", Consistency::All)).await;
+        assert!(matches!(error, ReadError::Storage(_)), "{error}");
+        drop(hang);
+        world.run_for(millis(1)).await;
+        assert_eq!(own.get("old", Consistency::All).await.expect("read"), Some("2".into()));
+    });
+}
+
+#[test]
+fn reads_and_listings_end_at_their_timeout() {
+    check(0..1, |world| async move {
+        let (node, storage, own, _) = cluster(&world).await;
+        let _hang = (storage.reads.write().await, storage.writes.write().await);
+        let gets = [Consistency::None, Consistency::Quorum, Consistency::Quorum];
+        let mut errors = join_all(gets.map(|level| error_of(&node, own.get("old", level)))).await;
+        errors.push(error_of(&node, own.keys(.., 10)).await);
+        errors.push(error_of(&node, own.scan(Key::from(0_u64).., 10)).await);
+        assert!(errors.iter().all(|it| matches!(it, ReadError::Storage(_))), "{errors:?}");
+        assert_eq!(node.health(), Health::Failed);
+    });
+}
