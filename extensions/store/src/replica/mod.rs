@@ -10,7 +10,7 @@ pub(crate) mod members;
 pub(crate) mod repair;
 mod saving;
 mod shelf;
-mod stall;
+pub(crate) mod stall;
 pub(crate) mod taking;
 mod tasks;
 pub(crate) mod watchers;

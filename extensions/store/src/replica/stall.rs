@@ -86,24 +86,24 @@ impl Replica {
 
     /// Awaits `read` of the storage for at most `timeout`. A longer read is a failure of the
     /// storage.
-    pub(crate) async fn read_in_time<T>(
+    pub(crate) async fn read_within<T>(
         &self,
+        timeout: Duration,
         read: impl Future<Output = Result<T, StorageError>>,
     ) -> Result<T, StorageError> {
-        let timeout = self.config.timeout;
         let too_late = async {
             self.runtime().sleep(timeout).await;
-            self.counted(Err(StorageError::new(Hung::Read(timeout))))
+            self.counted(Err(StorageError::new(Hung::TooLate)))
         };
         or(read, too_late).await
     }
 }
 
-/// The error for a storage that has not answered for some time.
+/// The error for a storage that does not answer.
 #[derive(Debug, thiserror::Error)]
-enum Hung {
+pub(crate) enum Hung {
     #[error("its disk has completed no write for {0:?}")]
     Writes(Duration),
-    #[error("its disk has not completed a read in {0:?}")]
-    Read(Duration),
+    #[error("its disk has not answered within the timeout")]
+    TooLate,
 }

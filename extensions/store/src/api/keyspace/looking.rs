@@ -80,7 +80,9 @@ impl Keyspace {
         let Page { items, mut next } = self.entries(start, &end, max).await?;
         let keys: Vec<Key> = items.into_iter().map(|entry| entry.key).collect();
         let replica = &self.shared.replica;
-        let got = replica.read_in_time(replica.get_some(&self.name, &keys)).await?;
+        let got = replica
+            .read_within(replica.config.timeout, replica.get_some(&self.name, &keys))
+            .await?;
         if got.len() < keys.len() {
             next = got.last().map(|(key, _)| key.clone());
         }
@@ -100,17 +102,18 @@ impl Keyspace {
     ) -> Result<Page<Entry>, ReadError> {
         let max = max.clamp(1, BATCH_MAX);
         let replica = &self.shared.replica;
+        let timeout = replica.config.timeout;
         drop(replica.node_for_user().await?);
         let (mut items, after) = match start {
             Bound::Unbounded => (Vec::new(), None),
             Bound::Excluded(key) => (Vec::new(), Some(key)),
             Bound::Included(key) => {
-                let got = self.read_local(vec![key.clone()]).await?;
+                let got = self.read_local(vec![key.clone()], timeout).await?;
                 let first = got.into_iter().flatten().map(|document| document.entry(key.clone()));
                 (first.collect(), Some(key))
             }
         };
-        let scanned = replica.read_in_time(replica.scan(&self.name, after, max)).await?;
+        let scanned = replica.read_within(timeout, replica.scan(&self.name, after, max)).await?;
         let is_last = scanned.len() < max;
         items.extend(scanned);
         let mut next = (!is_last || items.len() > max).then(|| items[max - 1].key.clone());

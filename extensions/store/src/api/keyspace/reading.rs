@@ -12,6 +12,7 @@ use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::replica::Failure;
 use crate::replica::error::{ReadError, TooFew};
+use crate::replica::stall::Hung;
 use crate::replica::taking::Sender;
 use crate::replica::wire::{self, Named, Read, ReplicateReply};
 use crate::roster::badge::Badge;
@@ -63,7 +64,7 @@ impl Keyspace {
         let mut plan = plan_by(node.now().mono + timeout).await.map_err(ReadError::Select)?;
         let until = node.now().mono + timeout;
         loop {
-            let few = match self.read_by(&node, &plan, &keys, until).await? {
+            let few = match self.read_by(&node, &plan, &keys, until, timeout).await? {
                 Ok(documents) => return Ok(documents),
                 Err(few) => few,
             };
@@ -79,13 +80,15 @@ impl Keyspace {
     pub(super) async fn read_local(
         &self,
         keys: Vec<Key>,
+        timeout: Duration,
     ) -> Result<Vec<Option<Document>>, StorageError> {
         let replica = &self.shared.replica;
-        replica.read_in_time(replica.get(&self.name, keys)).await
+        replica.read_within(timeout, replica.get(&self.name, keys)).await
     }
 
     /// Makes one attempt to read `keys` from the replicas that `plan` selects, by the deadline
-    /// `until`. Returns the newest document of each key.
+    /// `until`. A read of the local storage may take `timeout`. Returns the newest document of each
+    /// key.
     ///
     /// The inner error means that too few replicas replied, or that the roster (the list of voting
     /// replicas) changed meanwhile. The outer error is a failure of the local storage.
@@ -95,13 +98,14 @@ impl Keyspace {
         plan: &Plan,
         keys: &[Key],
         until: Instant,
+        timeout: Duration,
     ) -> Result<Result<Vec<Option<Document>>, TooFew>, ReadError> {
         let (replica, config) = (&self.shared.replica, &self.shared.config);
         let is_merging = plan.merging.contains(&replica.me) && plan.state.is_intact();
         let is_remote = plan.counted != Counted::Copies && !plan.state.is_voting() && !is_merging;
         let mut held = match is_remote {
             true => vec![None; keys.len()],
-            false => self.read_local(keys.to_vec()).await?,
+            false => self.read_local(keys.to_vec(), timeout).await?,
         };
         if plan.quota.needed() == 0 || keys.is_empty() {
             return Ok(Ok(held));
@@ -129,7 +133,7 @@ impl Keyspace {
             return Ok(Ok(keys.iter().map(|key| newest.get(key).cloned()).collect()));
         }
         if gathered.lacking == 0 && gathered.answers.iter().any(|(_, answer)| answer.is_newer) {
-            held = self.read_local(keys.to_vec()).await?;
+            held = self.read_local(keys.to_vec(), timeout).await?;
             self.repair(gathered.answers.iter().map(|(peer, _)| *peer), &asked, &held);
         }
         Ok(if gathered.lacking == 0 && !is_void() { Ok(held) } else { Err(plan.too_few(gathered)) })
@@ -203,7 +207,9 @@ impl Reading<'_> {
         }
         let Keyspace { shared, name, .. } = self.keyspace;
         shared.replica.counters().repaired += documents.len() as u64;
-        let taken = shared.replica.take(from, name, documents).await;
+        let taking = shared.replica.take(from, name, documents);
+        let taken = self.node.runtime().timeout_at(self.until, taking).await;
+        let taken = taken.unwrap_or_else(|_| Err(StorageError::new(Hung::TooLate).into()));
         if let Err(Failure::Storage(error)) = &taken {
             self.repair_failure.get_or_init(|| error.clone());
         }

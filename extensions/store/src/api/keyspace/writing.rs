@@ -353,7 +353,8 @@ impl Sending<'_> {
         let replica = &self.keyspace.shared.replica;
         let origin = replica.freshness(Some(ticket))?;
         let keys: Vec<Key> = self.documents.iter().map(|(key, _)| key.clone()).collect();
-        let got = self.keyspace.read_local(keys.clone()).await.map_err(Failure::Storage)?;
+        let got = self.keyspace.read_local(keys.clone(), replica.config.timeout).await;
+        let got = got.map_err(Failure::Storage)?;
         let held: Vec<_> = keys.into_iter().zip(got).collect();
         let (keyspace, documents) = (self.keyspace.name.to_string(), Doc::all_of(&held));
         Ok(Replicate { origin, keyspace, documents })
