@@ -1,5 +1,7 @@
 //! An operator's view of a group: its report, its metrics and its log.
 
+use std::time::Duration;
+
 use chinwag::{CallInfo, Health, Role};
 use chinwag_openraft::Settings;
 use chinwag_sim::fault::DiskFault;
@@ -204,6 +206,25 @@ fn no_replica_is_ready_while_the_disks_of_both_followers_hang() {
         group.on(leader).timeout(secs(5)).write(put("a", "1")).await.expect_err("one of three");
         assert_eq!(hosts.map(|host| is_ready(&world, host)), [false; 3]);
         assert_eq!(group.on(leader).report().await.expect("a leader").ready, [id(leader)].into());
+    });
+}
+
+/// openraft stops, and its metrics with it, once 16 MiB of entries wait for the disk.
+#[test]
+#[ignore = "slow"]
+fn a_leader_that_waits_for_its_disk_no_longer_claims_to_lead() {
+    check(0..1, |world| async move {
+        let (group, [leader, one, _]) = Group::formed(&world).await;
+        world.now_goes_wrong().disk(leader, DiskFault::SlowSyncs(Duration::MAX));
+        world.run_for(millis(1)).await;
+        group.on(leader).write(put("a", "1")).await.expect("both followers have it");
+        for _ in 0..2 {
+            let large = put("a", &"x".repeat(9 << 20));
+            let _may_fail = group.on(leader).timeout(secs(1)).write(large).await;
+        }
+        world.run_for(secs(3)).await;
+        assert_eq!(metric(&world, leader, "replicas_leading"), 0, "it claims to lead");
+        group.on(one).write(put("a", "2")).await.expect("another voter leads");
     });
 }
 

@@ -158,7 +158,7 @@ pub(crate) struct Certificate {
 pub(crate) enum Command {
     /// Show whether the members, Raft, the store and the leases can serve, and if not, why
     ///
-    /// VOTERS counts the voters that answer, and SPARE how many more may be lost. LAG is the number
+    /// VOTERS counts the voters that work, and SPARE how many more may be lost. LAG is the number
     /// of entries that the slowest replica of a Raft group lacks. With more than 20 parts, shards
     /// in the same state share a line. A condition that no node meets is listed as a part that is
     /// down.

@@ -238,7 +238,7 @@ pub(super) fn behind<S: StateMachine>(leader: &RaftMetrics<Types<S>>) -> BTreeMa
 }
 
 /// Returns the time since a majority last acknowledged the leader. It reads the clock, because the
-/// metrics stand still while openraft waits for the disk, as when a deposed leader saves its vote.
+/// metrics stand still while openraft waits for the disk, which can be for ever.
 pub(super) fn unheard_for<S: StateMachine>(
     leader: &RaftMetrics<Types<S>>,
     runtime: &NodeRuntime,

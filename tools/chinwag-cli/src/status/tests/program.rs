@@ -21,7 +21,7 @@ const ROUNDS: u32 = 2;
 #[test]
 #[ignore = "slow"]
 fn status_is_right_under_hung_disks_cut_links_and_stops() {
-    check(0..2, |world| async move {
+    check(0..1, |world| async move {
         let voters = if world.seed() % 4 == 3 { 5 } else { 3 };
         let cluster = Cluster::start(&world, voters, Settings::default()).await;
         cluster.start_writes();

@@ -61,22 +61,6 @@ fn a_voter_whose_disk_hangs_is_missing_until_the_disk_returns() {
     });
 }
 
-/// openraft reports nothing new while it waits to save the vote of the next leader.
-#[test]
-#[ignore = "slow"]
-fn a_deposed_leader_whose_disk_hangs_does_not_claim_to_lead() {
-    check(0..1, |world| async move {
-        let cluster = Cluster::busy(&world).await;
-        let [old, one, other] = cluster.by_role().await;
-        world.now_goes_wrong().disk(old, HANGS);
-        world.run_for(secs(1)).await;
-        world.now_goes_wrong().lasting(secs(3)).pause(old);
-        world.run_for(secs(8)).await;
-        let leading = [old, one, other].map(|it| cluster.gauge(it, "chinwag_raft_group_leading"));
-        assert!(leading == [0, 1, 0] || leading == [0, 0, 1], "{leading:?}");
-    });
-}
-
 /// `ChinwagMajorityLost` takes the best count of a leader or a ready node. The second seed leaves
 /// the leader's disk working, so that its count of the store matters.
 #[test]
