@@ -65,7 +65,7 @@ impl Cuts {
         ids.iter().copied().filter(|&id| self.are_linked(caller, id)).collect()
     }
 
-    /// Returns `first` and some of `ids`, so that all reach each other. A larger such set may exist.
+    /// Returns `first` and some of `ids`, so that all reach each other. A larger set may exist.
     pub(super) fn fully_linked(&self, first: u64, ids: &Ids) -> Ids {
         let mut linked = Ids::from([first]);
         for &id in ids {
