@@ -192,3 +192,78 @@ tests:
           - { labels: '{job="half", alertname="ChinwagMajorityLost", part="store"}', value: 1 }
           - { labels: '{job="differs", alertname="ChinwagRaftReplicasDiffer"}', value: 1 }
           - { labels: '{job="overdue", alertname="ChinwagPurgesStopped"}', value: 1 }
+
+  # Whole clusters and groups fail after ten minutes. Each job is one case.
+  - interval: 1m
+    input_series:
+      - { series: 'chinwag_ready{job="undiscovered", instance="a"}', values: '1x10 stale' }
+      - { series: 'up{job="undiscovered", instance="a"}', values: '1x10 0 stale' }
+      - { series: 'chinwag_ready{job="replaced", instance="a"}', values: '1x10 stale' }
+      - { series: 'chinwag_ready{job="replaced", instance="b"}', values: '_x10 1x20' }
+      - { series: 'chinwag_raft_group_voters{job="panics", instance="a", group="kv"}', values: '3x10 stale' }
+      - { series: 'chinwag_raft_failures_total{job="panics", instance="a"}', values: '0x10 1x19' }
+      - { series: 'up{job="panics", instance="a"}', values: '1x30' }
+      - { series: 'chinwag_raft_group_voters{job="panics", instance="b", group="kv"}', values: '3x10 stale' }
+      - { series: 'chinwag_raft_failures_total{job="panics", instance="b"}', values: '0x10 1x19' }
+      - { series: 'up{job="panics", instance="b"}', values: '1x30' }
+      - { series: 'chinwag_raft_group_voters{job="panics and exits", instance="a", group="kv"}', values: '3x10 stale' }
+      - { series: 'chinwag_raft_failures_total{job="panics and exits", instance="a"}', values: '0x10 1 stale' }
+      - { series: 'up{job="panics and exits", instance="a"}', values: '1x11 0x18' }
+      - { series: 'chinwag_raft_group_voters{job="panics and exits", instance="b", group="kv"}', values: '3x10 stale' }
+      - { series: 'chinwag_raft_failures_total{job="panics and exits", instance="b"}', values: '0x10 1 stale' }
+      - { series: 'up{job="panics and exits", instance="b"}', values: '1x11 0x18' }
+      - { series: 'chinwag_raft_group_voters{job="panics at each start", instance="a", group="kv"}', values: '3x10 stale' }
+      - { series: 'chinwag_raft_failures_total{job="panics at each start", instance="a"}', values: '0x10 1 stale 0 1 stale 1 stale 0 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale' }
+      - { series: 'up{job="panics at each start", instance="a"}', values: '1x11 0 1 1 0 1 0 1 1 0 1 0 1 0 1 0 1 0 1 0' }
+      - { series: 'chinwag_raft_group_voters{job="panics at each start", instance="b", group="kv"}', values: '3x10 stale' }
+      - { series: 'chinwag_raft_failures_total{job="panics at each start", instance="b"}', values: '0x10 1 stale 0 1 stale 1 stale 0 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale' }
+      - { series: 'up{job="panics at each start", instance="b"}', values: '1x11 0 1 1 0 1 0 1 1 0 1 0 1 0 1 0 1 0 1 0' }
+      - { series: 'chinwag_raft_group_voters{job="one panics", instance="a", group="kv"}', values: '3x10 stale' }
+      - { series: 'chinwag_raft_failures_total{job="one panics", instance="a"}', values: '0x10 1x19' }
+      - { series: 'chinwag_raft_group_voters{job="one panics", instance="b", group="kv"}', values: '3x30' }
+    promql_expr_test:
+      - expr: count by (job, alertname) (ALERTS{alertstate="firing", severity="critical"})
+        eval_time: 28m
+        exp_samples:
+          - { labels: '{job="undiscovered", alertname="ChinwagClusterGone"}', value: 1 }
+          - { labels: '{job="panics", alertname="ChinwagMajorityLost"}', value: 1 }
+          - { labels: '{job="panics and exits", alertname="ChinwagMajorityLost"}', value: 1 }
+          - { labels: '{job="panics at each start", alertname="ChinwagMajorityLost"}', value: 1 }
+
+  # Short faults that repeat. The control "rollouts" has three slow rollouts and one real election.
+  - interval: 1m
+    input_series:
+      - { series: 'chinwag_raft_group_elections_total{job="elections", instance="a", group="kv"}', values: '0x10 2 3x48' }
+      - { series: 'chinwag_raft_group_elections_total{job="elections", instance="b", group="kv"}', values: '0x10 1 3x48' }
+      - { series: 'chinwag_raft_group_elections_total{job="elections", instance="c", group="kv"}', values: '0x10 1 2x48' }
+      - { series: 'chinwag_raft_group_elections_total{job="shards", instance="a", group="kv", shard="1"}', values: '0x10 3x49' }
+      - { series: 'chinwag_raft_group_elections_total{job="shards", instance="a", group="kv", shard="2"}', values: '0x10 3x49' }
+      - { series: 'chinwag_store_voters{job="lossy", instance="a"}', values: '5x60' }
+      - { series: 'chinwag_ready{job="lossy", instance="a"}', values: '1x60' }
+      - { series: 'chinwag_condition_ready{job="lossy", instance="a", condition="store"}', values: '1x2 0x1 1x2 0x1 1x2 0x1 1x2 0x1 1x2 0x1 1x2 0x1 1x2 0x1 1x2 0x1 1x2 0x1 1x2 0x1 1x2 0x1 1x2 0x1' }
+      - { series: 'chinwag_store_voters{job="crashes", instance="a"}', values: '5x6 stale _ _ 5x6 stale _ _ 5x6 stale _ _ 5x6 stale _ _ 5x6 stale _ _ 5x6 stale _ _' }
+      - { series: 'chinwag_ready{job="crashes", instance="a"}', values: '1x6 stale _ _ 1x6 stale _ _ 1x6 stale _ _ 1x6 stale _ _ 1x6 stale _ _ 1x6 stale _ _' }
+      - { series: 'chinwag_ready{job="crashes", instance="b"}', values: '1x60' }
+      - { series: 'up{job="crashes", instance="a"}', values: '1x6 0x2 1x6 0x2 1x6 0x2 1x6 0x2 1x6 0x2 1x6 0x2' }
+      - { series: 'chinwag_store_voters{job="one outage", instance="a"}', values: '5x60' }
+      - { series: 'chinwag_ready{job="one outage", instance="a"}', values: '1x10 stale _x19 1x28' }
+      - { series: 'chinwag_ready{job="one outage", instance="b"}', values: '1x60' }
+      - { series: 'up{job="one outage", instance="a"}', values: '1x10 0x19 1x29' }
+      - { series: 'chinwag_store_voters{job="rollouts", instance="a"}', values: '3x4 stale _ 3x12 stale _ 3x12 stale _ 3x12' }
+      - { series: 'chinwag_ready{job="rollouts", instance="a"}', values: '1x4 stale _ 0 1x11 stale _ 0 1x11 stale _ 0 1x11' }
+      - { series: 'up{job="rollouts", instance="a"}', values: '1x4 0 0 1x12 0 0 1x12 0 0 1x12' }
+      - { series: 'chinwag_store_voters{job="rollouts", instance="b"}', values: '3x7 stale _ 3x12 stale _ 3x12 stale _ 3x12' }
+      - { series: 'chinwag_ready{job="rollouts", instance="b"}', values: '1x7 stale _ 0 1x11 stale _ 0 1x11 stale _ 0 1x11' }
+      - { series: 'up{job="rollouts", instance="b"}', values: '1x7 0 0 1x12 0 0 1x12 0 0 1x12' }
+      - { series: 'chinwag_store_voters{job="rollouts", instance="c"}', values: '3x10 stale _ 3x12 stale _ 3x12 stale _ 3x12' }
+      - { series: 'chinwag_ready{job="rollouts", instance="c"}', values: '1x10 stale _ 0 1x11 stale _ 0 1x11 stale _ 0 1x11' }
+      - { series: 'up{job="rollouts", instance="c"}', values: '1x10 0 0 1x12 0 0 1x12 0 0 1x12' }
+      - { series: 'chinwag_raft_group_leader_changes_total{job="rollouts", instance="a", group="kv"}', values: '0+1x60' }
+      - { series: 'chinwag_raft_group_elections_total{job="rollouts", instance="a", group="kv"}', values: '0x20 1x39' }
+    promql_expr_test:
+      - expr: count by (job, alertname) (max_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 49m
+        exp_samples:
+          - { labels: '{job="elections", alertname="ChinwagFrequentElections"}', value: 1 }
+          - { labels: '{job="lossy", alertname="ChinwagVoterFlaps"}', value: 1 }
+          - { labels: '{job="crashes", alertname="ChinwagVoterFlaps"}', value: 1 }

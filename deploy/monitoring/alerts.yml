@@ -13,6 +13,18 @@ groups:
           or sum by (job) (increase(chinwag_handshakes_refused_total[5m])) > 0
           or sum by (job) (chinwag_members_with_other_key) > 0
 
+      - record: job:chinwag:nodes
+        expr: count by (job) (chinwag_ready)
+
+      # It also sees nodes that service discovery has removed. Silence it to retire a cluster.
+      - alert: ChinwagClusterGone
+        expr: max_over_time(job:chinwag:nodes[1h]) unless job:chinwag:nodes
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No node of {{ $labels.job }} reports any more"
+          description: "All are down or unreachable. This alert ends after an hour, even if none returns."
+
       - alert: ChinwagViewsDiffer
         expr: count by (job) (count_values by (job) ("view", chinwag_view_hash)) > 1
         for: 2m
@@ -158,7 +170,8 @@ groups:
             chinwag_ready == 1 or chinwag_raft_replicas_leading > 0))
           or max by (job, part) (instance_part:chinwag:spare_voters)
 
-      # The number of voters of each part that a node runs, or ran when its scrapes began to fail.
+      # The number of voters of each part that a node runs, or ran when its scrapes or a replica
+      # began to fail. A replica that fails again after a restart may never have reported it.
       - record: instance_part:chinwag:voters
         expr: >-
           label_replace(chinwag_leases_voters > 0, "part", "leases", "part", "")
@@ -166,13 +179,16 @@ groups:
           or label_replace(label_join(chinwag_raft_group_voters > 0,
             "part", " shard ", "group", "shard"), "part", "raft $1", "part", "(.*?)( shard )?")
           or (instance_part:chinwag:voters and on (job, instance) up == 0)
+          or (last_over_time(instance_part:chinwag:voters[10m])
+            and on (job, instance) chinwag_raft_failures_total > 0)
 
-      # The second half is for a part that no node reports, while enough of its nodes are down to
-      # cost the majority. It does not see targets that service discovery has removed.
+      # The second half is for a part that no node reports, while enough of its nodes are down or
+      # have failed to cost the majority. It does not see targets that service discovery has removed.
       - alert: ChinwagMajorityLost
         expr: >-
           part:chinwag:spare_voters < 0
-          or (count by (job, part) (instance_part:chinwag:voters and on (job, instance) up == 0)
+          or (count by (job, part) (instance_part:chinwag:voters
+              and on (job, instance) (up == 0 or chinwag_raft_failures_total > 0))
             >= max by (job, part) (instance_part:chinwag:voters) / 2
             unless part:chinwag:spare_voters)
         for: 1m
@@ -194,6 +210,31 @@ groups:
         annotations:
           summary: "{{ $labels.part }} of {{ $labels.job }} stops if one more voter is lost"
           description: "Stop no further node. chinwag status names the missing voters: start or replace them."
+
+      # 1 while a node that runs a part is up, healthy and meets all its conditions, else 0.
+      - record: instance:chinwag:voter_ready
+        expr: >-
+          (min by (job, instance) (chinwag_ready or chinwag_condition_ready)
+            or min by (job, instance) (up == 0))
+          and on (job, instance) last_over_time(instance_part:chinwag:voters[1h])
+
+      # Each short recovery restarts the wait of the other alerts, so this one adds up the minutes.
+      - alert: ChinwagVoterFlaps
+        expr: >-
+          count_over_time((instance:chinwag:voter_ready == 0)[1h:15s]) / 4 > 10
+          and changes(instance:chinwag:voter_ready[1h]) > 4
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is down or not ready again and again"
+          description: "It was so for {{ $value }} minutes of the last hour. Check its log, disk and links."
+
+      # Only the winner counts an election, and a hand-over is none.
+      - alert: ChinwagFrequentElections
+        expr: sum by (job, group, shard) (increase(chinwag_raft_group_elections_total[15m])) >= 5
+        labels: { severity: warning }
+        annotations:
+          summary: "raft {{ $labels.group }} of {{ $labels.job }} keeps losing its leader"
+          description: "Its leaders pause, crash or lose packets. Mend that, or raise election_timeout."
 
       - alert: ChinwagConditionUnmet
         expr: chinwag_condition_ready == 0
