@@ -11,7 +11,9 @@ use chinwag::{
 use futures_lite::future::poll_once;
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+};
 use openraft::type_config::alias::VoteOf;
 
 use super::bridge::Types;
@@ -214,7 +216,21 @@ macro_rules! of_member {
     )*};
 }
 
-of_member!(Vote<Types<S>>, PreVote<Types<S>>, Transfer<Types<S>>, MayStand);
+of_member!(Vote<Types<S>>, PreVote<Types<S>>, MayStand);
+
+impl<S: StateMachine> Handler<Transfer<Types<S>>> for Replica<S> {
+    async fn handle(
+        &self,
+        cx: &Context,
+        request: Cbor<TransferLeaderRequest<Types<S>>>,
+    ) -> Result<<Transfer<Types<S>> as Method>::Reply, Status> {
+        if !self.shared.identity.accepts(Claim::of(cx)) {
+            return Err(other_group());
+        }
+        self.shared.set_handed_over(request.from_leader().leader_id.term);
+        Handler::<Transfer<Types<S>>>::handle(&**self.member()?, cx, request).await
+    }
+}
 
 fn other_group() -> Status {
     Status::new(Code::AppError, "this replica belongs to another group of the same name")

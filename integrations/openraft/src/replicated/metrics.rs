@@ -91,6 +91,7 @@ impl Metrics {
 /// The series of one replica, with the labels `group` and `shard`. They end with this value.
 pub(super) struct GroupMetrics {
     pub(super) leader_changes: Counter,
+    pub(super) elections: Counter,
     leading: Gauge,
     leaderless: Gauge,
     differing: Gauge,
@@ -109,6 +110,11 @@ impl GroupMetrics {
             leader_changes: node.labelled_counter(
                 "chinwag_raft_group_leader_changes_total",
                 "Times that this Raft replica has seen a new leader replace another.",
+                &labels,
+            )?,
+            elections: node.labelled_counter(
+                "chinwag_raft_group_elections_total",
+                "Times that this Raft replica has replaced a leader that did not hand over.",
                 &labels,
             )?,
             leading: gauge(

@@ -137,9 +137,12 @@ impl<S: StateMachine> Monitor<S> {
         {
             return;
         }
-        if self.leader.replace((ballot, now)).is_some() {
+        if let Some((replaced, _)) = self.leader.replace((ballot, now)) {
             self.shared.metrics.leader_changes.add(1);
             self.series.leader_changes.add(1);
+            if ballot.node == metrics.id && !self.shared.was_handed_over(replaced.term) {
+                self.series.elections.add(1);
+            }
         }
         self.lost.clear();
         let Ballot { term, node: leader } = ballot;

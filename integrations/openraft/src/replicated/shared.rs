@@ -3,7 +3,7 @@
 use std::io;
 use std::marker::PhantomData;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -39,6 +39,8 @@ pub(super) struct Shared<S> {
     pub(super) silence_max: Duration,
     leader_heard: Mutex<Option<Instant>>,
     is_outside: AtomicBool,
+    /// The term of the latest leader that has announced a hand-over to this replica.
+    handed_over: AtomicU64,
     machine: PhantomData<fn(S)>,
 }
 
@@ -62,6 +64,7 @@ impl<S: StateMachine> Shared<S> {
             silence_max: settings.silence_max(),
             leader_heard: Mutex::default(),
             is_outside: AtomicBool::new(false),
+            handed_over: AtomicU64::new(0),
             machine: PhantomData,
         }
     }
@@ -88,6 +91,15 @@ impl<S: StateMachine> Shared<S> {
     /// since. It is never true of a learner.
     pub(super) fn is_outside(&self) -> bool {
         self.is_outside.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the leader of `term` has handed over.
+    pub(super) fn was_handed_over(&self, term: u64) -> bool {
+        self.handed_over.load(Ordering::Relaxed) >= term
+    }
+
+    pub(super) fn set_handed_over(&self, term: u64) {
+        self.handed_over.fetch_max(term, Ordering::Relaxed);
     }
 
     pub(super) fn set_outside(&self, is_outside: bool) {
