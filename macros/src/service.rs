@@ -4,9 +4,9 @@ use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, format_ident, quote};
 use syn::parse::Parser;
 use syn::{
-    Attribute, Error, Expr, FnArg, Generics, Ident, ImplItem, ImplItemFn, Item, ItemImpl,
-    ItemTrait, LitStr, Path, ReceiverKind, Result, ReturnType, Signature, TraitItem, TraitItemFn,
-    Type, Visibility, parse_quote,
+    Attribute, Error, Expr, ExprArray, FnArg, Generics, Ident, ImplItem, ImplItemFn, Item,
+    ItemImpl, ItemTrait, LitStr, Path, ReceiverKind, Result, ReturnType, Signature, TraitItem,
+    TraitItemFn, Type, Visibility, parse_quote,
 };
 
 use self::block::Block;
@@ -46,6 +46,7 @@ struct Arguments {
     is_strict: bool,
     has_own_mailbox: bool,
     handlers_max: Option<Expr>,
+    needs: Option<ExprArray>,
 }
 
 /// After a mistake the item is still declared, so that one error is reported.
@@ -77,6 +78,7 @@ impl Arguments {
             "crate" => set(&mut self.root, &meta),
             "name" => set_name(&mut self.name, &meta, NAME_LEN_MAX),
             "handlers_max" => set(&mut self.handlers_max, &meta),
+            "needs" => set(&mut self.needs, &meta),
             "strict" => {
                 self.is_strict = true;
                 Ok(())
@@ -86,8 +88,8 @@ impl Arguments {
                 Ok(())
             }
             _ => Err(meta.error(
-                "unknown argument: expected `name`, `strict`, `own_mailbox`, `handlers_max` or \
-                 `crate`",
+                "unknown argument: expected `name`, `strict`, `own_mailbox`, `handlers_max`, \
+                 `needs` or `crate`",
             )),
         });
         parser.parse2(tokens)?;
@@ -190,6 +192,7 @@ impl Service {
                 }
             }
         });
+        let needs = arguments.needs.as_ref().map(needs_constant);
         let (parameters, _, bounds) = generics.split_for_impl();
         let enrolments = calls.iter().map(Call::enrolment);
         let methods = calls.iter().map(|call| call.marker(root));
@@ -200,6 +203,7 @@ impl Service {
                 const IS_STRICT: bool = #is_strict;
                 const HAS_OWN_MAILBOX: bool = #has_own_mailbox;
                 #limit
+                #needs
                 fn methods(__methods: &mut #root::Methods<Self>) { #(#enrolments)* }
             }
             #(#methods)*
@@ -207,6 +211,11 @@ impl Service {
             #deferred
         }
     }
+}
+
+/// The constant `NEEDS` of a service or a handler.
+fn needs_constant(names: &ExprArray) -> TokenStream {
+    quote! { const NEEDS: &'static [&'static ::core::primitive::str] = &#names; }
 }
 
 /// The function as the uninhabited `Never` implements it.

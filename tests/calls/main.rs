@@ -12,6 +12,7 @@ mod head_of_line;
 mod leave;
 mod limited;
 mod mailbox;
+mod needs;
 mod outcomes;
 mod porting;
 mod program;

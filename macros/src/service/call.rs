@@ -5,14 +5,14 @@ use quote::{ToTokens, format_ident, quote};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 use syn::{
-    Attribute, Error, FnArg, Ident, LitStr, PatType, Path, ReceiverKind, Result, ReturnType,
-    Signature, Type, Visibility, parse_quote,
+    Attribute, Error, ExprArray, FnArg, Ident, LitStr, PatType, Path, ReceiverKind, Result,
+    ReturnType, Signature, Type, Visibility, parse_quote,
 };
 
 use super::attributes::Case;
 use super::reply::{self, Reply};
 use super::request::Request;
-use super::{Block, Service};
+use super::{Block, Service, needs_constant};
 use crate::arguments::{is_deprecated, key, named, set};
 use crate::types::{arguments, bare, is_plain, name, placed};
 use crate::wire::Wire;
@@ -30,6 +30,8 @@ pub(super) struct Call {
     pub(super) is_one_way: bool,
     is_long: bool,
     is_serial: bool,
+    /// The names of the node's conditions that the method needs.
+    needs: Option<ExprArray>,
     is_deprecated: bool,
     /// The handler's expressions, in the order of the function's parameters.
     arguments: Vec<TokenStream>,
@@ -58,6 +60,7 @@ impl Call {
             is_one_way: false,
             is_long: false,
             is_serial: false,
+            needs: None,
             is_deprecated: is_deprecated(attributes),
             arguments: Vec::new(),
             inference: None,
@@ -101,6 +104,7 @@ impl Call {
                     "one_way" => self.is_one_way = true,
                     "long" => self.is_long = true,
                     "serial" => self.is_serial = true,
+                    "needs" => set(&mut self.needs, &meta)?,
                     "marker" => set(&mut marker, &meta)?,
                     "incoming" | "outgoing" => {
                         return Err(meta.error("the function's signature gives this type"));
@@ -109,7 +113,7 @@ impl Call {
                     _ => {
                         return Err(meta.error(
                             "unknown argument: expected `name`, `idempotent`, `error`, `reply`, \
-                             `marker`, `chunk_len_max`, `one_way`, `serial` or `long`",
+                             `marker`, `chunk_len_max`, `one_way`, `serial`, `long` or `needs`",
                         ));
                     }
                 }
@@ -226,6 +230,7 @@ impl Call {
         let result = quote!(#root::__private::IntoReply::<#expected>::into_reply(__reply));
         let (take, result) = (self.request.take(root), placed(result, self.output));
         let serial = self.is_serial.then(|| quote! { const IS_SERIAL: bool = true; });
+        let needs = self.needs.as_ref().map(needs_constant);
         let deprecated = self.is_deprecated.then(|| quote!(#[allow(deprecated)]));
         let handle = Ident::new("handle", ident.span());
         quote! {
@@ -235,6 +240,7 @@ impl Call {
             impl #parameters #root::#handler<#method> for #server #bounds {
                 const IS_LONG: bool = #is_long;
                 #serial
+                #needs
                 async fn #handle(
                     &self,
                     __cx: &#root::Context,

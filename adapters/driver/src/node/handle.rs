@@ -108,7 +108,7 @@ impl Node {
     /// # Errors
     /// See [`AddServiceError`].
     pub fn add_service<S: Service>(&self, service: S) -> Result<(), AddServiceError> {
-        self.shared().registry.add(service)
+        self.shared().registry.add(service, &self.shared().conditions)
     }
 
     /// Returns the service that was added as the type `S`, while it is being served.

@@ -5,6 +5,8 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
+use chinwag_core::rpc::Status;
+
 use crate::base::debug_as_display;
 use crate::base::runtime::Alarm;
 use crate::node::handle::Node;
@@ -115,6 +117,16 @@ impl Node {
     /// ```
     pub fn condition(&self, name: impl Into<String>) -> Condition {
         self.shared().conditions.add(name.into())
+    }
+
+    /// Checks the condition `name` by the rule of [`Service::NEEDS`](crate::Service::NEEDS), for
+    /// work that is no call. It is cheap, and sends nothing.
+    ///
+    /// # Errors
+    /// The status with which a call that needs this condition would now be refused. That includes
+    /// a name that no condition has.
+    pub fn check_need(&self, name: &str) -> Result<(), Status> {
+        self.shared().conditions.check(name)
     }
 
     /// Returns the list through which extensions report to `chinwag status`.

@@ -6,6 +6,7 @@ pub(crate) mod guests;
 pub(crate) mod inbound;
 pub(crate) mod layout_file;
 mod limited;
+mod needs;
 pub(crate) mod one_way;
 pub(crate) mod pace;
 pub(crate) mod registry;

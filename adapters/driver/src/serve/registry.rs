@@ -32,9 +32,11 @@ use crate::message::method::{
 use crate::message::mismatch;
 use crate::serve::context::{Caller, Context, InboundRequest};
 use crate::serve::limited::{HandlerLimit, Limited};
+use crate::serve::needs::Conditional;
 use crate::serve::pace::Pace;
 use crate::serve::service::{AddServiceError, Handler, Methods, Service, StreamHandler};
 use crate::serve::shared::SharedRef;
+use crate::stats::condition::Conditions;
 use crate::stats::counters::{MethodStats, Role};
 use crate::stats::meter::{Meter, Meters};
 
@@ -91,6 +93,8 @@ impl About {
 pub(crate) struct Enrolment<S> {
     pub(crate) fingerprint: Fingerprint,
     pub(crate) layouts: Layouts,
+    /// As [`Handler::NEEDS`].
+    needs: &'static [&'static str],
     offer: Offer<S>,
 }
 
@@ -112,6 +116,7 @@ impl<S: Service> Enrolment<S> {
         Self {
             fingerprint: M::FINGERPRINT,
             layouts: Layouts::in_call::<M>(),
+            needs: <S as Handler<M>>::NEEDS,
             offer: Box::new(|service, home, meter| {
                 let service = Resident::new(service.clone(), home);
                 let about = About {
@@ -138,6 +143,7 @@ impl<S: Service> Enrolment<S> {
         Self {
             fingerprint: M::STREAM_FINGERPRINT,
             layouts: Layouts::in_stream::<M>(),
+            needs: <S as StreamHandler<M>>::NEEDS,
             offer: Box::new(|service, home, meter| {
                 let service = Resident::new(service.clone(), home);
                 let about = About {
@@ -160,9 +166,9 @@ impl<S: Service> Enrolment<S> {
     /// Converts this declaration into one for `Arc<S>`, a service that its owner shares with the
     /// node.
     pub(crate) fn shared(self) -> Enrolment<Arc<S>> {
-        let Self { fingerprint, layouts, offer } = self;
+        let Self { fingerprint, layouts, needs, offer } = self;
         let offer: Offer<Arc<S>> = Box::new(move |outer, home, meter| offer(outer, home, meter));
-        Enrolment { fingerprint, layouts, offer }
+        Enrolment { fingerprint, layouts, needs, offer }
     }
 }
 
@@ -302,9 +308,17 @@ impl Registry {
         Self { home: Some(home), ..Self::default() }
     }
 
-    pub(crate) fn add<S: Service>(&self, service: S) -> Result<(), AddServiceError> {
+    pub(crate) fn add<S: Service>(
+        &self,
+        service: S,
+        conditions: &Conditions,
+    ) -> Result<(), AddServiceError> {
         let service = Resident::new(Arc::new(service), self.home.clone());
         let methods = Methods::<S>::of_service()?;
+        let mut needs = S::NEEDS.iter().chain(methods.table.values().flat_map(|it| it.needs));
+        if let Some(condition) = needs.find(|name| !conditions.has(name)) {
+            return Err(AddServiceError::UnknownCondition { service: S::NAME, condition });
+        }
         let checked = |max| NonZeroUsize::new(max).ok_or(AddServiceError::NoHandlers(S::NAME));
         let limit = S::handlers_max(&service).map(checked).transpose()?.map(HandlerLimit::new);
         let writer = lock(&self.writer);
@@ -317,9 +331,13 @@ impl Registry {
         }
         let meters = self.meters.of(S::NAME);
         let offer = |(name, method): (&'static str, Enrolment<S>)| {
+            let needs = [S::NEEDS, method.needs].concat();
             let mut method = (method.offer)(&service, self.home.clone(), meters.of(name).clone());
             if let Some(limit) = limit.clone() {
                 method = Arc::new(Limited { method, limit });
+            }
+            if !needs.is_empty() {
+                method = Arc::new(Conditional { method, needs });
             }
             (name, method)
         };

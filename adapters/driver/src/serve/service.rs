@@ -66,6 +66,20 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// [`handlers_max`](Self::handlers_max). `#[service(handlers_max = ..)]` sets all three.
     const IS_ISOLATED: bool = false;
 
+    /// The names of the [conditions](crate::Node::condition) that all methods of the service need.
+    /// [`Handler::NEEDS`] adds those of one method. Default: none.
+    ///
+    /// Once such a condition has been unmet for 5 s, calls fail as `Unavailable` before their
+    /// handler runs, so balanced calls go to another member. One-way messages are refused too, and
+    /// count as lost. Handlers that have begun go on.
+    ///
+    /// The outage ends when the condition has been met for 5 s, or is met for the first time. Until
+    /// then, the times for which it is unmet add up.
+    ///
+    /// The node must have each condition when the service is added. If one is removed later, calls
+    /// are refused at once.
+    const NEEDS: &'static [&'static str] = &[];
+
     /// Returns how many handlers of this service may run at once, for all methods and callers
     /// together. It is asked once, when the service is added. Default `None`: no limit.
     ///
@@ -94,6 +108,7 @@ impl<S: Service> Service for Arc<S> {
     const IS_STRICT: bool = S::IS_STRICT;
     const HAS_OWN_MAILBOX: bool = S::HAS_OWN_MAILBOX;
     const IS_ISOLATED: bool = S::IS_ISOLATED;
+    const NEEDS: &'static [&'static str] = S::NEEDS;
 
     fn handlers_max(&self) -> Option<usize> {
         S::handlers_max(self)
@@ -154,6 +169,9 @@ pub trait Handler<M: Method>: Service {
     /// parallel from the start, in no fixed order.
     const IS_SERIAL: bool = false;
 
+    /// The names of the conditions that this method needs, beside [`Service::NEEDS`].
+    const NEEDS: &'static [&'static str] = &[];
+
     /// Answers `request`.
     fn handle(
         &self,
@@ -178,6 +196,9 @@ pub trait StreamHandler<M: Streaming>: Service {
     /// If work under a lease needs the stream, wait for
     /// [`WorkGuard::drained_last`](crate::WorkGuard::drained_last) instead.
     const IS_BACKGROUND: bool = false;
+
+    /// The names of the conditions that this method needs, beside [`Service::NEEDS`].
+    const NEEDS: &'static [&'static str] = &[];
 
     /// Answers `request`.
     fn handle(
@@ -278,6 +299,17 @@ pub enum AddServiceError {
     /// The service's [`handlers_max`](Service::handlers_max) is 0.
     #[error("the service {0:?} has a `handlers_max` of 0, so no call could run")]
     NoHandlers(&'static str),
+    /// The service or one of its methods [needs](Service::NEEDS) a condition that the node lacks.
+    #[error(
+        "the service {service:?} needs the condition {condition:?}, which the node lacks: check \
+         the name, or add the condition or its extension first"
+    )]
+    UnknownCondition {
+        /// The name of the service.
+        service: &'static str,
+        /// The name that no condition has.
+        condition: &'static str,
+    },
 }
 
 debug_as_display!(AddServiceError);

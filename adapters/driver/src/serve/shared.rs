@@ -154,9 +154,10 @@ impl Shared {
         let ids = Arc::new(TraceIds::new(seed));
         let chain = |role| Chain::new(role, ids.clone(), node.runtime.clone());
         let (outbound, inbound) = (chain(Role::Outbound), chain(Role::Inbound));
+        let conditions = Arc::new(Conditions::new(node.runtime.clone()));
         let registry = Registry::on(node.tasks.clone());
         if !node.is_guest {
-            registry.add(Guests).expect("it is the first service");
+            registry.add(Guests, &conditions).expect("it is the first service");
         }
         Arc::new_cyclic(|this: &Weak<Self>| {
             let links =
@@ -174,7 +175,7 @@ impl Shared {
                 mailboxes: Mailboxes::new(&node, node.nonce),
                 meters: Meters::default(),
                 extension_metrics: ExtensionMetrics::default(),
-                conditions: Arc::default(),
+                conditions,
                 parts: part::Parts::default(),
                 outbound,
                 inbound,

@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
+use chinwag_core::rpc::{Code, Status};
+
+use super::outage::Outage;
+use crate::base::runtime::Runtime;
 use crate::base::sync::{WaitList, lock};
 
 /// The state of a [`Condition`].
@@ -91,8 +95,10 @@ impl Condition {
     fn set(&self, state: ConditionState, reason: String) {
         let has_changed = {
             let mut table = lock(&self.all.table);
+            let now = table.runtime.now().mono;
             let own = table.entries.get_mut(&self.name).filter(|it| it.number == self.number);
-            let Some(Entry { status, .. }) = own else { return };
+            let Some(Entry { status, outage, .. }) = own else { return };
+            outage.handle_state(now, state == ConditionState::Ready);
             status.reason = reason;
             std::mem::replace(&mut status.state, state) != state
         };
@@ -109,15 +115,15 @@ impl fmt::Debug for Condition {
 }
 
 /// The conditions of one node.
-#[derive(Default)]
 pub(crate) struct Conditions {
     table: Mutex<Table>,
     /// The futures that wait for a change of any state.
     pub(crate) waiters: WaitList,
 }
 
-#[derive(Default)]
 struct Table {
+    /// The clock. It is read under the lock, so that changes are recorded in the order of time.
+    runtime: Arc<dyn Runtime>,
     entries: BTreeMap<Arc<str>, Entry>,
     added: u64,
 }
@@ -125,9 +131,15 @@ struct Table {
 struct Entry {
     number: u64,
     status: ConditionStatus,
+    outage: Outage,
 }
 
 impl Conditions {
+    pub(crate) fn new(runtime: Arc<dyn Runtime>) -> Self {
+        let table = Table { runtime, entries: BTreeMap::new(), added: 0 };
+        Self { table: Mutex::new(table), waiters: WaitList::default() }
+    }
+
     /// Adds a condition that waits, in place of an earlier one of this name.
     pub(crate) fn add(self: &Arc<Self>, name: String) -> Condition {
         let key = Arc::<str>::from(&*name);
@@ -135,13 +147,32 @@ impl Conditions {
         let mut table = lock(&self.table);
         table.added += 1;
         let (number, status) = (table.added, ConditionStatus { name, state, reason });
-        table.entries.insert(key.clone(), Entry { number, status });
+        let now = table.runtime.now().mono;
+        let mut outage = table.entries.remove(&key).map_or(Outage::new(now), |it| it.outage);
+        outage.handle_state(now, false);
+        table.entries.insert(key.clone(), Entry { number, status, outage });
         Condition { all: self.clone(), name: key, number }
     }
 
     /// Returns all conditions, in the order of their names.
     pub(crate) fn read(&self) -> Vec<ConditionStatus> {
         lock(&self.table).entries.values().map(|entry| entry.status.clone()).collect()
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        lock(&self.table).entries.contains_key(name)
+    }
+
+    /// Returns the refusal for a call that needs the condition `name`, if one is due.
+    pub(crate) fn check(&self, name: &str) -> Result<(), Status> {
+        let table = lock(&self.table);
+        let reason = match table.entries.get(name) {
+            None => format!("it has no condition {name:?}"),
+            Some(entry) if !entry.outage.refuses_calls(table.runtime.now().mono) => return Ok(()),
+            Some(entry) if entry.status.is_ready() => format!("{name} has only just recovered"),
+            Some(entry) => entry.status.to_string(),
+        };
+        Err(Status::never_ran(Code::Unavailable, format!("the node is not ready: {reason}")))
     }
 
     pub(crate) fn has_failed(&self) -> bool {

@@ -12,6 +12,7 @@ pub(crate) mod latency;
 pub(crate) mod meter;
 pub(crate) mod metric;
 pub(crate) mod openmetrics;
+mod outage;
 pub mod part;
 pub(crate) mod trace;
 pub(crate) mod view;

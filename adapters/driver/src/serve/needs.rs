@@ -1,0 +1,49 @@
+//! [`Conditional`]: a method that refuses calls while a condition that it needs is unmet
+//! (`docs/protocol.md` §5.5.6).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::base::runtime::BoxFuture;
+use crate::link::stream_halves::End;
+use crate::message::answer::Answer;
+use crate::serve::context::{Caller, InboundRequest};
+use crate::serve::limited::HandlerLimit;
+use crate::serve::registry::{About, Endpoint};
+use crate::serve::shared::SharedRef;
+
+/// A method, and the names of the conditions that it or its service needs.
+pub(super) struct Conditional {
+    pub(super) method: Arc<dyn Endpoint>,
+    pub(super) needs: Vec<&'static str>,
+}
+
+impl Endpoint for Conditional {
+    fn begin(
+        self: Arc<Self>,
+        shared: &SharedRef,
+        caller: &Caller,
+        request: InboundRequest,
+        body: Bytes,
+        end: Option<End>,
+    ) -> BoxFuture<Answer> {
+        let shared = shared.clone();
+        let caller = *caller;
+        // The future owns `self`, because a connection expects a handler to keep its method alive.
+        Box::pin(async move {
+            match self.needs.iter().try_for_each(|name| shared.conditions.check(name)) {
+                Ok(()) => self.method.clone().begin(&shared, &caller, request, body, end).await,
+                Err(status) => status.into(),
+            }
+        })
+    }
+
+    fn about(&self) -> &About {
+        self.method.about()
+    }
+
+    fn limit(&self) -> Option<&Arc<HandlerLimit>> {
+        self.method.limit()
+    }
+}

@@ -1,0 +1,61 @@
+//! [`Outage`]: decides when the calls that need a condition are refused (`docs/protocol.md`
+//! §5.5.6).
+
+use std::time::Duration;
+
+use chinwag_core::time::Instant;
+
+/// The time for which a condition may be unmet before calls are refused. An election is shorter.
+const UNMET_MAX: Duration = Duration::from_secs(5);
+
+/// The time for which a condition must be met to end an outage. A bad link lets a condition recover
+/// for a few seconds at a time.
+const MET_MIN: Duration = Duration::from_secs(5);
+
+/// The recent history of one condition.
+pub(crate) struct Outage {
+    phase: Phase,
+    /// The time at which the phase began.
+    since: Instant,
+    /// The time for which the condition was unmet in the latest outage, before this phase.
+    unmet: Duration,
+}
+
+#[derive(Clone, Copy)]
+enum Phase {
+    /// The condition has never been met.
+    Starting,
+    Met,
+    Unmet,
+}
+
+impl Outage {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self { phase: Phase::Starting, since: now, unmet: Duration::ZERO }
+    }
+
+    pub(crate) fn handle_state(&mut self, now: Instant, is_met: bool) {
+        let (phase, unmet) = match (self.phase, is_met) {
+            // A long start is no outage, or a node would refuse calls just after `Node::ready`.
+            (Phase::Starting, true) => (Phase::Met, Duration::ZERO),
+            (Phase::Unmet, true) => (Phase::Met, self.unmet_time(now)),
+            (Phase::Met, false) => (Phase::Unmet, self.unmet_time(now)),
+            (Phase::Met, true) | (Phase::Starting | Phase::Unmet, false) => return,
+        };
+        *self = Self { phase, since: now, unmet };
+    }
+
+    pub(crate) fn refuses_calls(&self, now: Instant) -> bool {
+        self.unmet_time(now) >= UNMET_MAX
+    }
+
+    /// Returns the total time for which the condition has been unmet in the current outage.
+    fn unmet_time(&self, now: Instant) -> Duration {
+        let elapsed = now.since(self.since);
+        match self.phase {
+            Phase::Starting | Phase::Unmet => self.unmet + elapsed,
+            Phase::Met if elapsed < MET_MIN => self.unmet,
+            Phase::Met => Duration::ZERO,
+        }
+    }
+}
