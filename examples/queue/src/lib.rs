@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Code, Consistency, Node, NodeRuntime, Status, service};
+use chinwag::{Code, Consistency, Node, NodeRuntime, Status, WeakNode, service};
 use chinwag_leases::{Lease, Leases, Slots};
 use chinwag_openraft::{RedbLog, Replicated};
 use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
@@ -26,6 +26,9 @@ pub type Starting = Boxed<Result<Arc<Queue>, Error>>;
 
 /// The nodes that vote for Raft and for leases. Further nodes only work.
 const VOTERS: [u64; 3] = [1, 2, 3];
+/// The condition that this node's Raft replica reports.
+const RAFT: &str = "raft queue.jobs";
+const SLOT_COUNT: u32 = 8;
 /// The maximum number of open jobs for a tenant without its own limit.
 const LIMIT_DEFAULT: u64 = 1_000;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,7 +50,7 @@ pub struct Queue {
 #[service(name = "queue")]
 impl Queue {
     /// Adds a job. It runs at least once after this has returned.
-    #[method(name = "submit", idempotent)]
+    #[method(name = "submit", idempotent, needs = [RAFT, "store"])]
     pub async fn submit(&self, id: u64, tenant: String) -> Result<(), Status> {
         let add = Command::Add(id, tenant.clone(), self.limit(tenant).await?);
         let is_added = match self.jobs.write(add.clone()).await {
@@ -59,7 +62,7 @@ impl Queue {
     }
 
     /// Sets how many open jobs a tenant may have.
-    #[method(name = "set limit", idempotent)]
+    #[method(name = "set limit", idempotent, needs = ["store"])]
     pub async fn set_limit(&self, tenant: String, limit: u64) -> Result<(), Status> {
         let written = self.limits.put(&*tenant, limit.to_string(), Consistency::Quorum).await;
         written.map_err(Status::from_error)?;
@@ -67,7 +70,7 @@ impl Queue {
     }
 
     /// Returns the ids of the jobs that are done.
-    #[method(name = "done", idempotent)]
+    #[method(name = "done", idempotent, needs = [RAFT])]
     pub async fn done(&self) -> Result<Vec<u64>, Status> {
         self.jobs.read(true).await
     }
@@ -103,7 +106,7 @@ impl Queue {
         let leases = node.add_extension(Leases::voters(VOTERS)).await?;
         let queue = Arc::new(Self {
             jobs: Replicated::start(node, VOTERS, log, Jobs::default()).await?,
-            slots: leases.spread("jobs", 8)?,
+            slots: leases.spread("jobs", SLOT_COUNT)?,
             registry: node.add_extension(RegistryExtension::new()).await?,
             topics: node.add_extension(TopicsExtension::new()).await?,
             limits: store.keyspace("limits")?,
@@ -119,12 +122,7 @@ impl Queue {
             }
             *own.cached_limits.lock().await = None;
         });
-        let own = queue.clone();
-        node.spawn(async move {
-            while let Some(lease) = own.slots.next().await {
-                NodeRuntime::current().spawn(own.clone().work(lease));
-            }
-        });
+        node.spawn(queue.clone().compete(node.downgrade()));
         node.condition("queue").set_ready();
         node.ready(Duration::from_secs(3_600)).await?;
         node.add_service(queue.clone())?;
@@ -150,6 +148,28 @@ impl Queue {
         let stored = self.limits.get(tenant, Consistency::Quorum).await;
         let stored = stored.map_err(Status::from_error)?;
         Ok(stored.and_then(|it| str::from_utf8(&it).ok()?.parse().ok()).unwrap_or(LIMIT_DEFAULT))
+    }
+
+    /// Takes slots until the node leaves, except while it cannot use Raft to run their jobs.
+    async fn compete(self: Arc<Self>, node: WeakNode) {
+        let runtime = node.runtime();
+        let raft_error = || node.upgrade()?.check_need(RAFT).err();
+        loop {
+            match runtime.timeout(POLL_INTERVAL, self.slots.next()).await {
+                Ok(Some(lease)) => _ = runtime.spawn(self.clone().work(lease)),
+                Ok(None) => return,
+                Err(_no_new_lease) => {}
+            }
+            let Some(error) = raft_error() else { continue };
+            tracing::warn!(%error, "this node gives up its slots");
+            self.slots.withdraw();
+            while raft_error().is_some() {
+                runtime.sleep(POLL_INTERVAL).await;
+            }
+            if self.leases.spread("jobs", SLOT_COUNT).is_err() {
+                return; // the node is leaving
+            }
+        }
     }
 
     /// Runs the jobs of one slot until its lease is ending. The next holder repeats an open job.
