@@ -6,13 +6,15 @@ mod prometheus;
 
 use std::io::{self, Write as _};
 
+use chinwag_tokio::Code;
+use queue::QueueClient;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use self::processes::{IDS, Queues};
-use self::prometheus::{check, promtool};
+use self::processes::{HAS_FAULTS, IDS, Queues};
+use self::prometheus::{Scrape, check, promtool};
 use crate::browser::Browser;
-use crate::cluster::{ended, eventually, texts};
+use crate::cluster::{GENEROUS, ended, eventually, texts};
 use crate::serve::{fits_each_screen, serve_with};
 
 const HEALTHY: [&str; 3] = ["ok 3/3", "ok 3/3", "ok 5/5"];
@@ -69,6 +71,11 @@ async fn each_outage_is_named_and_fires_its_alerts() {
     let Some(mut queues) = start().await else { return };
     prometheus::assert_has_all_metrics(&queues.page(1).await);
     alerts_are(&queues, &[]).await;
+    if HAS_FAULTS {
+        a_hung_disk_is_noticed(&queues).await;
+    } else {
+        let _ = writeln!(io::stderr(), "skipped: the drill's hung disk and cut link need glibc");
+    }
 
     queues.stop(3, Signal::KILL).await;
     parts_are(&queues, ["degraded 2/3", "degraded 2/3", "degraded 4/5"]).await;
@@ -101,6 +108,9 @@ async fn each_outage_is_named_and_fires_its_alerts() {
     parts_are(&queues, ["ok 3/3", "ok 3/3", "degraded 4/5"]).await;
     status_says(&queues, "purges have stopped, waiting for 5").await;
     alerts_are(&queues, &["PurgesStopped"]).await;
+    if HAS_FAULTS {
+        a_cut_link_is_noticed(&queues).await;
+    }
 
     for args in [&["store", "forget", "5"][..], &["stats", "1"], &["keys", "list"]] {
         eventually(async || {
@@ -113,6 +123,86 @@ async fn each_outage_is_named_and_fires_its_alerts() {
     alerts_are(&queues, &[]).await;
     // A second cluster beside this one would starve both on a small host.
     an_orderly_rollout_fires_no_alert(&mut queues).await;
+    the_death_of_all_nodes_is_critical(&mut queues).await;
+}
+
+/// Hangs the disk of node 3, and leaves it so.
+async fn a_hung_disk_is_noticed(queues: &Queues) {
+    let guest = queues.guest().await;
+    let queue = QueueClient(guest.client(4).timeout(GENEROUS));
+    queues.hang_disk(3);
+    eventually(async || {
+        queue.set_limit("acme".into(), 9).await.map_err(|it| it.to_string())?;
+        queue.submit(1, "acme".into()).await.map_err(|it| it.to_string())
+    })
+    .await;
+    parts_are(queues, ["ok 3/3", "degraded 2/3", "degraded 4/5"]).await;
+    let alerts = [
+        "NoSpareVoter raft queue.jobs",
+        "ConditionUnmet raft queue.jobs",
+        "ConditionUnmet store",
+        "NotReady",
+        "PurgesStopped",
+    ];
+    tokio::join!(alerts_are(queues, &alerts), work_goes_around(queues, 3, 1));
+}
+
+/// Cuts the link between the leader and a follower, and then mends it. Node 5 is down.
+async fn a_cut_link_is_noticed(queues: &Queues) {
+    let leader = eventually(async || {
+        for id in 1..=3 {
+            if queues.page(id).await.contains("\nchinwag_raft_replicas_leading 1\n") {
+                return Ok(id);
+            }
+        }
+        Err("no node leads".to_owned())
+    });
+    let leader = leader.await;
+    let follower = leader % 3 + 1;
+    queues.cut_link(leader, follower);
+    parts_are(queues, ["", "degraded 2/3", "degraded"]).await;
+    let alerts =
+        ["NoSpareVoter raft queue.jobs", "ConditionUnmet raft queue.jobs", "PurgesStopped"];
+    tokio::join!(alerts_are(queues, &alerts), work_goes_around(queues, follower, follower % 3 + 1));
+    queues.end_faults(leader);
+    queues.end_faults(follower);
+}
+
+/// Waits until the voter `broken` refuses calls and has given up its slots. The voter `needed` may
+/// not be stopped meanwhile.
+async fn work_goes_around(queues: &Queues, broken: usize, needed: usize) {
+    let output = ended(queues.tool(&["status", "--without", &needed.to_string()])).await;
+    assert_eq!(output.status.code(), Some(1), "{:?}", texts(&output));
+    let guest = queues.guest().await;
+    let client = |id| QueueClient(guest.client(id as u64).timeout(GENEROUS));
+    eventually(async || {
+        let workers = client(needed).workers().await.map_err(|it| it.to_string())?;
+        let workers = workers.into_owned().expect("a list");
+        let has_moved = workers.len() == 8 && !workers.contains(&(broken as u64));
+        has_moved.then_some(()).ok_or(format!("the workers are {workers:?}"))
+    })
+    .await;
+    eventually(async || match client(broken).submit(2, "acme".into()).await {
+        Err(status) if status.code == Code::Unavailable && status.message.contains("not ready") => {
+            Ok(())
+        }
+        other => Err(format!("node {broken} does not refuse: {other:?}")),
+    })
+    .await;
+}
+
+/// Prometheus either keeps the dead nodes as targets, or service discovery removes them.
+async fn the_death_of_all_nodes_is_critical(queues: &mut Queues) {
+    let alive = (settled(queues).await, 60);
+    for id in 1..=4 {
+        queues.stop(id, Signal::KILL).await;
+    }
+    let down = [alive.clone(), (queues.scrape().await, 150)];
+    let parts = ["MajorityLost leases", "MajorityLost raft queue.jobs", "MajorityLost store"];
+    let alerts = [&parts[..], &["ClusterGone"]].concat();
+    check(&down, &alerts).await.unwrap_or_else(|why| panic!("{why}"));
+    let removed = [alive, (Scrape::default(), 150)];
+    check(&removed, &["ClusterGone"]).await.unwrap_or_else(|why| panic!("{why}"));
 }
 
 async fn the_page_shows_the_outage(queues: &Queues) {
@@ -144,7 +234,7 @@ async fn an_orderly_rollout_fires_no_alert(queues: &mut Queues) {
 }
 
 /// Returns the metrics once the nodes agree. A passing moment must not be stretched to minutes.
-async fn settled(queues: &Queues) -> prometheus::Scrape {
+async fn settled(queues: &Queues) -> Scrape {
     eventually(async || {
         let history = [(queues.scrape().await, 150)];
         check(&history, &[]).await?;

@@ -1,11 +1,12 @@
 //! [`Queues`]: five processes of the example `queue`.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use chinwag_tokio::Secret;
+use chinwag_tokio::{Guest, Secret};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -17,6 +18,9 @@ use super::prometheus::Scrape;
 use crate::cluster::{GENEROUS, PATIENT, eventually, tool};
 
 pub(super) const IDS: [usize; 5] = [1, 2, 3, 4, 5];
+
+/// Whether this system can hang a disk and cut a link, by preloading `faults.c`.
+pub(super) const HAS_FAULTS: bool = cfg!(all(target_os = "linux", target_env = "gnu"));
 
 pub(super) struct Queues {
     program: PathBuf,
@@ -33,6 +37,9 @@ impl Queues {
         let folder = tempfile::tempdir().expect("a folder");
         let secret = Secret::generate().expect("a secret");
         secret.write_new(folder.path().join("secret")).expect("written");
+        if HAS_FAULTS {
+            compile_faults(&folder.path().join("faults.so"));
+        }
         // Linux gives other sockets the address 127.0.0.1, so none takes a port during a restart.
         let ip = if cfg!(target_os = "linux") { "127.0.0.3" } else { "127.0.0.1" };
         let free = IDS.map(|_| [(); 2].map(|()| TcpListener::bind((ip, 0)).expect("a port")));
@@ -53,6 +60,11 @@ impl Queues {
             .env("QUEUE_SEEDS", self.seeds())
             .env("QUEUE_SECRET_FILE", self.folder.path().join("secret"))
             .env("QUEUE_DATA", self.folder.path().join(id.to_string()));
+        if HAS_FAULTS {
+            self.end_faults(id);
+            command.env("LD_PRELOAD", self.folder.path().join("faults.so"));
+            command.env("DRILL_FAULTS", self.faults_of(id));
+        }
         let child = command.stdout(Stdio::null()).kill_on_drop(true).spawn();
         self.running.insert(id, child.expect("it starts"));
     }
@@ -63,6 +75,37 @@ impl Queues {
         kill_process(pid.expect("it runs"), signal).expect("it is a child");
         let status = timeout(GENEROUS, child.wait()).await.expect("it ends").expect("a child");
         assert_eq!(status.success(), signal == Signal::TERM);
+    }
+
+    /// Makes the syncs of node `id` hang until it is started again.
+    pub(super) fn hang_disk(&self, id: usize) {
+        fs::write(self.faults_of(id).join("disk"), "").expect("written");
+    }
+
+    /// Drops all that these two nodes send to each other, until [`Queues::end_faults`] of both.
+    pub(super) fn cut_link(&self, one: usize, other: usize) {
+        for (from, to) in [(one, other), (other, one)] {
+            let port = self.addrs[to - 1][0].port().to_string();
+            fs::write(self.faults_of(from).join(port), "").expect("written");
+        }
+    }
+
+    pub(super) fn end_faults(&self, id: usize) {
+        let _may_be_missing = fs::remove_dir_all(self.faults_of(id));
+        fs::create_dir(self.faults_of(id)).expect("it is new");
+    }
+
+    fn faults_of(&self, id: usize) -> PathBuf {
+        self.folder.path().join(format!("faults of {id}"))
+    }
+
+    pub(super) async fn guest(&self) -> Guest {
+        eventually(async || {
+            let secret = Secret::from_file(self.folder.path().join("secret")).expect("written");
+            let guest = Guest::builder(self.addrs.map(|[node, _]| node.to_string()));
+            guest.cluster("queue").secret(secret).connect().await.map_err(|it| it.to_string())
+        })
+        .await
     }
 
     /// Returns the tool with these arguments, for this cluster.
@@ -79,11 +122,22 @@ impl Queues {
 
     pub(super) async fn scrape(&self) -> Scrape {
         let mut scrape = Scrape::default();
-        for id in self.running.keys() {
-            scrape.add(*id, &self.page(*id).await);
+        for id in IDS {
+            let is_up = self.running.contains_key(&id);
+            scrape.set_up(id, is_up);
+            if is_up {
+                scrape.add(id, &self.page(id).await);
+            }
         }
         scrape
     }
+}
+
+fn compile_faults(library: &Path) {
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/drill/faults.c");
+    let mut command = std::process::Command::new("cc");
+    command.args(["-shared", "-fPIC", source, "-ldl", "-o"]).arg(library);
+    assert!(command.status().expect("a C compiler").success());
 }
 
 async fn metrics(http: SocketAddr) -> std::io::Result<String> {

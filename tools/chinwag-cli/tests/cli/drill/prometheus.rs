@@ -14,10 +14,16 @@ const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/monitorin
 const STEP: usize = 30;
 
 /// The value of each series at one moment.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Scrape(BTreeMap<String, String>);
 
 impl Scrape {
+    /// Adds the series `up`, by which Prometheus records whether node `id` has answered.
+    pub(super) fn set_up(&mut self, id: usize, is_up: bool) {
+        self.0
+            .insert(format!("up{{job=\"queue\",instance=\"{id}\"}}"), u8::from(is_up).to_string());
+    }
+
     /// Adds those metrics on the page of node `id` that the rules name.
     pub(super) fn add(&mut self, id: usize, page: &str) {
         let rules = fs::read_to_string(RULES).expect("it is in the repository");
