@@ -86,18 +86,22 @@ fn the_metrics_follow_the_leader_and_a_failure() {
 fn an_election_is_counted_once_and_a_hand_over_is_not() {
     check(0..1, |world| async move {
         let (group, [first, one, other]) = Group::formed(&world).await;
-        let sum = |name| [0, 1, 2].map(|host| metric(&world, host, name)).iter().sum::<u64>();
+        let elections = || {
+            let all = (0..3).flat_map(|host| world.node(host).expect("it runs").stats().labelled);
+            let series = all.filter(|it| it.metric.name == "chinwag_raft_group_elections_total");
+            series.map(|it| it.metric.value).sum::<u64>()
+        };
         world.node(first).expect("it runs").leave().await.expect("it leaves");
         world.restart(first).await;
         world.run_for(secs(3)).await;
         assert_eq!([one, other].map(|it| metric(&world, it, "leader_changes_total")), [1, 1]);
-        assert_eq!(sum("group_elections_total"), 0);
+        assert_eq!(elections(), 0);
 
         for count in 1..=2 {
             let [leader, ..] = group.hosts().await;
             world.now_goes_wrong().lasting(secs(3)).pause(leader);
             world.run_for(secs(6)).await;
-            assert_eq!(sum("group_elections_total"), count);
+            assert_eq!(elections(), count);
         }
     });
 }
