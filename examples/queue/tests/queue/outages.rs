@@ -65,7 +65,7 @@ impl Cluster {
         let began = self.world.now();
         let call = async |number: u32| {
             self.world.run_for(CALL_INTERVAL * number).await;
-            let id = self.world.now().as_millis() as u64;
+            let id = u64::try_from(self.world.now().as_millis()).expect("it fits");
             let result = match number % 5 {
                 0 => queue.set_limit("acme".into(), 1_000).await.map(|_| None),
                 1 => queue.done().await.map(|_| None),
