@@ -105,7 +105,7 @@ fn behind_a_firewall_that_resets_everything_nobody_dies_within_the_forgiven_paus
         let time = millis(world.choose(16_000).into());
         reject_everything(&world, count, time);
         world.run_for(secs(8)).await;
-        assert_eq!(deaths(&mut watches[0]), [], "after {time:?} behind the firewall");
+        assert!(deaths(&mut watches[0]).is_empty(), "behind the firewall for {time:?}");
         world.run_for(time.saturating_sub(secs(8))).await;
         world.calm().converges_within(secs(15)).await;
         world.run_for(secs(15)).await;
