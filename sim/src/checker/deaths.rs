@@ -45,6 +45,8 @@ pub struct Deaths {
     epochs: Vec<u64>,
     touched: Vec<Option<&'static str>>,
     touched_count: usize,
+    /// For each node, whether its address was ever taken over, or its host has moved.
+    has_lost_address: Vec<bool>,
     /// For each node, the time ranges in which a firewall rejects connections to it, in
     /// nanoseconds.
     rejected: Vec<Vec<Range<u64>>>,
@@ -76,6 +78,7 @@ impl Deaths {
             truth: vec![Truth::Absent; nodes],
             epochs: vec![0; nodes],
             touched: vec![None; nodes],
+            has_lost_address: vec![false; nodes],
             rejected: vec![Vec::new(); nodes],
             silenced: vec![Vec::new(); nodes],
             ..Self::default()
@@ -182,6 +185,7 @@ impl Deaths {
             // A story's fault between nodes may name a host that does not exist.
             let Some(silenced) = self.silenced.get_mut(node as usize) else { continue };
             silenced.push(during.clone());
+            self.has_lost_address[node as usize] |= matches!(family, "take_over" | "host_moves");
             let touched = &mut self.touched[node as usize];
             self.touched_count += usize::from(touched.is_none());
             touched.get_or_insert(family);
@@ -288,6 +292,7 @@ impl Deaths {
     /// `refusal` if that run is up or has left, except in these cases:
     ///
     /// - The member's address was taken over by another host, or its host has moved.
+    /// - The member has left, and a fault may have kept that from `observer`.
     /// - At most two nodes run, so no third can vote that the member lives (`docs/protocol.md`
     ///   §4.15.4).
     /// - Two faults overlap: a firewall rejects connections to the member, and another fault makes
@@ -296,7 +301,8 @@ impl Deaths {
         let truth = self.truth[subject as usize];
         let is_gone = !matches!(truth, Truth::Up | Truth::Left)
             || self.epochs[subject as usize] != epoch
-            || matches!(self.touched[subject as usize], Some("take_over" | "host_moves"));
+            || self.has_lost_address[subject as usize]
+            || truth == Truth::Left && self.touched[observer as usize].is_some();
         let up = self.truth.iter().filter(|&&truth| truth == Truth::Up).count();
         let looks_gone = self.rejected[subject as usize].iter().any(|rejected| {
             let ends = [subject, observer].map(|node| &self.silenced[node as usize]);
