@@ -88,7 +88,7 @@ impl Membership {
     /// Do not report other dial failures here, because they are no evidence.
     pub fn handle_refused(&mut self, now: Now, addr: impl Into<Address>) {
         let addr = SocketAddr::from(addr.into());
-        self.contact.refused();
+        self.contact.refused(self.claims.table(), addr);
         self.checks.refused(addr, now.mono + self.prober.round_trip.refusal_wait());
         self.leave.refused(&mut context!(self, now), addr);
     }

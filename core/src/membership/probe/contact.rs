@@ -11,6 +11,7 @@
 //! cut off keeps its members for minutes. This timer accuses no member. Only acks and nacks count,
 //! because a node that hears others may still not be heard.
 
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::id::NodeId;
@@ -18,8 +19,8 @@ use crate::membership::shared::context::Context;
 use crate::membership::shared::outbox::{Body, Destination, Plane};
 use crate::membership::shared::pings::{Ping, Purpose};
 use crate::membership::shared::speaker::Speaker;
-use crate::membership::table::LOCAL;
-use crate::membership::{Cause, Config, Event};
+use crate::membership::table::{LOCAL, Table};
+use crate::membership::{Cause, Config, Event, State};
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
@@ -52,8 +53,8 @@ pub(crate) struct Contact {
     last: Option<NodeId>,
     /// The sequence number shared by all pings of the latest test of whether the node is cut off.
     seq: Option<u32>,
-    /// Whether a host has refused a connection since the last ack or nack, which shows that the
-    /// network works.
+    /// Whether a suspect's host has refused a connection since the last ack or nack, which shows
+    /// that the network works.
     is_refused: bool,
 }
 
@@ -114,9 +115,11 @@ impl Contact {
         }
     }
 
-    /// Records that a host has refused a connection, which shows that the network works.
-    pub(crate) const fn refused(&mut self) {
-        self.is_refused = true;
+    /// Records that a connection to `addr` was refused. Only a suspect's address counts: a refusal
+    /// of a stale seed, or one from before the silence, says nothing about the silent members.
+    pub(crate) fn refused(&mut self, table: &Table, addr: SocketAddr) {
+        let mut suspects = table.iter().filter(|(_, record)| record.state == State::Suspect);
+        self.is_refused = self.is_refused || suspects.any(|(slot, _)| table.addr(slot) == addr);
     }
 
     /// Restarts the timer that detects being cut off, after an ack or nack from `speaker`, if that

@@ -76,6 +76,8 @@ fn s4_15_10_resets_count_only_if_another_member_answers() {
         nobody_died(&net);
         let span = known_after.end - known_after.start;
         assert!(net.run_until(span, |net| are_known_dead(net, left..5)), "{left} left");
+        net.run_for(secs(20));
+        assert!(!net.hosts[0].machine.is_cut_off(), "§4.17.4");
     }
 }
 

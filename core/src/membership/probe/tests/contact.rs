@@ -67,6 +67,9 @@ fn s4_17_the_last_node_stays_cut_off_unless_the_hosts_of_the_others_refuse() {
         net.silent.extend([addr(1), addr(2)].into_iter().filter(|_| is_silent));
         net.crash(1);
         net.crash(2);
+        // A seed that is no member refuses in both cases.
+        net.run_for(secs(5));
+        net.with(0, |machine, now| machine.handle_refused(now, addr(9)));
         assert!(net.run_until(secs(120), |net| !net.hosts[0].machine.is_joined()));
         net.run_for(secs(20));
         assert_eq!(is_cut_off(&net), is_silent);
