@@ -135,7 +135,10 @@ impl Membership {
             Effect::EndSolitude => self.end_solitude(now),
             Effect::SyncSoon(id) => self.sync.soon_with(&mut cx, id),
             Effect::MetOlder(id) => self.sync.handle_older_member(&cx, id),
-            Effect::Isolate => self.join.begin_again(&mut cx),
+            Effect::Isolate => {
+                self.join.begin_again(&mut cx);
+                self.sync.handle_isolated();
+            }
             Effect::Gossip => self.arm_gossip(now),
             Effect::Reconnect => self.reconnect.arm(&mut cx),
             Effect::Warn(slot) => {

@@ -128,6 +128,12 @@ impl AntiEntropy {
         }
     }
 
+    /// Begins a resync after the loss of the last member. The node may be cut off, and miss runs
+    /// that come and go meanwhile (§4.7.2).
+    pub(crate) const fn handle_isolated(&mut self) {
+        self.tombstones.begin_resync();
+    }
+
     /// Begins a resync if the member `id`, which was unknown, shows that this node may lack
     /// tombstones (§4.7.2). Its first exchange is due now, unless the node has completed none.
     pub(crate) fn handle_older_member(&mut self, cx: &Context<'_>, id: NodeId) {

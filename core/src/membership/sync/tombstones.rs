@@ -15,7 +15,8 @@ const FIRST_EXCHANGES: u8 = 2;
 const RESYNC_ANSWERS_MAX: u8 = 8;
 
 /// Whether this node may still lack tombstones that its peers have. It asks for whole tables in its
-/// first exchanges, and again in a *resync*, when it has met a member that it should have known.
+/// first exchanges, and again in a *resync*, when it has met a member that it should have known, or
+/// has lost all members.
 #[derive(Debug, Default)]
 pub(super) struct TombstoneSync {
     /// The number of this node's exchanges that were answered completely, up to
@@ -47,9 +48,14 @@ impl TombstoneSync {
     pub(super) fn handle_member(&mut self, table: &Table, id: NodeId) -> bool {
         let begins = oldest(table).is_some_and(|it| table.get(it).id == id);
         if begins {
-            (self.answers_left, self.has_asked_oldest) = (RESYNC_ANSWERS_MAX, false);
+            self.begin_resync();
         }
         begins
+    }
+
+    pub(super) const fn begin_resync(&mut self) {
+        self.answers_left = RESYNC_ANSWERS_MAX;
+        self.has_asked_oldest = false;
     }
 
     /// Returns the member to ask in the next regular exchange, or `None` for a random one.
