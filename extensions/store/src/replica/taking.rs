@@ -220,7 +220,9 @@ impl Replica {
         keyspace: &str,
         documents: &[(Key, Document)],
     ) -> Result<(), StorageError> {
-        let merged = self.storage()?.merge(keyspace.to_owned(), documents.to_vec());
+        // `close` waits until this handle is dropped.
+        let storage = self.storage()?;
+        let merged = storage.merge(keyspace.to_owned(), documents.to_vec());
         if let Err(error) = self.counted(self.tracked(merged).await) {
             self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
             return Err(error);
@@ -304,7 +306,8 @@ impl Replica {
         if entries.is_empty() {
             return Ok(0);
         }
-        let purged = self.storage()?.purge(keyspace.to_owned(), entries.clone());
+        let storage = self.storage()?;
+        let purged = storage.purge(keyspace.to_owned(), entries.clone());
         if let Err(error) = self.counted(self.tracked(purged).await) {
             self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
             return Err(error);
