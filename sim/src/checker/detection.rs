@@ -23,7 +23,7 @@ use super::deaths::seconds;
 use super::views::id;
 use super::{Check, Violation};
 use crate::base::clock::nanos;
-use crate::fault::{Fault, Plan};
+use crate::fault::{Fault, Plan, Timed};
 use crate::protocol::World;
 
 /// The size of the largest cluster for which the times are promised.
@@ -55,13 +55,19 @@ struct Loss {
     gap: u64,
 }
 
-/// Returns whether the times are promised for `config`. They rely on roll calls, and on a suspicion
-/// that one witness makes short.
-pub(crate) fn is_promised(config: &Config) -> bool {
-    config.nacks
-        && config.indirect_probes > 0
-        && config.confirmations <= 1
-        && !config.probes_as_published
+/// Returns whether the times are promised for `config`, after `plan`. They rely on roll calls, on a
+/// suspicion that one witness makes short, and on a cluster that is calm.
+pub(crate) fn is_promised(config: &Config, plan: &Plan) -> bool {
+    let calls_roll = config.nacks && config.indirect_probes > 0 && !config.probes_as_published;
+    calls_roll && config.confirmations <= 1 && plan.faults.iter().all(leaves_calm)
+}
+
+/// Returns whether the healthy nodes are undisturbed by `timed` once the plan is over.
+const fn leaves_calm(timed: &Timed) -> bool {
+    let fault = &timed.fault;
+    let ends_node = matches!(fault, Fault::Crash { .. } | Fault::FullPause(_) | Fault::IoBlock(_));
+    let is_setting = matches!(fault, Fault::Offset { .. } | Fault::Ipv6(_));
+    timed.until != u64::MAX || ends_node || is_setting || fault.is_operation()
 }
 
 /// Ends some healthy nodes of the calm cluster in `world`, as `seed` determines. Checks that the

@@ -216,11 +216,26 @@ fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut Ru
         ..Setup::default()
     };
     let mut world = World::new(setup, outcome.plan.clone(), scenario.seed, choices);
-    let ended = drive(scenario, &mut world, outcome);
-    (outcome.hash, outcome.tally) = (world.hash(), world.tally());
-    (outcome.applied, outcome.tape) =
-        (world.network.applied_by_family(), world.choices.take_tape());
+    let mut ended = drive(scenario, &mut world, outcome);
+    let healed_at = world.now();
+    let healed_tally = world.tally();
+    let crashes = world.oracles().deaths.detections().count();
+    let Scenario { config, seed, .. } = scenario;
+    if outcome.healed.is_some() && detection::is_promised(config, &outcome.plan) {
+        ended = detection::check(&mut world, config, &outcome.plan, *seed);
+    }
+    outcome.hash = world.hash();
+    outcome.tally = world.tally();
+    outcome.applied = world.network.applied_by_family();
+    outcome.tape = world.choices.take_tape();
     outcome.conclude(std::mem::take(&mut world.trace), &mut world, ended);
+    // The deaths that the oracle adds are no part of the scenario, unless they fail it.
+    if outcome.failure.is_none() {
+        outcome.virtual_nanos = healed_at;
+        outcome.tally = healed_tally;
+        outcome.detections.truncate(crashes);
+        outcome.trace.retain(|record| record.at <= healed_at);
+    }
 }
 
 fn drive(scenario: &Scenario, world: &mut World, outcome: &mut RunOutcome) -> Check {
@@ -237,9 +252,6 @@ fn drive(scenario: &Scenario, world: &mut World, outcome: &mut RunOutcome) -> Ch
     })?;
     if scenario.calms && !plan.forges() && !plan.parts_for_ever() && world.can_meet() {
         outcome.healed = Some(world.calm(config, *nodes, plan)?);
-        if detection::is_promised(config) && !plan.disturbs_for_ever() {
-            detection::check(world, config, plan, scenario.seed)?;
-        }
     }
     Ok(())
 }

@@ -34,13 +34,16 @@ fn s4_17_a_node_that_is_cut_off_says_so_and_is_not_ready() {
             world.run_for(secs(8)).await;
             assert_eq!(nodes[0].health(), Health::Ready, "so long a pause is forgiven");
             world.run_for(secs(2)).await;
-            assert_eq!(own_events(), [Event::CutOff]);
+            assert_eq!(own_events().first(), Some(&Event::CutOff));
+            world.run_for(secs(1)).await;
+            assert!(own_events().iter().all(|event| *event == Event::Isolated));
             let health = nodes[0].health();
             assert_eq!(
                 (health, health.is_live(), health.is_ready()),
                 (Health::CutOff, true, false)
             );
-            assert_eq!(nodes[0].view().live(), count as usize, "it has declared nobody dead");
+            let live = if count <= 17 { 1 } else { count as usize };
+            assert_eq!(nodes[0].view().live(), live, "§4.18.5");
             assert!(nodes[1..].iter().all(|node| node.health().is_ready()));
             world.run_for(secs(5)).await;
             assert_eq!(

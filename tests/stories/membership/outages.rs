@@ -8,17 +8,23 @@ use chinwag_sim::fault::{Fault, Quality};
 use chinwag_tests::keys::secret;
 use chinwag_tests::seeds;
 
-/// Starts `count` nodes, encrypted for odd seeds, and waits until their observers have connected.
+/// Starts `count` nodes in one data centre, encrypted for odd seeds. Waits until their observers
+/// have connected.
 async fn cluster(world: &World, count: u32) -> Vec<Node> {
     let is_encrypted = world.seed() % 2 == 1;
-    let configure = move |builder: chinwag::Builder<_>, _| match is_encrypted {
-        true => builder.secret(secret(1)),
-        false => builder,
+    let configure = move |builder: chinwag::Builder<_>, _| {
+        let builder = builder.data_center("eu");
+        if is_encrypted { builder.secret(secret(1)) } else { builder }
     };
     let boot = |_: &Node| Ok::<_, std::fmt::Error>(());
     let nodes = world.cluster_with(count as usize, chinwag::Config::lan(), configure, boot).await;
     world.run_for(secs(3) + millis(world.choose(10_000).into())).await;
     nodes
+}
+
+/// Returns a cluster size from 3 to 7.
+fn size_for(world: &World) -> u32 {
+    3 + u32::try_from(world.seed() % 5).expect("small")
 }
 
 /// Draws `lost` of `count` hosts. Returns the survivors, and those hosts.
@@ -99,7 +105,7 @@ fn reject_everything(world: &World, count: u32, time: Duration) {
 #[ignore = "slow"]
 fn behind_a_firewall_that_resets_everything_nobody_dies_within_the_forgiven_pause() {
     check(seeds!(quick: 4, whole: 30), |world| async move {
-        let count = 3 + world.choose(5);
+        let count = size_for(&world);
         let nodes = cluster(&world, count).await;
         let mut watches: Vec<Watch> = nodes.iter().map(Node::watch).collect();
         let time = millis(world.choose(16_000).into());
@@ -119,7 +125,7 @@ fn behind_a_firewall_that_resets_everything_nobody_dies_within_the_forgiven_paus
 #[ignore = "slow"]
 fn a_stall_of_the_whole_network_empties_every_view_unless_it_is_short() {
     check(seeds!(quick: 2, whole: 10), |world| async move {
-        let count = 3 + world.choose(5);
+        let count = size_for(&world);
         let nodes = cluster(&world, count).await;
         let mut watches: Vec<Watch> = nodes.iter().map(Node::watch).collect();
         for (time, died) in [(millis(7_500), 0), (secs(12), count as usize - 1)] {
