@@ -56,8 +56,6 @@ pub(crate) mod calm;
 pub mod clocks;
 pub mod deaths;
 #[cfg(feature = "lab")]
-pub(crate) mod detection;
-#[cfg(feature = "lab")]
 pub mod groups;
 #[cfg(feature = "lab")]
 pub mod machine;

@@ -3,5 +3,6 @@
 
 pub mod args;
 pub mod case;
+mod detection;
 pub mod explore;
 pub mod run;

@@ -17,11 +17,12 @@ use crate::checker::calm::Simulation;
 use crate::checker::deaths::{Detection, converges_within, seconds};
 use crate::checker::mutant::Mutant;
 use crate::checker::oracles::Oracles;
-use crate::checker::{Check, Violation, detection, ensure};
+use crate::checker::{Check, Violation, ensure};
 use crate::fault::Plan;
 use crate::fault::swarm;
 use crate::node::Calls;
 use crate::protocol::{EVENT_NAMES, Setup, Tally, World};
+use crate::search::detection;
 
 const SECOND: u64 = 1_000_000_000;
 

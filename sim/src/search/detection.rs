@@ -17,12 +17,12 @@ use std::time::Duration;
 use chinwag_core::membership::{Config, Planes};
 use chinwag_core::rng::Rng;
 
-use super::agreement::HostView;
-use super::calm::Simulation;
-use super::deaths::seconds;
-use super::views::id;
-use super::{Check, Violation};
 use crate::base::clock::nanos;
+use crate::checker::agreement::HostView;
+use crate::checker::calm::Simulation;
+use crate::checker::deaths::seconds;
+use crate::checker::views::id;
+use crate::checker::{Check, Violation};
 use crate::fault::{Fault, Plan, Timed};
 use crate::protocol::World;
 
@@ -57,7 +57,7 @@ struct Loss {
 
 /// Returns whether the times are promised for `config`, after `plan`. They rely on roll calls, on a
 /// suspicion that one witness makes short, and on a cluster that is calm.
-pub(crate) fn is_promised(config: &Config, plan: &Plan) -> bool {
+pub(super) fn is_promised(config: &Config, plan: &Plan) -> bool {
     let calls_roll = config.nacks && config.indirect_probes > 0 && !config.probes_as_published;
     calls_roll && config.confirmations <= 1 && plan.faults.iter().all(leaves_calm)
 }
@@ -72,7 +72,7 @@ const fn leaves_calm(timed: &Timed) -> bool {
 
 /// Ends some healthy nodes of the calm cluster in `world`, as `seed` determines. Checks that the
 /// others declare them dead in time. Does nothing in a cluster of one, or of over [`NODES_MAX`].
-pub(crate) fn check(world: &mut World, config: &Config, plan: &Plan, seed: u64) -> Check {
+pub(super) fn check(world: &mut World, config: &Config, plan: &Plan, seed: u64) -> Check {
     let nodes: Vec<u32> = world.well_views().iter().map(|&(node, _)| node).collect();
     if !(2..=NODES_MAX).contains(&nodes.len()) {
         return Ok(());
