@@ -1,17 +1,19 @@
-//! Operations on a replica whose storage does not answer.
+//! Operations on a replica whose storage answers late, or not at all.
 
 use std::convert::Infallible;
 use std::fmt::Debug;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use chinwag::{Bytes, Consistency, Health, Node};
+use chinwag::protocol::time::Instant;
+use chinwag::{Bytes, Consistency, Health, Node, NodeRuntime};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{
     Document, Entry, IsKept, Key, Keyspace, MemoryStorage, ReadError, Storage, StoreExtension,
     Version, WriteError,
 };
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use tokio::sync::RwLock;
 
 /// A storage whose reads or writes wait while the test holds their lock.
@@ -22,6 +24,32 @@ struct Hanging {
     writes: RwLock<()>,
     /// The number of merges that have begun.
     merges: AtomicUsize,
+    /// The time that a transaction takes.
+    commit_time: Mutex<Duration>,
+    /// The end of the latest transaction, which may not have begun yet.
+    busy_until: Mutex<Instant>,
+}
+
+impl Hanging {
+    fn set_commit_time(&self, time: Duration) {
+        *self.commit_time.lock().expect("no panic") = time;
+    }
+
+    /// Waits as for a group commit: for the running transaction, and then for the next one.
+    async fn commit(&self) {
+        drop(self.writes.read().await);
+        let time = *self.commit_time.lock().expect("no panic");
+        if time.is_zero() {
+            return;
+        }
+        let runtime = NodeRuntime::current();
+        let now = runtime.now().mono;
+        let latest = *self.busy_until.lock().expect("no panic");
+        let has_begun = latest < now + time;
+        let end = if has_begun { latest.max(now) + time } else { latest };
+        *self.busy_until.lock().expect("no panic") = end;
+        runtime.sleep_until(end).await;
+    }
 }
 
 impl Storage for Hanging {
@@ -48,12 +76,12 @@ impl Storage for Hanging {
 
     async fn merge(&self, keyspace: &str, all: Vec<(Key, Document)>) -> Result<(), Infallible> {
         self.merges.fetch_add(1, SeqCst);
-        drop(self.writes.read().await);
+        self.commit().await;
         self.below.merge(keyspace, all).await
     }
 
     async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Infallible> {
-        drop(self.writes.read().await);
+        self.commit().await;
         self.below.purge(keyspace, entries).await
     }
 
@@ -62,7 +90,7 @@ impl Storage for Hanging {
     }
 
     async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
-        drop(self.writes.read().await);
+        self.commit().await;
         self.below.save_mark(name, mark).await
     }
 }
@@ -153,4 +181,54 @@ fn reads_and_listings_end_at_their_timeout() {
         assert!(errors.iter().all(|it| matches!(it, ReadError::Storage(_))), "{errors:?}");
         assert_eq!(node.health(), Health::Failed);
     });
+}
+
+/// Begins a `Quorum` put three times a second for 40 s. Returns the time that the slowest took.
+async fn slowest_of_steady_puts(world: &World, keyspace: &Keyspace) -> Duration {
+    let put = async |number: u64| {
+        world.run_for(millis(333 * number)).await;
+        let began = world.now();
+        if let Err(error) = keyspace.put(number, "1", Consistency::Quorum).await {
+            assert_ne!(error.is_kept(), IsKept::No, "{error}");
+        }
+        world.now() - began
+    };
+    join_all((0..120).map(put)).await.into_iter().max().expect("there are puts")
+}
+
+#[test]
+#[ignore = "slow"]
+fn on_a_slow_disk_writes_end_at_their_timeout() {
+    for commit_time in [secs(3), secs(4), secs(8)] {
+        check(0..1, move |world| async move {
+            let (_, storage, own, _) = cluster(&world).await;
+            storage.set_commit_time(commit_time);
+            let slowest = slowest_of_steady_puts(&world, &own).await;
+            assert!(slowest <= millis(5_010), "{slowest:?} with commits of {commit_time:?}");
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_is_unready_for_as_long_as_its_disk_is_too_slow() {
+    let cases =
+        [(millis(1_500), Health::Ready), (secs(4), Health::Joining), (secs(8), Health::Failed)];
+    for (commit_time, health) in cases {
+        check(0..1, move |world| async move {
+            let (node, storage, own, _) = cluster(&world).await;
+            storage.set_commit_time(commit_time);
+            // The watch outlasts the puts, as when an unready node gets no more calls.
+            let watch = async {
+                world.run_for(secs(10)).await;
+                for _ in 0..140 {
+                    assert_eq!(node.health(), health, "with commits of {commit_time:?}");
+                    world.run_for(millis(500)).await;
+                }
+            };
+            join(slowest_of_steady_puts(&world, &own), watch).await;
+            storage.set_commit_time(Duration::ZERO);
+            node.ready(secs(20)).await.expect("it recovers");
+        });
+    }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chinwag::Node;
 
 use super::Replica;
+use super::stall::STALL_MAX;
 use crate::model::lock;
 use crate::roster::join;
 use crate::storage::any::StorageError;
@@ -15,10 +16,6 @@ const NAME: &str = "store";
 
 /// The time between two writes that find out whether a storage that has failed works again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The time without a completed write after which a storage has failed. A transaction of redb has
-/// two or three syncs, so this forgives syncs of 1.5 s.
-const STALL_MAX: Duration = Duration::from_secs(5);
 
 /// The way in which a replica has ended while its node goes on.
 #[derive(Clone, Copy)]
@@ -34,7 +31,8 @@ impl Replica {
     pub(crate) fn report_to(self: &Arc<Self>, node: &Node) {
         self.condition.get_or_init(|| node.condition(NAME));
         self.report();
-        let (replica, runtime) = (self.clone(), node.runtime());
+        let runtime = node.runtime();
+        let replica = self.clone();
         node.spawn(async move {
             while replica.node().is_ok() {
                 runtime.sleep(PROBE_INTERVAL).await;
@@ -45,9 +43,9 @@ impl Replica {
         });
     }
 
-    /// Records a stall as a failure, and clears a failure once a write succeeds. Waits for as long
-    /// as the disk hangs.
-    async fn check_storage(&self) {
+    /// Records a stall as a failure, and clears a failure once a write succeeds in time. Waits for
+    /// as long as the disk hangs.
+    async fn check_storage(self: &Arc<Self>) {
         let local = self.me;
         let stall = self.stall(STALL_MAX);
         if let Some(error) = &stall {
@@ -55,23 +53,30 @@ impl Replica {
             self.counters().storage_errors += 1;
             self.report_failure(error);
         }
-        if self.storage_failure().is_none() {
-            return;
-        }
-        self.keep_advertised();
-        if self.probe_storage().await.is_ok() {
-            *lock(&self.failure) = None;
+        while self.storage_failure().is_some() {
             self.keep_advertised();
-            if stall.is_some() {
-                tracing::info!(target: "chinwag::store", %local, "the storage works again");
+            let Ok(took) = self.probe_storage().await else { return };
+            if took < STALL_MAX {
+                *lock(&self.failure) = None;
+                self.keep_advertised();
             }
+        }
+        if stall.is_some() {
+            tracing::info!(target: "chinwag::store", %local, "the storage works again");
+        }
+        if self.is_storage_slow() && self.is_storage_idle() {
+            // The probe has a task of its own, so that this one still notices if it hangs.
+            let replica = self.clone();
+            self.runtime().spawn(async move { replica.probe_storage().await });
         }
     }
 
-    /// Saves a mark again, unchanged.
-    async fn probe_storage(&self) -> Result<(), StorageError> {
+    /// Saves a mark again, unchanged. Returns the time that the storage took.
+    async fn probe_storage(&self) -> Result<Duration, StorageError> {
         let _saving = self.saving.lock().await;
-        self.tracked(self.storage()?.save_mark(join::MARK, self.state().join.to_mark())).await
+        let began = self.runtime().now().mono;
+        self.tracked(self.storage()?.save_mark(join::MARK, self.state().join.to_mark())).await?;
+        Ok(self.runtime().now().mono.since(began))
     }
 
     pub(super) fn report_failure(&self, error: &StorageError) {
@@ -88,6 +93,7 @@ impl Replica {
         let Some(condition) = self.condition.get() else { return };
         match self.storage_failure() {
             Some(error) => condition.set_failed(error.to_string()),
+            None if self.is_storage_slow() => condition.set_waiting("its disk is too slow"),
             None if self.is_ready() => condition.set_ready(),
             None if !self.config.may_found && !self.state().roster().exists() => {
                 condition.set_waiting("it has not found the store, and `may_found` is off");

@@ -227,7 +227,8 @@ impl Replica {
     pub(crate) fn keep_advertised(&self) {
         let Ok(node) = self.node() else { return };
         let is_advertised = lock(&self.is_advertised);
-        let (key, value) = (members::KEY, self.entry_value());
+        let key = members::KEY;
+        let value = self.entry_value();
         if !*is_advertised || node.members().local().metadata.get(key) == Some(value) {
             return;
         }

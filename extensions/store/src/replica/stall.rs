@@ -1,4 +1,5 @@
-//! Notices a storage that has stopped answering, and ends the waits for it (PROTOCOL.md §6.1.5).
+//! Notices a storage that is hung or too slow, and ends the waits for it (PROTOCOL.md §6.1.5,
+//! §6.1.6).
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -10,12 +11,18 @@ use super::Replica;
 use crate::model::lock;
 use crate::storage::any::StorageError;
 
+/// The longest time that a working storage takes for a write. A transaction has up to three syncs,
+/// so this forgives syncs of 1.5 s.
+pub(super) const STALL_MAX: Duration = Duration::from_secs(5);
+
 /// The writes that wait for the storage.
 #[derive(Default)]
 pub(super) struct Writes {
     count: usize,
     /// The time since which writes have waited and none has completed.
     stuck_since: Option<Instant>,
+    /// Whether writes complete, but too late for their callers.
+    are_slow: bool,
 }
 
 /// A guard that counts one write in [`Writes`].
@@ -44,11 +51,34 @@ impl Replica {
     /// Awaits `write`, which is a call of the storage, and records its progress.
     pub(super) async fn tracked<T>(&self, write: impl Future<Output = T>) -> T {
         let runtime = self.runtime();
-        let _waiting = Waiting::begin(&self.writes, runtime.now().mono);
+        let began = runtime.now().mono;
+        let _waiting = Waiting::begin(&self.writes, began);
         let result = write.await;
-        let now = runtime.now().mono;
-        lock(&self.writes).stuck_since = Some(now);
+        self.note_completed(began, runtime.now().mono);
         result
+    }
+
+    fn note_completed(&self, began: Instant, now: Instant) {
+        let took = now.since(began);
+        let mut writes = lock(&self.writes);
+        writes.stuck_since = Some(now);
+        // Under load a write takes twice as long, because it waits for the running transaction.
+        if took < STALL_MAX / 2 {
+            writes.are_slow = false;
+        } else if took >= STALL_MAX && !writes.are_slow {
+            writes.are_slow = true;
+            drop(writes);
+            let local = self.me;
+            tracing::warn!(target: "chinwag::store", %local, ?took, "its disk is too slow");
+        }
+    }
+
+    pub(super) fn is_storage_slow(&self) -> bool {
+        lock(&self.writes).are_slow
+    }
+
+    pub(super) fn is_storage_idle(&self) -> bool {
+        lock(&self.writes).count == 0
     }
 
     /// Returns an error if writes have waited for `time`, and none has completed meanwhile.
@@ -82,6 +112,28 @@ impl Replica {
             }
         };
         or(async { Ok(work.await) }, stalled).await
+    }
+
+    /// Awaits a user's `write` up to its deadline `until`. As in [`Self::unless_stalled`], it never
+    /// begins if the storage is stalled.
+    pub(super) async fn write_by<T>(
+        &self,
+        until: Instant,
+        write: impl Future<Output = T>,
+    ) -> Result<T, StorageError> {
+        if let Some(error) = self.stall(self.config.timeout) {
+            return Err(error);
+        }
+        let too_late = async {
+            let runtime = self.runtime();
+            runtime.sleep_until(until).await;
+            if runtime.has_ended() {
+                // The write itself reports that the store is closed.
+                return std::future::pending().await;
+            }
+            Err(StorageError::new(Hung::TooLate))
+        };
+        or(async { Ok(write.await) }, too_late).await
     }
 
     /// Awaits `read` of the storage for at most `timeout`. A longer read is a failure of the

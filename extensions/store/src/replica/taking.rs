@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use chinwag::protocol::time::WallTime;
+use chinwag::protocol::time::{Instant, WallTime};
 use chinwag::{Bytes, NodeId, Timestamp};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -115,18 +115,19 @@ impl Replica {
 
     /// Assigns versions to a local user's `values`, and stores them durably (PROTOCOL.md
     /// §6.2.2). Then calls `kept` with the documents, even if the user has stopped waiting. In that
-    /// case the result of `kept` is dropped.
+    /// case, and after the deadline `until`, the result of `kept` is dropped.
     pub(crate) async fn write<T: Send + 'static>(
         self: &Arc<Self>,
         keyspace: &str,
         values: Vec<(Key, Option<Bytes>)>,
+        until: Instant,
         kept: impl FnOnce(&[(Key, Document)]) -> T + Send + 'static,
     ) -> Result<Kept<T>, WriteError> {
         let value_of = |value: &(Key, Option<Bytes>)| value.1.as_ref().map_or(0, Bytes::len);
         let len = room_for(values.iter().map(|it| (&it.0, value_of(it))));
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
         let written = async move { replica.write_down(&keyspace, values, kept).await };
-        self.unless_stalled(self.with_room(len, written)).await??
+        self.write_by(until, self.with_room(len, written)).await??
     }
 
     /// Returns whether a batch would get its memory without a wait.

@@ -163,8 +163,8 @@ impl Keyspace {
         let (shared, replica) = (&self.shared, &self.shared.replica);
         let keyspace = self.clone();
         let kept = |documents: &[_]| Rest::new(keyspace, documents);
-        let (origin, documents, rest) = replica.write(&self.name, values, kept).await?;
         let until = node.now().mono + shared.config.timeout;
+        let (origin, documents, rest) = replica.write(&self.name, values, until, kept).await?;
         Ok((Stored { node, until, origin, documents }, rest))
     }
 }
