@@ -27,6 +27,13 @@ impl World {
         self.hosts.iter().filter_map(|host| host.machine.as_ref())
     }
 
+    /// Returns the nanoseconds between the earliest and the latest wall clock of healthy nodes.
+    pub(crate) fn clock_skew(&self) -> u64 {
+        let well = self.hosts.iter().filter(|host| host.is_well());
+        let walls = well.map(|host| host.clock.read(self.now).wall.as_nanos());
+        walls.clone().max().unwrap_or(0) - walls.min().unwrap_or(0)
+    }
+
     /// Returns how many of the first `observers` nodes have `subject` in their view.
     pub fn seen_by(&self, observers: u32, subject: u32) -> usize {
         let machines =

@@ -8,12 +8,14 @@
 //! | deaths up to a second apart, from the last | `pause_forgiven` + 7 × `probe_interval` | 15 s |
 //!
 //! The kill of a whole data centre of three or more gets the time of silence, because no other one
-//! watches its connections (`docs/protocol.md` §4.15.1). Silence gets the longest time if wall
-//! clocks disagree, because a member may then go without a probe for some turns (§4.3).
+//! watches its connections (`docs/protocol.md` §4.15.1). Silence gets the longest time while wall
+//! clocks are so far apart that nodes reject each other's timestamps. A member may then go without
+//! a probe for some turns (§4.3).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chinwag_core::clock::DRIFT_MAX_DEFAULT;
 use chinwag_core::membership::{Config, Planes};
 use chinwag_core::rng::Rng;
 
@@ -72,15 +74,15 @@ const fn leaves_calm(timed: &Timed) -> bool {
 
 /// Ends some healthy nodes of the calm cluster in `world`, as `seed` determines. Checks that the
 /// others declare them dead in time. Does nothing in a cluster of one, or of over [`NODES_MAX`].
-pub(super) fn check(world: &mut World, config: &Config, plan: &Plan, seed: u64) -> Check {
+pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
     let nodes: Vec<u32> = world.well_views().iter().map(|&(node, _)| node).collect();
     if !(2..=NODES_MAX).contains(&nodes.len()) {
         return Ok(());
     }
     let mut rng = Rng::new(seed);
     let losses = draw_losses(nodes, &mut rng);
-    let within = time_allowed(world, config, plan, &losses);
     settle(world, config)?;
+    let within = time_allowed(world, config, &losses);
     // The deaths fall on any phase of the probe schedule.
     world.run_until(world.now() + rng.below_u64(nanos(5 * config.probe_interval)))?;
     for loss in &losses {
@@ -128,26 +130,16 @@ fn draw_losses(mut nodes: Vec<u32>, rng: &mut Rng) -> Vec<Loss> {
 }
 
 /// Returns the nanoseconds from the last of `losses` within which all of them must be known.
-fn time_allowed(world: &World, config: &Config, plan: &Plan, losses: &[Loss]) -> u64 {
+fn time_allowed(world: &World, config: &Config, losses: &[Loss]) -> u64 {
     let are_together = losses.iter().all(|loss| loss.gap == 0);
     let are_killed = losses.iter().all(|loss| loss.end == End::Killed);
     let counts_refusals = config.refusals && config.planes == Planes::Both;
     if are_together && are_killed && counts_refusals && !loses_center(world, losses) {
         return nanos(2 * config.probe_interval);
     }
-    let clocks_agree = !plan.faults.iter().any(|timed| skews_clock(&timed.fault));
+    let clocks_agree = world.clock_skew() <= nanos(DRIFT_MAX_DEFAULT);
     let intervals = if are_together && clocks_agree { 3 } else { 7 };
     nanos(config.pause_forgiven + intervals * config.probe_interval)
-}
-
-const fn skews_clock(fault: &Fault) -> bool {
-    matches!(
-        fault,
-        Fault::Clock { .. }
-            | Fault::Offset { .. }
-            | Fault::RestartBehind { .. }
-            | Fault::Suspend { wall_stops: true, .. }
-    )
 }
 
 /// Returns whether `losses` are all members of a data centre that watches only itself.
@@ -182,7 +174,7 @@ mod tests {
                 let choices = Box::new(Seeded::new(seed));
                 let mut world = World::new(setup, Plan::default(), seed, choices);
                 world.run_until(nanos(Duration::from_secs(5))).expect("nothing goes wrong");
-                let outcome = check(&mut world, &config, &Plan::default(), seed);
+                let outcome = check(&mut world, &config, seed);
                 outcome.is_err_and(|violation| violation.oracle == "detection")
             };
             (0..10).filter(fails).count()

@@ -223,7 +223,7 @@ fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut Ru
     let crashes = world.oracles().deaths.detections().count();
     let Scenario { config, seed, .. } = scenario;
     if outcome.healed.is_some() && detection::is_promised(config, &outcome.plan) {
-        ended = detection::check(&mut world, config, &outcome.plan, *seed);
+        ended = detection::check(&mut world, config, *seed);
     }
     outcome.hash = world.hash();
     outcome.tally = world.tally();
