@@ -1,5 +1,4 @@
-//! The rules of `docs/protocol.md` §3, each cited by the test that holds it, and the defects of
-//! others' clocks.
+//! The rules of `docs/protocol.md` §3, and known defects of other hybrid clocks.
 
 extern crate std;
 
@@ -30,7 +29,7 @@ fn count(n: u32) -> NonZeroU32 {
     NonZeroU32::new(n).unwrap()
 }
 
-/// What a timestamp prints as is read back, and no other text is a timestamp.
+/// Parsing accepts exactly the strings that a timestamp prints as.
 #[test]
 fn a_timestamp_is_read_as_it_is_printed() {
     for value in [0, 1, 4_095, 4_096, 0x0123_4567_89ab_cdef, Timestamp::MAX.get(), u64::MAX] {
@@ -85,7 +84,7 @@ fn rule_3_2_stamps_are_ordered_by_time_and_then_by_node() {
 
 #[test]
 fn rule_3_3_a_tick_is_the_greater_of_last_plus_one_and_the_wall() {
-    // (wall in µs, the stamp expected), one clock.
+    // Each row has the wall time in µs and the expected stamp. All rows use one clock.
     let table = [
         (10, raw(10, 0)), // the wall leads
         (10, raw(10, 1)), // it stands still
@@ -172,7 +171,7 @@ fn rule_3_6_at_the_end_of_time_the_clock_stays_and_neither_wraps_nor_panics() {
         for beyond in [u64::MAX, Timestamp::MAX.get() + 1].map(Timestamp::from_raw) {
             assert!(shared.observe(past, beyond).is_err() && pure.observe(past, beyond).is_err());
         }
-        // The first bound is the end itself; past it there is none to give.
+        // The first bound is already `Timestamp::MAX`, so no later bound follows.
         assert_eq!(shared.persist_bound(past), Some(Timestamp::MAX));
         assert_eq!(shared.persist_bound(past), None);
     }
@@ -192,8 +191,7 @@ fn rule_3_6_a_range_over_the_end_is_capped_and_the_clock_does_not_wrap() {
     );
 }
 
-/// What a schedule may do to a clock: a mix of ordinary and hostile values, the wall walking and
-/// jumping.
+/// A schedule mixes ordinary and hostile values, while the wall clock advances and jumps.
 #[test]
 fn rule_3_3_to_3_6_the_shared_clock_is_the_pure_one_under_any_schedule() {
     for seed in 0..200 {
@@ -263,7 +261,7 @@ fn rule_3_2_stamps_are_unique_and_rise_on_each_of_four_threads() {
         let mut stamps = Vec::new();
         let mut at = TODAY;
         while stamps.len() < 20_000 {
-            // All threads see the same few microseconds, so CAS, fetch_max and fetch_add meet.
+            // All threads see the same few microseconds, so CAS, fetch_max and fetch_add race.
             at = (at + rng.below_u64(3)).saturating_sub(rng.below_u64(2));
             match rng.below(8) {
                 0 => stamps.extend(clock.reserve(wall(at), count(1 + rng.below(16)))),
@@ -294,13 +292,12 @@ struct Site {
     clock: Hlc,
     offset: u64,
     rate_ppm: u64,
-    /// For each site, how many of its events are in this site's past: a vector clock, the
-    /// definition of "hb".
+    /// A vector clock: for each site, the number of its events that are in this site's past.
     past: [u32; SITES],
 }
 
 const SITES: usize = 5;
-/// The widest that the sites' wall clocks come apart.
+/// The largest difference between the sites' wall clocks.
 const SKEW_MICROS: u64 = 40_000;
 
 impl Site {
@@ -315,7 +312,7 @@ impl Site {
         self.past[me] += 1;
         let stamp = self.clock.tick(now);
         assert!(stamp >= Timestamp::at(now));
-        // One microsecond for the few stamps that share the last one.
+        // The extra microsecond allows for the logical counter.
         assert!(self.clock.ahead(now) <= Duration::from_micros(SKEW_MICROS + 1));
         (stamp, self.past)
     }
@@ -398,7 +395,7 @@ fn rule_3_9_the_persisted_bound_is_ahead_of_every_stamp_and_peers_accept_it() {
     }
     // 10 s of wall time at one bound per half window (125 ms), and not one for each call.
     assert!((70..=100).contains(&writes), "{writes} bounds in 10 s");
-    // The wall clock steps back an hour while the node is down: nothing is given twice.
+    // The wall clock steps back an hour while the node is down: no stamp may repeat.
     assert!(SharedHlc::resume(persisted, DRIFT).tick(wall(at - 3_600_000_000)) > clock.last());
     // It restarts in no time at all: a peer whose wall clock agrees accepts its first stamp.
     let first = SharedHlc::resume(persisted, DRIFT).tick(wall(at));
@@ -431,7 +428,7 @@ fn defect_datacake_one_remote_stamp_kills_the_clock() {
         assert!(next > last);
         last = next;
     }
-    // Dragged by `drift_max` and its own stamps, 4,096 to the microsecond, and by nothing else.
+    // The lead is exactly `drift_max`, plus 1 µs for every 4,096 stamps issued.
     assert_eq!(clock.ahead(wall(TODAY)), Duration::from_micros(500_000 + 49));
 }
 

@@ -148,8 +148,8 @@ fn s4_9_5_a_copied_hello_takes_no_calls() {
     }
 }
 
-/// A node that has restarted with a clock that is behind asks for the table, and the answer does
-/// not go to the run before it, whose connection seems to be there.
+/// A restarted node has a lower epoch because its clock is behind. Its table request is answered on
+/// its own connection, although that of its previous run still seems open.
 #[test]
 fn s4_9_5_an_answer_goes_back_over_the_connection_of_the_run_that_asked() {
     let mut table = Table::of(1);

@@ -18,7 +18,7 @@ fn hear(view: &mut View, received: &Snapshot) -> Vec<Event> {
     chunks.collect()
 }
 
-/// What the events say, folded over what was there before, is the view.
+/// Returns the members that result from applying `events` to `before`.
 fn folded(before: &Snapshot, events: &[Event]) -> Vec<Member> {
     let mut members: BTreeMap<_, _> =
         before.members().iter().map(|member| (member.id, member.clone())).collect();
@@ -114,7 +114,7 @@ fn whatever_comes_the_view_stays_whole() {
             assert!(view.snapshot().members().is_sorted_by_key(|member| member.id));
         }
     }
-    // A later version says more of each member.
+    // A later version adds fields to each member.
     let mut later = vec![BEGINS | ENDS];
     let mut reader = Reader::new(&chunk[1..]);
     while let Some(record) = reader.slice() {

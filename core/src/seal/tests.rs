@@ -185,7 +185,7 @@ fn s2_6_a_datagram_is_for_one_node_of_one_cluster() {
 fn s2_9_a_datagram_is_opened_once_and_a_replay_is_not_decrypted() {
     let (mut one, mut two) = (node(1, 0), node(2, 0));
     let datagrams: Vec<_> = (0..2_000).map(|_| sealed(&mut one, 2, 1)).collect();
-    // In another order, but none behind the newest by a whole window.
+    // The datagrams are reordered by less than the replay window.
     for pair in datagrams.chunks(500) {
         for datagram in pair.iter().rev() {
             assert!(open(&mut two, datagram, 1).is_ok());
@@ -207,8 +207,8 @@ fn s2_9_what_was_sealed_before_this_run_proves_nothing() {
     let opened = open(&mut restarted, &recorded, 10).expect("its tag is good");
     assert!(!opened.is_proven());
     assert_eq!((restarted.sessions(), restarted.stats().unproven), (0, 1));
-    // Later ones of the same session do. The recorded one does not ride in on them, and once it
-    // was refused it is not decrypted again.
+    // A fresh datagram proves the session. The recorded one is still refused, and is not decrypted
+    // again after that.
     assert!(open(&mut restarted, &sealed(&mut one, 2, 11), 11).unwrap().is_proven());
     assert_eq!(open(&mut restarted, &recorded, 11), Err(Refusal::Replayed));
     let decrypted = restarted.crypto().opened.get();
@@ -239,7 +239,7 @@ fn s2_9_what_is_forgotten_is_not_a_way_in() {
     let mut first = node(1, 0);
     let recorded = sealed(&mut first, 2, 1);
     assert!(open(&mut two, &recorded, 1).unwrap().is_proven());
-    // Another draw of the salt for each: sessions without end.
+    // Each new salt starts another session, until `SESSIONS_MAX` is exceeded.
     for draw in 0..SESSIONS_MAX as u64 {
         let crypto = RustCrypto::default();
         let mut other = Seal::new(crypto, CLUSTER, NodeId::new(1), &SECRET, stamp(0));

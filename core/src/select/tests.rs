@@ -69,8 +69,8 @@ fn any_sizes(rng: &mut Rng) -> Vec<usize> {
     (0..=rng.index(8)).map(|dc| rng.index(largest) + usize::from(dc == 0)).collect()
 }
 
-/// The contract, written down a second time: how many of each data centre a level needs, by its
-/// definition.
+/// Checks a selection against an independent model of how many members each level needs per data
+/// centre.
 fn check(name: &str, sizes: &[usize], level: Consistency, got: &Result<Vec<NodeId>, SelectError>) {
     let total: usize = sizes.iter().sum();
     let required = match level {
@@ -128,7 +128,7 @@ fn every_selector_keeps_the_contract_on_any_topology() {
         let sizes = any_sizes(&mut rng);
         let on = topology(&sizes);
         for (name, selector) in selectors(seed) {
-            // Mixed levels on one topology, as datacake's refusals need it.
+            // Mix levels on one topology, which is how datacake's selector comes to refuse wrongly.
             for _ in 0..30 {
                 let level = Consistency::EVERY[rng.index(8)];
                 let mut picks: Picks = (0..rng.index(12)).map(|_| node(7, 999)).collect();
@@ -147,7 +147,7 @@ fn every_selector_keeps_the_contract_on_any_topology() {
     assert!(refused > 100, "infeasible levels were hardly tried: {refused}");
 }
 
-/// A level and, of datacake's tests, what it expects: how many others, or the error.
+/// Each row has the data centres' sizes, a level, and the expected number of other members.
 #[test]
 fn the_levels_mean_what_datacakes_tests_expect() {
     use Consistency::*;
@@ -182,7 +182,7 @@ fn the_levels_mean_what_datacakes_tests_expect() {
     for (sizes, level) in refused {
         assert!(pick(&Spread, &topology(sizes), level).is_err(), "{level:?} on {sizes:?}");
     }
-    // Who, on a fresh [3, 2, 1].
+    // Check the exact picks on a fresh topology.
     let on = topology(&[3, 2, 1]);
     assert_eq!(spread(&on, EachQuorum), [node(0, 1), node(1, 0), node(1, 1), node(2, 0)]);
     assert_eq!(spread(&topology(&[3, 2, 1]), LocalQuorum), [node(0, 1)]);
@@ -390,7 +390,7 @@ fn a_part_has_its_own_majorities_and_owners_and_the_loads_of_the_whole() {
     assert_eq!(part.load(node(1, 1)).unwrap().outstanding(), 1);
     drop(call);
     assert!(!part.has_local());
-    // Two of three, and one of one: the local node has no share in them.
+    // A quorum is two of three, and a local quorum one of one. The local node does not count.
     assert_eq!(spread(&part, Consistency::Quorum).len(), 2);
     assert_eq!(spread(&part, Consistency::LocalQuorum), [node(0, 1)]);
     let mut owners = Picks::new();
@@ -400,7 +400,7 @@ fn a_part_has_its_own_majorities_and_owners_and_the_loads_of_the_whole() {
     }
     let error = SelectError::NotEnoughNodes { live: 3, required: 4 };
     assert_eq!(Rendezvous::new(b"").owners(&part, 4, &mut owners), Err(error));
-    // Turns go on from part to part, and nobody is left in an empty one.
+    // A rebuilt part continues the rotation. An empty part selects no member.
     let first = spread(&part, Consistency::One);
     assert_ne!(spread(&whole.part(Some(&part), is_odd), Consistency::One), first);
     assert_eq!(spread(&whole.part(None, |_| false), Consistency::Quorum), []);
@@ -441,7 +441,7 @@ fn owners_across_data_centers_share_one_only_where_they_must() {
         let error = SelectError::NotEnoughNodes { live: total, required: total + 1 };
         assert_eq!(owners_across(key, &on, total + 1), Err(error));
 
-        // A member that goes takes no key from the others.
+        // Removing a member moves only that member's keys.
         let rest = on.part(None, |id| id != other);
         let after = owners_across(key, &rest, count.min(total - 1)).unwrap();
         assert!(all[..count].iter().all(|id| *id == other || after.contains(id)), "{sizes:?}");
@@ -537,7 +537,7 @@ fn a_key_picks_the_same_members_on_every_node_and_in_every_version() {
             selector.owners(&on, 3, &mut here).unwrap();
             assert!(at == 0 || here == owners, "key {key}");
             owners = here;
-            // A selection is the same ranking without the node that asks.
+            // A selection follows the ranking of owners, but skips the local node.
             let picks = pick(&selector, &on, Consistency::Two).unwrap();
             let mut expected: Vec<_> =
                 owners.iter().copied().filter(|id| *id != local).take(2).collect();

@@ -1,5 +1,4 @@
-//! Fields (`docs/protocol.md` §2.1): every writer against its reader, and everything that is not a
-//! field.
+//! Fields (`docs/protocol.md` §2.1): every writer against its reader, and invalid encodings.
 
 extern crate std;
 
@@ -16,8 +15,8 @@ fn put_with(put: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     bytes
 }
 
-/// `bytes` is exactly one field with `value`: it reads back, leaves what follows, and no part of it
-/// reads at all.
+/// Checks that `bytes` decodes to `value` without consuming later bytes, and that no prefix
+/// decodes.
 fn is_one_field<T: PartialEq + core::fmt::Debug>(
     bytes: &[u8],
     value: &T,
@@ -117,8 +116,8 @@ fn a_value_has_one_varint() {
     for bytes in long_forms {
         assert_eq!(Reader::new(bytes).varint(), None, "{bytes:02x?} has a shorter form");
     }
-    // Whatever is read is what would have been written: over all of one and two bytes, and random
-    // longer ones.
+    // Every accepted encoding must be canonical. Try all inputs of two bytes, and random longer
+    // ones.
     let mut rng = Rng::new(2);
     let shorts = (0..=u16::MAX).map(|pair| pair.to_le_bytes().to_vec());
     let longs = core::iter::repeat_with(|| {
@@ -159,7 +158,7 @@ fn slices_are_a_length_and_the_bytes() {
         is_one_field(&bytes, &content, |reader| reader.slice().map(<[u8]>::to_vec));
     }
     assert_eq!(put_with(|out| put::slice(out, b"abc")), b"\x03abc");
-    // A length that promises 4 GiB costs nothing and gives nothing.
+    // A declared length of 4 GiB is refused without allocating.
     assert_eq!(Reader::new(&[0xff, 0xff, 0xff, 0xff, 0x0f, 1, 2, 3]).slice(), None);
     assert_eq!(Reader::new(&[0x81, 0x00, 7]).slice(), None, "the length has a shorter form");
 }

@@ -172,10 +172,9 @@ impl Claims {
     /// Handles another node's report that a live member is dead, by suspecting the member instead
     /// (§4.5.1).
     ///
-    /// An alive member is suspected for the minimum time and pinged at once, so that it can refute
-    /// (defect D11 of other implementations, which declare it dead unasked). A running suspicion is
-    /// only shortened to the minimum: one faulty node may have gossiped suspicion and death
-    /// together.
+    /// An alive member is suspected for the minimum time and pinged at once, so that it can refute.
+    /// A running suspicion is only shortened to the minimum: one faulty node may have gossiped
+    /// suspicion and death together.
     fn doubt(
         &mut self,
         inputs: &mut ClaimInputs<'_>,

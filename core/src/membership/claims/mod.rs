@@ -280,8 +280,8 @@ impl Claims {
         if is_long_gone || (!is_live && update.age.is_none()) {
             return;
         }
-        // §4.9.4: once a tombstone is forgotten, an old claim could revive its member (defect D8 of
-        // other implementations). §4.1.1: a full table admits only members that answer.
+        // §4.9.4: once a tombstone is forgotten, an old claim could revive its member. §4.1.1: a
+        // full table admits only members that answer.
         let is_full = self.table.is_full();
         let is_doubtful =
             is_full || self.table.forgotten().is_some_and(|forgotten| update.epoch <= forgotten);

@@ -53,8 +53,8 @@ impl Claims {
         }
         if claim <= own {
             // Answer an outdated accusation with the current record, or the accuser would never
-            // learn of the refutation (defect D7 of other implementations). In quarantine (§4.16),
-            // also answer a claim that the node is alive.
+            // learn of the refutation. In quarantine (§4.16), also answer a claim that the node is
+            // alive.
             changed.outcome = ClaimOutcome::Stale;
             let is_wrong = claim.state != State::Alive || own.state == State::Dead;
             if is_wrong && claim != own && self.table.local().rumor == NOWHERE {

@@ -75,7 +75,7 @@ impl Suspicions {
     }
 
     /// Starts `suspicion` for `slot`, and cancels any earlier one. An old timer could otherwise
-    /// kill a member that has refuted (defect D5 of other implementations).
+    /// kill a member that has refuted.
     pub(crate) fn start(&mut self, slot: Slot, suspicion: Suspicion) {
         self.cancel(slot);
         self.deadlines.insert((suspicion.deadline, slot));

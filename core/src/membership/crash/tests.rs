@@ -1,5 +1,5 @@
-//! Members whose hosts refuse connections (`docs/protocol.md` §4.15): the killed are known at once,
-//! and nobody who runs is declared dead.
+//! Members whose hosts refuse connections (`docs/protocol.md` §4.15): killed processes are detected
+//! at once, and no running member is declared dead.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -12,9 +12,9 @@ use crate::wire::datagram::{Message, Vote};
 
 mod outages;
 
-/// Long enough for every node to have heard datagrams of those that it observes, and for lifelines.
+/// The time in which every node opens its lifelines and hears from the members that it observes.
 const SETTLED: u64 = 5;
-/// How soon the killed are known to all.
+/// The milliseconds within which all nodes must detect a killed process.
 const AT_ONCE: u64 = 100;
 
 fn settled(seed: u64, config: Config, count: usize) -> Net {
@@ -30,7 +30,8 @@ fn is_known_dead(net: &Net, subject: usize) -> bool {
         .all(|member| member.is_some_and(|member| member.state == State::Dead))
 }
 
-/// Deaths of members that were not replaced by themselves.
+/// Returns the host and cause of each reported death, except for runs that a restart has
+/// superseded.
 fn deaths(net: &Net) -> Vec<(usize, Cause)> {
     let events = net.hosts.iter().flat_map(|host| &host.events);
     let died = events.filter_map(|(_, event)| match event {
@@ -47,14 +48,14 @@ fn unreachable_count(net: &Net) -> usize {
     events.filter(|(_, event)| matches!(event, Event::Unreachable(_))).count()
 }
 
-/// Whether `host` has accused a member before its other observers, as the tap has it.
+/// Whether the tap shows that `host` has sent an accusation to a member's other observers.
 fn has_accused(net: &Net, host: usize) -> bool {
     let sent = net.tap.iter().flatten().filter(|(from, ..)| *from == host);
     let mut messages = sent.flat_map(|(_, _, bytes)| messages(bytes));
     messages.any(|message| matches!(message, Message::Vote { vote: Vote::Dead, .. }))
 }
 
-/// Nobody is dead, nor was.
+/// Asserts that no member was declared dead.
 #[track_caller]
 fn nobody_died(net: &Net) {
     assert_eq!(deaths(net), []);
@@ -92,8 +93,7 @@ fn s4_15_4_two_survivors_always_agree_at_once() {
     }
 }
 
-/// What everybody tries first: to start a few nodes and kill one. It has joined a moment ago, and
-/// nobody has found out yet who observes it.
+/// A new user often starts a few nodes and kills one at once, before its observers are determined.
 #[test]
 fn s4_15_1_a_process_killed_right_after_its_join_is_known_at_once() {
     for (seed, count) in [(2, 3), (3, 4), (4, 5), (5, 16)] {
@@ -121,7 +121,7 @@ fn s4_15_1_a_node_observes_about_four() {
     }
 }
 
-/// §4.15.1: everybody has two observers, whatever the ids: one could accuse nobody.
+/// §4.15.1: every member has two observers for any set of ids, because a death needs two accusers.
 #[test]
 fn s4_15_1_everybody_has_two_observers() {
     for (count, seeds) in [(3, 40), (4, 20), (6, 10)] {
@@ -146,7 +146,7 @@ fn s4_15_1_everybody_has_two_observers() {
     }
 }
 
-/// §4.15.2: where the whole host is gone nobody refuses, and the death comes by silence.
+/// §4.15.2: a vanished host refuses no connections, so only failed probes detect the death.
 #[test]
 fn s4_15_2_a_host_that_vanishes_is_silent() {
     let mut net = settled(8, Config::lan(), 8);
@@ -158,7 +158,7 @@ fn s4_15_2_a_host_that_vanishes_is_silent() {
     assert!(deaths(&net).iter().all(|&(_, cause)| cause == Cause::Silence));
 }
 
-/// §4.15.2: a forged reset, or a translator that forgets: the dial succeeds.
+/// §4.15.2: after a forged reset or an expired NAT entry, the next dial succeeds.
 #[test]
 fn s4_15_2_lost_connections_alone_are_nothing() {
     let mut net = settled(9, Config::lan(), 8);
@@ -170,7 +170,8 @@ fn s4_15_2_lost_connections_alone_are_nothing() {
     assert_eq!((net.count_emitted("suspected"), unreachable_count(&net)), (0, 0));
 }
 
-/// §4.15.8: its listener has ended, or firewalls reject it, and it answers pings.
+/// §4.15.8: the member answers pings, but its listener has closed or firewalls reject connections
+/// to it.
 #[test]
 fn s4_15_8_whoever_answers_pings_is_unreachable_and_lives() {
     let mut net = settled(10, Config::lan(), 8);
@@ -199,7 +200,7 @@ fn s4_15_4_one_observer_kills_nobody() {
     nobody_died(&net);
 }
 
-/// §4.15.4: two observers find a member dead that a third one reaches: it says so.
+/// §4.15.4: two observers accuse a member. A third one still reaches it, and vetoes the death.
 #[test]
 fn s4_15_4_whoever_hears_it_has_a_veto() {
     let (mut vetoes, mut deaths_without) = (0, 0);
@@ -209,7 +210,7 @@ fn s4_15_4_whoever_hears_it_has_a_veto() {
         let lifelines = net.hosts[others[0]].machine.lifelines();
         let is_observer = lifelines.iter().any(|to| to.id == Some(id(victim)));
         net.break_connections(victim, false);
-        // All but one are behind firewalls that reject it.
+        // Firewalls reject the connections of all observers but one.
         for &other in &others[1..] {
             net.rejected.insert((other, victim));
             net.cut.insert((victim, other));
@@ -226,7 +227,8 @@ fn s4_15_4_whoever_hears_it_has_a_veto() {
     assert!(vetoes > 0 && deaths_without > 0, "{vetoes}, {deaths_without}");
 }
 
-/// §4.15.1: the firewall of another data centre rejects a host that its own reaches.
+/// §4.15.1: a firewall blocks a member for another data centre, while its own data centre still
+/// reaches it.
 #[test]
 fn s4_15_1_other_data_centres_do_not_judge() {
     let mut net = Net::new(20, Config::lan());
@@ -243,14 +245,14 @@ fn s4_15_1_other_data_centres_do_not_judge() {
     }
     net.run_for(secs(2));
     nobody_died(&net);
-    // Killed, it is known in both.
+    // Both data centres learn of a real kill.
     (net.rejected, net.cut) = Default::default();
     net.run_for(secs(20));
     net.kill(9);
     assert!(net.run_until(millis(AT_ONCE), |net| is_known_dead(net, 9)));
 }
 
-/// §4.15.2: a proxy accepts for what is down, and a port that another process has taken accepts.
+/// §4.15.2: a proxy, or another process on the same port, can accept connections for a dead member.
 #[test]
 fn s4_15_2_an_accepted_dial_is_silence() {
     let mut net = settled(21, Config::lan(), 8);
@@ -260,7 +262,7 @@ fn s4_15_2_an_accepted_dial_is_silence() {
     nobody_died(&net);
 }
 
-/// §4.15.2: without descriptors a node learns nothing, and accuses nobody.
+/// §4.15.2: a dial that fails for lack of file descriptors is no evidence against the peer.
 #[test]
 fn s4_15_2_own_errors_are_silence() {
     let mut net = settled(22, Config::lan(), 5);
@@ -270,7 +272,7 @@ fn s4_15_2_own_errors_are_silence() {
     nobody_died(&net);
 }
 
-/// A process that stands still has a kernel that goes on.
+/// The kernel of a stopped process still accepts connections.
 #[test]
 fn s4_15_2_a_stopped_process_is_silent() {
     let mut net = settled(23, Config::lan(), 8);
@@ -280,7 +282,7 @@ fn s4_15_2_a_stopped_process_is_silent() {
     nobody_died(&net);
 }
 
-/// §4.15.4: an accusation is of one run, and the next one is not hurt by it.
+/// §4.15.4: an accusation names one run, and does not affect the next run.
 #[test]
 fn s4_15_4_a_restart_at_the_same_port_is_no_victim() {
     for seed in 0..10 {
@@ -315,7 +317,7 @@ fn s4_15_6_only_some_reported_crashes_are_believed() {
     assert!(deaths(&net).iter().all(|&(host, _)| host <= 5));
 }
 
-/// §4.15.7: behind a proxy a refusal is the proxy's.
+/// §4.15.7: behind a proxy, a refused connection says nothing about the member.
 #[test]
 fn s4_15_7_it_can_be_switched_off() {
     let off = Config { refusals: false, ..Config::lan() };
@@ -324,7 +326,7 @@ fn s4_15_7_it_can_be_switched_off() {
     net.kill(4);
     net.run_for(secs(2));
     nobody_died(&net);
-    // One that has it off is not judged by others that have it on.
+    // A member with `refusals` off is also exempt from the checks of members that have it on.
     let mut net = Net::new(42, Config::lan());
     (0..4).for_each(|host| net.start(host, &[0]));
     net.config.refusals = false;
@@ -346,7 +348,7 @@ fn s4_15_3_strangers_have_no_vote() {
     let subject = Run { id: id(9), epoch: net.hosts[9].machine.local().epoch };
     for accuser in (0..30).filter(|&accuser| accuser != 9) {
         let vote = Forge::of(&net, accuser).payload(|out| encode::vote(out, subject, Vote::Dead));
-        // As a datagram, which anybody can forge.
+        // The vote arrives in a datagram, which can be forged.
         net.inject(0, addr(accuser), &vote);
     }
     assert_eq!(net.hosts[0].machine.sizes().refusals, 0);
@@ -363,8 +365,8 @@ fn s4_15_3_strangers_have_no_vote() {
     nobody_died(&net);
 }
 
-/// §4.15.5: received over a connection, such a death is believed; received by datagram, the node
-/// looks for itself.
+/// §4.15.5: a death by refusal is accepted at once over a connection. If it arrives by datagram,
+/// the node checks the member itself.
 #[test]
 fn s4_15_5_a_second_hand_refusal_is_believed_or_looked_into() {
     use crate::membership::Death;
@@ -374,7 +376,7 @@ fn s4_15_5_a_second_hand_refusal_is_believed_or_looked_into() {
         let death = Death::new(Cause::Refused, [id(1), id(2)]);
         let emitted = Forge::of(&net, 1).death(id(4), subject.epoch, subject.incarnation, &death);
         if is_dead {
-            // Without a word to those who observe it: they find out by silence.
+            // Unlike `kill`, this reports no lost connection to the observers.
             net.crash(4);
         }
         let before = net.now;
@@ -416,8 +418,7 @@ fn s4_9_11_who_had_the_address_before_is_dead_at_once() {
     }
 }
 
-/// §4.9.11: a node that was configured to advertise the address of another one takes it from
-/// nobody.
+/// §4.9.11: a node that wrongly advertises a live member's address does not displace that member.
 #[test]
 fn s4_9_11_whoever_answers_at_its_address_lives() {
     let mut net = settled(41, Config::lan(), 5);
@@ -447,7 +448,7 @@ fn s4_9_11_who_has_moved_away_lives() {
     }
 }
 
-/// §4.9.11: a node that has moved itself meanwhile has no say about its address before.
+/// §4.9.11: a node that has moved meanwhile declares no member at its old address dead.
 #[test]
 fn s4_9_11_who_has_moved_itself_declares_nobody_dead() {
     let mut net = settled(42, Config::lan(), 5);

@@ -154,7 +154,7 @@ impl Broadcasts {
 mod tests {
     use super::*;
 
-    /// §4.10: each number once, in any order, for as long as the window covers it.
+    /// §4.10: each number within the window is admitted once, in any order.
     #[test]
     fn a_window_admits_each_number_once_and_no_number_it_cannot_tell() {
         let mut window = Window::new(Epoch::new(1));

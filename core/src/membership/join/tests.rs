@@ -26,8 +26,8 @@ fn isolated(net: &Net, host: usize) -> usize {
     events.filter(|(_, event)| matches!(event, Event::Isolated)).count()
 }
 
-/// §4.8.4: seeds that refuse, and seeds that swallow what is sent, hold up nobody. Tries rotate, so
-/// the one good seed is found in one pass, wherever it is in the list.
+/// §4.8.4: refusing and silent seeds do not block a join. Tries rotate, so the one good seed is
+/// found in one pass, wherever it is in the list.
 #[test]
 fn one_good_seed_among_many_is_found_in_one_pass() {
     for (others, is_silent, limit) in [
@@ -71,7 +71,7 @@ fn every_seed_is_tried_before_one_is_tried_again() {
     }
 }
 
-/// §4.8.4: no more than so many tries are open, however many seeds are silent.
+/// §4.8.4: the number of concurrent join attempts is limited, however many seeds are silent.
 #[test]
 fn few_tries_are_open_at_once() {
     let mut net = Net::new(5, Config::lan());
@@ -118,8 +118,8 @@ fn names_are_looked_up_again_for_ever_at_a_rate_that_does_not_grow() {
     }
 }
 
-/// §4.8.1: two islands, whose names gave each half its own addresses at the start and give all of
-/// them to one node of one half later, become one cluster within two look-up intervals.
+/// §4.8.1: seed names first resolve to each half's own addresses, so two clusters form. They merge
+/// within two look-up intervals after one node resolves all addresses.
 #[test]
 #[ignore = "slow"]
 fn islands_meet_within_two_intervals() {
@@ -144,7 +144,7 @@ fn a_zone_that_everybody_has_forgotten_is_found_again() {
     let config = Config { tombstone_lifetime: secs(60), ..Config::lan() };
     let mut net = Net::converged(3, config, 6);
     for host in 0..6 {
-        // Each side's names give its own side while the other one is away.
+        // During the partition, seed names resolve only to the local side.
         net.hosts[host].seeds = if host < 3 { vec![addr(0)] } else { vec![addr(3)] };
     }
     net.partition(&[0, 1, 2], &[3, 4, 5]);
@@ -157,8 +157,8 @@ fn a_zone_that_everybody_has_forgotten_is_found_again() {
     assert!(net.run_until(net.config.seed_interval * 2, Net::is_converged));
 }
 
-/// §4.8.1: who finds nobody in the first round reports that, once, and again after it has found and
-/// lost others. A node whose only seed is itself has nobody to find.
+/// §4.8.1: a node reports its isolation once after a failed first round, and again if it later
+/// loses all members. A node whose only seed is itself reports nothing.
 #[test]
 fn a_node_that_never_joined_reports_that_it_is_alone() {
     let mut net = Net::new(1, Config::lan());
@@ -228,7 +228,8 @@ fn a_round_that_is_cut_short_reports_no_isolation() {
     assert!(net.run_until(secs(1), is_isolated));
 }
 
-/// §4.8.4: some tries begin at once, then one after the other, or when one has failed.
+/// §4.8.4: the first few attempts start together. Each further one starts after a delay or a
+/// failure.
 #[test]
 fn seeds_are_tried_a_few_at_once_and_then_one_by_one() {
     let mut bench = Bench::new(0);
@@ -287,7 +288,7 @@ fn s4_8_2_many_real_deaths_do_not_hide_the_other_side_of_a_split() {
         let mut net = Net::converged(seed, Config::lan(), 40);
         net.checks_folds = false;
         net.run_for(secs(5));
-        // The only seed is among them.
+        // The vanished hosts include the only seed.
         net.silent.extend((0..34).map(addr));
         (0..34).for_each(|host| net.crash(host));
         net.partition(&Vec::from_iter(34..37), &Vec::from_iter(37..40));
@@ -297,7 +298,8 @@ fn s4_8_2_many_real_deaths_do_not_hide_the_other_side_of_a_split() {
     }
 }
 
-/// §4.8.2, §4.5.1: the dead and the doubted are notified with Lifeguard's Buddy off, too.
+/// §4.8.2, §4.5.1: members learn that they are considered dead or suspect, even without Lifeguard's
+/// buddy system.
 #[test]
 fn the_dead_are_notified_without_buddy() {
     let mut net = Net::converged(8, Config::lan().without_lifeguard(), 6);

@@ -10,8 +10,8 @@ use crate::membership::tests::net::{Net, addr, id, millis, secs};
 use crate::membership::{Cause, Config, Event, EvictError, State};
 use crate::wire::datagram::{Message, Run, encode};
 
-/// §4.11.1, §4.11.2: a cluster that stops at once is gone at once, whether processes end as soon as
-/// they have left or not. Nobody waits for who is gone, and nobody is reported dead.
+/// §4.11.1, §4.11.2: if all nodes leave together, none waits for a departed member or is reported
+/// dead. That holds whether or not each process exits right after its leave.
 #[test]
 #[ignore = "slow"]
 fn a_whole_cluster_stops_at_once() {
@@ -56,8 +56,8 @@ fn who_leaves_during_its_join_is_never_dead() {
     }
 }
 
-/// §4.9.8, §1.3: a member that is evicted is out everywhere at once, though it answers, and stays
-/// out; it says so itself. A run that begins later is let in.
+/// §4.9.8, §1.3: an evicted run is removed from every view although it answers, and reports its own
+/// eviction. Only a later run is admitted again.
 #[test]
 fn an_evicted_run_does_not_come_back() {
     let mut net = Net::converged(61, Config::lan(), 5);
@@ -88,8 +88,8 @@ fn an_evicted_run_does_not_come_back() {
     assert!(net.run_until(secs(5), Net::is_converged));
 }
 
-/// §4.9.8: one that is cut off when it is evicted hears of it when it is back, and nobody takes it
-/// in.
+/// §4.9.8: a member that is evicted during a partition learns of that afterwards, and is not
+/// readmitted.
 #[test]
 fn an_eviction_waits_for_who_is_away() {
     let mut net = Net::converged(62, Config::lan(), 5);
@@ -168,7 +168,7 @@ fn s4_11_8_a_member_that_has_missed_a_leave_is_told_when_it_probes() {
     assert_eq!(net.emitted(0, 5), ["joined", "left"]);
 }
 
-/// §4.11.1: a farewell waits for an answer of those alone whose hosts do not refuse it.
+/// §4.11.1: a leaving node does not wait for acks from members whose hosts refuse connections.
 #[test]
 fn a_farewell_ends_with_acks_and_refusals() {
     let mut bench = Bench::new(3);
@@ -188,7 +188,7 @@ fn a_farewell_ends_with_acks_and_refusals() {
     assert_eq!((bench.out.next_event(), leave.due()), (Some(completed), None));
 }
 
-/// §4.11: with nobody left to notify, a farewell is over.
+/// §4.11: a leave completes when no member remains to be notified.
 #[test]
 fn a_whole_cluster_can_leave_at_once() {
     let mut late = 0;
@@ -204,13 +204,12 @@ fn a_whole_cluster_can_leave_at_once() {
         assert!(net.hosts.iter().all(|host| host.machine.is_done()));
         assert_eq!(net.count_emitted("died"), 0);
     }
-    // Whoever has not heard that a member has gone silent in good order asks it until the time is
-    // over.
+    // A node that has missed another member's leave waits for that member's ack until the timeout.
     assert!(late <= 6, "{late} of 120 waited for nobody");
 }
 
-/// §4.2: after `leave` a node refutes nothing, and its farewell is acknowledged by distinct
-/// members, to this run.
+/// §4.2: after `leave` a node refutes nothing. It counts one ack per member, and only for its
+/// current run.
 #[test]
 fn a_leaving_node_counts_distinct_members_and_refutes_nothing() {
     let mut net = Net::converged(23, Config::lan(), 6);
@@ -243,7 +242,7 @@ fn a_leaving_node_counts_distinct_members_and_refutes_nothing() {
     assert!(net.hosts[0].machine.is_done());
 }
 
-/// §4.11: with nobody there, a leave is done at once; with nobody answering, when its time is over.
+/// §4.11: a leave completes at once if the node is alone, and at its timeout if no member answers.
 #[test]
 fn a_leave_always_completes() {
     let completed = |net: &Net| {

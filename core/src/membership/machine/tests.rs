@@ -15,7 +15,7 @@ use crate::rng::Rng;
 use crate::wire::datagram::encode;
 use crate::wire::update::{Accusers, Update};
 
-/// §2.1: a speaker whose own tombstone is pushed out by the payload it sends is no reason to panic.
+/// §2.1: the node must not panic if a payload pushes its own sender's tombstone out of the table.
 #[test]
 fn a_payload_that_makes_its_speaker_forgotten_is_survived() {
     let config = Config { tombstones_max: 16, ..Config::lan() };
@@ -43,7 +43,8 @@ fn a_payload_that_makes_its_speaker_forgotten_is_survived() {
     assert_eq!(net.hosts[0].machine.local().incarnation, Incarnation::new(1), "refuted");
 }
 
-/// §2.1, §4.7: the same over a connection, before a table.
+/// §2.1, §4.7: a frame pushes its own sender's tombstone out of the table, and then continues with
+/// a table chunk.
 #[test]
 fn a_frame_that_makes_its_speaker_forgotten_is_survived() {
     let config = Config { tombstones_max: 16, ..Config::lan() };
@@ -91,7 +92,7 @@ fn the_longest_times_do_not_overflow() {
     net.run_for(secs(60));
 }
 
-/// §2.2, §2.3: what cannot be heard is counted by reason and changes nothing.
+/// §2.2, §2.3: an unreadable payload is counted by reason and changes nothing.
 #[test]
 fn unreadable_payloads_are_counted_by_reason() {
     let mut net = Net::converged(3, Config::lan(), 3);
@@ -129,7 +130,7 @@ fn a_stamp_from_the_future_moves_nothing() {
     assert_eq!(net.hosts[0].datagrams_sent, sent + 1, "the ping is answered");
 }
 
-/// §4.12: the table in the document is the code.
+/// §4.12: the protocol's table of presets matches the code.
 #[test]
 fn the_document_states_the_presets() {
     let document = include_str!("../../../../docs/protocol.md");
@@ -158,8 +159,7 @@ fn the_document_states_the_presets() {
     row("leave_timeout", &span(|config| config.leave_timeout));
 }
 
-/// §4.13: events nobody takes are shed with a `Lost` that says how many, and the snapshot stays
-/// right.
+/// §4.13: unread events are dropped and counted in a `Lost` event. The snapshot stays correct.
 #[test]
 fn untaken_events_are_shed_and_counted() {
     let mut net = Net::converged(19, Config::lan(), 2);

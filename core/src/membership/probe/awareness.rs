@@ -85,8 +85,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// The score reaches `max`, so timeouts stretch by `max + 1` (defect D3 of other
-    /// implementations).
+    /// The score reaches `max`, so timeouts stretch by `max + 1`.
     #[test]
     fn d3_the_score_saturates_at_its_maximum() {
         let mut awareness = Awareness::new(8);

@@ -226,9 +226,8 @@ impl Prober {
         self.rest(cx);
         let slot = slot?;
         cx.out.stats.probes_failed += 1;
-        // A failed probe worsens the score, and missing nacks worsen it again (Lifeguard §IV-A;
-        // defect D4 of other implementations). A target that others also accuse says nothing about
-        // this node.
+        // A failed probe worsens the score, and missing nacks worsen it again (Lifeguard §IV-A). A
+        // target that others also accuse says nothing about this node.
         if cx.config.probes_as_published || !is_witnessed(cx, slot) {
             self.awareness.worse();
             if misses_nacks {

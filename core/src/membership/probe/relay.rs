@@ -2,8 +2,7 @@
 //! §4.3).
 //!
 //! The request states the requester's remaining time. The nack is sent at 80 % of it, to arrive
-//! before the requester's verdict (defect D1 of other implementations, whose nack always comes too
-//! late). An ack after the nack is still forwarded, and counts.
+//! before the requester's verdict. An ack after the nack is still forwarded, and counts.
 
 use core::time::Duration;
 

@@ -79,8 +79,7 @@ fn s4_16_a_link_that_works_one_way_keeps_its_member_out_until_it_works_both_ways
     }
 }
 
-/// Two members have to accuse a node. What it said of itself in an earlier quarantine does not
-/// count.
+/// Two members have to accuse a node. Its own announcement of an earlier quarantine does not count.
 #[test]
 fn s4_16_1_the_word_of_a_node_itself_is_no_accusation() {
     for (observer, cause) in [(id(2), Some(Cause::OneWay)), (id(BAD), None)] {
@@ -124,8 +123,7 @@ fn s4_16_2_a_member_that_is_cut_off_again_and_again_stays_out() {
     assert!(net.run_until(secs(120), Net::is_converged));
 }
 
-/// Whoever is cut off together with others is not held down, however often; nor is anybody if all
-/// are cut off from each other.
+/// Repeated partitions cause no quarantine if they cut off groups, or every node from every other.
 #[test]
 #[ignore = "slow"]
 fn s4_16_2_partitions_heal_at_once() {
@@ -243,8 +241,7 @@ fn ids(ids: &[u64]) -> Vec<NodeId> {
     ids.iter().copied().map(NodeId::new).collect()
 }
 
-/// Goes through the check that is under way, with an answer to each of the first pings. Returns
-/// what is to be done after it.
+/// Runs the current check, and acks its first `answers` pings. Returns the next step.
 fn pass(fitness: &mut Fitness, inputs: FitnessInputs, answers: u32) -> Option<Step> {
     for seq in 0..PINGS {
         fitness.due()?;
@@ -302,7 +299,7 @@ fn s4_16_1_a_check_ends_when_nobody_is_left_to_be_asked_and_after_a_pause() {
     assert_eq!(fitness.due(), None);
 }
 
-/// §4.16.2: what a death means that comes after silence.
+/// §4.16.2: each death has its time, the seconds of silence before it, its cause and its observers.
 #[test]
 fn s4_16_2_whoever_dies_in_silence_again_is_flapping() {
     let (two, one) = (ids(&[1, 2]), ids(&[1]));
@@ -327,7 +324,8 @@ fn s4_16_2_whoever_dies_in_silence_again_is_flapping() {
     }
 }
 
-/// §4.16.2: the node may hear of others before it hears of itself, and a pause is no silence.
+/// §4.16.2: other messages may arrive just before a node learns of its own death. A pause does not
+/// count as silence.
 #[test]
 fn s4_16_2_the_silence_may_have_ended_a_moment_ago() {
     for (heard_again, is_paused, expected) in
@@ -368,10 +366,11 @@ fn s4_16_3_each_quarantine_takes_twice_as_long() {
     assert!(!fitness.is_in_quarantine() && !fitness.answered());
 }
 
-/// §4.16.3: a node does not stay out for ever because those who could answer are gone.
+/// §4.16.3: a quarantine ends even if all members that could answer the node's pings are gone.
 #[test]
 fn s4_16_3_whoever_has_no_cluster_left_comes_back() {
-    // Members that are held to be alive, whether a dead one is heard, and when it comes back.
+    // Columns: live members, whether a dead member is heard, and the quarantine's length in
+    // seconds.
     for (members, is_heard, back) in [(1, false, 30), (3, true, 30), (3, false, 960)] {
         let mut fitness = Fitness::default();
         assert_eq!(fitness.due(), None, "it is not in quarantine");
@@ -394,7 +393,7 @@ fn s4_16_3_whoever_has_no_cluster_left_comes_back() {
     }
 }
 
-/// §4.16.3: the time in which a node was asleep is no silence of the others.
+/// §4.16.3: a node does not count its own pause as silence of the others.
 #[test]
 fn s4_16_3_a_node_that_was_asleep_listens_before_it_comes_back() {
     let mut fitness = Fitness::default();

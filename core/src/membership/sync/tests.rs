@@ -31,7 +31,7 @@ fn a_lasting_difference_is_not_asked_about_without_end() {
     for host in 0..3 {
         net.inject(host, addr(1), &claim);
     }
-    // The rival answers whatever it is asked: its own machine.
+    // Start the rival as a real node, so that it answers pings.
     net.start_as(4, id(3), addr(50), rival, &[0]);
     net.run_for(secs(60));
     let before: Vec<u64> = net.hosts.iter().map(|host| host.machine.stats().syncs).collect();
@@ -145,7 +145,7 @@ fn a_resync_does_without_the_oldest_member() {
     }
 }
 
-/// §4.7: a node that has sent its share sends the next asker on.
+/// §4.7: a node that has reached `sync_rate_max` refers the next requester to other members.
 #[test]
 fn tables_are_sent_at_a_rate() {
     let mut net = Net::converged(25, Config { sync_rate_max: 4_096, ..Config::lan() }, 2);
@@ -165,12 +165,12 @@ fn tables_are_sent_at_a_rate() {
     assert!((2..=9).contains(&known), "the one it asked and a few more, not {known}");
 }
 
-/// §4.7: the asker gives what it had when it asked, and not what it has learnt since.
+/// §4.7: the requester sends back only the records that have not changed since its request.
 #[test]
 fn the_asker_gives_what_it_had() {
     let mut net = Net::converged(26, Config::lan(), 2);
     net.run_for(secs(30));
-    // Gossip would be faster.
+    // Block datagrams, or gossip would deliver the records first.
     net.no_datagrams = true;
     let mut forge = Forge::of(&net, 0);
     let epoch = net.hosts[0].machine.local().epoch;
@@ -197,7 +197,8 @@ fn the_asker_gives_what_it_had() {
     assert!(emitted.contains(&early) && !emitted.contains(&late), "{emitted:?}");
 }
 
-/// §4.7: an exchange is answered by whom it was asked of, and fails when its stream does.
+/// §4.7: only the member that was asked can answer an exchange. The exchange fails if its
+/// connection does.
 #[test]
 fn an_exchange_is_between_two() {
     let mut net = Net::converged(27, Config::lan(), 3);
@@ -257,8 +258,8 @@ fn a_resync_asks_for_the_whole_of_a_large_table() {
     assert_eq!(machine.sync.finer_digest(&machine.config, table), None);
 }
 
-/// §4.7.1: a finer digest goes along where differences are expected: with the first question, and
-/// after one that has taught something.
+/// §4.7.1: the finer digest is sent with the first request, and after an exchange that found
+/// differences.
 #[test]
 fn a_finer_digest_is_sent_where_differences_are_expected() {
     // An older member would begin a resync (§4.7.2).
@@ -296,10 +297,10 @@ fn exchanges_move_only_what_differs() {
     net.run_for(secs(300));
     for (host, before) in net.hosts.iter().zip(before) {
         let grown = host.machine.stats().stream_bytes_out - before;
-        // Ten digests of 512 bytes and their empty answers, asked and answered; no records.
+        // Each node sends only digests of 512 bytes and empty answers, and no records.
         assert!(grown < 40 * 700, "{grown} bytes in 300 s");
     }
-    // V3: with no gossip at all, exchanges alone carry a change to everybody.
+    // With no gossip at all, exchanges alone carry a change to everybody.
     net.hosts.iter_mut().for_each(|host| host.machine.claims.drop_rumors());
     net.loss_percent = 0;
     net.with(2, |machine, now| {

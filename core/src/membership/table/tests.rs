@@ -1,4 +1,4 @@
-//! The member table (`docs/protocol.md` §4.1) against a map that is searched.
+//! The member table (`docs/protocol.md` §4.1) against a simple map as its model.
 
 extern crate std;
 
@@ -41,7 +41,7 @@ struct Known {
     changed: u64,
 }
 
-/// What the table should hold, found by looking through all of it.
+/// The expected contents of the table.
 struct Model {
     others: BTreeMap<NodeId, Known>,
     forgotten: Option<Epoch>,
@@ -228,7 +228,7 @@ fn the_local_node_stays_out_of_every_order() {
     assert_eq!(table.digest(), &[0; BUCKETS], "who has left is not in the digest");
 }
 
-/// Equal tables have equal digests, however they came about; and what they must agree on shows.
+/// The digest does not depend on the order of insertion, and changes with each synchronised field.
 #[test]
 fn the_digest_is_of_what_is_known_and_not_of_its_history() {
     let insert_all = |order: &[u64]| {
@@ -269,7 +269,7 @@ fn the_digest_is_of_what_is_known_and_not_of_its_history() {
         let differing: Vec<_> =
             (0..BUCKETS).filter(|&bucket| digest[bucket] != base[bucket]).collect();
         assert_eq!(differing, [at], "change {which} shows in its own bucket");
-        // Dead and left are both absent; every other change shows as something else.
+        // `Dead` and `Left` give the same digest. Every other change gives a distinct one.
         assert_eq!(seen.insert(digest[at]), which != 1, "change {which}");
     }
     assert_eq!(digest_after(&|record| record.state = State::Suspect), base, "suspicions pass");

@@ -1,4 +1,4 @@
-//! What a part of the machine needs, for tests of it without the machine.
+//! A fixture for testing one component without the whole membership machine.
 
 use core::net::SocketAddr;
 

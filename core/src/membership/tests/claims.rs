@@ -1,4 +1,4 @@
-//! Claims and requests that the stories of several features make up.
+//! Forged claims and requests that the tests of several features share.
 
 use alloc::vec::Vec;
 
@@ -33,8 +33,8 @@ pub(crate) fn departure(
     }
 }
 
-/// Node 2 says that it has left, and fifteen others after it: one more, and it is forgotten. Who is
-/// no member can say no more than one (§4.9.9).
+/// Returns a payload in which node 2 and then fifteen others leave. One more tombstone displaces
+/// node 2's, and a non-member may make only one such claim (§4.9.9).
 pub(crate) fn departures(forge: &Forge, epoch: Epoch) -> Vec<u8> {
     forge.payload(|bytes| {
         encode::update(bytes, &departure(id(2), epoch, State::Left, 2, 0));
@@ -72,7 +72,7 @@ pub(crate) fn run(net: &Net, host: usize) -> Run {
     Run { id: local.id, epoch: local.epoch }
 }
 
-/// The ping under way from host 0, as the tap has it: sequence number and target.
+/// Returns the sequence number and target of host 0's current ping, from the tap.
 pub(crate) fn ping_of_host_0(net: &Net) -> Option<(u32, Run)> {
     net.tap.as_ref()?.iter().filter(|(from, ..)| *from == 0).find_map(|(_, _, bytes)| {
         messages(bytes).iter().find_map(|message| match message {

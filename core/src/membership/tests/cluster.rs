@@ -153,7 +153,7 @@ fn nodes_started_in_any_order_converge() {
         for at in (1..5).rev() {
             order.swap(at, rng.index(at + 1));
         }
-        // Hosts are numbered by the order of their start; the seed is whichever comes at its turn.
+        // Hosts start in the order of their numbers, so the seed may start after other nodes.
         let seed_host = order[0];
         for host in 0..5 {
             net.start(host, &[seed_host]);
@@ -184,7 +184,7 @@ fn connections_of_two_nodes_say_who_they_are() {
     assert_eq!(two.peer().map(StreamPeer::from), Some(expected));
 }
 
-/// §4.1, §4.13: who died or left stays in the view until it is forgotten, and an event says so.
+/// §4.1, §4.13: a departed member stays in the view until it is forgotten, and an event says so.
 #[test]
 fn the_gone_are_shown_until_they_are_forgotten() {
     let config = Config { tombstone_lifetime: secs(60), ..Config::lan() };
@@ -213,7 +213,7 @@ fn the_gone_are_shown_until_they_are_forgotten() {
     assert!(forgotten.eq([id(3), id(2)]));
 }
 
-/// A member is called by its name where people read, and by its id if it has none.
+/// Text for people shows a member's name, or its id if it has no name.
 #[test]
 fn a_member_is_called_by_its_name() {
     let mut net = Net::converged(32, Config::lan(), 2);

@@ -1,4 +1,4 @@
-//! Defects that SWIM implementations are prone to. Tests and comments name them by these labels:
+//! Defects that SWIM implementations are prone to. The names of the tests begin with these labels:
 //!
 //! - D1: a nack comes after the asker's verdict.
 //! - D2: awareness stretches the interval but not the timeout.
@@ -32,7 +32,7 @@ fn d1_nacks_arrive_before_the_verdict() {
     net.tap = Some(Vec::new());
     net.crash(5);
     let mut worst = 0;
-    // Looked at every millisecond: the next answer takes the point away again within a round trip.
+    // Sample every millisecond, because the next ack lowers the score again within a round trip.
     for _ in 0..5_000 {
         net.run_for(millis(1));
         // A failed round is followed by an answered one, so the score never gets past 1 unless a
@@ -63,7 +63,8 @@ fn d2_the_timeout_stretches_with_awareness() {
         assert_eq!(net.hosts[0].machine.awareness(), refutations);
         net.cut.insert((1, 0));
         net.tap = Some(Vec::new());
-        // The next round begins; that the pings are over shows in the one over a stream.
+        // Measure from the probe's first ping to its ping over a connection, which follows the
+        // timeout.
         let mut began = None;
         let waited = loop {
             net.run_for(millis(1));
@@ -102,7 +103,7 @@ fn d4_failures_and_missing_nacks_both_count() {
     assert_eq!(net.hosts[0].machine.awareness(), 2);
 }
 
-/// §4.5: a suspicion of a later life gets a timer of its own.
+/// §4.5: a suspicion of a later incarnation gets a timer of its own.
 #[test]
 fn d5_a_later_suspicion_has_its_own_timer() {
     let mut net = Net::converged(4, Config::lan(), 3);
@@ -159,7 +160,7 @@ fn d6_a_merge_is_no_confirmation() {
     assert_eq!(machine.claims.suspicions().get(slot).unwrap().accusers.as_slice(), [id(1)]);
 }
 
-/// §4.2: a node that hears an accusation of its earlier life answers with its present one.
+/// §4.2: a node that hears an accusation of its earlier incarnation answers with its present one.
 #[test]
 fn d7_a_stale_accusation_is_answered() {
     let mut net = Net::converged(6, Config::lan(), 3);
@@ -190,8 +191,8 @@ fn d7_a_stale_accusation_is_answered() {
     );
 }
 
-/// §4.9.4: once a tombstone is forgotten, stale word that its member lives is checked before it is
-/// believed.
+/// §4.9.4: once a tombstone is forgotten, stale gossip that its member lives is checked before it
+/// is believed.
 #[test]
 fn d8_a_forgotten_member_is_not_revived_by_stale_word() {
     let config = Config { tombstone_lifetime: secs(60), ..Config::lan() };
@@ -287,8 +288,8 @@ fn d10_the_dead_are_found_by_one_that_has_moved() {
     assert!(net.run_until(secs(30), Net::is_converged));
 }
 
-/// §4.5.1: a second-hand death of a member that is alive here is not believed before it was asked,
-/// however often it is gossiped.
+/// §4.5.1: a gossiped death does not kill an alive member before it can refute, however often it is
+/// repeated.
 #[test]
 fn d11_a_second_hand_death_is_no_verdict() {
     let mut net = Net::converged(11, Config::lan(), 5);
@@ -315,8 +316,8 @@ fn d11_a_second_hand_death_is_no_verdict() {
     assert_eq!(net.count_emitted("died"), 0);
 }
 
-/// §4.5.1: a second-hand death of a member that has been suspected here for the minimum is
-/// believed: its origin has waited.
+/// §4.5.1: a gossiped death applies at once if this node has suspected the member for the minimum
+/// time.
 #[test]
 fn d11_a_second_hand_death_ends_a_suspicion() {
     let mut net = Net::converged(12, Config { confirmations: 3, ..Config::lan() }, 5);
@@ -337,8 +338,8 @@ fn d11_a_second_hand_death_ends_a_suspicion() {
     assert_eq!(net.hosts[0].machine.get(subject.id).unwrap().state, State::Dead);
 }
 
-/// §4.5.1: one bad observer that gossips a suspicion and its verdict together kills
-/// nobody who is well.
+/// §4.5.1: one bad observer that gossips a suspicion and its verdict together kills no healthy
+/// member.
 #[test]
 fn d11_a_suspicion_and_a_death_gossiped_together_are_no_verdict() {
     let mut net = Net::converged(14, Config::lan(), 5);
@@ -359,8 +360,8 @@ fn d11_a_suspicion_and_a_death_gossiped_together_are_no_verdict() {
     assert_eq!(net.count_emitted("died"), 0);
 }
 
-/// §4.5.1: and of one who is gone, the verdict comes after the minimum, not after the whole
-/// suspicion.
+/// §4.5.1: if a suspicion and a death arrive together, a crashed member dies after the minimum
+/// suspicion time.
 #[test]
 fn d11_a_death_gossiped_too_early_leaves_the_minimum() {
     let mut net = Net::converged(15, Config::lan(), 5);

@@ -43,7 +43,7 @@ impl Forge {
         self.payload(|bytes| encode::update(bytes, update))
     }
 
-    /// A claim by the sender: an accusation in its own name, if it is one.
+    /// Returns a payload with one claim. A suspicion names the sender as its accuser.
     pub(crate) fn claim(
         &mut self,
         about: NodeId,
@@ -77,7 +77,7 @@ impl Forge {
         self.claim(about, epoch, incarnation, State::Alive, Some(at))
     }
 
-    /// That a member is dead, and why.
+    /// Returns a payload that declares a member dead, with the cause.
     pub(crate) fn death(
         &self,
         about: NodeId,
@@ -126,7 +126,7 @@ pub(crate) fn pinged(net: &Net, mark: Mark) -> Run {
     runs.find(|&run| Mark::from(run) == mark).expect("a node is pinged")
 }
 
-/// What a payload holds.
+/// Returns the messages in a payload.
 pub(crate) fn messages(bytes: &[u8]) -> Vec<Message<'_>> {
     let mut reader = Reader::new(bytes);
     Header::decode(&mut reader).unwrap();

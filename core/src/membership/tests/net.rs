@@ -1,7 +1,7 @@
 //! A hand-driven network of machines: virtual time, real wire bytes, no sockets and no sleeping.
 //!
-//! One event queue holds payloads under way; node timers are asked for. Faults are what a test
-//! sets: loss, one-way cuts, stalls. Everything follows from the seed.
+//! One event queue holds the payloads in transit, and the nodes are polled for their timers. Tests
+//! inject loss, one-way cuts and stalls. The seed determines the whole run.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -25,11 +25,11 @@ pub(crate) struct Host {
     pub(crate) machine: Membership,
     pub(crate) addr: SocketAddr,
     pub(crate) is_up: bool,
-    /// While stalled a node fires nothing and reads nothing; what comes waits.
+    /// The end of a stall. Until then the node fires no timers, and its input is queued.
     pub(crate) stalled_until: Instant,
     waiting: VecDeque<Payload>,
     pub(crate) events: Vec<(Instant, Event)>,
-    /// Events folded over an empty map.
+    /// The members that result from applying all events to an empty map.
     pub(crate) folded: BTreeMap<NodeId, Member>,
     pub(crate) seeds: Vec<SocketAddr>,
     /// When its machine wanted the addresses of its seeds.
@@ -43,20 +43,20 @@ pub(crate) struct Host {
 struct Payload {
     from: usize,
     to: SocketAddr,
-    /// Whom a stream payload is for; a stream to a restarted node is another stream.
+    /// The recipient of a stream payload. A stream does not survive its recipient's restart.
     to_id: Option<NodeId>,
     plane: Plane,
     bytes: Vec<u8>,
 }
 
-/// What a node learns of a connection.
+/// A connection event for a node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Notice {
-    /// The one with this peer has ended without a goodbye.
+    /// The connection to this peer was reset without a go-away.
     Lost(StreamPeer),
     /// The same, by an orderly close instead of a reset.
     Closed(StreamPeer),
-    /// What came of dialling this address.
+    /// The result of a dial to this address.
     Dialed(SocketAddr, Dialed),
 }
 
@@ -75,13 +75,13 @@ pub(crate) struct Net {
     pub(crate) no_datagrams: bool,
     /// Hosts to and from which no stream crosses.
     pub(crate) without_streams: BTreeSet<usize>,
-    /// Which members prove over connections who they are.
+    /// Which members authenticate their connections with certificates.
     certified: Certified,
-    /// Addresses of hosts that are gone as a whole: nobody refuses there.
+    /// Addresses of vanished hosts, which do not refuse connections.
     pub(crate) silent: BTreeSet<SocketAddr>,
     /// Pairs (from, to) between which a firewall rejects new connections.
     pub(crate) rejected: BTreeSet<(usize, usize)>,
-    /// Addresses of which a proxy accepts connections, whether anybody is there or not.
+    /// Addresses at which a proxy accepts connections, even if the node is down.
     pub(crate) proxied: BTreeSet<SocketAddr>,
     /// Hosts that have no descriptor left to dial with.
     pub(crate) exhausted: BTreeSet<usize>,
@@ -89,22 +89,21 @@ pub(crate) struct Net {
     pub(crate) slow_diallers: BTreeSet<usize>,
     /// Data centres of hosts that are not in `eu`.
     pub(crate) centers: BTreeMap<usize, &'static str>,
-    /// Addresses of which no dial ever hears anything.
+    /// Addresses to which a dial never completes.
     pub(crate) swallowed: BTreeSet<SocketAddr>,
     /// Hosts that do not know the short request of §4.7.3, as older releases.
     pub(crate) old: BTreeSet<usize>,
     /// Hosts that send their datagrams from another address than they listen at, and are reached at
     /// both.
     pub(crate) sources: BTreeMap<usize, SocketAddr>,
-    /// Nodes that nobody reaches by an address, and that others answer over the node's own
-    /// connections.
+    /// Nodes that are reachable only over the connections that they have opened.
     behind: BTreeMap<NodeId, usize>,
     pub(crate) config: Config,
-    /// Whether every event is checked against the snapshot: on but in the largest runs.
+    /// Whether every event is checked against the snapshot. It is on by default.
     pub(crate) checks_folds: bool,
     /// What was sent, for tests that look at the wire.
     pub(crate) tap: Option<Vec<(usize, Plane, Vec<u8>)>>,
-    /// Where it was sent on the stream plane.
+    /// The destinations of the payloads on the stream plane.
     pub(crate) tap_to: Option<Vec<SocketAddr>>,
 }
 
@@ -177,7 +176,7 @@ impl Net {
         Now { mono: self.now, wall: WALL_START + self.now.since(Instant::ZERO) }
     }
 
-    /// Who is there, and who starts from now on, takes members for such.
+    /// Sets `certified` on all current and future nodes.
     pub(crate) fn set_certified(&mut self, certified: Certified) {
         self.certified = certified;
         self.hosts.iter_mut().for_each(|host| host.machine.set_certified(certified));
@@ -234,8 +233,7 @@ impl Net {
         self.drain(host);
     }
 
-    /// Starts node `host` at its usual address, which nobody reaches: it advertises `outer`, where
-    /// nobody is.
+    /// Starts node `host` at its usual address, but advertises the unreachable address `outer`.
     pub(crate) fn start_behind(&mut self, host: usize, outer: SocketAddr, seeds: &[usize]) {
         self.start_as(host, id(host), outer, Epoch::at(self.clock().wall), seeds);
         self.by_addr.remove(&outer);
@@ -317,7 +315,7 @@ impl Net {
         self.notices.insert((self.now + takes, self.sent_count), (host, notice));
     }
 
-    /// What comes of dialling `to` from `host`.
+    /// Returns the result of a dial from `host` to `to`.
     fn dial(&self, host: usize, to: SocketAddr) -> Dialed {
         let there = self.by_addr.get(&to).copied();
         if self.exhausted.contains(&host) || self.silent.contains(&to) {
@@ -380,8 +378,8 @@ impl Net {
         self.now = end;
     }
 
-    /// Runs until `done`, looked at once a virtual millisecond at most; false if `span` is over
-    /// first.
+    /// Runs until `done`, which is checked at most once per simulated millisecond. Returns `false`
+    /// if `span` ends first.
     pub(crate) fn run_until(&mut self, span: Duration, done: impl Fn(&Net) -> bool) -> bool {
         let end = self.now + span;
         self.run_until_instant(end, done)
@@ -446,7 +444,7 @@ impl Net {
         let Some(&host) = reached.filter(|_| !self.is_cut(&payload)) else {
             if payload.plane == Plane::Stream && self.hosts[payload.from].is_up {
                 let to = Destination::new(payload.to, payload.to_id);
-                // A host whose process has ended refuses; behind a cut nobody says anything.
+                // The host of an ended process refuses connections, unless the link to it is cut.
                 let is_refused =
                     !self.by_addr.contains_key(&payload.to) && !self.silent.contains(&payload.to);
                 self.with(payload.from, |machine, now| {
@@ -530,8 +528,7 @@ impl Net {
         if plane == Plane::Datagram && (is_lost || self.no_datagrams) {
             return;
         }
-        // A stream that loses a segment delivers it later; the first payload pays for the
-        // connection.
+        // Loss only delays a stream's payload. The first payload also waits for the handshake.
         let latency = match plane {
             Plane::Datagram => latency,
             Plane::Stream if is_lost => latency * 2 + millis(200),
@@ -565,7 +562,7 @@ impl Net {
         };
     }
 
-    /// E2: events fold to exactly the snapshot. V6: the digest is what it should be.
+    /// Checks that the events add up to the snapshot, and that the digest matches a recomputed one.
     fn check_fold(&self, host: usize) {
         let host = &self.hosts[host];
         let snapshot = host.machine.snapshot();
@@ -597,7 +594,7 @@ impl Net {
         let about = |event: &Event| match event {
             Event::Updated(_) => None,
             Event::Conflict { id, .. } => Some((event.name(), *id)),
-            // §4.14: the member is there, in another run.
+            // §4.14: a new run has replaced the member's old one.
             Event::Died(member) if is_superseded(member) => Some(("superseded", member.id)),
             event => event.member().map(|member| (event.name(), member.id)),
         };

@@ -6,8 +6,8 @@ use super::net::{Net, millis, secs};
 use crate::membership::Config;
 use crate::time::Instant;
 
-/// `count` nodes start within a second through one seed. Answers when all see all, and the most
-/// bytes one node sent.
+/// `count` nodes start within a second through one seed. Returns the time to convergence, and the
+/// most bytes one node sent.
 fn join(seed: u64, count: usize, limit: core::time::Duration) -> (core::time::Duration, u64) {
     let mut net = Net::new(seed, Config::lan());
     net.checks_folds = false;
@@ -24,7 +24,7 @@ fn join(seed: u64, count: usize, limit: core::time::Duration) -> (core::time::Du
     (took, most)
 }
 
-/// One run is no measure: with the luck of the draw it takes from 1.8 to 2.4 s.
+/// A single run is not representative, because it takes from 1.8 to 2.4 s depending on the seed.
 #[test]
 #[ignore = "slow"]
 fn join_256_within_about_two_seconds() {
@@ -49,8 +49,8 @@ fn an_idle_cluster_sends_only_probes() {
     let before: u64 = net.hosts.iter().map(|host| host.datagrams_sent).sum();
     net.run_for(secs(100));
     let sent: u64 = net.hosts.iter().map(|host| host.datagrams_sent).sum::<u64>() - before;
-    // One ping and one ack a node and second, and now and then one of a member that is observed
-    // and has not been heard for long (§4.15.1); nothing else.
+    // Each node sends one ping and one ack per second. The only other traffic is an occasional ping
+    // to an observed member that has long been silent (§4.15.1).
     assert!((6_200..=7_000).contains(&sent), "{sent} datagrams by 32 nodes in 100 s");
     assert_ne!(net.now, Instant::ZERO);
 }

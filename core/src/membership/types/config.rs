@@ -478,8 +478,7 @@ impl Config {
     fn validate_timing(&self) -> Result<(), ConfigError> {
         let rule = "must not be over probe_timeout_max";
         check(self.probe_timeout_min <= self.probe_timeout_max, "probe_timeout_min", rule)?;
-        // Reject a timeout too long for the interval (defect D13 of other implementations, which
-        // accept it).
+        // The interval must leave time for indirect probes after the timeout.
         let round = self.probe_timeout_max.saturating_mul(2);
         let rule = "must be at most half of probe_interval, for indirect probes take as long again";
         check(round <= self.probe_interval, "probe_timeout_max", rule)?;

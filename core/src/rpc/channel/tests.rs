@@ -106,7 +106,7 @@ fn s5_6_1_a_called_sender_is_passed_only_by_those_of_other_groups() {
     local.channel.leave(first);
     assert_eq!(local.channel.take_promoted(), [second]);
 
-    // Without a carrier it keeps its place for as long as it takes.
+    // Without a carrier, the parked sender keeps its place in the queue indefinitely.
     local.channel.park(second);
     local.channel.pump(at(0), &mut Carrier::None);
     local.channel.handle_timeout(at(9_000).mono);

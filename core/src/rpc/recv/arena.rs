@@ -132,8 +132,8 @@ mod tests {
         }
     }
 
-    /// Chunks are counted and not told apart by their addresses, which the allocator chooses and
-    /// other tests of this process move.
+    /// The test counts chunks instead of comparing addresses, which depend on the allocator and on
+    /// other tests.
     #[test]
     fn a_chunk_whose_bodies_are_gone_is_used_again() {
         /// Bodies of 100 bytes in a chunk of the largest size.

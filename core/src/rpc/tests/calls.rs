@@ -189,7 +189,7 @@ fn s5_5_3_a_queued_request_whose_deadline_passes_may_still_run() {
 #[test]
 fn deadlines_of_ended_calls_are_not_kept() {
     let mut pair = Pair::connected();
-    // One long call stays at the top, so entries of ended calls cannot leave there.
+    // This call has the earliest deadline, so the entries of cancelled calls never reach the front.
     pair.a.request(pair.now, within(MS, b"first")).expect("taken");
     for _ in 0..2_000 {
         let call = pair.a.request(pair.now, within(Duration::from_secs(60), b"x")).expect("taken");
@@ -211,7 +211,7 @@ fn deadlines_of_answered_calls_are_not_kept() {
     assert!(pair.b.deadlines.held() < 100, "{}", pair.b.deadlines.held());
 }
 
-/// The drop of a user's bytes is user code: the machine gives them out, and does not drop them.
+/// Dropping a user's bytes runs user code, so the machine returns them for the driver to drop.
 #[test]
 fn what_a_cancelled_call_held_is_given_out() {
     let (mut pair, bytes) = (Pair::new(), Bytes::from(vec![0; 20_000]));

@@ -116,7 +116,7 @@ fn s5_8_2_early_timeouts_are_no_ops_and_due_ones_move_time_on() {
 fn s5_9_6_a_peer_that_is_shut_out_finishes_its_open_calls_and_begins_nothing() {
     let mut pair = Pair::connected();
     let (call, inbound) = pair.call(b"open");
-    // These cross the go-away.
+    // A sends these before it receives the go-away.
     let crossing = pair.a.request(pair.now, request(b"crossing")).expect("taken");
     pair.a.one_way(pair.now, request(b"crossing")).expect("taken");
     pair.a.request(pair.now, request(&[1; 20_000])).expect("taken");
@@ -248,7 +248,8 @@ fn s5_9_3_a_drain_ends_in_time() {
     assert_eq!(responses(all)[0].0, call);
 }
 
-/// A pair with an open call of `a`, which has given way, with a drain of 100 ms at both ends.
+/// Returns a pair with an open call, a second after `a` called `give_way`. `drain_timeout` is 100
+/// ms.
 fn replaced() -> Pair {
     let config = Config { drain_timeout: 100 * MS, ..Config::default() };
     let mut pair = Pair::connected_with(config.clone(), config);

@@ -1,4 +1,4 @@
-//! §5.12, §5.7.7: credit, and what a peer cannot make a node hold.
+//! §5.12, §5.7.7: credit, and the bounds on the memory that a peer can occupy.
 
 use super::halves::{Half, WINDOW, data, first, fragment, grant};
 use super::*;
@@ -49,7 +49,7 @@ fn s5_12_8_bad_grants_end_the_connection_and_the_largest_is_no_overflow() {
         let heard = half.hear(&frames.concat());
         assert_eq!(ends(&heard), *is_bad, "case {case}: {heard:?}");
         if !is_bad {
-            // With all the credit there is, the own queue bounds what waits.
+            // Even with unlimited credit, `outbound_len_max` bounds the send queue.
             while half.end.send(start(), half.of, (&[0; 60_000]).into(), &[]).is_ok() {}
             assert!(half.end.queued_len() <= Config::default().outbound_len_max + 100_000);
         }
@@ -92,7 +92,7 @@ fn s5_12_5_a_chunk_is_no_longer_than_its_call_declares() {
     let mut half = Half::open(false, Shape::BIDIRECTIONAL);
     assert_eq!(half.hear(&data(1, 0, &long[1..])).len(), 1, "its reserve holds the largest");
 
-    // One that declares more than a message may have is refused by both ends.
+    // Both ends refuse a stream whose `chunk_len_max` exceeds `message_len_max`.
     let mut pair = Pair::connected_with(Config::default(), tight());
     let large = Request { shape: Shape::BIDIRECTIONAL, chunk_len_max: 200_001, ..request(b"x") };
     let expected = RequestError::ChunkTooLarge { len: 200_001, len_max: 200_000 };
@@ -108,7 +108,7 @@ fn s5_12_5_a_chunk_is_no_longer_than_its_call_declares() {
     assert_eq!(parse(&drain(&mut end, start()))[0].0.code, Code::TooLarge.get());
 }
 
-/// This end no longer knows what the other holds.
+/// Makes `end` ignore its peer's request budget.
 fn send_whatever_the_budget(end: &mut Connection) {
     let Phase::Open(peer) = &mut end.phase else { panic!("connected") };
     peer.request_budget = u32::MAX;
@@ -116,7 +116,7 @@ fn send_whatever_the_budget(end: &mut Connection) {
 
 #[test]
 fn s5_12_3_a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it() {
-    // Three quarters of half of 2 MiB hold six of these.
+    // The caller uses three quarters of depth 0's half of the budget. Six of these bodies fit.
     let mut pair = Pair::connected_with(tight(), Config { request_budget: 2 << 20, ..tight() });
     let body = vec![1; 120_000];
     for _ in 0..20 {
@@ -141,7 +141,7 @@ fn s5_12_3_a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it(
     }
     assert_eq!(answered, 22);
 
-    // One that is larger than the share goes alone.
+    // A request that exceeds the caller's share of the budget is sent alone.
     let mut pair = Pair::connected_with(tight(), tight());
     let Phase::Open(peer) = &mut pair.a.phase else { panic!("connected") };
     peer.request_budget = 0;
@@ -149,7 +149,7 @@ fn s5_12_3_a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it(
         let call = pair.a.request(pair.now, request(&body)).expect("taken");
         assert_eq!(pair.a.number_of(call).is_some(), expected);
     }
-    // The other waits for its end, however long that takes.
+    // The second request waits for the first to end, without a timeout.
     assert_eq!(pair.a.pending.next_at(), None);
     pair.pump();
     let id = inbound_ids(&events(&mut pair.b))[0];
@@ -158,7 +158,8 @@ fn s5_12_3_a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it(
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1);
 }
 
-/// A handler that streams has had its request, and others need not wait for what that held.
+/// The first chunk shows that the handler has its request, so the caller frees that request's
+/// budget.
 #[test]
 fn s5_12_3_a_call_counts_no_longer_once_its_handler_has_sent_a_chunk() {
     let mut pair = Pair::connected_with(tight(), tight());
@@ -175,14 +176,15 @@ fn s5_12_3_a_call_counts_no_longer_once_its_handler_has_sent_a_chunk() {
     assert!(pair.a.number_of(other).is_some());
 }
 
-/// What handlers keep is not waited for: what does not fit is refused, and nothing else is touched.
+/// Handlers may keep their requests for ever, so the receiver refuses a request that does not fit.
 #[test]
 fn s5_12_3_a_request_beyond_the_budget_is_refused_and_deeper_ones_may_use_more() {
     let mut pair = Pair::connected_with(tight(), tight());
     send_whatever_the_budget(&mut pair.a);
     let body = vec![1; 120_000];
     let mut kept = Vec::new();
-    // Half of 512 KiB holds two, three quarters three, all of it four.
+    // Depth 0 may use half of the 512 KiB (two requests), depth 1 three quarters, and deeper calls
+    // all.
     for (depth, fits) in [(0, 2), (1, 1), (2, 1), (9, 0)] {
         for _ in 0..fits {
             pair.a.request(pair.now, deep(depth, &body)).expect("taken");
@@ -199,13 +201,13 @@ fn s5_12_3_a_request_beyond_the_budget_is_refused_and_deeper_ones_may_use_more()
         let status = result.expect_err("refused");
         assert_eq!((call, status.code, status.may_have_run()), (beyond, Code::Overloaded, false));
     }
-    // Small ones, one-way ones, and chunks go on; a large one-way message is dropped.
+    // A small call still passes. A large one-way message is dropped.
     pair.call(b"small");
     pair.a.one_way(pair.now, request(&body)).expect("taken");
     pair.pump();
     assert!(events(&mut pair.b).is_empty());
     assert_eq!(pair.b.stats().one_way_dropped, 1);
-    // What is answered and dropped leaves its room.
+    // An answered request frees its budget only when it is dropped.
     let ids = inbound_ids(&kept);
     for id in ids {
         pair.b.respond(pair.now, id, Ok(Body::EMPTY)).expect("open");
@@ -311,7 +313,7 @@ fn s5_12_2_a_call_behind_a_shallower_one_waits_no_longer_than_it_may_and_was_nev
     let (call, result) = response(&mut pair.a);
     let status = result.expect_err("no room");
     assert_eq!((call, status.code, status.never_sent()), (first, Code::Overloaded, true));
-    // Room comes: the other begins, and its wait is over.
+    // The answer frees a slot, so the other queued call begins and its wait cannot time out.
     pair.b.respond(pair.now, id, Ok(Body::EMPTY)).expect("open");
     pair.pump();
     assert_eq!(response(&mut pair.a).0, holds);
@@ -352,14 +354,14 @@ fn s5_12_2_what_waits_for_room_is_bounded_and_given_up_at_once() {
     assert_eq!(pair.a.queued_len(), 0);
     pair.a.request(pair.now, request(&[0; 40_000])).expect("taken");
     assert_eq!(pair.a.request(pair.now, request(&[0; 40_000])), Err(RequestError::Full));
-    // Calls that are made and given up, over and over, leave nothing behind.
+    // Cancelled calls do not accumulate in the queue.
     for _ in 0..10_000 {
         let other = Request { caller: 1, ..request(b"x") };
         let call = pair.a.request(pair.now, other).expect("taken");
         pair.a.cancel(pair.now, call);
     }
     assert!(pair.a.pending.queued() < 200, "{}", pair.a.pending.queued());
-    // The end of the connection ends what waits: never sent.
+    // Closing the connection fails the queued call as never sent.
     pair.a.handle_closed(pair.now);
     let ended = responses(events(&mut pair.a));
     assert_eq!(ended.len(), 2);
@@ -371,7 +373,7 @@ fn s5_12_2_what_waits_for_room_is_bounded_and_given_up_at_once() {
 
 #[test]
 fn s5_12_5_a_stream_is_promised_its_reserve_or_refused() {
-    // 256 KiB hold three of 64 KiB and a little, each way.
+    // Each stream reserves a little over 64 KiB, so three fit into 256 KiB.
     let mut pair = Pair::connected_with(Config::default(), tight());
     let open = |pair: &mut Pair| {
         let shape = Shape::CLIENT_STREAMING;
@@ -388,12 +390,12 @@ fn s5_12_5_a_stream_is_promised_its_reserve_or_refused() {
     assert!(open(&mut pair).is_empty());
     let refused = status(&mut pair.a);
     assert_eq!((refused.code, refused.may_have_run()), (Code::Overloaded, false));
-    // Its end gives the reserve back.
+    // Ending a call frees its reserve.
     pair.b.respond(pair.now, ids[0], Ok(Body::EMPTY)).expect("open");
     pair.pump();
     assert_eq!(open(&mut pair).len(), 1);
 
-    // At the caller, a call that streams to it waits for its own reserve.
+    // A download waits until the caller has a reserve for it.
     let mut pair = Pair::connected_with(tight(), Config::default());
     let shape = Shape::SERVER_STREAMING;
     for _ in 0..4 {
@@ -408,7 +410,7 @@ fn s5_12_5_a_stream_is_promised_its_reserve_or_refused() {
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1);
 }
 
-/// The reserve is given back when the direction has ended and what it brought has been taken.
+/// A reserve is freed only when its stream has ended and all of its chunks are released.
 #[test]
 fn s5_12_5_chunks_that_nobody_takes_keep_their_reserve() {
     let mut pair = Pair::connected();
@@ -424,7 +426,8 @@ fn s5_12_5_chunks_that_nobody_takes_keep_their_reserve() {
 
 #[test]
 fn s5_12_6_a_window_that_is_not_read_grows_into_half_of_the_pool() {
-    // A quarter of 256 KiB at most each: 64 KiB, of which 47 KiB are beyond the reserve.
+    // Each window grows to at most a quarter of 256 KiB. Of those 64 KiB, 47 KiB exceed the
+    // reserve.
     let mut pair = Pair::connected_with(Config::default(), tight());
     let shape = Shape::CLIENT_STREAMING;
     let mut windows = Vec::new();
@@ -444,7 +447,7 @@ fn s5_12_6_a_window_that_is_not_read_grows_into_half_of_the_pool() {
 
 #[test]
 fn s5_12_7_answers_that_nobody_takes_are_kept_while_the_node_has_memory() {
-    // Four of the largest need no overflow, and the node's holds three more.
+    // Four answers of the largest size fit the connection, and three more fit the node's budget.
     let node = Budget::new(700_000);
     let mut pair = Pair::with(tight(), Config::default());
     pair.a.draw_on(&node);
@@ -506,20 +509,21 @@ fn s5_7_4_what_a_callee_keeps_of_answers_that_wait_is_bounded() {
     assert!(status.code == Code::Overloaded && status.may_have_run());
 }
 
-/// Requests that wait for room, and answers that wait for a taker, stop neither chunks nor gossip.
+/// Requests that wait for a slot, and answers that wait for credit, block neither chunks nor
+/// gossip.
 #[test]
 fn s5_7_4_what_waits_for_room_does_not_count_against_what_waits_for_the_socket() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
     let narrow = Config { in_flight_max: 2, response_window: 16 * 1024, ..small.clone() };
     let mut pair = Pair::connected_with(narrow.clone(), narrow);
-    // As a caller that keeps a window for answers.
+    // Act as a caller that limits answers by a credit window.
     pair.a.answers.has_granted = true;
     let (ours, theirs, _) = pair.open(Shape::BIDIRECTIONAL);
     for _ in 0..5 {
         pair.a.request(pair.now, request(&[1; 40_000])).expect("taken");
     }
     pair.pump();
-    // The second answer waits for the first to be taken, and is as much as may wait for the socket.
+    // The second answer exceeds `outbound_len_max`, and waits until the first is released.
     for size in [20_000, 70_000] {
         let id = inbound_ids(&events(&mut pair.b))[0];
         pair.b.respond(pair.now, id, Ok(vec![1; size].into())).expect("open");
@@ -632,7 +636,7 @@ fn s5_12_6_windows_grow_to_their_limit_on_a_long_fast_path_and_not_on_a_short_on
                     pair.b.release(pair.now, held);
                 }
             }
-            // Where the path is short, the consumer is what takes time.
+            // With a short round trip, the consumer is the bottleneck.
             pair.now =
                 later(pair.now, round_trip / 2 + if is_growing { Duration::ZERO } else { MS });
             pair.b_to_a();
@@ -726,8 +730,8 @@ fn s5_7_7_what_a_peer_can_make_a_node_hold_is_bounded() {
         let mut rng = crate::rng::Rng::new(seed);
         let mut connection = beside_a_hand_written_peer(config.clone());
         let (mut kept, mut out) = (Vec::new(), Transmit::new());
-        // It keeps to the rules, or the connection would end: what is left on each lane, and how
-        // many chunks each call had. Calls of even slots stream.
+        // The peer must obey the protocol, or the connection would close. It tracks the bytes left
+        // on each lane and the chunks of each call. Calls in even slots are streams.
         let (mut left, mut chunks) = ([0usize; 4], [0; 8]);
         for round in 0..600u32 {
             let (call, lane) = (rng.below(8), u8::try_from(rng.below(4)).expect("small"));
@@ -759,7 +763,7 @@ fn s5_7_7_what_a_peer_can_make_a_node_hold_is_bounded() {
             };
             deliver(&mut connection, start(), &bytes, usize::MAX);
             kept.extend(events(&mut connection));
-            // The application takes nothing; now and then what is to be written leaves.
+            // The application releases nothing. The output is written only occasionally.
             if round % 50 == 0 {
                 connection.poll_transmit(start(), &mut out);
                 write(&mut out);
@@ -781,8 +785,7 @@ fn s5_7_7_what_a_peer_can_make_a_node_hold_is_bounded() {
     assert!(most > 500_000, "the peers reach something: {most}");
 }
 
-/// A worst peer, by hand: it fills every resource there is, and the bound holds with little to
-/// spare.
+/// A hand-written peer fills every buffer. Memory use must end just below `held_max`.
 #[test]
 fn s5_7_7_the_worst_peer_fills_what_it_can_and_no_more() {
     let config = Config { in_flight_max: 16, events_max: 64, ..tight() };
@@ -796,8 +799,8 @@ fn s5_7_7_the_worst_peer_fills_what_it_can_and_no_more() {
         assert!(!end.is_closed(), "it keeps to the rules");
         drain(end, start());
     };
-    // Streams, whose windows it fills; deep requests, which may use all of the budget; one-way
-    // messages; and messages that never become whole, one a lane.
+    // The peer fills stream windows, uses the whole budget with deep requests, sends one-way
+    // messages, and leaves an incomplete message on each lane.
     for call in 0..3 {
         let flags = Shape::CLIENT_STREAMING.flags();
         let header = FrameHeader { flags, ..FrameHeader::new(Kind::Request, call) };
@@ -823,13 +826,13 @@ fn s5_7_7_the_worst_peer_fills_what_it_can_and_no_more() {
     assert!(held <= bound + 200 * 8_300 && held > budget, "{held} of {bound}");
 }
 
-/// §5.12.7: an answer that waits for credit does not wait for the socket, nor count once its call
-/// has ended.
+/// §5.12.7: an answer that waits for credit is not part of `socket_len`, and is dropped when its
+/// call ends.
 #[test]
 fn s5_12_7_answers_of_calls_that_have_ended_count_no_more() {
     let narrow = Config { response_window: 16_384, ..Config::default() };
     let mut pair = Pair::connected_with(narrow, Config::default());
-    // As a caller that keeps a window for answers.
+    // Act as a caller that limits answers by a credit window.
     pair.a.answers.has_granted = true;
     let calls = [(); 3].map(|()| pair.call(b"much, please"));
     for (_, inbound) in calls {

@@ -8,12 +8,12 @@ fn of(caller: u64, body: &[u8]) -> Request<'_> {
     Request { caller, ..request(body) }
 }
 
-/// Two ends of which the second takes so many calls at once; the first has one that holds a slot.
+/// Returns a connected pair whose second end has `in_flight_max` slots.
 fn pair_with_slots(in_flight_max: u32) -> Pair {
     Pair::connected_with(Config::default(), Config { in_flight_max, ..Config::default() })
 }
 
-/// The bodies of the requests that have come to the second end, with which to answer them.
+/// Returns the ids and bodies of the requests that the second end has received.
 fn arrived(pair: &mut Pair) -> Vec<(InboundId, Bytes)> {
     pair.pump();
     let requests = events(&mut pair.b).into_iter().filter_map(|event| match event {
@@ -23,7 +23,7 @@ fn arrived(pair: &mut Pair) -> Vec<(InboundId, Bytes)> {
     requests.collect()
 }
 
-/// Answers each request as it comes, until none does: their bodies, in order.
+/// Answers requests until no more arrive, and returns their bodies in order.
 fn served(pair: &mut Pair) -> Vec<Vec<u8>> {
     let mut bodies = Vec::new();
     loop {
@@ -57,7 +57,7 @@ fn s5_12_2_callers_take_turns_and_the_calls_of_one_stay_in_order() {
     for &(caller, body) in asked {
         pair.a.request(pair.now, of(caller, body)).expect("taken");
     }
-    // The first has the slot; the queue begins with its caller, who asked first.
+    // `a1` takes the slot. The rotation then starts with its caller, which queued first.
     let expected: [&[u8]; 9] = [b"a1", b"a2", b"b1", b"c1", b"a3", b"b2", b"c2", b"a4", b"a5"];
     assert_eq!(served(&mut pair), expected);
 }
@@ -75,12 +75,13 @@ fn s5_12_2_a_caller_with_many_calls_holds_up_no_other_one() {
             pair.a.request(pair.now, of(2, &vec![2; len])).expect("taken");
             before.push(arrived_before(&mut pair, 2));
         }
-        // Those under way, the one whose turn it is, and those whose slots become free at once.
+        // The bound covers the calls in flight, the call whose turn is next, and those whose slots
+        // become free together.
         assert!(before.iter().all(|&count| count <= 8), "{before:?} of {len} bytes");
     }
 }
 
-/// Answers until a request whose body begins with `first` has come: how many came before it.
+/// Answers requests until one's body begins with `first`. Returns the number of earlier requests.
 fn arrived_before(pair: &mut Pair, first: u8) -> usize {
     let mut count = 0;
     loop {
@@ -100,7 +101,7 @@ fn arrived_before(pair: &mut Pair, first: u8) -> usize {
     }
 }
 
-/// One caller cannot fill the queue, and what it gives up is free again.
+/// One caller cannot fill the wait queue, and its cancelled calls free their places.
 #[test]
 fn s5_12_2_a_caller_leaves_room_for_others() {
     let few = Config { waiting_calls_max: 100, ..Config::default() };
@@ -122,7 +123,8 @@ fn s5_12_2_a_caller_leaves_room_for_others() {
     }
 }
 
-/// The same of bytes; one call is taken as long as there is room for it.
+/// One caller cannot fill `waiting_len_max` with many calls, but its first call is accepted if it
+/// fits.
 #[test]
 fn s5_12_2_a_caller_leaves_bytes_for_others() {
     let few = Config { waiting_len_max: 1 << 20, ..Config::default() };
@@ -135,8 +137,8 @@ fn s5_12_2_a_caller_leaves_bytes_for_others() {
     pair.a.request(pair.now, of(3, &[3; 200_000])).expect("room");
 }
 
-/// By chance: calls of several callers, given up, answered and late. Each ends once, the calls of a
-/// caller begin in order, and the queues stay as short as what waits.
+/// Calls of several callers are cancelled, answered or timed out at random. The queues must not
+/// grow beyond the waiting calls.
 #[test]
 #[ignore = "slow"]
 fn s5_12_2_whatever_callers_do_each_call_ends_once_and_in_the_order_of_its_caller() {
@@ -214,7 +216,7 @@ fn s5_12_2_calls_of_one_class_keep_no_other_class_out() {
     }
 }
 
-/// A message that takes the socket for long keeps no other call from it (§5.7.4).
+/// A large message that takes long to write does not block other calls (§5.7.4).
 #[test]
 fn s5_12_2_a_large_message_that_waits_for_the_socket_holds_up_no_call() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
@@ -224,7 +226,7 @@ fn s5_12_2_a_large_message_that_waits_for_the_socket_holds_up_no_call() {
         let call = pair.a.request(pair.now, of(2, &vec![2; len])).expect("taken");
         assert!(pair.a.number_of(call).is_some(), "a call of {len} bytes has begun");
     }
-    // Those that could not go on at once wait: they have not been sent.
+    // Large calls beyond the limit stay in the wait queue, unsent.
     let mut begun = 0;
     for _ in 0..10 {
         let call = pair.a.request(pair.now, of(2, &vec![2; 100_000])).expect("taken");

@@ -1,4 +1,4 @@
-//! The short ways of `fast_path` against the long ones.
+//! Checks that `fast_path` behaves like the general path.
 
 use super::*;
 use crate::rng::Rng;
@@ -6,7 +6,7 @@ use crate::rng::Rng;
 /// Lengths around the padding, the end of a run, the peer's limit and that of small bodies.
 const LENS: [usize; 10] = [0, 1, 15, 16, 33, 700, 2_016, 5_000, 8_192, 8_193];
 
-/// One end's story, told by `seed`. Returns all that can be seen of it.
+/// Runs random operations drawn from `seed`, and returns everything observable.
 fn story(seed: u64, is_short: bool) -> Vec<String> {
     let mut rng = Rng::new(seed);
     let limits = Config {
@@ -81,8 +81,8 @@ fn requests_and_answers_are_written_alike_both_ways() {
     }
 }
 
-/// A longer extension sends a frame the long way. A call's number twice has it refused in the
-/// middle of a run.
+/// A longer extension forces the general path. A repeated call number causes a refusal in the
+/// middle of a batch.
 #[test]
 #[ignore = "slow"]
 fn frames_that_come_together_are_read_alike_both_ways() {

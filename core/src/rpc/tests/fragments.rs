@@ -1,4 +1,4 @@
-//! §5.3.5, §5.10: attachments, fragments, and who goes first.
+//! §5.3.5, §5.10: attachments, fragments, and the order of sending.
 
 use super::halves::{Half, data, first, fragment};
 use super::*;
@@ -16,7 +16,7 @@ fn are_aligned(all: &[Bytes]) -> bool {
     all.iter().all(|bytes| bytes.as_ptr().addr().is_multiple_of(16))
 }
 
-/// §5.3.6: chunks among them.
+/// §5.3.6: chunks can have attachments too.
 #[test]
 fn s5_3_5_attachments_of_every_size_arrive_beside_every_message() {
     let cases: [&[usize]; 6] =
@@ -35,7 +35,7 @@ fn s5_3_5_attachments_of_every_size_arrive_beside_every_message() {
         };
         let call = pair.a.request(pair.now, with(&headers)).expect("taken");
         pair.a.one_way(pair.now, with(&Headers::new())).expect("taken");
-        // The stream of a large request is held until that begins.
+        // A stream cannot send until its large request has begun.
         pair.pump();
         pair.a
             .send(pair.now, StreamRef::Call(call), body.clone().into(), attachments)
@@ -205,8 +205,8 @@ fn s5_10_1_lanes_interleave_in_any_order_and_every_split_gives_the_same() {
     }
 }
 
-/// A stream with long chunks, short ones and attachments, as A's bytes. At every byte, a shorter
-/// exchange is split in `splits`.
+/// Splits A's output, which has long chunks, short chunks and attachments. The module `splits`
+/// splits a shorter exchange at every byte.
 #[test]
 #[ignore = "slow"]
 fn long_streams_split_around_every_frame_give_the_same_events() {
@@ -331,14 +331,14 @@ fn s5_10_5_a_small_call_overtakes_large_ones_at_the_next_write() {
     let bytes = write(&mut out);
     assert!(ahead <= config.transmit_len_max);
     let header = FrameHeader::decode(bytes.first_chunk().expect("a header"));
-    // The rest of the last turn may be before it, and nothing else.
+    // At most one fragment of the large message may precede the small one.
     let position = bytes.windows(5).position(|w| w == b"small").expect("it is in the next write");
     assert!(position <= config.fragment_len + 1_024, "{position} bytes ahead, {header:?}");
 }
 
 #[test]
 fn s5_10_5_long_messages_are_under_way_at_once_on_all_lanes_but_one_in_order() {
-    // More than 256 KiB leave the last lane to others, if there is another one.
+    // Messages over 256 KiB do not use the last lane, unless it is the only one.
     for (interleaved_max, len, at_once) in
         [(1, 300_000, 1), (2, 300_000, 1), (4, 300_000, 3), (4, 200_000, 4)]
     {
@@ -417,7 +417,7 @@ fn s5_10_5_a_longer_write_does_not_make_turns_longer() {
 fn s5_10_6_small_and_large_share() {
     let mut pair = Pair::connected();
     pair.a.request(pair.now, request(&[1; 900_000])).expect("taken");
-    // Small messages come as fast as they are written, and faster.
+    // Small messages are queued faster than they are written.
     let (mut small, mut large, mut out) = (0, 0, Transmit::new());
     while pair.a.scheduler.len() > 0 {
         for _ in 0..300 {
@@ -483,7 +483,7 @@ fn s5_10_8_a_cancel_drops_what_waits_on_both_sides() {
     for side in [&mut pair.a, &mut pair.b] {
         assert_eq!(side.streams.reserves.held(), 0);
     }
-    // The lanes and windows are as before.
+    // No lane or credit has leaked, so a new stream works.
     let (ours, ..) = pair.open(Shape::BIDIRECTIONAL);
     pair.a.send(pair.now, ours, bytes(200_000, 0).into(), &[]).expect("credit");
     pair.pump();

@@ -1,9 +1,9 @@
-//! §5.12.2, §5.12.5: whatever gives room back begins the calls that wait for it, at once. Nothing
-//! else need happen on the connection, and no time pass.
+//! §5.12.2, §5.12.5: queued calls begin as soon as capacity is freed, without any further input or
+//! timer.
 
 use super::*;
 
-/// A call whose direction to its caller is promised so much that there is room for one.
+/// Returns a streaming request whose reserve is so large that only one fits in these tests.
 fn stream(shape: Shape) -> Request<'static> {
     Request { shape, chunk_len_max: 40_000, ..request(b"stream") }
 }
@@ -61,14 +61,13 @@ fn s5_12_2_a_large_call_begins_when_the_peer_gives_up_the_answers_before_it() {
     for call in calls {
         assert!(pair.b.cancel(pair.now, call));
     }
-    // Before any of the answers leaves.
+    // The cancels arrive before any of the answers is written.
     pair.b_to_a();
     pair.pump();
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1);
 }
 
-/// What waits for its reader is looked at when that takes something, and not at each write of the
-/// others.
+/// A stream without credit is checked again when credit arrives, and not after every write.
 #[test]
 fn s5_11_5_streams_without_credit_do_not_wait_for_the_socket() {
     let mut pair = Pair::connected();
@@ -100,7 +99,8 @@ fn s5_11_5_streams_without_credit_do_not_wait_for_the_socket() {
     assert!(streams.iter().all(is_reported), "{emitted:?}");
 }
 
-/// Fills the window of a new stream; the last chunk has not left. Returns what the peer has got.
+/// Fills the window of a new stream, and leaves the last chunk unwritten. Returns the stream and
+/// the peer's events.
 fn fill(pair: &mut Pair) -> (StreamRef, Vec<Event>) {
     let chunk = || Body::from(&[1; 9_000]);
     let mut other = Pair::connected();
@@ -119,8 +119,8 @@ fn fill(pair: &mut Pair) -> (StreamRef, Vec<Event>) {
     (stream, got)
 }
 
-/// Credit may come while the socket is behind. Then the sender waits for the socket, and is
-/// notified.
+/// If credit arrives while the send queue is full, the sender is notified only once that queue
+/// drains.
 #[test]
 fn s5_11_5_a_stream_that_gets_credit_waits_for_the_socket() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
@@ -138,7 +138,7 @@ fn s5_11_5_a_stream_that_gets_credit_waits_for_the_socket() {
     assert!(matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream));
 }
 
-/// A sender that waits is notified when its stream is finished: it would wait for ever.
+/// A blocked sender is notified when its stream is finished. It would otherwise wait for ever.
 #[test]
 fn s5_11_5_who_waits_to_send_hears_that_the_stream_is_finished() {
     let mut pair = Pair::connected();

@@ -50,7 +50,7 @@ pub(super) struct Half {
     pub(super) end: End,
     pub(super) of: StreamRef,
     pub(super) call: u32,
-    /// The flag of what the peer says about it.
+    /// The direction flag of the peer's frames for this call.
     pub(super) flag: u8,
 }
 
@@ -91,8 +91,7 @@ impl Half {
     }
 }
 
-/// The shape in which only one side sends: the one that hears nothing, if `is_ours` says who we
-/// are.
+/// Returns the shape in which the tested end only sends. That end is the caller if `is_ours`.
 fn deaf(is_ours: bool) -> Shape {
     if is_ours { Shape::CLIENT_STREAMING } else { Shape::SERVER_STREAMING }
 }
@@ -208,7 +207,7 @@ fn s5_11_4_a_chunk_of_a_unary_call_ends_the_connection() {
     }
 }
 
-/// Sends chunks until there is no credit; how many went.
+/// Sends chunks until the credit is used up, and returns their number.
 fn fill(half: &mut Half) -> u32 {
     let mut sent = 0;
     while half.end.send(start(), half.of, (&[0; 1_000]).into(), &[]).is_ok() {
@@ -217,8 +216,7 @@ fn fill(half: &mut Half) -> u32 {
     sent
 }
 
-/// The cells of the half that sends that say something, by row: each has its assertion in the test
-/// named in the last column.
+/// Lists the non-empty cells of each row of the protocol's table, and the test that covers them.
 #[test]
 fn s5_11_3_each_cell_of_the_half_that_sends_has_its_test() {
     let table = documented("3. The half that sends:");
@@ -274,8 +272,8 @@ fn held() -> (End, StreamRef, CallId) {
     (end, StreamRef::Call(call), call)
 }
 
-/// The request leaves: what the connection says then, and the frames of the call, with whether each
-/// is an end.
+/// Delivers the peer's hello, which releases the request. Returns the events, and the kind and end
+/// flag of each frame sent for the call.
 fn leaves(end: &mut End) -> (Vec<Event>, Vec<(Kind, bool)>) {
     deliver(end, start(), &hello(2).encode(&Config::default()), usize::MAX);
     let heard = events(end);
@@ -293,14 +291,14 @@ fn leaves(end: &mut End) -> (Vec<Event>, Vec<(Kind, bool)>) {
 
 #[test]
 fn s5_11_3_held() {
-    // Nothing is wanted: nobody is notified, and the half is open.
+    // Without an earlier `send`, the half opens without a `Sendable` event.
     let (mut end, of, _) = held();
     let (heard, sent) = leaves(&mut end);
     assert!(matches!(heard[..], [Event::Connected(_)]), "{heard:?}");
     assert_eq!(sent, [(Kind::Request, false)]);
     assert_eq!(end.send(start(), of, b"x".into(), &[]), Ok(()));
 
-    // `send`, and then the request leaves: notified once.
+    // Blocked sends cause one `Sendable` event when the request is sent.
     let (mut end, of, _) = held();
     for _ in 0..2 {
         assert_eq!(end.send(start(), of, b"x".into(), &[]), Err(StreamError::Blocked));
@@ -312,7 +310,7 @@ fn s5_11_3_held() {
     );
     assert_eq!(sent, [(Kind::Request, false)], "what was refused does not go");
 
-    // `finish`, and then the request leaves: with its end behind it, once.
+    // After an early `finish`, one end frame follows the request.
     let (mut end, of, _) = held();
     assert_eq!(end.finish(start(), of), Ok(()));
     assert_eq!(end.finish(start(), of), Err(StreamError::Finished));
@@ -322,7 +320,7 @@ fn s5_11_3_held() {
     assert_eq!(sent, [(Kind::Request, false), (Kind::Data, true)]);
     assert_eq!(end.finish(start(), of), Err(StreamError::Finished));
 
-    // `send`, `finish`, and then the request leaves: who waits to send finds out.
+    // After a blocked `send` and a `finish`, the sender is still notified.
     let (mut end, of, _) = held();
     assert_eq!(end.send(start(), of, b"x".into(), &[]), Err(StreamError::Blocked));
     assert_eq!(end.finish(start(), of), Ok(()));
@@ -336,7 +334,7 @@ fn s5_11_3_held() {
 
 #[test]
 fn s5_11_3_held_credit_comes_and_the_call_ends() {
-    // Before its hello the peer can say nothing.
+    // Credit before the peer's hello closes the connection.
     for is_finished in [false, true] {
         let (mut end, of, _) = held();
         if is_finished {
@@ -347,7 +345,7 @@ fn s5_11_3_held_credit_comes_and_the_call_ends() {
         assert!(matches!(heard[..], [Event::Response { .. }, Event::Closed(_)]), "{heard:?}");
         assert_eq!(end.send(start(), of, b"x".into(), &[]), Err(StreamError::Ended));
     }
-    // Right behind the hello it finds the half open: with as much again as there was.
+    // Credit directly after the hello is accepted, and doubles the window.
     let (mut end, of, _) = held();
     let window = u64::from(WINDOW);
     let greeting = hello(2).encode(&Config::default());

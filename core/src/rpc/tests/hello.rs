@@ -227,8 +227,7 @@ fn s5_1_6_silence_ends_the_greeting() {
     assert!(*ended == call && status.code == Code::Unavailable && status.never_sent());
 }
 
-/// A body whose length does not fit the fields, or that the peer would end the connection for, is
-/// refused here.
+/// A peer's `message_len_max` is clamped to `MESSAGE_LEN_CEILING`.
 #[test]
 fn s5_1_2_a_limit_beyond_all_that_can_be_read_is_none() {
     let mut connection = connection(1, Config::default());

@@ -1,4 +1,4 @@
-//! A peer that may say anything.
+//! A peer that sends arbitrary frames.
 
 use super::halves::{Half, first, fragment};
 use super::*;
@@ -65,8 +65,8 @@ fn a_stranger_costs_little_and_noise_ends_at_once() {
     assert_eq!(closed(&mut connection), Some(CloseReason::NotChinwag));
 }
 
-/// A call id that the peer uses again names another call: what was under way of the first is not a
-/// chunk of the second.
+/// If the peer reuses a call id, a partly received chunk of the old call must not reach the new
+/// call.
 #[test]
 fn s5_11_4_a_long_chunk_of_a_call_that_is_over_is_no_chunk_of_a_call_of_the_same_id() {
     for begins_again in [false, true] {

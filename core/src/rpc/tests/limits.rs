@@ -34,7 +34,7 @@ fn s5_7_1_a_sender_refuses_what_the_receiver_would_not_take() {
     assert_eq!((pair.a.stats(), pair.a_to_b()), (before, 0), "nothing changed");
     assert!(pair.a.request(pair.now, request(&[0; 10_000])).is_ok());
 
-    // The same for a response; its call ends all the same.
+    // An oversized response is refused too, but its call still ends.
     for (headers, body) in [(Headers::new(), vec![0; 10_001]), (wide, vec![])] {
         pair.b.request(pair.now, request(b"much, please")).expect("taken");
         pair.pump();
@@ -127,7 +127,7 @@ fn s5_7_2_too_large_is_skipped_and_answered() {
     }
 }
 
-/// Also where it is so small that it is read the short way.
+/// The limit also applies to requests that are small enough for the fast path.
 #[test]
 fn s5_7_2_a_small_request_over_a_smaller_limit_is_answered() {
     let tight = Config { message_len_max: 1_024, ..Config::default() };
@@ -200,8 +200,7 @@ fn s5_7_4_a_full_queue_refuses_and_changes_nothing() {
     }
 }
 
-/// Small answers fill the frame buffer. Large ones each keep a slot of a caller that waits for
-/// them.
+/// Unwritten small answers fill the frame buffer. Each unwritten large answer occupies a slot.
 #[test]
 fn s5_7_4_responses_are_always_taken_and_then_new_requests_refused() {
     for (len, taken) in [(8_000, 33), (100_000, 5)] {
@@ -262,7 +261,7 @@ fn s5_7_5_a_flood_whose_answers_are_not_read_ends_the_connection() {
     }
     assert_eq!(closed(&mut connection), Some(CloseReason::Overrun));
 
-    // One that reads, however slowly, is never ended for it.
+    // A slow reader is never disconnected as overrun.
     let mut connection = beside_a_hand_written_peer(Config {
         in_flight_max: 1,
         transmit_len_max: 4_096,
@@ -368,7 +367,7 @@ fn configurations_out_of_range_are_named_and_moved_into_it() {
     pair.call(b"works");
 }
 
-/// Nothing may be left to be written, so the next write is too late to notify those who wait.
+/// The cancel itself must notify blocked streams, because no further write may follow.
 #[test]
 fn s5_11_5_a_stream_is_notified_of_room_that_a_call_leaves_which_is_over_before_it_began() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };

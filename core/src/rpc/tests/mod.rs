@@ -87,7 +87,7 @@ pub(super) struct Pair {
     pub(super) a: End,
     pub(super) b: End,
     pub(super) now: Now,
-    /// Bytes handed over at once, at most.
+    /// The most bytes that are delivered at once.
     pub(super) chunk: usize,
     /// All that A and B have sent.
     pub(super) sent_by_a: Vec<u8>,
@@ -135,7 +135,7 @@ impl Pair {
         }
     }
 
-    /// Greeted, and the `Connected` events taken.
+    /// Returns a pair that has exchanged hellos, with its `Connected` events consumed.
     pub(super) fn connected() -> Self {
         Self::connected_with(Config::default(), Config::default())
     }
@@ -148,7 +148,7 @@ impl Pair {
         pair
     }
 
-    /// Carries bytes until nobody has any.
+    /// Delivers bytes in both directions until neither end has output.
     pub(super) fn pump(&mut self) {
         while self.a_to_b() + self.b_to_a() > 0 {}
     }
@@ -167,14 +167,14 @@ impl Pair {
         bytes.len()
     }
 
-    /// Time passes on both sides; nothing is carried.
+    /// Advances time at both ends, without delivering bytes.
     pub(super) fn pass(&mut self, by: Duration) {
         self.now = later(self.now, by);
         self.a.handle_timeout(self.now);
         self.b.handle_timeout(self.now);
     }
 
-    /// A calls B with this body; the call, and the event at B.
+    /// Makes a call from A to B, and returns its ids at both ends.
     pub(super) fn call(&mut self, body: &[u8]) -> (CallId, InboundId) {
         let call = self.a.request(self.now, request(body)).expect("the call is taken");
         self.pump();
@@ -196,7 +196,7 @@ pub(super) fn drain(connection: &mut Connection, now: Now) -> Vec<u8> {
     }
 }
 
-/// All that is in `out`, taken off as a driver does it.
+/// Removes and returns all bytes of `out`, as a driver would.
 pub(super) fn write(out: &mut Transmit) -> Vec<u8> {
     let mut all = Vec::new();
     while !out.is_empty() {

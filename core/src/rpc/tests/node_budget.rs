@@ -1,4 +1,4 @@
-//! §5.12.9: what all peers of a node hold together, when each is the worst that can be.
+//! §5.12.9: the bound on the memory that all peers of a node can occupy together.
 
 use super::halves::data;
 use super::*;
@@ -72,8 +72,7 @@ fn s5_12_9_the_worst_peers_together_hold_the_nodes_budget_and_no_more() {
             // The peers could fill it several times over.
             assert!(node.held() > node_max - 210_000, "{} of {node_max} are used", node.held());
         }
-        // A peer that ended the connection gives back what nobody holds, and all of it goes with
-        // the last view.
+        // Dropping the connections and their events frees the whole budget.
         drop(ends);
         assert_eq!(node.held(), 0);
     }

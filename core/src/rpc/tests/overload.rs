@@ -1,4 +1,4 @@
-//! §5.12.12, and what else keeps the queues of calls from doing harm.
+//! §5.12.12, and the other protections against overload.
 
 mod load;
 

@@ -1,10 +1,9 @@
-//! What crosses on its way: cancels and what they cancel, ids that come back, go-aways and streams,
-//! deadlines and credit.
+//! Races: a cancel with its call's frames, reused call ids, a go-away with streams, and deadlines
+//! with credit.
 
 use super::*;
 
-/// The only slot there is passes to the next call while chunks and the answer of the one before are
-/// under way: neither hears of the other.
+/// A new call reuses the only slot while the cancelled call's chunks and answer are in transit.
 #[test]
 fn s5_4_3_chunks_and_answers_of_a_cancelled_call_are_not_the_next_one_s() {
     let narrow = Config { in_flight_max: 1, ..Config::default() };
@@ -19,7 +18,7 @@ fn s5_4_3_chunks_and_answers_of_a_cancelled_call_are_not_the_next_one_s() {
             for (side, of) in [(&mut pair.a, last), (&mut pair.b, theirs)] {
                 side.send(now, of, chunk[..].into(), &[]).expect("credit");
             }
-            // Some of it has left each side when both have had enough.
+            // Both ends have begun to write when the caller cancels and the handler answers.
             let (mut to_b, mut to_a) = (Transmit::new(), Transmit::new());
             pair.a.poll_transmit(now, &mut to_b);
             pair.b.poll_transmit(now, &mut to_a);
@@ -116,7 +115,7 @@ fn s5_9_1_streams_both_ways_outlive_a_go_away() {
     }
 }
 
-/// It was never sent, and whoever waits behind it takes its place.
+/// The call fails as never sent, and the next queued call takes its place.
 #[test]
 fn s5_12_2_a_deadline_passes_while_a_call_waits_for_room() {
     let narrow = Config { in_flight_max: 2, ..Config::default() };

@@ -10,7 +10,7 @@ fn tight() -> Config {
     Config { message_len_max: 100_000, request_budget: 500_000, ..Config::default() }
 }
 
-/// A connected pair. Each end reports its room if it is to.
+/// Returns a connected pair. `reports` selects the ends that report their free capacity.
 fn pair_of(config: Config, reports: [bool; 2]) -> Pair {
     let mut pair = Pair::with(config.clone(), config);
     for (end, reports) in [&mut pair.a, &mut pair.b].into_iter().zip(reports) {

@@ -25,7 +25,7 @@ impl Path {
         Self { pair, rate, round_trip, wires: Default::default() }
     }
 
-    /// Lets both ends write, then goes on to the next thing that happens. `false`: nothing does.
+    /// Lets both ends write, and advances to the next event. Returns `false` if there is none.
     fn step(&mut self) -> bool {
         let Self { pair: Pair { a, b, now, .. }, wires, .. } = self;
         for (end, (wire, free_at)) in [&mut *a, &mut *b].into_iter().zip(&mut *wires) {
@@ -132,7 +132,8 @@ fn s5_12_6_idle_subscriptions_do_not_slow_a_download() {
     for subscriptions in [100, 760] {
         assert!(download(subscriptions, 1, 100) <= alone + MS, "beside {subscriptions}");
     }
-    // These began with a snapshot, and keep the whole pool.
+    // These subscriptions begin with a burst of large chunks, so their windows occupy the whole
+    // pool.
     let beside = download(100, 8, 60_000);
     assert!(beside <= alone + 3 * 80 * MS, "{beside:?}, and {alone:?} alone");
 }

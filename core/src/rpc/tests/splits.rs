@@ -1,5 +1,5 @@
-//! A scripted exchange of every shape, cut in two at every byte: wherever the cut is, the
-//! connection says and sends the same.
+//! A scripted exchange of every call shape is split at every byte. The connection's events and
+//! output must not depend on the split.
 
 use super::halves::{data, first, fragment, grant};
 use super::*;
@@ -22,7 +22,7 @@ fn caller() -> (End, Vec<CallId>) {
     (end, calls)
 }
 
-/// What the peer says, frame by frame: all that a peer may.
+/// Returns the peer's frames, which include every kind that a peer may send.
 fn script() -> Vec<(Kind, Vec<u8>)> {
     let ext = extension(0, NO_TIMEOUT);
     let [_, client_streaming, server_streaming, both_ways] = [0, 1, 2, 3].map(|at| FIRST + at);
@@ -75,8 +75,8 @@ fn script() -> Vec<(Kind, Vec<u8>)> {
     all
 }
 
-/// What the connection says of `bytes` in these pieces, what it counts, and what it sends, answers
-/// to the calls of the peer included.
+/// Delivers `bytes`, split at `pieces`, and answers the peer's calls. Returns the events, the
+/// statistics and the output.
 fn emitted(bytes: &[u8], pieces: impl Iterator<Item = usize>) -> (Vec<String>, Stats, Vec<u8>) {
     let (mut end, calls) = caller();
     let mut from = 0;
@@ -110,7 +110,7 @@ fn an_exchange_of_every_shape_split_at_every_byte_gives_the_same() {
     let bytes: Vec<u8> = frames.iter().flat_map(|(_, bytes)| bytes.clone()).collect();
     let expected = emitted(&bytes, [].into_iter());
     let (said, stats, sent) = &expected;
-    // The script is heard to its end, and does what it says.
+    // First check that the unsplit script has its intended effects.
     for (name, count) in [
         ("Connected", 1),
         ("Request", 4),

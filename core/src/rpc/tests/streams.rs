@@ -126,8 +126,7 @@ fn s5_11_1_a_stream_opened_before_the_hello_waits_for_it() {
     );
 }
 
-/// A request that waits in its flow, or for a slot, holds its chunks back, and takes no room from
-/// others.
+/// A stream cannot send chunks while its request is queued, and does not block other streams.
 #[test]
 fn s5_11_3_chunks_of_a_call_whose_request_waits_do_not_go() {
     let narrow = Config { in_flight_max: 4, ..Config::default() };
@@ -177,7 +176,7 @@ fn s5_11_3_chunks_of_a_call_whose_request_waits_do_not_go() {
     );
 }
 
-/// Streams that end while they wait to be notified of room take nobody along.
+/// Cancelling many blocked streams must not lose the notification of another blocked stream.
 #[test]
 fn s5_11_5_a_stream_is_notified_of_room_whoever_else_has_waited_for_it() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };

@@ -26,7 +26,7 @@ fn s2_10_2_both_kinds_are_read_while_some_have_no_secret() {
     let mut one = node(1, 0);
     let opened = open(&mut open_minded, &sealed(&mut one, 2, 1), 1).expect("it is read");
     assert!(opened.is_sealed());
-    // It is a member with the secret, not a door for everything.
+    // A transitional node still refuses a corrupted sealed datagram.
     let mut damaged = sealed(&mut one, 2, 1);
     damaged[40] ^= 1;
     assert_eq!(open(&mut open_minded, &damaged, 1), Err(Refusal::Forged));
@@ -56,21 +56,21 @@ fn s2_10_2_what_is_sent_is_sealed_for_those_that_encrypt() {
     assert_eq!(sent(&mut one, 2, 1)[0], 0x81, "whatever it is");
 }
 
-/// Who seals is answered so, before anything is heard of it as a member.
+/// A peer that sends sealed datagrams gets sealed replies, even before its metadata is known.
 #[test]
 fn s2_10_1_who_has_been_heard_encrypts() {
     let (mut one, mut two) = (node(1, 0), transitional(2));
     let id = NodeId::new(1);
     two.handle_member(id, Epoch::new(0), None);
     assert_eq!(two.encrypts(id), Some(false));
-    // Its epoch is 1: a later run than the one that is held.
+    // The datagram has epoch 1, so it is from a later run than the known one.
     assert!(open(&mut two, &sealed(&mut one, 2, 1), 1).is_ok());
     assert_eq!(two.encrypts(id), Some(true));
     two.handle_member(id, Epoch::new(1), None);
     assert_eq!(two.encrypts(id), Some(true), "nobody takes that back for it");
     two.handle_member(id, Epoch::new(2), None);
     assert_eq!(two.encrypts(id), Some(false));
-    // A stranger, and one that could not be distinguished from a replay until it was proven.
+    // Nothing is assumed about an unknown node, or about one whose datagram may be a replay.
     assert_eq!(two.encrypts(NodeId::new(3)), None);
     let mut late = transitional(2);
     let old = sealed(&mut one, 2, 1);

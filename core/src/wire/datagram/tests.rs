@@ -30,7 +30,7 @@ fn header() -> Header {
     }
 }
 
-/// A message of these bytes that says that it has `len` of them.
+/// Returns a message with these bytes and the declared length `len`.
 fn raw(kind: u8, len: usize, body: &[u8]) -> Vec<u8> {
     let mut bytes = vec![kind];
     crate::wire::put::varint(&mut bytes, u32::try_from(len).unwrap());
@@ -161,7 +161,7 @@ fn a_header_has_these_bytes() {
     assert!(reader.is_empty());
 }
 
-/// §2.4: as long as the text says, and an answer no longer than what it answers (§4.6).
+/// §2.4: the sizes match the protocol, and an ack is no longer than its ping (§4.6).
 #[test]
 fn pings_and_acks_are_short() {
     let written = |fill: fn(&mut Vec<u8>)| {
@@ -378,7 +378,7 @@ fn a_message_cut_in_any_way_is_malformed() {
                 "{len} of {message:?}"
             );
         }
-        // A length that says less than the fields take.
+        // The declared length is too short for the fields.
         let (kind, body) = unwrapped(&bytes);
         for len in 0..body.len() {
             let shortened = raw(kind, len, body);
@@ -388,7 +388,7 @@ fn a_message_cut_in_any_way_is_malformed() {
     }
 }
 
-/// Reads a whole payload as a receiver does. Answers how many messages it held.
+/// Reads a whole payload as a receiver does. Returns how many messages it held.
 fn read_all(bytes: &[u8]) -> usize {
     let mut reader = Reader::new(bytes);
     if Header::decode(&mut reader).is_err() {

@@ -40,14 +40,14 @@ fn encoded(update: &Update<'_>) -> Vec<u8> {
     bytes
 }
 
-/// A claim with its check.
+/// Appends the checksum to an encoded claim.
 fn checked(claim: &[u8]) -> Vec<u8> {
     let mut bytes = claim.to_vec();
     put::u32(&mut bytes, check(claim));
     bytes
 }
 
-/// An encoded claim without its check, to be changed.
+/// Encodes a claim without its checksum, so that a test can modify it.
 fn unchecked(update: &Update<'_>) -> Vec<u8> {
     let mut bytes = encoded(update);
     bytes.truncate(bytes.len() - 4);
@@ -231,7 +231,7 @@ fn s2_5_1_a_flipped_bit_makes_a_claim_malformed() {
     }
 }
 
-/// As a forger would write it, or a node with broken memory.
+/// Flips each bit and recomputes the checksum, as a forger could.
 #[test]
 #[ignore = "slow"]
 fn a_changed_claim_with_a_right_check_is_sound() {
@@ -347,7 +347,7 @@ fn random_bytes_never_panic() {
     for _ in 0..50_000 {
         let len = rng.index(80);
         let mut bytes: Vec<u8> = (0..len).map(|_| rng.next_u64().to_le_bytes()[0]).collect();
-        // Half of them begin like a claim that means something.
+        // Half of the inputs get plausible flags.
         if let (Some(flags), 0) = (bytes.first_mut(), rng.below(2)) {
             *flags &= 0x1f;
         }

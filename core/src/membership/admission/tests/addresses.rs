@@ -31,7 +31,7 @@ fn messages(net: &Net, host: usize) -> usize {
     net.hosts[host].events.iter().filter(|(_, event)| event.name() == "message").count()
 }
 
-/// §4.9.6: what a member sends to another one arrives, also what it sends first and at once.
+/// §4.9.6: messages arrive even if they are sent before the second address is verified.
 #[test]
 fn messages_arrive_from_a_second_address() {
     let mut net = with_two_addresses(41, 3);
@@ -44,7 +44,7 @@ fn messages_arrive_from_a_second_address() {
     assert_eq!(messages(&net, 0), 5);
 }
 
-/// §4.10: a broadcast that is sent only once waits for the answer of its address, too.
+/// §4.10: the broadcast is sent only once, so it must be kept until its source address is verified.
 #[test]
 fn a_broadcast_from_a_second_address_waits_for_its_answer() {
     let mut net = with_two_addresses(41, 2);
@@ -58,7 +58,7 @@ fn a_broadcast_from_a_second_address_waits_for_its_answer() {
     assert!(net.run_until(secs(1), has_come));
 }
 
-/// §4.9.6: until the address has answered, so many messages are kept, and further ones dropped.
+/// §4.9.6: up to `MESSAGES_KEPT_MAX` messages are kept until the address is verified.
 #[test]
 fn messages_from_an_unknown_address_are_kept() {
     let mut net = Net::converged(42, Config::lan(), 3);
@@ -70,7 +70,7 @@ fn messages_from_an_unknown_address_are_kept() {
     assert_eq!(net.hosts[0].machine.stats().misdirected, before + 3);
 }
 
-/// §4.9.6: only the answer to its own question says that an address is the member's.
+/// §4.9.6: an ack verifies an address only if its number, run and source all match the ping.
 #[test]
 fn an_address_is_proven_by_the_answer_to_its_question_alone() {
     let (mut addresses, mut bench) = (Addresses::default(), Bench::new(1));
@@ -105,7 +105,7 @@ fn a_leave_from_a_second_address_is_acknowledged() {
     }
 }
 
-/// §4.9.6, §4.3: with the link between two members cut, the others find out for both of them.
+/// §4.9.6, §4.3: if the link between two members is cut, the others relay their probes.
 #[test]
 fn indirect_probes_work_from_second_addresses() {
     let mut net = with_two_addresses(43, 8);
@@ -114,7 +114,7 @@ fn indirect_probes_work_from_second_addresses() {
     assert_eq!((net.count_emitted("suspected"), net.count_emitted("died")), (0, 0));
 }
 
-/// §4.6, §4.9.6: who forges sources makes a node ask few addresses, each with one ping.
+/// §4.6, §4.9.6: forged source addresses cause at most `ADDRESSES_ASKED_MAX` pings.
 #[test]
 fn forged_sources_are_asked_within_a_budget() {
     let mut net = Net::converged(44, Config::lan(), 4);
@@ -127,7 +127,7 @@ fn forged_sources_are_asked_within_a_budget() {
     assert!(sent <= crate::membership::ADDRESSES_ASKED_MAX, "{sent} datagrams");
 }
 
-/// §4.8.5: a joiner that advertises an address where nobody is, reports that, once.
+/// §4.8.5: a joiner that advertises an unreachable address reports that once.
 #[test]
 fn who_cannot_be_reached_is_reported() {
     let mut net = Net::converged(45, Config::lan(), 3);
@@ -143,9 +143,8 @@ fn who_cannot_be_reached_is_reported() {
     assert_eq!(emitted(&net, 4), 1);
 }
 
-/// §4.9.7: a node that says that it has moved is held there by everybody, whether the address
-/// before still answers or not, and without a conflict. §4.15.7: nobody observes it where its host
-/// is not its own.
+/// §4.9.7: all members adopt a node's new address without a conflict, whether or not the old one
+/// still answers. §4.15.7: the node has no observers if the address is not on its own host.
 #[test]
 fn a_running_node_moves() {
     for keeps_old in [false, true] {
@@ -178,8 +177,8 @@ fn a_running_node_moves() {
     assert_eq!(refused, Err(AdvertiseError::NoAddress(nowhere)));
 }
 
-/// §4.9.9: a datagram that is full of claims about others makes a node ask one third party, and
-/// lets one of them in at most, if nobody knows its sender.
+/// §4.9.9: a datagram from an unverified sender has many claims about other members. The node pings
+/// or admits at most one of those members.
 #[test]
 fn who_is_no_member_is_heard_about_one_other() {
     let later = Epoch::at(crate::time::WallTime::from_nanos(u64::MAX / 2));
@@ -197,7 +196,7 @@ fn who_is_no_member_is_heard_about_one_other() {
         net.tap = Some(Vec::new());
         net.inject(0, from, &payload);
         net.run_for(millis(900));
-        // Whatever asks for one of the runs that were made up.
+        // Matches a ping for one of the forged runs.
         let asks = |bytes: &[u8]| {
             matches!(forge::messages(bytes).first(),
                 Some(Message::Ping { target, .. })
@@ -210,7 +209,7 @@ fn who_is_no_member_is_heard_about_one_other() {
             .filter(|bytes| asks(bytes))
             .map(<[u8]>::len)
             .collect();
-        // An unknown one is believed, and probed like any other member.
+        // An unknown id is admitted and probed normally, so only the pings of rivals are limited.
         if is_rival {
             assert!(asked.iter().sum::<usize>() <= payload.len(), "{asked:?}, {}", payload.len());
             assert!(!asked.is_empty() && asked.len() <= 2 * CHECK_TRIES as usize, "{asked:?}");
@@ -219,8 +218,8 @@ fn who_is_no_member_is_heard_about_one_other() {
     }
 }
 
-/// §4.9.9: the answer to a request for the table is heard whole, and comes over a connection alone.
-/// Whoever writes a datagram may have seen the request.
+/// §4.9.9: the answer to a table request may add any number of members, so it counts only over a
+/// connection. A forger of datagrams may have seen the request.
 #[test]
 fn an_answer_to_an_exchange_does_not_come_by_datagram() {
     let mut net = Net::converged(9, Config::lan(), 3);
@@ -249,8 +248,8 @@ fn an_answer_to_an_exchange_does_not_come_by_datagram() {
     assert!(net.hosts[0].machine.snapshot().members().len() <= known + 2);
 }
 
-/// §4.9.6: the question to an address is the answer to what came from there, and no longer than
-/// that. So a payload that is shorter than a ping gets none.
+/// §4.9.6: the ping that verifies an address must not be longer than the payload that came from
+/// there. A shorter payload gets no ping.
 #[test]
 fn an_address_that_says_little_is_not_asked() {
     let mut net = Net::converged(48, Config::lan(), 4);

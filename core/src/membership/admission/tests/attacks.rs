@@ -1,5 +1,5 @@
-//! What somebody without a secret can make a cluster send, and miss, by datagrams that it makes up:
-//! the section "Attacks on a cluster without a secret" of `docs/security.md`.
+//! The extra traffic and detection delay that forged datagrams can cause. See the section "Attacks
+//! on a cluster without a secret" of `docs/security.md`.
 
 extern crate std;
 
@@ -21,7 +21,7 @@ const DATAGRAMS: usize = 1_000;
 /// Makes the datagram with this number, and says where it seems to come from.
 type Attack = fn(&Net, usize) -> (SocketAddr, Vec<u8>);
 
-/// A cluster of eight, of which node 0 is attacked, or is not.
+/// Runs eight nodes, with `attack` on node 0. Also returns the number of bytes injected.
 fn run(attack: Option<Attack>) -> (Net, usize) {
     let mut net = Net::converged(50, Config::lan(), 8);
     net.run_for(secs(60));
@@ -53,7 +53,7 @@ fn detection(net: &mut Net) -> Duration {
     net.now.since(since)
 }
 
-/// Row o: members at one address who are not there.
+/// Row o: nonexistent members that share one address.
 fn phantom(net: &Net, number: usize) -> (SocketAddr, Vec<u8>) {
     let mut forge = Forge::of(net, 1);
     let phantom = NodeId::new(1_000 + number as u64);
@@ -79,7 +79,7 @@ fn broadcast(net: &Net, number: usize) -> (SocketAddr, Vec<u8>) {
     (addr(900), bytes)
 }
 
-/// A suspicion of the present life of a member, in the names of three others.
+/// A suspicion of the current incarnation of a member, in the names of three others.
 fn suspicion(net: &Net, _: usize) -> (SocketAddr, Vec<u8>) {
     let subject = net.hosts[2].machine.local();
     let accusers = [id(3), id(4), id(5)];
@@ -87,8 +87,7 @@ fn suspicion(net: &Net, _: usize) -> (SocketAddr, Vec<u8>) {
     (addr(900), forge.accusation(subject.id, subject.epoch, subject.incarnation, &accusers))
 }
 
-/// Bytes that all nodes send because of one byte of the attack, and how much later a crash is
-/// known.
+/// Measures the traffic amplification of each attack, and how much it delays crash detection.
 #[test]
 #[ignore = "slow"]
 fn attacks_by_datagram_cost_little_and_hide_nothing() {

@@ -1,4 +1,5 @@
-//! Who is who (`docs/protocol.md` §4.9): two nodes of one id, restarts, and addresses that change.
+//! Node identity (`docs/protocol.md` §4.9): two nodes of one id, restarts, and addresses that
+//! change.
 
 use crate::id::{Epoch, Incarnation};
 use crate::membership::tests::forge::Forge;
@@ -17,7 +18,7 @@ fn now(net: &Net) -> Epoch {
     Epoch::at(net.clock().wall)
 }
 
-/// Where `observer` knows node 2.
+/// Returns the address that `observer` has for node 2.
 fn home_of_2(net: &Net, observer: usize) -> core::net::SocketAddr {
     net.hosts[observer].machine.get(id(2)).unwrap().addr
 }
@@ -34,8 +35,9 @@ fn conflicts(net: &Net, host: usize) -> usize {
     net.emitted(host, 2).iter().filter(|&&emitted| emitted == "conflict").count()
 }
 
-/// §4.9.2: the incumbent of an id stays for as long as it answers, everywhere and always, and both
-/// hear of the conflict, once. Once it is gone, the claimant is let in.
+/// §4.9.2: the run that holds an id (the incumbent) keeps it while it answers. It and the second
+/// run (the claimant) each report the conflict once. The claimant is admitted when the incumbent is
+/// gone.
 #[test]
 fn a_live_incumbent_keeps_its_id() {
     let mut net = Net::converged(13, Config::lan(), 4);
@@ -56,7 +58,7 @@ fn a_live_incumbent_keeps_its_id() {
     assert!(net.run_until(secs(40), |net| know_2_at(net, &[0, 1, 3], addr(44))));
 }
 
-/// §4.9: the claimant's own record, in whatever it comes, is a claim like any other.
+/// §4.9: a claimant's gossip about itself is checked like any other claim.
 #[test]
 fn gossip_of_a_claimant_displaces_nobody() {
     let mut net = Net::converged(14, Config::lan(), 4);
@@ -74,8 +76,8 @@ fn gossip_of_a_claimant_displaces_nobody() {
     assert!(know_2_at(&net, &[0, 1, 3], incumbent.addr));
 }
 
-/// §4.9.1: of a run whose process has ended the host refuses: a restart elsewhere takes its place
-/// in well under a second, everywhere, and nobody is reported dead.
+/// §4.9.1: the old run's host refuses connections, so the new run replaces it in every view within
+/// a second. No death is reported.
 #[test]
 fn a_restart_at_a_new_address_takes_over() {
     for seed in 0..20 {
@@ -90,8 +92,8 @@ fn a_restart_at_a_new_address_takes_over() {
     }
 }
 
-/// §4.9: a restart at the same address is in within two round trips, and one left behind by its
-/// clock within four.
+/// §4.9: a node that restarts at the same address rejoins within two round trips, or within four if
+/// its clock is behind.
 #[test]
 fn a_restart_at_the_same_address_takes_milliseconds() {
     for seed in 0..20 {
@@ -115,8 +117,7 @@ fn a_restart_at_the_same_address_takes_milliseconds() {
     }
 }
 
-/// §4.9.2: a node that restarts elsewhere with a clock that is behind is no rival: it learns which
-/// run it has to pass, at once.
+/// §4.9.2: the restarted node learns its previous epoch at once, and takes a higher one.
 #[test]
 fn a_restart_elsewhere_with_a_clock_behind_is_no_conflict() {
     for seed in 0..20 {
@@ -131,8 +132,8 @@ fn a_restart_elsewhere_with_a_clock_behind_is_no_conflict() {
     }
 }
 
-/// §4.9.2: a host that vanished refuses nothing. The claimant says that it waits, and is let in
-/// when the old run is declared dead: everywhere, at about the same time.
+/// §4.9.2: a vanished host does not refuse connections. The claimant reports that it waits, and all
+/// members admit it when the old run is declared dead.
 #[test]
 fn a_silent_incumbent_is_waited_for() {
     for seed in 0..10 {
@@ -159,7 +160,7 @@ fn a_silent_incumbent_is_waited_for() {
     }
 }
 
-/// §4.9.2: an incumbent that was only held up answers its suspicion, and keeps its id.
+/// §4.9.2: an incumbent that was only paused refutes its suspicion, and keeps its id.
 #[test]
 fn an_incumbent_that_was_held_up_keeps_its_id() {
     let mut net = Net::converged(3, Config::lan(), 5);
@@ -174,8 +175,8 @@ fn an_incumbent_that_was_held_up_keeps_its_id() {
     assert!(conflicts(&net, 0) == 1 && conflicts(&net, 5) == 1);
 }
 
-/// §4.9.1: a claim that nobody at its address answers for changes nothing, and is reported to
-/// nobody.
+/// §4.9.1: if the claimed run does not answer at its address, the claim is dropped without an
+/// event.
 #[test]
 fn a_claim_without_a_claimant_changes_nothing() {
     let mut net = Net::converged(15, Config::lan(), 3);
@@ -195,7 +196,7 @@ fn a_claim_without_a_claimant_changes_nothing() {
     assert_eq!((net.count_emitted("conflict"), net.count_emitted("died")), (0, 0));
 }
 
-/// §4.9: the farewell of a claimant that was refused takes nobody away.
+/// §4.9: the leave of a rejected claimant does not remove the incumbent.
 #[test]
 fn a_claimant_that_leaves_takes_nobody_along() {
     let mut net = Net::converged(16, Config::lan(), 3);
@@ -209,14 +210,14 @@ fn a_claimant_that_leaves_takes_nobody_along() {
     assert!(!net.emitted(0, 2).contains(&"left"));
 }
 
-/// §4.9.3: a node that hears of its id elsewhere asks there. A rival that lives is reported and
-/// notified, once; the node does not fight.
+/// §4.9.3: a node that learns of its id at another address pings that address. If a rival answers,
+/// both report the conflict once, and the node's own record stays unchanged.
 #[test]
 fn a_rival_is_reported_and_notified() {
     let mut net = Net::converged(17, Config::lan(), 3);
     let own = net.hosts[2].machine.local();
     let later = Epoch::new(own.epoch.get() + 60_000);
-    // A cluster of its own.
+    // The rival has no seeds, so it forms its own cluster.
     start_twin(&mut net, 3, later, &[]);
     for state in [State::Alive, State::Suspect] {
         let bytes =
@@ -228,8 +229,8 @@ fn a_rival_is_reported_and_notified() {
     assert_eq!(net.hosts[2].machine.local(), own);
 }
 
-/// §4.9.3: a later run elsewhere that does not answer was the node's own, started by a clock that
-/// was ahead: the node passes it. So it does with one that is said to be dead.
+/// §4.9.3: a node learns of a higher epoch of its id that is dead or does not answer. It assumes a
+/// previous run whose clock was ahead, and takes a still higher epoch.
 #[test]
 fn a_later_run_of_its_own_that_is_over_is_passed() {
     for state in [State::Alive, State::Dead] {
@@ -246,9 +247,8 @@ fn a_later_run_of_its_own_that_is_over_is_passed() {
     }
 }
 
-/// §4.2: a node that restarts twice with its clock behind moves past the same earlier run both
-/// times. The two runs do not share an epoch, or what is said of the first would be believed of the
-/// second.
+/// §4.2: a node restarts twice with its clock behind, and must exceed the same old epoch each time.
+/// The new epochs must differ, or claims about the first run would apply to the second.
 #[test]
 fn two_runs_that_move_past_one_epoch_get_two() {
     let mut net = Net::converged(22, Config::lan(), 3);
@@ -265,9 +265,9 @@ fn two_runs_that_move_past_one_epoch_get_two() {
     assert_ne!(moved[0], moved[1]);
 }
 
-/// §4.9.2: a later run elsewhere that is over takes the id from nobody who answers. The run that
-/// answers hears of it from whoever receives the claim, and moves past it: others may hold the
-/// later run as dead, and would not let an earlier one in.
+/// §4.9.2: a departed run with a higher epoch does not displace a live run. The live run is
+/// notified and takes a still higher epoch, because members with that tombstone would reject it
+/// otherwise.
 #[test]
 fn a_live_run_moves_past_a_later_one_that_others_say_is_over() {
     for state in [State::Dead, State::Left] {
@@ -284,8 +284,8 @@ fn a_live_run_moves_past_a_later_one_that_others_say_is_over() {
     }
 }
 
-/// §4.9.1: a claim that a run lives waits for the run's answer, also when the held run has ended
-/// before that: the claim may have been under way for long.
+/// §4.9.1: a claimed run must answer before it is admitted, even if the incumbent has ended
+/// meanwhile. The claim may be stale.
 #[test]
 fn a_run_that_has_not_answered_does_not_follow_one_that_has_ended() {
     let mut net = Net::converged(21, Config::lan(), 4);
@@ -300,8 +300,8 @@ fn a_run_that_has_not_answered_does_not_follow_one_that_has_ended() {
     assert!(!net.run_until(secs(30), is_taken));
 }
 
-/// §4.9: when two parts of a cluster held two runs of one id, the earliest holds everywhere once
-/// they have met; the other one is notified.
+/// §4.9: if two sides of a partition have different runs of one id, the earlier run keeps the id
+/// after they merge. The later run is notified.
 #[test]
 #[ignore = "slow"]
 fn the_earliest_of_two_runs_holds_after_a_partition() {
@@ -345,8 +345,8 @@ fn a_lasting_conflict_is_reported_again() {
     assert_eq!(emitted.len(), 3, "{since:?} {emitted:?}");
 }
 
-/// §4.9.3: another node of the same id that asks for the table is reported and notified; an earlier
-/// run at the node's own address is its past.
+/// §4.9.3: a table request with the node's own id is a conflict, unless it comes from the node's
+/// own address.
 #[test]
 fn a_rival_that_asks_for_the_table_is_reported() {
     let mut net = Net::converged(18, Config::lan(), 3);

@@ -12,8 +12,8 @@ use crate::membership::tests::net::{Net, addr, id, millis, secs};
 use crate::membership::{Config, Event, FOREIGN_MAX, Metadata, State};
 use crate::wire::datagram::{Message, Run, encode};
 
-/// §4.9.6: a member whose address answers after it was forgotten leaves nothing behind: forgers
-/// could fill the memory with it.
+/// §4.9.6: an address is not stored if its member was forgotten before the ack. Forgers could
+/// otherwise fill the memory with such addresses.
 #[test]
 fn an_address_that_answers_too_late_is_not_remembered() {
     let config = Config { tombstones_max: 16, ..Config::lan() };
@@ -54,7 +54,8 @@ fn an_address_that_answers_too_late_is_not_remembered() {
     assert!(!machine.addresses.is_proven(run, addr(90)));
 }
 
-/// §4.4.1, §4.9.1: an incumbent whose answer lies unread while the node slept is not replaced.
+/// §4.4.1, §4.9.1: an incumbent is not replaced if its ack is unread only because this node was
+/// paused.
 #[test]
 fn a_pause_admits_no_claimant() {
     let mut net = Net::converged(30, Config::lan(), 4);
@@ -73,8 +74,8 @@ fn a_pause_admits_no_claimant() {
     assert_eq!(net.hosts[0].machine.get(id(2)).unwrap().addr, incumbent.addr);
 }
 
-/// §4.6: what a stranger gets is no longer than what it sent, however many questions it puts into
-/// it.
+/// §4.6: the reply to an unknown sender is no longer than its payload, however many requests that
+/// holds.
 #[test]
 fn a_stranger_gets_one_answer_to_a_payload() {
     let mut net = Net::converged(8, Config::lan(), 2);
@@ -139,11 +140,11 @@ fn foreign_clusters_are_not_heard() {
     assert!(matches!(last, Some((at, Event::ForeignCluster { .. })) if *at == net.now));
 }
 
-/// §4.6: an address that is not known to be the sender's gets no more than it gave.
+/// §4.6: an unverified address is sent no more bytes than came from it.
 #[test]
 fn strangers_get_no_more_than_they_give() {
     let mut net = Net::converged(10, Config::lan(), 20);
-    // Rumours wait, which a member's ack would carry.
+    // Rumours are queued. An ack to a member would carry them.
     net.with(0, |machine, now| {
         machine.set_metadata(now, Metadata::new().with("k", "v").unwrap()).unwrap();
     });
@@ -172,7 +173,7 @@ fn strangers_get_no_more_than_they_give() {
     }
 }
 
-/// §4.4.1: what was asked has as much more time to answer as the node itself slept.
+/// §4.4.1: a pause of this node extends the deadlines of its open checks by the same time.
 #[test]
 fn questions_stay_open_for_as_long_as_the_node_slept() {
     let run = Run { id: NodeId::new(1), epoch: Epoch::new(5) };

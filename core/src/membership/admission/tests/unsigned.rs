@@ -1,4 +1,4 @@
-//! Clusters whose members prove over connections who they are, so that a datagram proves nothing
+//! Clusters with certificates, where connections authenticate their sender and datagrams do not
 //! (`docs/protocol.md` §4.9.12).
 
 use core::net::SocketAddr;
@@ -8,7 +8,7 @@ use crate::membership::tests::forge::Forge;
 use crate::membership::tests::net::{Net, addr, id, millis, secs};
 use crate::membership::{Cause, Certified, Config, Death, Event, State};
 
-/// A claim about a member: epochs past its own, incarnation, state, and another address.
+/// A forged claim: the offset from the member's epoch, the incarnation, the state and the address.
 type Forgery = (u64, u32, State, Option<SocketAddr>);
 
 /// Whether a claim that `by` makes about node 2 in a datagram, to node 0 and to node 2 itself, has
@@ -34,7 +34,7 @@ fn is_hit(forgery: Forgery, by: usize, certified: Certified) -> bool {
 #[test]
 fn s4_9_12_a_datagram_ends_no_run_where_members_have_certificates() {
     use State::{Dead, Left, Suspect};
-    // Where nobody is, so that the claimed run does not answer.
+    // No node has this address, so the claimed run does not answer.
     let elsewhere = Some(addr(66));
     let forgeries = [
         (0, 0, Left, None),
@@ -53,7 +53,8 @@ fn s4_9_12_a_datagram_ends_no_run_where_members_have_certificates() {
     }
 }
 
-/// A member's own word that it is in quarantine is believed at once (§4.16), if it is proven.
+/// A member's announcement of its own quarantine applies at once (§4.16), so it must be
+/// authenticated.
 #[test]
 fn s4_9_12_a_datagram_puts_nobody_into_quarantine_where_members_have_certificates() {
     for (certified, is_believed) in [(Certified::Nobody, true), (Certified::All, false)] {
@@ -68,8 +69,8 @@ fn s4_9_12_a_datagram_puts_nobody_into_quarantine_where_members_have_certificate
     }
 }
 
-/// What is true gets around all the same, and quickly: who leaves is not taken for dead, and who
-/// restarts, moves or is evicted is not suspected. Some may still have no certificate (§5.14.5).
+/// Real changes still spread quickly. A leaver is not declared dead, and a member that restarts,
+/// moves or is evicted is not suspected. Some members may still lack a certificate (§5.14.5).
 #[test]
 fn s4_9_12_what_ends_a_run_is_sent_over_connections() {
     for seed in 0..6 {
@@ -80,9 +81,9 @@ fn s4_9_12_what_ends_a_run_is_sent_over_connections() {
             net.start(host, &[0]);
         }
         assert!(net.run_until(secs(10), Net::is_converged), "{seed}: they meet");
-        // So that each knows whom it observes.
+        // Let each node work out which members it observes.
         net.run_for(secs(1));
-        // Half of them believe in datagrams, and half do not.
+        // With `Certified::Partly`, only the other four nodes still trust datagrams.
         for host in 0..4 {
             net.hosts[host].machine.set_certified(Certified::All);
         }
@@ -119,7 +120,7 @@ fn s4_9_12_what_ends_a_run_is_sent_over_connections() {
     }
 }
 
-/// Nobody is asked for a member at another address because of a datagram.
+/// A datagram that claims a new address for a member does not even start a check of that address.
 #[test]
 fn s4_9_12_a_datagram_moves_nobody() {
     for (certified, asked) in [(Certified::Nobody, 1), (Certified::All, 0)] {

@@ -178,8 +178,6 @@ fn a_run_moves_by_its_own_later_word_alone() {
     row("no later word", stale, Decision::Merge);
 }
 
-/// Whatever is claimed by whomever, a live run that answers keeps its id against every later run
-/// elsewhere.
 #[test]
 fn a_run_that_answers_is_never_displaced_by_a_later_one_elsewhere() {
     for (case, said) in all() {
@@ -197,7 +195,7 @@ fn a_run_that_answers_is_never_displaced_by_a_later_one_elsewhere() {
     }
 }
 
-/// A question ends: once neither address is open, there is a decision.
+/// Once the checks of both addresses have ended, there is always a decision.
 #[test]
 fn every_question_ends() {
     for (case, said) in all() {

@@ -1,5 +1,4 @@
-//! How long a suspicion lasts (`docs/protocol.md` §4.5; invariant C5), against the formulas in
-//! floating point.
+//! How long a suspicion lasts (`docs/protocol.md` §4.5), against the formulas in floating point.
 
 extern crate std;
 
@@ -96,8 +95,8 @@ fn log2_never_falls() {
     }
 }
 
-/// The one figure that a user sets is kept: from the first lost ping to the death pass the pause
-/// that is forgiven and half a timeout, at any size.
+/// At any cluster size, the shortest time from the first lost ping to the death is `pause_forgiven`
+/// plus half of `probe_timeout_max`.
 #[test]
 fn the_minimum_is_what_the_verdict_leaves_of_the_pause() {
     for config in [Config::local(), Config::fast(), Config::lan(), Config::wan()] {
@@ -193,7 +192,7 @@ fn accusers_are_capped_at_those_that_count() {
 
 #[test]
 fn those_who_could_confirm_bound_what_is_expected() {
-    // Of n members, the subject and the first accuser cannot: K = n - 2.
+    // The suspect and the first accuser cannot confirm, so K is at most n - 2.
     for (members, wanted) in [(0, 8), (1, 8), (2, 8), (3, 48), (4, 48), (5, 48), (50, 48)] {
         let lasts = One::new(&eight(), members, &ids([1])).lasts();
         assert!(lasts.abs_diff(secs(wanted)) < secs(1), "n = {members}: {lasts:?}");
@@ -254,7 +253,7 @@ fn extending_moves_every_deadline_and_keeps_what_is_left_to_shrink() {
     let before: Vec<_> = running.deadlines.iter().map(|&(at, slot)| (at + secs(5), slot)).collect();
     running.extend_all(secs(5));
     assert_eq!(running.deadlines.iter().copied().collect::<Vec<_>>(), before);
-    // A confirmation after it counts from the moved beginning.
+    // A later confirmation computes the deadline from the shifted start.
     assert!(running.confirm(1, SUBJECT, &ids([2])));
     let deadline = running.get(1).unwrap().deadline;
     assert!(is_near(deadline.since(BEGAN), secs(5 + 28)));

@@ -13,7 +13,7 @@ use crate::rng::Rng;
 use crate::wire::datagram::encode;
 use crate::wire::update::{Details, Update};
 
-/// §4.4.1, §4.1: what a peer says of the past does not make a node think it was asleep.
+/// §4.4.1, §4.1: the node must not mistake the age of a gossiped tombstone for a pause of its own.
 #[test]
 fn a_reported_age_is_no_pause() {
     let mut net = Net::new(5, Config::lan());
@@ -43,7 +43,7 @@ fn a_reported_age_is_no_pause() {
     );
 }
 
-/// §4.1: the age of a tombstone travels, also to a node that has not run for as long.
+/// §4.1: a gossiped tombstone keeps its age, even if that exceeds the receiver's uptime.
 #[test]
 fn a_tombstone_older_than_its_holder_keeps_its_age() {
     let config = Config { tombstone_lifetime: secs(3_600), ..Config::lan() };
@@ -62,8 +62,8 @@ fn a_tombstone_older_than_its_holder_keeps_its_age() {
     assert_eq!(net.hosts[0].machine.get(NodeId::new(90)), None, "its lifetime did not begin again");
 }
 
-/// §4.5.1: the doubt that a second-hand death began, heard second-hand, is no accusation: the death
-/// does not end it.
+/// §4.5.1: a gossiped death starts a suspicion without accusers. A node that receives that
+/// suspicion and then the death must still only suspect the member.
 #[test]
 fn a_doubt_gossiped_on_is_no_accusation() {
     let mut net = Net::converged(7, Config::lan(), 5);
@@ -95,7 +95,8 @@ fn healed_halves_declare_nobody_dead() {
     }
 }
 
-/// §4.5.1: the death of a later run that this node has not met is a second-hand death too.
+/// §4.5.1: a gossiped death only starts a suspicion, even if it names a later run that is unknown
+/// here.
 #[test]
 fn a_second_hand_death_of_a_later_run_is_no_verdict() {
     let mut net = Net::converged(15, Config::lan(), 4);
@@ -110,7 +111,8 @@ fn a_second_hand_death_of_a_later_run_is_no_verdict() {
     assert!(net.is_converged());
 }
 
-/// §4.2: a later epoch is believed only with details; without, there is nowhere to reach it.
+/// §4.2: a claim of a later epoch is ignored without details, because the new run's address is
+/// unknown.
 #[test]
 fn a_later_epoch_without_details_is_not_taken() {
     let mut net = Net::converged(17, Config::lan(), 3);
@@ -123,8 +125,8 @@ fn a_later_epoch_without_details_is_not_taken() {
     }
 }
 
-/// §4.4: a tombstone that is reported to be older than any is kept is no timer that the node slept
-/// through.
+/// §4.4: a gossiped tombstone can be past `tombstone_lifetime` on arrival. The node must not
+/// mistake that overdue expiry for a pause of its own.
 #[test]
 #[ignore = "slow"]
 fn a_departure_of_any_age_is_no_pause() {
@@ -142,7 +144,7 @@ fn a_departure_of_any_age_is_no_pause() {
     }
 }
 
-/// §4.9: a node whose clock began a moment ago does not take a tombstone for young.
+/// §4.9: a node that has just started still discards tombstones that are past their lifetime.
 #[test]
 fn an_old_tombstone_stays_old_at_a_young_node() {
     let mut net = Net::converged(4, Config::lan(), 2);
@@ -181,14 +183,14 @@ fn claim_of_1<'a>(
     }
 }
 
-/// Tells node 0 so, as node 2 would.
+/// Sends `update` to node 0 in the name of node 2.
 fn emitted(net: &mut Net, update: &Update<'_>) {
     let bytes = Forge::of(net, 2).payload(|bytes| encode::update(bytes, update));
     net.inject(0, addr(2), &bytes);
 }
 
-/// §4.2: what a member says of itself in one incarnation does not change; a claim that says
-/// otherwise brings its rank alone.
+/// §4.2: details are fixed within an incarnation. A claim with other details changes only the
+/// state.
 #[test]
 fn details_of_the_same_incarnation_do_not_replace_those_known() {
     let mut net = Net::converged(3, Config::lan(), 3);
@@ -198,13 +200,13 @@ fn details_of_the_same_incarnation_do_not_replace_those_known() {
     emitted(&mut net, &otherwise);
     let now = net.hosts[0].machine.get(id(1)).unwrap();
     assert_eq!((now.state, &now.metadata), (State::Suspect, &known.metadata));
-    // One that is later holds.
+    // The details of a later incarnation are applied.
     let later = claim_of_1(&net, State::Alive, (at + 1, at + 1), &[], b"\x01a\x01b");
     emitted(&mut net, &later);
     assert_eq!(net.hosts[0].machine.get(id(1)).unwrap().metadata.get("a"), Some("b"));
 }
 
-/// §4.2: a claim that is refused for its details is refused whole, its accusers with it.
+/// §4.2: a claim with invalid details is ignored entirely, including its accusers.
 #[test]
 fn a_refused_claim_adds_no_accusers() {
     let mut net = Net::converged(4, Config::lan(), 5);
@@ -226,8 +228,7 @@ fn a_refused_claim_adds_no_accusers() {
     assert_eq!(net.hosts[0].machine.stats().updates_applied, applied + 1);
 }
 
-/// §4.2, §4.5.1: a death that is doubted, of a life that is suspected already, still brings the
-/// details that were missing.
+/// §4.2, §4.5.1: a gossiped death leaves the member suspect, but its newer details are applied.
 #[test]
 fn later_details_beside_a_doubted_death_hold() {
     let mut net = Net::converged(4, Config::lan(), 7);
@@ -241,7 +242,8 @@ fn later_details_beside_a_doubted_death_hold() {
     assert_eq!((now.state, now.metadata.get("a")), (State::Suspect, Some("b")));
 }
 
-/// §1.3: a claim at the last incarnation sends the node to its next epoch, and the cluster follows.
+/// §1.3: a node that is accused at `Incarnation::MAX` refutes with a new epoch, which the others
+/// adopt.
 #[test]
 fn incarnations_end_in_the_next_epoch() {
     let mut net = Net::converged(1, Config::lan(), 4);
@@ -254,7 +256,7 @@ fn incarnations_end_in_the_next_epoch() {
     assert!(net.run_until(secs(5), |net| {
         (1..4).all(|host| net.hosts[host].machine.get(id(0)).unwrap().epoch == moved.epoch)
     }));
-    // And a claim at the end of all epochs cannot move it anywhere.
+    // A claim at `Epoch::MAX` does not change the node's epoch.
     let bytes = Forge::of(&net, 1).claim(own.id, Epoch::MAX, Incarnation::MAX, State::Dead, None);
     net.inject(0, addr(1), &bytes);
     assert_eq!(net.hosts[0].machine.local().epoch, moved.epoch);
@@ -349,7 +351,7 @@ fn s4_14_a_run_that_is_replaced_ends_before_the_next_joins() {
     assert_eq!(death(&net, 1, 2), Some(Death::new(Cause::Superseded, [])));
 }
 
-/// A death is recorded as it is reported, also when the suspicion that it begins has to run out.
+/// A gossiped death first starts a suspicion. When that expires, the original cause is recorded.
 #[test]
 fn s4_14_a_second_hand_death_keeps_its_cause() {
     let mut net = Net::converged(3, Config::lan(), 3);
@@ -363,7 +365,8 @@ fn s4_14_a_second_hand_death_keeps_its_cause() {
     assert_eq!(death(&net, 0, 2), Some(evicted));
 }
 
-/// §4.9.10: who says that a run of the far future is dead or has left keeps nobody out.
+/// §4.9.10: a death or leave with an epoch far in the future neither removes the member nor blocks
+/// its restart.
 #[test]
 fn a_run_of_the_future_has_not_ended() {
     for state in [State::Dead, State::Left] {

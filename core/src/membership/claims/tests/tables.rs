@@ -1,5 +1,5 @@
-//! The merge rules as a table: what is held, what is claimed, and what comes of it
-//! (`docs/protocol.md` §4.2, §4.5.1).
+//! The merge rules as a table: the stored record, the claim and the result (`docs/protocol.md`
+//! §4.2, §4.5.1).
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -85,7 +85,7 @@ impl Bench {
 fn the_greater_claim_holds_and_every_change_says_what_it_asks_for() {
     use ClaimOutcome::{Applied, Other, Stale};
     use State::{Alive, Dead, Left, Suspect};
-    // Held, claimed, outcome, event, and what is held afterwards.
+    // Columns: stored record, claim, outcome, event, and the record afterwards.
     type Row = (Option<Said>, Said, ClaimOutcome, Option<&'static str>, Option<(u64, u32, State)>);
     let alive = Some((3, 1, Alive, true));
     let suspect = Some((3, 1, Suspect, true));
@@ -101,11 +101,11 @@ fn the_greater_claim_holds_and_every_change_says_what_it_asks_for() {
         (alive, (3, 0, Suspect, false), Stale, None, Some((3, 1, Alive))),
         (alive, (3, 1, Suspect, false), Applied, Some("suspected"), Some((3, 1, Suspect))),
         (alive, (3, 2, Alive, true), Applied, Some("updated"), Some((3, 2, Alive))),
-        // §4.5.1: a second-hand death is doubted.
+        // §4.5.1: a gossiped death only starts a suspicion.
         (alive, (3, 1, Dead, false), Applied, Some("suspected"), Some((3, 1, Suspect))),
         (alive, (3, 1, Left, false), Applied, Some("left"), Some((3, 1, Left))),
         (alive, (2, 9, Left, true), Stale, None, Some((3, 1, Alive))),
-        // §4.9: another run than a live one is asked for first.
+        // §4.9: another run does not replace a live one without a check.
         (alive, (4, 0, Alive, true), Other, None, Some((3, 1, Alive))),
         (dead, (4, 0, Alive, true), Applied, Some("joined"), Some((4, 0, Alive))),
         (alive, (4, 0, Suspect, false), Stale, None, Some((3, 1, Alive))),
@@ -151,9 +151,9 @@ fn a_claim_about_the_node_itself_is_refuted_answered_or_asked_about() {
     let rows: [(Update<'_>, &[Effect], (u64, u32)); 7] = [
         (claim(OWN, (5, 0, Suspect, false)), &refuted, (5, 1)),
         (claim(OWN, (5, 7, Dead, false)), &refuted, (5, 8)),
-        // Past it by 1 and the node's own epoch.
+        // The new epoch is the claimed one plus 1 plus the node's own: 6 + 1 + 5.
         (claim(OWN, (6, 3, Alive, true)), &refuted, (12, 0)),
-        // D7: answered with the present record.
+        // An outdated accusation is answered with the current record.
         (claim(OWN, (4, 7, Dead, false)), &[Effect::Gossip], (5, 0)),
         (claim(OWN, (5, 0, Alive, true)), &[], (5, 0)),
         (elsewhere((6, 0, Alive, true)), &asked, (5, 0)),
@@ -177,7 +177,7 @@ fn a_claim_about_the_node_itself_is_refuted_answered_or_asked_about() {
 fn a_change_says_that_the_last_member_is_gone_and_that_one_is_back() {
     let mut bench = Bench::new();
     let changed = bench.hear(&claim(SUBJECT, (3, 0, State::Alive, true)), Via::Gossip);
-    // It started before the local node (§4.7.2).
+    // The subject started before the local node (§4.7.2).
     let older = Effect::MetOlder(NodeId::new(SUBJECT));
     assert_eq!(changed.effects.as_slice(), [Effect::EndSolitude, older, Effect::Gossip]);
     let changed = bench.hear(&claim(SUBJECT, (3, 0, State::Left, false)), Via::Gossip);
@@ -194,7 +194,8 @@ fn a_change_says_that_the_last_member_is_gone_and_that_one_is_back() {
     assert_eq!(bench.claims.table().local().id, bench.claims.table().get(LOCAL).id);
 }
 
-/// §4.9.2: what is decided is taken, also an earlier run; and an address of the held run moves.
+/// §4.9.2: a claim that has passed its check replaces the record, even with an earlier epoch or a
+/// new address.
 #[test]
 fn what_is_decided_replaces_the_record() {
     let later = |at: u8, said: Said| {
@@ -264,8 +265,8 @@ fn the_witnesses_of_a_failed_probe_are_accusers() {
     }
 }
 
-/// §4.6: equal tables end a burst of rumours, but for what is not about the living and what has
-/// hardly been sent.
+/// §4.6: equal tables drop a burst of rumours, except those that were rarely sent or whose member
+/// is not alive.
 #[test]
 fn equal_tables_end_a_burst_of_rumours() {
     let mut bench = Bench::new();
@@ -293,13 +294,13 @@ fn equal_tables_end_a_burst_of_rumours() {
     send(&mut bench, 1);
     bench.claims.end_burst(&bench.config);
     assert_eq!(bench.claims.rumors().len(), 2, "the suspect, and the one that is new");
-    // Of a few rumours none is dropped.
+    // A short queue is not a burst, so nothing is dropped.
     send(&mut bench, 5);
     bench.claims.end_burst(&bench.config);
     assert_eq!(bench.claims.rumors().len(), 2);
 }
 
-/// §2.4: only of who is gone it is said since when.
+/// §2.4: only claims about departed members have an age.
 #[test]
 fn a_claim_about_the_living_has_no_age() {
     let bench = Bench::new();
@@ -307,8 +308,8 @@ fn a_claim_about_the_living_has_no_age() {
     assert_eq!((own.state, own.age), (State::Alive, None));
 }
 
-/// §4.1.1: members that somebody has made up keep nobody out who answers, and lose their places to
-/// those who do. Who has answered loses its place to nobody.
+/// §4.1.1: forged members cannot keep real ones out of a full table. A member that has answered a
+/// ping is never displaced.
 #[test]
 fn s4_1_1_in_a_full_table_who_answers_takes_the_place_of_who_never_has() {
     let alive = (3, 0, State::Alive, true);
@@ -346,7 +347,7 @@ fn s4_14_the_tombstone_of_an_unknown_member_keeps_its_cause() {
     assert_eq!(member.death.map(|death| death.cause), dead.cause);
 }
 
-/// The machine skips repetitions, so none of them may be news.
+/// The machine skips claims for which `is_repetition` holds, so merging one must have no effect.
 #[test]
 fn a_repetition_would_change_nothing() {
     let mut all = Vec::new();

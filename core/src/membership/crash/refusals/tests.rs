@@ -1,4 +1,5 @@
-//! A case by itself: what each answer makes of it, row by row (`docs/protocol.md` §4.15).
+//! The check of one possible crash: the effect of each dial result, ack and vote
+//! (`docs/protocol.md` §4.15).
 
 extern crate std;
 
@@ -13,7 +14,7 @@ use crate::membership::Cause;
 use crate::rng::Rng;
 
 const SUBJECT: Run = Run { id: NodeId::new(9), epoch: Epoch::new(5) };
-/// Long enough for pings, and for votes.
+/// Times after which the wait for acks, and the wait for votes, is over.
 const PINGED: Duration = Duration::from_millis(30);
 const VOTED: Duration = Duration::from_millis(100);
 
@@ -102,7 +103,7 @@ impl Bench {
     }
 }
 
-/// All that it takes, in the usual order.
+/// The usual sequence: a lost connection, a refused dial, unanswered pings, and the votes.
 #[test]
 fn two_observers_are_enough_once_all_have_voted() {
     let mut bench = Bench::new();
@@ -121,7 +122,7 @@ fn two_observers_are_enough_once_all_have_voted() {
     assert_eq!(bench.machine.len(), 0);
 }
 
-/// Each piece of evidence by itself is needed: without it nobody is accused, or dies.
+/// Each row omits one piece of evidence, so the member must not be declared dead.
 #[test]
 fn without_any_one_of_these_nobody_dies() {
     type Story = fn(&mut Bench);
@@ -188,7 +189,8 @@ fn a_suspect_is_dialled_again_although_it_has_refused_before() {
     assert_eq!(bench.pass(PINGED).said, [Effect::Dial(home(9))]);
 }
 
-/// Two on one host share its firewall; where there is one host only, they do for two.
+/// Two accusers on one host share its firewall. They suffice only if all observers are on that
+/// host.
 #[test]
 fn accusers_are_on_two_hosts_if_there_are_two() {
     let neighbour = Observer { id: NodeId::new(2), host: host(1) };
@@ -218,7 +220,7 @@ fn alone_it_takes_two_refusals() {
     assert_eq!(bench.death(), Some(Death::new(Cause::Refused, [NodeId::new(1)])));
 }
 
-/// Whoever is asked and has lost nothing says what it finds.
+/// An observer that has not lost its own connection still checks the member, and votes.
 #[test]
 fn an_observer_answers_those_who_accuse() {
     let to_2 = |vote| Effect::Vote(NodeId::new(2), SUBJECT, vote);
@@ -235,7 +237,7 @@ fn an_observer_answers_those_who_accuse() {
     assert!(bench.said.contains(&to_2(Vote::Alive)));
 }
 
-/// A kernel closes what a killed process had one by one, and its listener may come last.
+/// The kernel closes a killed process's sockets one by one, and the listener may be the last.
 #[test]
 fn a_dial_that_is_accepted_once_and_then_refused_is_a_refusal() {
     let mut bench = Bench::new();
@@ -317,7 +319,7 @@ fn an_unreachable_member_is_reported_once() {
     assert_eq!(reported.count(), 1);
 }
 
-/// The others have been told that it is dead, and may believe it.
+/// The other observers have received the vote `Dead`, and could still act on it.
 #[test]
 fn whoever_takes_its_accusation_back_says_so_to_everybody() {
     let mut bench = Bench::new();
@@ -330,8 +332,8 @@ fn whoever_takes_its_accusation_back_says_so_to_everybody() {
     }
 }
 
-/// [`Bench::pass`] sees to it that each deadline moves on, and every case ends. One that stayed
-/// where it is would hold the whole machine up.
+/// [`Bench::pass`] checks that each deadline advances and every case ends. A stuck deadline would
+/// block the whole machine.
 #[test]
 fn no_order_of_events_leaves_a_deadline_behind() {
     let mut accused = 0;

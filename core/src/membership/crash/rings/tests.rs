@@ -1,4 +1,4 @@
-//! The walk, against a reading of §4.15.1 that sorts all members.
+//! Compares the ring walk with a simple model of §4.15.1 that sorts all members.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! The rumour queue (`docs/protocol.md` §4.6) against a list that is searched.
+//! The rumour queue (`docs/protocol.md` §4.6) against a simple list as its model.
 
 extern crate std;
 
@@ -14,7 +14,7 @@ fn broadcast(seq: u32) -> Rumor {
     Rumor::Broadcast(Broadcast { origin, seq, stamp: Timestamp::default(), payload })
 }
 
-/// The queue as its documentation says it: sorted by how often sent, then by when that began.
+/// A model of the queue, sorted by send count and then by the time at which that count was reached.
 #[derive(Default)]
 struct Model {
     /// `(sent count, turn, entry, rumour)`
@@ -124,7 +124,7 @@ fn a_limit_that_falls_ends_what_is_past_it() {
     assert_eq!(rumors.sent(at, 0), Some(Rumor::Member(1)), "even a limit of 0 sends once");
 }
 
-/// A cluster that starts at once leaves a rumour about everybody at everybody, once.
+/// When a whole cluster starts at once, each node briefly queues a rumour about every member.
 #[test]
 fn a_burst_does_not_keep_its_memory() {
     let mut rumors = Rumors::default();

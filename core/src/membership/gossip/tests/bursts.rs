@@ -100,7 +100,8 @@ fn an_heir_that_has_left_is_not_awaited() {
     assert!(net.run_until(Config::lan().leave_timeout / 4, has_left));
 }
 
-/// §4.10: that does not rest on luck. Here each node gossips a broadcast only once or twice.
+/// §4.10: delivery does not depend on random gossip. Here each node gossips a broadcast only once
+/// or twice.
 #[test]
 #[ignore = "slow"]
 fn no_member_is_left_out_by_chance() {

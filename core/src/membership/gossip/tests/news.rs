@@ -37,7 +37,8 @@ fn ask(net: &mut Net, asker: &Member, metadata: &[u8]) {
     });
 }
 
-/// §4.9.1: a second run of node 1 is kept aside. A request with broken metadata gets no part in it.
+/// §4.9.1: a new run of node 1 awaits its check. Its table request is answered afterwards, unless
+/// the request has invalid metadata.
 #[test]
 fn a_refused_request_does_not_wait_for_the_decision_on_another_claim() {
     for (metadata, is_answered) in [(&[][..], true), (&[0xff], false)] {

@@ -16,7 +16,7 @@ use crate::membership::{
 };
 use crate::wire::datagram::{Message, Run, encode};
 
-/// §2.3: what goes along with a long message does not make it too long.
+/// §2.3: piggybacked claims must not push a message over `datagram_len_max`.
 #[test]
 fn a_long_message_to_a_suspect_keeps_to_the_datagram() {
     let mut net = Net::converged(2, Config::lan(), 5);
@@ -39,8 +39,8 @@ fn a_long_message_to_a_suspect_keeps_to_the_datagram() {
             );
         }
     }
-    // A message that waits for the member that now accuses this node, which would answer it on that
-    // message.
+    // The recipient of a queued message accuses this node. The refutation must respect the limit
+    // too.
     for len in [room - 100, room, room + 1, MESSAGE_LEN_MAX] {
         let own = machine.local();
         let accused = Forge { header: Forge::of_member(&subject, "chinwag") }.accusation(
@@ -90,7 +90,7 @@ fn rumours_do_not_make_a_stream_payload_too_long() {
     }
 }
 
-/// §4.6: payloads of users do not hold up what keeps the cluster together.
+/// §4.6: user broadcasts do not delay membership gossip.
 #[test]
 fn broadcasts_do_not_hold_up_refutations() {
     let mut net = Net::converged(16, Config::lan(), 20);
@@ -112,7 +112,8 @@ fn broadcasts_do_not_hold_up_refutations() {
     })));
 }
 
-/// §4.6: what waited while the node was alone is sent to the first that comes.
+/// §4.6: rumours that were queued while the node was alone are gossiped when the first member
+/// joins.
 #[test]
 fn what_waited_in_solitude_is_reported() {
     let mut net = Net::new(22, Config::lan());
@@ -127,8 +128,7 @@ fn what_waited_in_solitude_is_reported() {
     assert!(net.hosts[0].machine.claims.rumors().is_empty());
 }
 
-/// What is said of a suspect beside a payload is left out where it would not fit.
-/// §4.5.2: what is thought of the suspect goes along, and must fit.
+/// §4.5.2: a payload to a suspect carries the suspicion, unless that would exceed the MTU.
 #[test]
 fn a_payload_to_a_suspect_keeps_to_the_mtu() {
     let mut net = Net::converged(5, Config::lan(), 3);
@@ -150,7 +150,7 @@ fn a_payload_to_a_suspect_keeps_to_the_mtu() {
     }
 }
 
-/// Payloads are given out up to the length that a sender may send, and no longer.
+/// The receiver enforces the same length limit as the sender.
 #[test]
 fn longer_payloads_than_may_be_sent_are_refused() {
     let mut net = Net::converged(7, Config::lan(), 2);
@@ -206,7 +206,8 @@ fn a_burst_as_long_as_the_queue_reaches_everybody() {
     }
 }
 
-/// §4.10: what a stranger forges mutes nobody, and a broadcast of a run that is not held is none.
+/// §4.10: forged sequence numbers do not suppress a member's real broadcasts. Broadcasts of an
+/// unknown run are ignored.
 #[test]
 fn a_forged_broadcast_mutes_nobody() {
     let mut net = Net::converged(21, Config::lan(), 4);
@@ -214,7 +215,7 @@ fn a_forged_broadcast_mutes_nobody() {
     let held = Run { id: origin.id, epoch: origin.epoch };
     let later = Run { epoch: origin.epoch.next().unwrap(), ..held };
     for host in [0, 1, 3] {
-        // The next number, steps that each stay within the window, and one that does not.
+        // The forged numbers advance in steps within the window, and then jump beyond it.
         let of_held = [0, 1, 1_024, 2_048, 3_072, u32::MAX].map(|number| (held, number));
         for (run, number) in of_held.into_iter().chain([(later, 1), (later, u32::MAX)]) {
             let forge = Forge::of(&net, 2);
@@ -239,7 +240,7 @@ fn a_forged_broadcast_mutes_nobody() {
     }
 }
 
-/// §4.10: a member at its own address may pass on a number that is far ahead, and nobody else.
+/// §4.10: a sequence number far ahead is accepted only from a member's known address.
 #[test]
 fn a_broadcast_far_ahead_is_taken_from_a_member_alone() {
     let mut net = Net::converged(23, Config::lan(), 3);
@@ -255,7 +256,7 @@ fn a_broadcast_far_ahead_is_taken_from_a_member_alone() {
     }
 }
 
-/// §4.10.1: a message for a member that is gone is not given to whoever has its address now.
+/// §4.10.1: a message for a departed member is not delivered to another run at its address.
 #[test]
 fn a_message_is_given_to_the_run_that_it_was_meant_for() {
     let mut net = Net::converged(22, Config::lan(), 4);
@@ -277,8 +278,8 @@ fn a_message_is_given_to_the_run_that_it_was_meant_for() {
     assert_eq!(heard, [b"for 76"]);
 }
 
-/// §4.10: every other node gives a broadcast out exactly once, whatever is lost or repeated on the
-/// way.
+/// §4.10: every other node delivers a broadcast exactly once, despite lost and duplicated
+/// datagrams.
 #[test]
 #[ignore = "slow"]
 fn a_broadcast_is_given_out_once() {
@@ -304,7 +305,7 @@ fn a_broadcast_is_given_out_once() {
     }
 }
 
-/// §4.10, §4.10.1: what does not fit is refused, and says why.
+/// §4.10, §4.10.1: a payload beyond a limit is refused with an error that gives the reason.
 #[test]
 fn user_payloads_have_limits() {
     let mut net = Net::converged(17, Config::lan(), 3);

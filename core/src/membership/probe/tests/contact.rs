@@ -50,7 +50,7 @@ fn s4_17_a_node_that_some_member_answers_is_not_cut_off() {
         let mut net = Net::converged(2, Config::lan(), 12);
         net.run_for(secs(30));
         story(&mut net);
-        // The last answer before a split may be of the other part.
+        // A split may briefly cause `cut_off`, if a node's last ack came from the other side.
         net.run_for(secs(30));
         let is_split = !net.cut.is_empty();
         let before = if is_split { net.count_emitted("cut_off") } else { 0 };
@@ -76,7 +76,8 @@ fn s4_17_the_last_node_stays_cut_off_unless_the_hosts_of_the_others_refuse() {
     }
 }
 
-/// With a revoked certificate it has no connection, over which alone it would believe it.
+/// The node would accept its eviction only over a connection, and a revoked certificate allows
+/// none.
 #[test]
 fn s4_17_an_evicted_run_that_has_only_datagrams_is_cut_off() {
     let mut net = Net::converged(3, Config::lan(), 3);

@@ -9,7 +9,7 @@ use crate::membership::tests::net::{Net, addr, id, millis, secs};
 use crate::membership::{Config, State};
 use crate::wire::datagram::{Message, Run, encode};
 
-/// §4.4.1: a node that was alone for long was not asleep.
+/// §4.4.1: time spent without other members does not count as a pause.
 #[test]
 fn a_node_that_waited_alone_was_not_asleep() {
     let mut net = Net::new(4, Config::lan());
@@ -19,7 +19,7 @@ fn a_node_that_waited_alone_was_not_asleep() {
     assert!(net.run_until(secs(5), Net::is_converged));
     net.run_for(secs(10));
     assert_eq!(net.hosts[0].machine.stats().pauses, 0);
-    // Nor was one that was alone for a while in between.
+    // That also holds between losing the last member and meeting the next.
     net.crash(1);
     net.run_for(secs(600));
     net.start(1, &[0]);
@@ -63,7 +63,8 @@ fn a_longer_round_trip_is_learnt() {
     assert!(wait(&net) >= millis(250), "{:?}", wait(&net));
 }
 
-/// §4.3: word of a later life, heard while a round is under way, is as good as an answer.
+/// §4.3: if the target announces a higher incarnation during a probe, the failed probe does not
+/// accuse it.
 #[test]
 fn a_later_life_heard_meanwhile_is_not_accused() {
     let mut net = Net::converged(18, Config { stream_pings: false, ..Config::lan() }, 2);
@@ -74,17 +75,17 @@ fn a_later_life_heard_meanwhile_is_not_accused() {
     net.run_for(millis(500));
     let subject = net.hosts[1].machine.local();
     let bytes = Forge::of(&net, 1).alive(subject.id, subject.epoch, Incarnation::new(1), addr(1));
-    // From elsewhere: from its own address anything at all would do.
+    // Use another source, because any datagram from the target's own address would end the probe.
     net.inject(0, addr(9), &bytes);
     net.run_for(millis(600));
     assert_eq!(net.hosts[0].machine.stats().probes_failed, 1);
     assert_eq!(net.hosts[0].machine.get(id(1)).unwrap().state, State::Alive);
-    // At awareness 1 it leaves out a turn, and the round takes twice as long.
+    // At awareness 1 the node skips one interval, and the probe takes twice as long.
     net.run_for(secs(4));
     assert_eq!(net.hosts[0].machine.get(id(1)).unwrap().state, State::Suspect, "by the next round");
 }
 
-/// §4.3: an ack with the right number from a member that was not asked saves nobody.
+/// §4.3: an ack from a member that was not asked is ignored, even with the right sequence number.
 #[test]
 fn an_ack_from_somebody_else_does_not_count() {
     let mut net = Net::converged(19, Config { stream_pings: false, ..Config::lan() }, 3);
@@ -128,8 +129,7 @@ fn a_nack_from_somebody_else_does_not_count() {
     assert_eq!(net.hosts[0].machine.awareness(), 2);
 }
 
-/// §4.3: a relay runs fewer than its limit, and only for members.
-/// §4.3.3
+/// §4.3, §4.3.3: a node relays at most `RELAYS_MAX` probes at once, and only for members.
 #[test]
 fn relays_are_bounded_and_for_members_alone() {
     use crate::membership::RELAYS_MAX;
@@ -150,7 +150,7 @@ fn relays_are_bounded_and_for_members_alone() {
     assert_eq!(net.hosts[0].machine.stats().relays_refused, 11);
 }
 
-/// §4.4.1: suspicions get as much more time as the node slept.
+/// §4.4.1: a pause of this node extends its suspicions by the same time.
 #[test]
 fn a_pause_prolongs_suspicions() {
     let mut net = Net::converged(28, Config::lan(), 5);
@@ -164,7 +164,7 @@ fn a_pause_prolongs_suspicions() {
     assert_eq!(net.hosts[0].machine.get(id(4)).map(|member| member.state), Some(State::Dead));
 }
 
-/// §4.4.1: a relay that slept says nothing of what it has not looked at.
+/// §4.4.1: a relay sends no nack after a pause, because the target's ack may still be unread.
 #[test]
 fn a_relay_that_slept_does_not_nack() {
     let mut net = Net::converged(29, Config::lan(), 3);
@@ -172,7 +172,7 @@ fn a_relay_that_slept_does_not_nack() {
     let target = Run { id: id(2), epoch: net.hosts[2].machine.local().epoch };
     let ask = Forge::of(&net, 1).payload(|bytes| encode::ping_req(bytes, 7, target, 500));
     net.inject(0, addr(1), &ask);
-    // Nor is it asked anything else.
+    // Keep further requests from reaching the relay.
     net.cut.insert((1, 0));
     net.stall(0, secs(3));
     net.tap = Some(Vec::new());
@@ -183,8 +183,8 @@ fn a_relay_that_slept_does_not_nack() {
     assert_eq!(net.hosts[0].machine.sizes().relays, 0);
 }
 
-/// §4.4: the probe timer of a node that was alone is old because nobody was there, not because the
-/// node slept.
+/// §4.4: the probe timer does not run while a node is alone, so its old deadline does not indicate
+/// a pause.
 #[test]
 fn meeting_somebody_after_a_long_time_alone_is_no_pause() {
     let mut net = Net::new(1, Config::lan());
@@ -245,7 +245,7 @@ fn pings_are_answered_by_their_target_alone() {
     assert!(answer.len() > bytes.len(), "its own record goes along");
 }
 
-/// §4.4.1: a node that was asleep passes no verdicts for the time it slept.
+/// §4.4.1: a node does not count its own pause as silence of other members.
 #[test]
 fn a_pause_passes_no_verdict() {
     let mut net = Net::converged(9, Config::lan(), 5);

@@ -9,7 +9,7 @@ use crate::membership::{Config, State};
 use crate::time::{Instant, Now};
 use crate::wire::datagram::Message;
 
-/// Whether host 0 has sent a message that `wanted` is for, as the tap has it.
+/// Whether the tap shows a message from host 0 that matches `wanted`.
 fn has_sent(net: &Net, wanted: fn(&Message<'_>) -> bool) -> bool {
     let sent = net.tap.as_ref().unwrap().iter().filter(|(from, ..)| *from == 0);
     sent.flat_map(|(_, _, bytes)| messages(bytes)).any(|message| wanted(&message))
@@ -26,8 +26,8 @@ fn on_trial(net: &mut Net) -> Instant {
     net.now
 }
 
-/// §4.3.1: lost datagrams are repeated, and nobody else is asked; the ack's time is that of the
-/// ping that it answers.
+/// §4.3.1: a lost ping is repeated before any relay is asked. The round trip is measured from the
+/// ping that the ack answers.
 #[test]
 fn a_lost_ping_is_repeated_before_anybody_is_asked() {
     let mut net = Net::converged(1, Config::lan(), 4);
@@ -56,8 +56,8 @@ fn helpers_are_asked_after_the_last_ping() {
     assert!(has_sent(&net, is_asking));
 }
 
-/// §4.3.6: a payload from the member on trial, or a call of it, ends the round without a verdict;
-/// one from elsewhere, or of another run, does not.
+/// §4.3.6: any payload or call from the target ends its probe without an accusation, unless it
+/// comes from another address or run.
 #[test]
 fn whatever_is_heard_of_a_member_is_a_sign_of_life() {
     for (heard, expected) in [
@@ -160,7 +160,7 @@ fn relays_are_witnesses() {
     assert_eq!(most, Some(4), "the one whose probe it was, and its three relays");
 }
 
-/// §4.6.1: nothing is pushed where the protocol is as published, nor by a node that is alone.
+/// §4.6.1: `without_lifeguard` turns off the immediate push of news.
 #[test]
 fn news_is_not_pushed_as_published() {
     for (config, is_pushed) in [(Config::lan(), true), (Config::lan().without_lifeguard(), false)] {
@@ -173,7 +173,7 @@ fn news_is_not_pushed_as_published() {
     }
 }
 
-/// §4.3.1: an ack that came through a relay is no measure of the way to the member.
+/// §4.3.1: a relayed ack does not measure the round-trip time to the member.
 #[test]
 fn a_relayed_ack_is_no_round_trip() {
     let mut net = Net::converged(7, Config { stream_pings: false, ..Config::lan() }, 4);

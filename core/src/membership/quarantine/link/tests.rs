@@ -9,7 +9,7 @@ fn at(secs: u64) -> Instant {
     Instant::from_nanos(1_000_000_000_000) + Duration::from_secs(secs)
 }
 
-/// A check in which this many pings are answered, and all of them are sent.
+/// Returns a completed check in which `answers` pings were answered.
 fn check(answers: u32) -> LinkCheck {
     let mut check = LinkCheck::new(at(0), SPAN, WAIT);
     while check.goes_on(check.due()) {
@@ -22,21 +22,22 @@ fn check(answers: u32) -> LinkCheck {
     check
 }
 
-/// §4.16.1: what has to hold before a node goes.
+/// §4.16.1: the conditions under which a node quarantines itself.
 #[test]
 fn s4_16_1_few_answers_are_evidence_if_others_accuse_the_node_and_are_well() {
     let one_way = Some(Cause::OneWay);
-    // Answers, accusers, whether anything is heard late, others that are accused, members.
+    // Columns: acks, accusers, whether the node still hears others, other accused members, cluster
+    // size, verdict.
     for (answers, accusers, is_heard, others, members, expected) in [
         (0, &[1, 2][..], true, 0, 3, one_way),
         (1, &[1, 2], true, 0, 3, Some(Cause::Lossy)),
         (9, &[1, 1, 2, 3], true, 0, 3, Some(Cause::Lossy)),
-        // The other one's link may be bad.
+        // With only one accuser, the accuser's link may be the bad one.
         (0, &[1, 1], true, 0, 3, None),
         (0, &[], true, 0, 3, None),
-        // It is cut off.
+        // The node hears no member, so it is cut off.
         (0, &[1, 2], false, 0, 3, None),
-        // The network is bad.
+        // If a quarter of the members are accused too, the whole network is bad.
         (0, &[1, 2], true, 1, 4, None),
         (0, &[1, 2], true, 1, 5, one_way),
         (0, &[1, 2], true, 2, 5, None),
@@ -47,7 +48,7 @@ fn s4_16_1_few_answers_are_evidence_if_others_accuse_the_node_and_are_well() {
         check.is_in_touch = is_heard;
         let accusers: Vec<NodeId> = accusers.iter().copied().map(NodeId::new).collect();
         check.accused(&accusers);
-        // Each is accused twice, and counts once.
+        // Each other member is accused twice, and counts once.
         for id in (0..others).chain(0..others) {
             check.other_accused(NodeId::new(id), members);
         }

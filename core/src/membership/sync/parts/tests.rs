@@ -1,4 +1,4 @@
-//! §4.7.1: what differs between two tables is found, and little else travels with it.
+//! §4.7.1: digests locate the records that differ between two tables, and select few others.
 
 extern crate std;
 
@@ -59,7 +59,7 @@ fn s4_7_1_a_finer_digest_finds_what_differs_and_little_else() {
     assert!(ids.len() < 13 * 4, "{ids:?}");
     let coarse = named(&Parts::differing(Theirs { digest, finer: &[] }, &other));
     assert!(coarse.len() > 4 * ids.len(), "{} with the buckets alone", coarse.len());
-    // As the asker reads it from a chunk.
+    // The requester gets the same parts from the masks in a chunk.
     let (mask, bits) = found.masks();
     assert_eq!(named(&Parts::named(mask, bits)), ids);
     let equal = Parts::differing(Theirs { digest, finer: &finer }, &one);

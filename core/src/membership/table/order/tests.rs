@@ -1,5 +1,5 @@
-//! The order of probes (`docs/protocol.md` §4.3; invariant C2): each member once a turn, all in
-//! three turns a member, and few mistakes where views differ.
+//! The order of probes (`docs/protocol.md` §4.3). Each member is probed once per turn, a node
+//! probes all n members within 3n turns, and few members are missed if views differ.
 
 extern crate std;
 
@@ -59,7 +59,7 @@ fn every_member_is_visited_in_three_turns_a_member() {
 #[test]
 fn where_views_differ_most_members_are_probed_once_all_the_same() {
     let members: Vec<Slot> = (1..=200).collect();
-    // Every other node has not heard of the last two.
+    // Half of the nodes do not know the last two members.
     let known = |own: Slot| if own.is_multiple_of(2) { 200 } else { 198 };
     let mut orders: Vec<(Slot, Order)> =
         members.iter().map(|&own| (own, order(own, &members[..known(own)]))).collect();
@@ -68,7 +68,7 @@ fn where_views_differ_most_members_are_probed_once_all_the_same() {
         let probed = orders.iter_mut().map(|(own, order)| order.probed(id_of(*own), turn, id_of));
         missed += members.len() - probed.collect::<BTreeSet<_>>().len();
     }
-    // By chance alone it would be more than a third.
+    // Random targets would miss more than a third of the members.
     assert!(missed < 100 * 200 / 5, "{missed} of 20,000");
 }
 
@@ -94,7 +94,7 @@ fn what_is_kept_is_what_it_would_be_from_scratch() {
     }
 }
 
-/// Whoever is gone leaves the order that a node has which never knew it.
+/// After a member's removal, the order equals that of a node which never knew the member.
 #[test]
 fn who_is_gone_leaves_no_gap() {
     let members: Vec<Slot> = (1..=20).collect();

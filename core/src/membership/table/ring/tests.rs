@@ -1,4 +1,4 @@
-//! The probe order (`docs/protocol.md` §4.3; invariant C2): permutations, the 2n - 1 bound, churn.
+//! The probe order (`docs/protocol.md` §4.3): permutations, the 2n - 1 bound, churn.
 
 extern crate std;
 
@@ -7,7 +7,7 @@ use std::vec::Vec;
 
 use super::*;
 
-/// A ring beside what its owner believes of it from `moved` alone.
+/// A ring, and the positions that its `moved` callback has reported.
 #[derive(Default)]
 struct Watched {
     ring: Ring,
@@ -45,7 +45,7 @@ impl Watched {
         next
     }
 
-    /// What was reported through `moved` is where everything stands.
+    /// Checks that the reported positions match the ring.
     fn check(&self) {
         assert_eq!(self.ring.len(), self.positions.len());
         assert!(self.ring.visited <= self.ring.len());
@@ -119,8 +119,8 @@ fn a_round_is_a_uniformly_random_permutation() {
     assert!(counts.values().all(|count| (850..1_150).contains(count)), "{counts:?}");
 }
 
-/// C2: with stable members, any window of 2n - 1 steps visits everybody, wherever in a round churn
-/// has left the ring.
+/// With stable members, any window of 2n - 1 steps visits everybody, wherever in a round churn has
+/// left the ring.
 #[test]
 fn everybody_is_visited_in_any_2n_minus_1_steps() {
     let mut rng = Rng::new(4);
@@ -190,7 +190,7 @@ fn churn_within_a_round_repeats_and_skips_nobody() {
     }
 }
 
-/// C2: one member replaced at every step, for ever, and those that stay are still visited.
+/// Permanent members are still visited while another member is replaced at every step.
 #[test]
 #[ignore = "slow"]
 fn churn_starves_nobody() {
@@ -222,7 +222,8 @@ fn a_newcomer_waits_a_uniformly_random_time() {
         for slot in 0..19 {
             watched.ring.insert(slot, &mut rng, |_, _| {});
         }
-        // From any point of a round, it takes its place among the 20 of a round with equal chance.
+        // A new member gets each of the 20 positions with equal probability, at any point of a
+        // round.
         for _ in 0..rng.below(40) {
             watched.ring.advance(&mut rng, |_, _| {});
         }

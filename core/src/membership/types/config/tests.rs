@@ -89,7 +89,6 @@ fn datagrams_have_a_length_that_travels() {
     }
 }
 
-/// D13 of other implementations: a probe timeout past the interval, silently accepted.
 #[test]
 fn d13_a_probe_leaves_time_for_indirect_ones() {
     let probe = |interval: u32, max: u32, min: u32| {

@@ -12,7 +12,7 @@ fn at(ms: u32) -> Instant {
 #[test]
 fn s5_12_1_a_charge_is_the_padded_body_and_an_event() {
     assert_eq!([0, 1, 16, 17].map(charge_of), [128, 144, 144, 160]);
-    // The event stays within what is charged for it, more or less: twice.
+    // An event takes at most twice the memory that is charged for it.
     assert!(
         size_of::<crate::rpc::Event>() <= 2 * MESSAGE_CHARGE,
         "{}",

@@ -57,7 +57,7 @@ fn s5_12_3_the_largest_request_of_each_depth_finds_room() {
     assert_eq!([0, 1, 2, 3, 4, 5].map(|depth| fill(&mut quotas, large(depth))), [2, 1, 1, 1, 1, 1]);
 }
 
-/// In whatever order calls of whatever size begin and end.
+/// Calls of random size and depth begin and end in random order.
 #[test]
 fn s5_12_10_no_unary_call_above_the_last_level_can_stall() {
     for seed in 0..8 {

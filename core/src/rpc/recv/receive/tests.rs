@@ -17,7 +17,7 @@ fn open() -> Receiver {
     receiver
 }
 
-/// Reads that fill all of the room, `count` of them, of frames that are thrown away.
+/// Makes `count` reads that each fill the buffer, and discards their bytes.
 fn busy(receiver: &mut Receiver, count: usize) {
     for _ in 0..count {
         let len = receiver.buffer().len();
@@ -74,7 +74,7 @@ fn a_large_body_lands_in_a_buffer_that_one_before_it_had() {
     assert!(places[1..].windows(2).all(|two| two[0] == two[1]), "{places:?}");
 }
 
-/// What comes behind a large body is read with it, and is what comes next.
+/// The last read of a large body may include the start of the next frame, which must be kept.
 #[test]
 fn a_read_of_a_large_body_that_goes_over_loses_nothing() {
     for over in [0, 1, 31, 32, OVER_LEN] {

@@ -1,4 +1,4 @@
-//! The queue against one that is written as plainly as can be.
+//! Compares the wait queue with a simple model.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -39,8 +39,9 @@ fn waiter(serial: u32, caller: u64) -> Waiter {
     Waiter { call: CallId { slot: serial, serial }, caller, since: Instant::ZERO }
 }
 
-/// A caller whose calls were all given up, and who calls again before the queue has noticed, keeps
-/// its turn. The plain queue notices at once, so turns are compared where the real one is swept.
+/// The real queue removes cancelled calls lazily, so a caller that calls again can keep its turn.
+/// The model removes them at once, so turns are compared only if each cancel is followed by a
+/// sweep.
 #[test]
 fn turns_are_those_of_a_plain_queue() {
     for seed in 0..200 {

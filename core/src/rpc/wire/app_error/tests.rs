@@ -25,7 +25,7 @@ impl fmt::Display for ShopError {
     }
 }
 
-/// The same name with another layout: what a later version might have. Any four bytes are one.
+/// An error type with the same name and another layout. Any four bytes are a valid value.
 #[derive(Archive, Serialize, Deserialize, Debug, PartialEq)]
 struct Later(u32);
 
@@ -73,7 +73,7 @@ fn what_is_no_such_error_is_none() {
         let mut value = value.to_vec();
         value[at] ^= 0x55;
         let headers = Headers::new().with(key, &value).unwrap();
-        // Whatever comes of it: it does not panic.
+        // Any result is acceptable, except a panic.
         let _ = Status::new(Code::AppError, "").with_headers(headers).app_error::<ShopError>();
     }
 }
