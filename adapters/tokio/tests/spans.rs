@@ -1,5 +1,5 @@
-//! Spans of a call's two ends join: in a process of its own, because whoever listens to spans does
-//! so for the whole process.
+//! The caller's and the handler's spans form one trace. The test has its own process because the
+//! tracing subscriber is global.
 
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,7 +25,7 @@ struct Span {
     id: u64,
     name: &'static str,
     fields: Vec<(&'static str, String)>,
-    /// Events of the test's own inside of it.
+    /// The test's own events within this span.
     events: usize,
 }
 
@@ -87,7 +87,7 @@ impl Subscriber for Global {
         innermost.expect("the event is inside of a span").events += 1;
     }
 
-    // The test has one thread, so those entered are a stack.
+    // The entered spans. The test has one thread, so they form a stack.
     fn enter(&self, id: &Id) {
         lock(&LISTENER.entered).push(id.clone());
     }
@@ -97,8 +97,7 @@ impl Subscriber for Global {
     }
 }
 
-/// Handled by a nested call to the node it names, or by a fan-out to it, unless that is 0: then it
-/// fails.
+/// A request that is forwarded to node `to` by a call or a fan-out. It fails if `to` is 0.
 #[message(name = "hop")]
 struct Hop {
     to: u64,
@@ -110,7 +109,7 @@ struct Hops;
 #[service(name = "hops")]
 impl Hops {
     async fn hop(&self, cx: &Context, hop: View<Hop>) -> Result<(), Status> {
-        // So that it runs as a task, too.
+        // Yielding moves the handler into a task of its own.
         tokio::task::yield_now().await;
         tracing::info!(target: "spans", "handled");
         if hop.to == 0 {

@@ -45,7 +45,7 @@ mod tests {
     fn the_budget_begins_full_and_lets_a_share_of_calls_be_retried() {
         let budget = RetryBudget::default();
         assert_eq!((0..1_000).filter(|_| budget.withdraw()).count(), RETRIES_SAVED as usize);
-        // From then on, when every call fails and wants a retry:
+        // With the saved retries spent, only `RETRIES_PERCENT` of the calls get a retry.
         let retries = (0..1_000).filter(|_| {
             budget.deposit();
             budget.withdraw()

@@ -17,7 +17,7 @@ use crate::serve::registry::{MethodCache, Registry};
 use crate::serve::service::{Handler, Methods, Service, StreamHandler};
 use crate::stats::counters::Role;
 
-/// Its handler calls itself so many times, each within the other. The innermost one answers with
+/// A request whose handler calls itself recursively this many times. The innermost handler returns
 /// the depth that a further call would have.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 struct Dive {
@@ -107,7 +107,6 @@ fn a_caller_that_waits_for_the_answer_alone_does_not_hold_up_the_handler() {
     runtime.block_on(stream.reply()).expect("answered");
 }
 
-/// A streaming call that cannot be opened has begun and ended, as any other one.
 #[test]
 fn a_stream_that_is_not_opened_is_counted_as_a_call_that_failed() {
     let runtime = Arc::<FakeRuntime>::default();
@@ -139,7 +138,7 @@ fn a_stream_that_is_dropped_is_counted_as_cancelled_at_both_ends() {
     }
 }
 
-/// Answers are counted at the end of their batch, by what the cache holds then.
+/// Answers are counted at the end of a batch, so their methods must still be in the cache then.
 #[test]
 fn a_look_up_keeps_the_methods_with_higher_numbers() {
     let registry = Registry::default();

@@ -40,7 +40,7 @@ use crate::message::answer::Response;
 type Seen = Arc<Mutex<Vec<String>>>;
 
 /// Answers a request by its body: `echo…` gets its own bytes, `refuse…` a failure, `hold…` nothing.
-/// `slow…` takes a second and gets nothing. Of a stream it takes what it is sent and sends it back.
+/// `slow…` takes a second and gets nothing. The chunks of a stream are echoed.
 #[derive(Default)]
 struct Answerer {
     runtime: Arc<FakeRuntime>,
@@ -153,7 +153,7 @@ impl Pair {
         Self { runtime, sides }
     }
 
-    /// The first side's link to the second, once both have said who they are.
+    /// Returns the first side's link to the second, after the exchange of hellos.
     fn connect(&self) -> Arc<Link> {
         let to = Destination::new(addr(2), Some(NodeId::new(2)));
         let link = self.sides[0].links.find_or_dial(self.runtime.now(), to).expect("a link");
@@ -237,7 +237,7 @@ fn a_request_is_handed_on_and_its_answer_comes_back() {
     assert!(Arc::ptr_eq(&link, &again));
 }
 
-/// Node 1 has a good certificate, and its hello says so; node 9's certificate would not do.
+/// The hello names node 1. It is accepted with node 1's certificate, and refused with node 9's.
 #[test]
 fn s5_14_3_a_hello_with_another_id_than_the_certificate_ends_the_connection() {
     for (proven, is_taken) in [(1, true), (9, false)] {
@@ -331,8 +331,8 @@ fn a_connection_that_is_lost_ends_what_is_open_on_both_sides() {
     assert!(!link.is_usable() && pair.sides[0].links.find(NodeId::new(2)).is_none());
 }
 
-/// A call that finds the connection full waits in it, whether or not anybody polls it, and gets the
-/// room that another leaves (`docs/protocol.md` §5.12.2).
+/// A call on a full connection gets the next free slot, even if it is not polled
+/// (`docs/protocol.md` §5.12.2).
 #[test]
 fn a_call_waits_in_its_connection_until_another_has_ended() {
     let few = rpc::Config { in_flight_max: 1, ..rpc::Config::default() };
@@ -351,7 +351,7 @@ fn a_call_waits_in_its_connection_until_another_has_ended() {
     }
 }
 
-/// The owner of an answer's bytes calls the node where it is dropped: no lock is held there.
+/// The owner of a `Bytes` may call the node from its `Drop`, so no lock may be held then.
 #[test]
 fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
     struct Owner(Vec<u8>, Arc<Link>, Arc<std::sync::atomic::AtomicUsize>);
@@ -364,7 +364,7 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
 
     impl Drop for Owner {
         fn drop(&mut self) {
-            // Locks the link: under its lock, this would wait for itself.
+            // This locks the link, so it deadlocks if the lock is already held.
             self.1.is_busy(false);
             self.2.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
         }
@@ -375,8 +375,8 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
     let dropped = Arc::<std::sync::atomic::AtomicUsize>::default();
     let owned = |len: usize| Bytes::from_owner(Owner(vec![1; len], link.clone(), dropped.clone()));
     let now = pair.runtime.now();
-    // One body is copied, one is written from where it lies, one waits and is given up; each has an
-    // attachment.
+    // The first body is copied, the second is written without a copy, and the third is cancelled
+    // while queued. Each has attachments.
     for (len, is_given_up) in [(10, false), (100_000, false), (100_000, true)] {
         let attachments = [owned(20), owned(0)];
         let body = Body::Owned(owned(len));
@@ -414,8 +414,8 @@ fn a_leave_waits_for_a_message_that_arrives_together_with_the_go_away() {
     assert!(!leaver.links.is_dispatching() && leaver.links.awaited_peers_heard_at().is_none());
 }
 
-/// A node that leaves waits for whoever has its hello, also if it dialled: what that peer sends
-/// before it hears of the leave is answered (docs/protocol.md §5.9.5).
+/// A peer that has received the leaving node's hello may call before it learns of the leave. Those
+/// calls must be answered (docs/protocol.md §5.9.5).
 #[test]
 fn a_leave_waits_for_the_hello_and_the_go_away_of_a_peer_that_was_dialled() {
     let pair = Pair::default();
@@ -461,7 +461,7 @@ fn hold(links: &Arc<Links>, member: &Member) {
     publish(links, &membership::Event::Updated(member.clone()));
 }
 
-/// docs/protocol.md §4.9.5: a dial that ends at another node has failed, and waits before the next.
+/// docs/protocol.md §4.9.5: a dial that reaches the wrong node fails and starts a backoff.
 #[test]
 fn a_dial_that_ends_elsewhere_backs_off() {
     let pair = Pair::default();
@@ -483,7 +483,7 @@ fn a_dial_that_ends_elsewhere_backs_off() {
 #[test]
 fn a_dial_that_reaches_another_member_has_failed_and_backs_off() {
     let pair = Pair::default();
-    // Node 2 is where node 7 was.
+    // Node 2 has taken over node 7's address.
     let to = Destination::new(addr(2), Some(NodeId::new(7)));
     let find = || pair.sides[0].links.find_or_dial(pair.runtime.now(), to).expect("a link");
     let (link, mut dials) = (find(), 0);
@@ -502,7 +502,7 @@ fn a_dial_that_reaches_another_member_has_failed_and_backs_off() {
     assert!(status.never_sent(), "{status}");
     assert_eq!(status.message, format!("cannot connect to node 7 at {}: node 2 is there", addr(2)));
     assert!(pair.seen().iter().all(|seen| !seen.starts_with("request")), "it does not get there");
-    // Who is there is connected to at once.
+    // The backoff does not delay a dial to node 2 itself.
     pair.connect();
     assert_eq!(pair.sides[0].links.counters.dials_failed.get(), 1);
 }
@@ -522,7 +522,7 @@ fn a_dial_that_reaches_the_node_itself_has_failed() {
     assert_eq!(links.counters.dials_failed.get(), 1);
 }
 
-/// docs/protocol.md §4.9.5: a dial that somebody leads back to the node itself has failed, too.
+/// docs/protocol.md §4.9.5: a dial that is routed back to the node itself fails.
 #[test]
 fn a_dial_that_is_led_back_takes_no_calls() {
     let pair = Pair::default();
@@ -540,8 +540,8 @@ fn a_dial_that_is_led_back_takes_no_calls() {
     assert!(links.find(NodeId::new(2)).is_none());
 }
 
-/// docs/protocol.md §4.9.5: what waits for the run that is held does not go to another one that
-/// answers at its address, whether somebody waits for an answer or not.
+/// docs/protocol.md §4.9.5: calls and one-way messages queued for one run of a peer are not sent to
+/// another run at the same address.
 #[test]
 fn what_waits_for_one_run_does_not_go_to_another() {
     for is_one_way in [true, false] {
@@ -568,7 +568,7 @@ fn what_waits_for_one_run_does_not_go_to_another() {
         let why = format!("cannot connect to node 2 at {}: another run of it is there", addr(2));
         assert_eq!(link.trouble(), Some(why));
         drop(waiting);
-        // With nothing that waits, the connection is kept, for gossip.
+        // If nothing is queued, the connection is kept for gossip.
         let pair = Pair::default();
         let links = &pair.sides[0].links;
         hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch + 1), addr(2)));
@@ -583,7 +583,7 @@ fn what_waits_for_one_run_does_not_go_to_another() {
     }
 }
 
-/// A task that is done leaves nothing behind; one that waits is dropped when the node ends.
+/// A finished task is unregistered. A pending task is dropped when the node ends.
 #[test]
 fn a_task_of_the_node_is_registered_until_it_ends() {
     let pair = Pair::default();
@@ -598,7 +598,7 @@ fn a_task_of_the_node_is_registered_until_it_ends() {
     assert_eq!((pair.runtime.tasks_count(), node.life.owned.len()), (0, 0));
 }
 
-/// docs/protocol.md §4.9.5: a dial to where the peer was takes no calls, and is made once.
+/// docs/protocol.md §4.9.5: a dial to the peer's old address carries no calls, and is made once.
 #[test]
 fn calls_do_not_wait_for_a_dial_to_another_address() {
     let pair = Pair::default();
@@ -615,7 +615,7 @@ fn calls_do_not_wait_for_a_dial_to_another_address() {
     assert_eq!(links.find(id).expect("a link").key, home.key);
 }
 
-/// docs/protocol.md §5.7.1: a call that was made before the hello learns size and limit, too.
+/// docs/protocol.md §5.7.1: the call is made before the peer's hello announces the limit.
 #[test]
 fn what_turns_out_to_be_too_large_names_size_and_limit() {
     let small = rpc::Config { message_len_max: 10_000, ..rpc::Config::default() };
@@ -632,7 +632,7 @@ fn what_turns_out_to_be_too_large_names_size_and_limit() {
 fn the_clock_is_read_again_after_handlers_have_run() {
     let pair = Pair::default();
     let link = pair.connect();
-    // Each takes a read of its own.
+    // The body is so large that each request needs a separate read.
     let body: &[u8] = [b"slow", &[b'.'; 20_000][..]].concat().leak();
     let _calls = [(); 2].map(|()| pair.begin(&link, body).expect("it has room"));
     pair.runtime.run();

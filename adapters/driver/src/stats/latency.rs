@@ -184,7 +184,7 @@ fn end_of(bucket: usize) -> Duration {
 mod tests {
     use super::*;
 
-    /// Every duration is in a bucket that ends after it, and by no more than an eighth.
+    /// The upper bound of a duration's bucket exceeds that duration by at most an eighth.
     #[test]
     fn a_bucket_is_at_most_an_eighth_too_long() {
         for octave in (SHORTEST_LOG2..).take(OCTAVES) {

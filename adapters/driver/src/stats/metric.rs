@@ -316,7 +316,7 @@ mod tests {
         }
     }
 
-    /// Whoever adds a counter adds its metric.
+    /// Fails if a counter is added without its metric.
     #[cfg(feature = "serde")]
     #[test]
     fn every_number_of_the_statistics_is_a_metric() {

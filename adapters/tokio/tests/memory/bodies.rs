@@ -1,4 +1,4 @@
-//! Bodies far larger than what may be held.
+//! Bodies far larger than the memory limits.
 
 use std::sync::Arc;
 
@@ -8,12 +8,12 @@ use chinwag_tokio::Raw;
 
 use crate::common::{ALLOCATED, Drain, Flow, MIB, Ponder, alone, runtime, start};
 
-/// Both ends of it.
+/// The memory limit for sender and receiver together, in bytes.
 const MEMORY_MAX: usize = 64 * MIB;
 const CHUNK_LEN: usize = 256 << 10;
 const CHUNKS: usize = (1 << 30) / CHUNK_LEN;
 
-/// In chunks, to a handler that takes them as they come; sender and receiver share the process.
+/// The handler consumes chunks as they arrive. Sender and receiver share the process.
 #[test]
 #[ignore = "slow"]
 fn a_gigabyte_goes_through_64_mebibytes() {
@@ -27,7 +27,7 @@ fn a_gigabyte_goes_through_64_mebibytes() {
         let client = one.client::<Flow>(2).timeout(4 * PATIENCE);
         let mut drain = client.open(&Drain).await.expect("open");
         for at in 0..CHUNKS {
-            // Each a buffer of its own, as a file that is read would have.
+            // Each chunk is a new allocation, as when a file is read.
             let chunk = vec![u8::try_from(at % 256).expect("below 256"); CHUNK_LEN];
             drain.send(&Raw::from(chunk)).await.expect("sent");
         }

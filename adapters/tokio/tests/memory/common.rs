@@ -62,12 +62,12 @@ pub(crate) const CHUNK_LEN: usize = 64 * KIB;
 #[message(name = "ponder")]
 pub(crate) struct Ponder(pub(crate) String);
 
-/// The service: its clones are one.
+/// The test service. Its clones share their counters.
 #[derive(Clone, Default)]
 pub(crate) struct Flow {
     /// Chunks that were sent.
     pub(crate) sent: Arc<Tally>,
-    /// Handlers that keep what they got.
+    /// The number of handlers that keep their request or stream.
     pub(crate) held: Arc<Tally>,
 }
 

@@ -1,5 +1,4 @@
-//! [`Dialer`]: the machine of one connection on a socket, with nothing around it: a peer that does
-//! what a node would not.
+//! [`Dialer`]: a bare connection state machine on a socket, for a peer that misbehaves.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use chinwag_tokio::protocol::rpc::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// What all of them share.
+/// The state that all [`Dialer`]s share.
 pub(crate) struct Dialing {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) config: Arc<Config>,
@@ -37,7 +36,7 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    /// Connects, and greets.
+    /// Connects and exchanges hellos.
     pub(crate) async fn connect(dialing: &Dialing, id: u64) -> Self {
         let stream = TcpStream::connect(dialing.to).await.expect("it listens");
         let now = dialing.runtime.now();
@@ -61,7 +60,7 @@ impl Dialer {
         dialer
     }
 
-    /// A request of a raw body, put into the machine.
+    /// Queues a request with a raw body.
     pub(crate) fn request(
         &mut self,
         dialing: &Dialing,
@@ -85,8 +84,8 @@ impl Dialer {
         self.machine.request(dialing.runtime.now(), request).expect("room")
     }
 
-    /// Grants so much to the handler's half of a call, whatever the machine would
-    /// (docs/protocol.md §5.2.1, §5.12.8).
+    /// Grants the handler `total` bytes of credit, bypassing the state machine (docs/protocol.md
+    /// §5.2.1, §5.12.8).
     pub(crate) async fn grant(&mut self, call: CallId, total: u64) {
         let number = self.machine.number_of(call).expect("it has begun");
         let mut frame = vec![0; 32];
@@ -97,7 +96,7 @@ impl Dialer {
         self.stream.write_all(&frame).await.expect("the node reads");
     }
 
-    /// Writes what the machine has to say.
+    /// Writes the queued frames to the socket.
     pub(crate) async fn write(&mut self, dialing: &Dialing) {
         let mut out = Transmit::new();
         while self.machine.poll_transmit(dialing.runtime.now(), &mut out) > 0 {
@@ -109,7 +108,7 @@ impl Dialer {
         }
     }
 
-    /// Writes what there is to say, and takes what has come, without waiting for more.
+    /// Writes the queued frames, and reads the available bytes without waiting for more.
     pub(crate) async fn turn(&mut self, dialing: &Dialing) {
         let now = dialing.runtime.now();
         self.machine.handle_timeout(now);

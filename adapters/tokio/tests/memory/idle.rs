@@ -49,7 +49,7 @@ impl Peer {
         Self { stream, machine, receiver, out: Transmit::new() }
     }
 
-    /// Until an event comes that `is_it`.
+    /// Drives the connection until an event matches `is_it`.
     fn run(&mut self, is_it: impl Fn(&Event) -> bool) {
         loop {
             while self.machine.poll_transmit(now(), &mut self.out) > 0 {
@@ -74,7 +74,7 @@ impl Peer {
         }
     }
 
-    /// A call that is answered: there is no such service.
+    /// Makes a call to an unknown service, and waits for the error.
     fn call(&mut self) {
         let request = Request {
             service: "none",
@@ -102,7 +102,7 @@ fn a_thousand_idle_connections_cost_little() {
         Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("threads");
     let node = {
         let _entered = runtime.enter();
-        // They are strangers of one host, of whom an eighth is let in.
+        // Non-members from one host may use only an eighth of `connections_max`.
         let builder = Node::builder(1, (Ipv4Addr::LOCALHOST, 0).into()).cluster("idle");
         runtime.block_on(builder.connections_max(8 * CONNECTIONS).start())
     };

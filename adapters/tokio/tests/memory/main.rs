@@ -1,5 +1,5 @@
-//! What nodes hold in memory, counted by the allocator: so in a process of its own, one test at a
-//! time.
+//! The memory use of nodes. A global allocator measures it, so these tests have their own process
+//! and run one at a time.
 
 mod bodies;
 mod burst;

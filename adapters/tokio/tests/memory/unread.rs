@@ -1,4 +1,4 @@
-//! A peer that asks for much and takes nothing.
+//! A peer that requests endless streams and never reads them.
 
 use chinwag_conformance::tools::eventually;
 use chinwag_tokio::protocol::rpc::{Config, Shape};
@@ -9,12 +9,11 @@ use crate::dialer::{Dialer, Dialing};
 
 const STREAMS: usize = 200;
 
-/// Looks at a count, with pauses, until it has stayed as it is for this many.
+/// The number of equal samples in a row after which a count is considered stable.
 const LOOKS: usize = 40;
 
-/// Opens streams whose handlers send for ever, grants them what `grants` says, and never reads.
-/// What the node holds at most, once nothing moves any more and handlers have sent `least` bytes or
-/// more.
+/// Opens endless downloads, grants each the credit `grants`, and never reads. Returns the peak
+/// memory use in bytes, once the handlers have sent at least `least` bytes and are blocked.
 async fn unread(least: usize, grants: Option<u64>) -> usize {
     let (node, flow) = start(1, &[]).await;
     let dialing = Dialing::new(runtime(), Config::default(), node.local_addr());
@@ -47,7 +46,7 @@ async fn unread(least: usize, grants: Option<u64>) -> usize {
     held
 }
 
-/// What each stream was granted at first, and the chunk in its handler's hands: no more than that.
+/// For each stream, the node holds only the initial window and the chunk of the blocked handler.
 #[test]
 fn a_peer_that_never_reads_is_owed_its_windows_at_most() {
     alone(async {
@@ -58,8 +57,8 @@ fn a_peer_that_never_reads_is_owed_its_windows_at_most() {
     });
 }
 
-/// The node's own limit holds where the peer grants as much as can be: what it queues, and for each
-/// stream one chunk beyond that (docs/protocol.md §5.7.4) and the chunk in its handler's hands.
+/// With unlimited credit, the node holds `outbound_len_max` and two chunks per stream: one queued
+/// beyond that limit (docs/protocol.md §5.7.4), and one in the blocked handler.
 #[test]
 fn a_peer_with_boundless_windows_is_owed_what_the_node_queues_at_most() {
     alone(async {

@@ -1,5 +1,5 @@
-//! The worst peer: it fills whatever a node keeps for it, and its handlers let nothing go. What
-//! the allocator counts stays below what docs/protocol.md §5.7.7 and §5.12.9 state.
+//! A peer fills every buffer of a node whose handlers release nothing. Allocated memory must stay
+//! within the bounds of docs/protocol.md §5.7.7 and §5.12.9.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use crate::dialer::{Dialer, Dialing};
 
 const STREAMS: usize = 40;
 const SMALL: usize = 60;
-/// Handlers of one-way messages that a connection may have, and as many cancelled ones.
+/// A connection's limit on one-way handlers. Cancelled handlers have the same limit.
 const ONE_WAYS: usize = 1_024;
 const LARGE_LEN: usize = 900_000;
-/// What a small message may keep (§5.7.7).
+/// The most bytes that one small message can keep allocated (§5.7.7).
 const SMALL_HELD: usize = 16 * KIB + 8 * KIB + KIB;
 
-/// What a peer may have of the node, so that a test can fill it.
+/// Returns per-peer limits that are small enough for a test to reach.
 fn config() -> Config {
     Config {
         in_flight_max: 128,
@@ -34,7 +34,7 @@ fn config() -> Config {
     }
 }
 
-/// A node that may hold so much for all peers together.
+/// Starts a node that holds at most `held_max` bytes for all peers together.
 async fn start(held_max: usize) -> (Node, Flow) {
     let node = Node::builder(1, ([127, 0, 0, 1], 0).into())
         .cluster("test")
@@ -46,7 +46,7 @@ async fn start(held_max: usize) -> (Node, Flow) {
     (node, flow)
 }
 
-/// As of a handler that is called by handlers: it may use all of the budget.
+/// Returns a request of depth 2, which may use the whole request budget.
 fn deep(method: &'static str, fingerprint: Fingerprint, body: Bytes) -> Request<'static> {
     Request {
         service: "flow",
@@ -67,7 +67,7 @@ fn hold(len: usize) -> Request<'static> {
     deep(Hold::NAME, Hold::FINGERPRINT, vec![1; len].into())
 }
 
-/// Has the peers go on until so many handlers hold what they got, and nothing more comes.
+/// Drives the peers until `held` handlers keep their requests and memory use is stable.
 async fn settle(peers: &mut [Dialer], dialing: &Dialing, flow: &Flow, held: usize, more: Fill<'_>) {
     let (mut seen, mut looks) = (0, 0);
     while looks < 40 {
@@ -102,8 +102,8 @@ async fn connect(node: &Node, count: u64) -> (Dialing, Vec<Dialer>) {
     (dialing, peers)
 }
 
-/// §5.7.7: streams that nobody reads, requests that handlers keep, small ones with large headers
-/// each of which keeps the memory that others came in, and one-way messages.
+/// §5.7.7: the peer sends unread streams, large requests, one-way messages, and small requests with
+/// large headers. Each small request keeps a shared buffer allocated.
 #[test]
 fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
     alone(async {
@@ -119,15 +119,16 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
             .map(|_| deep(Stall::NAME, Stall::STREAM_FINGERPRINT, Bytes::from_static(b"x")))
             .map(|request| StreamRef::Call(ask(Request { shape, ..request })))
             .collect();
-        // A caller holds back all but six, and as many first ones of a depth as fit. They come
-        // before the slots are full, or the deeper ones would pass the six.
+        // The caller sends only six large requests of one depth, plus the first of each other depth
+        // that fits. They are made while slots are free, or the deeper ones would overtake the six.
         for depth in [2; 6].into_iter().chain(3..=7) {
             ask(Request { depth, ..hold(LARGE_LEN) });
         }
         let headers = || Headers::new().with("k", &[1; 8_000]).expect("they fit");
         for _ in 0..SMALL {
             ask(Request { headers: headers(), ..hold(100) });
-            // Those that are answered at once leave the first one's memory to it alone.
+            // These two fill the buffer and fail at once, so only the held request keeps it
+            // allocated.
             for _ in 0..2 {
                 ask(Request { method: "nothing", ..hold(8_000) });
             }
@@ -158,7 +159,7 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
     });
 }
 
-/// §5.12.9: each of them could have as much from a node that served it alone.
+/// §5.12.9: each peer stays within its own budget, but together they exceed `held_max`.
 #[test]
 fn s5_12_9_what_a_node_holds_for_all_peers_is_bounded() {
     const PEERS: usize = 6;

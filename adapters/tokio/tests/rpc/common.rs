@@ -14,8 +14,8 @@ use chinwag_tokio::{
     Service, Status, StreamHandler, Streaming, Tokio, View,
 };
 
-/// Runs `story` on two threads, and no other story meanwhile: some fill the host, and one says
-/// how soon something happens.
+/// Runs `story` on two threads. Stories run one at a time, because some saturate the host and one
+/// measures time.
 pub(crate) fn on_threads(story: impl Future<Output = ()>) {
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = lock(&TURN);
@@ -96,7 +96,7 @@ impl Method for Blob {
     const NAME: &'static str = "blob";
 }
 
-/// Gives every chunk back, and in the end their number.
+/// Echoes every chunk, and answers with the number of chunks.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub(crate) struct Relay(pub(crate) u64);
 
@@ -111,7 +111,7 @@ impl Streaming for Relay {
     const CHUNK_LEN_MAX: u32 = 1 << 20;
 }
 
-/// The service: its clones are one.
+/// The test service. Its clones share their counters.
 #[derive(Clone, Default)]
 pub(crate) struct Work {
     /// How often a handler was begun for each number.

@@ -12,10 +12,10 @@ use chinwag_tokio::{Client, Code, Config, Raw, Runtime, Status, Tokio};
 use crate::common::{Blob, Number, Relay, Work, on_threads, start_on};
 use crate::proxy::{Cut, Cutting, Plan};
 
-/// Longer than a fragment, so that it comes in some.
+/// A body length that needs several fragments.
 const LONG: usize = 150_000;
 
-/// What became of the call with a number.
+/// The number of a call, and its result.
 struct Ended {
     number: u64,
     result: Result<(), Status>,
@@ -45,7 +45,7 @@ impl Script {
         self.unary().await;
     }
 
-    /// Three at once.
+    /// Makes three concurrent unary calls.
     async fn unary(&mut self) {
         let numbers = [self.number(), self.number(), self.number()];
         let results = tokio::join!(
@@ -89,9 +89,8 @@ async fn relay(client: &Client<Work>, number: u64) -> Result<(), Status> {
     Ok(())
 }
 
-/// Whatever is cut: every call ends, those that succeed were handled once and carry what they
-/// should, those that were certainly not handled were not, none is handled twice, and the next call
-/// has a new connection.
+/// Every call ends, wherever the cut is. A successful call ran once and has the right reply, a call
+/// reported as not run did not run, and none ran twice. The next call gets a new connection.
 #[test]
 #[ignore = "slow"]
 fn a_cut_connection_loses_what_was_on_it_and_nothing_else() {
@@ -99,7 +98,8 @@ fn a_cut_connection_loses_what_was_on_it_and_nothing_else() {
         let (plan, work) = (Plan::new(), Work::default());
         let inner = Arc::new(Tokio::new(tokio::runtime::Handle::current()));
         let runtime: Arc<dyn Runtime> = Arc::new(Cutting { inner, plan: plan.clone() });
-        // Without lifelines: a node dials these again at once, and is never without a connection.
+        // Lifelines are off. A node redials them at once, so it would never be without a
+        // connection.
         let config = Config { refusals: false, ..patient() };
         let rpc = rpc::Config::default();
         let one = start_on(runtime.clone(), config.clone(), 1, &[], rpc.clone()).await;
@@ -115,7 +115,7 @@ fn a_cut_connection_loses_what_was_on_it_and_nothing_else() {
             let mut is_over = false;
             for is_in_the_middle in [false, true] {
                 let cut = Cut { frames, is_in_the_middle };
-                // Either may dial for gossip meanwhile.
+                // Either node may dial again for gossip, so cut until neither has a connection.
                 eventually(&*runtime, || {
                     plan.arm(cut);
                     is_alone(&one) && is_alone(&two)
@@ -152,7 +152,7 @@ fn is_alone(node: &Node) -> bool {
     node.stats().connections == 0
 }
 
-/// At most what was under way at one time has failed: three calls; and nothing that was not cut.
+/// Checks that at most the three concurrent calls have failed, and none if there was no cut.
 fn check(ended: &[Ended], cut: Cut, is_over: bool) {
     let failed: Vec<_> = ended.iter().filter_map(|ended| ended.result.as_ref().err()).collect();
     assert!(failed.len() <= if is_over { 0 } else { 3 }, "{cut:?}: {failed:?}");

@@ -1,4 +1,4 @@
-//! Nodes with a secret on real sockets: what leaves them, who is let in, and how keys change.
+//! Nodes with a secret on real sockets: the bytes sent, the peers accepted, and key rotation.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ type Node = chinwag::Node;
 /// Everything that leaves a node, over whichever socket.
 type Record = Arc<Mutex<Vec<u8>>>;
 
-/// tokio, whose sockets keep what is given to them.
+/// The tokio runtime, with sockets that record all bytes sent.
 struct Recording(Tokio, Record);
 
 impl Runtime for Recording {
@@ -157,8 +157,8 @@ fn contains(record: &Record, wanted: &[u8]) -> bool {
     record.lock().expect("not poisoned").windows(wanted.len()).any(|it| it == wanted)
 }
 
-/// What two nodes say to each other in a cluster with and without a secret: names, metadata, a
-/// broadcast, a message, a call.
+/// Returns the traffic of two nodes that exchange names, metadata, a broadcast, a message and a
+/// call.
 async fn whisper(secret: Option<Secret>) -> Record {
     let record = Record::default();
     let one = start(0x0123_4567_89ab_cdef, secret.clone(), &[], &record).await;
@@ -197,7 +197,7 @@ async fn nothing_leaves_a_node_in_clear() {
         // The id of node 1, as it travels.
         &0x0123_4567_89ab_cdef_u64.to_le_bytes(),
     ];
-    // So that the record would show it.
+    // As a control, every word must be found in unencrypted traffic.
     let clear = whisper(None).await;
     for word in words {
         assert!(
@@ -234,8 +234,7 @@ async fn who_has_another_secret_or_none_is_not_let_in() {
     }
 }
 
-/// Who begins a handshake and does not go on is cut off after a while, and holds nobody up
-/// meanwhile (`docs/protocol.md` §5.13.3).
+/// A stalled handshake times out, and delays no other connection (`docs/protocol.md` §5.13.3).
 #[tokio::test]
 async fn s5_13_3_a_handshake_that_stands_still_ends() {
     use std::io::{Read as _, Write as _};
@@ -250,7 +249,7 @@ async fn s5_13_3_a_handshake_that_stands_still_ends() {
         stream.write_all(beginning).expect("it is read");
         stream
     };
-    // Nothing, the beginning of a record, and that of a ClientHello of 512 bytes.
+    // The peer sends nothing, part of a TLS record, or part of a ClientHello of 512 bytes.
     let beginnings = [&b""[..], b"\x16\x03", b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"];
     let slow: Vec<_> = beginnings.iter().cycle().take(60).map(|bytes| begin(bytes)).collect();
     let two = start(2, Some(secret(1)), &[&one], &Record::default()).await;
@@ -270,13 +269,13 @@ async fn s5_13_3_a_handshake_that_stands_still_ends() {
     ended.await.expect("all have ended");
 }
 
-/// A datagram that nobody could have sealed changes nothing, whatever it says.
+/// A datagram that was not sealed with the secret has no effect.
 #[tokio::test]
 async fn a_datagram_in_clear_is_not_heard() {
     let _watchdog = chinwag_conformance::Watchdog::start();
     let record = Record::default();
     let clear = Record::default();
-    // A cluster of the same name without a secret gives true datagrams in clear.
+    // An unencrypted cluster of the same name supplies well-formed datagrams.
     let liar = start(1, None, &[], &clear).await;
     let helper = start(2, None, &[&liar], &clear).await;
     sees(&liar, 1).await;
@@ -300,8 +299,7 @@ async fn a_datagram_in_clear_is_not_heard() {
     assert!(one.members().members().is_empty());
 }
 
-/// Install, use, remove, ten times, while every node calls every other one (`docs/protocol.md`
-/// §5.13.5).
+/// Rotates the key ten times while every node calls every other one (`docs/protocol.md` §5.13.5).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_change_under_load_and_no_call_fails() {
     let _watchdog = chinwag_conformance::Watchdog::start();
@@ -348,7 +346,7 @@ async fn keys_change_under_load_and_no_call_fails() {
             eventually("calls go on", || calls.count() >= wanted).await;
         }
         for node in nodes {
-            // Whoever has not spoken since is still waited for.
+            // The removal fails until every member is known to use the new key.
             eventually("nobody uses the old key", || {
                 node.security().expect("encrypted").remove(old).is_ok()
             })
@@ -362,7 +360,7 @@ async fn keys_change_under_load_and_no_call_fails() {
     }
     for watch in &mut watches {
         while let Some(event) = watch.try_next() {
-            // A thread without a processor may be suspected for a moment.
+            // A node that is short of CPU may be suspected briefly.
             let is_trouble = matches!(event, Event::Died(_) | Event::Left(_));
             assert!(!is_trouble, "{event:?}");
         }

@@ -11,14 +11,14 @@ use chinwag_tokio::{Code, Config, Event, Status};
 
 use crate::common::{Blob, Never, Number, Work, on_threads, pair, runtime, start, start_on};
 
-/// Far more than a connection takes at once: they wait, and each gets its own answer.
+/// The calls far exceed a connection's slots. They queue, and each gets its own answer.
 #[test]
 #[ignore = "slow"]
 fn a_hundred_thousand_calls_at_once_all_end_well() {
     const CALLS: u64 = 100_000;
     on_threads(async {
         let rpc = rpc::Config {
-            // One caller may have half of them.
+            // One caller may fill only half of the wait queue.
             waiting_calls_max: 200_000,
             room_wait_max: 4 * PATIENCE,
             ..rpc::Config::default()
@@ -38,14 +38,14 @@ fn a_hundred_thousand_calls_at_once_all_end_well() {
     });
 }
 
-/// Neither those beside them, nor the end of the node.
+/// Such handlers delay neither other calls nor the node's shutdown.
 #[test]
 fn handlers_that_never_return_hold_nobody_up() {
     on_threads(async {
         let (one, two, work) = pair(rpc::Config::default()).await;
         let client = one.client::<Work>(2).timeout(PATIENCE);
         let patient = one.client::<Work>(2).without_timeout();
-        // As many as may be open of calls that no handler makes, less one.
+        // Calls from outside handlers have 768 slots. One stays free.
         let calls = (0..767).map(|number| {
             let patient = patient.clone();
             tokio::spawn(async move { patient.call(&Never(number)).await.map(drop) })
@@ -79,7 +79,7 @@ struct Freezable {
 }
 
 impl Freezable {
-    /// What keeps the sockets open.
+    /// Freezes the node. Its sockets stay open until the returned runtime is dropped.
     fn freeze(self) -> tokio::runtime::Runtime {
         self.freeze.send(()).expect("it runs");
         self.thread.join().expect("no panic")
@@ -98,15 +98,15 @@ fn freezable(node: impl Future<Output = Node> + Send + 'static) -> Freezable {
         runtime.block_on(async {
             let _node = node.await;
             let _ = frozen.await;
-            // The node's end is only asked for here: from now on no task of it runs.
+            // This only requests the node's shutdown, because none of its tasks runs again.
         });
         runtime
     });
     Freezable { freeze, thread }
 }
 
-/// The death alone ends them: no timer of a connection could before a test gives up. That they end
-/// at the very moment of the death is shown in simulated time (`tests/calls/failures.rs`).
+/// Only the death can end the calls, because the connection's timeouts outlast the test.
+/// `tests/calls/failures.rs` checks the exact moment in simulated time.
 #[test]
 #[ignore = "slow"]
 fn ten_thousand_calls_end_at_once_when_their_peer_is_declared_dead() {
@@ -165,7 +165,7 @@ async fn died(changes: &mut chinwag_tokio::Watch) {
     }
 }
 
-/// Far more than is queued at once, both ways: they wait, and none is refused.
+/// The requests and replies far exceed the send queues. They wait, and none is refused.
 #[test]
 fn many_large_calls_at_once_wait_for_room() {
     on_threads(async {

@@ -1,5 +1,5 @@
-//! Handlers that compute hold up no other call of their connection. What they wait for, on their
-//! thread, is the other calls: time decides nothing.
+//! CPU-bound handlers delay no other call of their connection. The handlers here block their
+//! threads until other calls arrive, so the tests do not depend on timing.
 
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
@@ -10,18 +10,18 @@ use chinwag_tokio::{Client, Code, Handler, Message, Status, View, message, servi
 
 use crate::common::{in_time, lock, start};
 
-/// Blocks its thread until so many handlers of it have begun.
+/// Blocks the handler's thread until this many handlers have begun.
 #[message(name = "block")]
 struct Block(u64);
 
 /// The count with which a handler waits for nobody, but blocks its thread for 20 ms.
 const SLOW: u64 = u64::MAX;
 
-/// The same; the program says that it is long.
+/// Like [`Block`], but its handler is declared as long.
 #[message(name = "long")]
 struct Long(u64);
 
-/// Lets one of them go on.
+/// Counts as a handler that has begun, and does not block.
 #[message(name = "pass")]
 struct Pass;
 
@@ -82,7 +82,7 @@ fn story<F: Future<Output = ()>>(of: impl FnOnce(Client<Gate>, Gate) -> F) {
     }));
 }
 
-/// Three that wait for each other and for a small call that comes after them.
+/// Makes three calls whose handlers block until all three and a later small call have begun.
 async fn all_at_once<M: Message<Reply = ()>>(
     client: &Client<Gate>,
     gate: &Gate,
@@ -119,7 +119,7 @@ fn a_handler_that_is_said_to_be_long_does_also_after_many_short_calls() {
     });
 }
 
-/// It was short, and ran in place: once that took long, it runs beside its connection again.
+/// A fast handler runs in the connection's task. After one slow call, it gets its own task again.
 #[test]
 fn a_handler_that_turns_out_to_be_long_does_again() {
     story(|client, gate| async move {

@@ -38,7 +38,7 @@ struct State {
 
 enum Verdict {
     Pass,
-    /// This much of it, and no more.
+    /// Forwards only this many bytes of the frame.
     Cut(usize),
 }
 
@@ -47,13 +47,13 @@ impl Plan {
         Arc::new(Self { state: Mutex::default(), cuts: watch::Sender::new(0) })
     }
 
-    /// Cuts every connection, and then the next one there. It is done once.
+    /// Cuts all open connections now, and schedules one further cut at `cut`.
     pub(crate) fn arm(&self, cut: Cut) {
         *lock(&self.state) = State { cut: Some(cut), passed: 0 };
         self.cuts.send_modify(|count| *count += 1);
     }
 
-    /// Whether it still waits for its frame; it no longer does then.
+    /// Cancels the scheduled cut. Returns whether it was still pending.
     pub(crate) fn disarm(&self) -> bool {
         lock(&self.state).cut.take().is_some()
     }
@@ -84,7 +84,7 @@ impl Plan {
         }
     }
 
-    /// Frame by frame; the first is the hello (`docs/protocol.md` §5.1.2).
+    /// Forwards one frame at a time. The first is the hello (`docs/protocol.md` §5.1.2).
     async fn carry(
         &self,
         mut from: impl AsyncRead + Unpin,

@@ -20,7 +20,7 @@ use chinwag_tokio::{
     Status, Tokio, View, message, service,
 };
 
-/// Both nodes, weakly, and how many values have called them.
+/// Weak references to both nodes, and the number of values that have called them.
 #[derive(Clone, Default)]
 struct Nodes {
     nodes: Vec<WeakNode>,
@@ -101,7 +101,7 @@ impl Wake for PokingWaker {
     }
 }
 
-/// Polls a future with another such waker each time, so that the node holds the last of each.
+/// Polls a future with a new [`PokingWaker`] each time, so that the node holds its last reference.
 struct Poked<F>(Pin<Box<F>>, Nodes);
 
 impl<F: Future> Future for Poked<F> {
@@ -120,7 +120,7 @@ fn poked<F: Future>(nodes: &Nodes, future: F) -> Poked<F> {
 #[message(name = "note", reply = u64)]
 struct Note(u64);
 
-/// What the values call.
+/// The service that the dropped values call.
 #[derive(Clone)]
 struct Plain;
 
@@ -141,7 +141,7 @@ struct Owning(Poker);
 
 #[service(name = "owning")]
 impl Owning {
-    /// Answers with as many bytes, which have an owner; or never, of none.
+    /// Answers with bytes that call the nodes on drop. A request of one byte is never answered.
     #[method(name = "blob", marker = Blob)]
     async fn blob(&self, cx: &Context, request: Bytes) -> Raw {
         if request.len() == 1 {
@@ -151,7 +151,7 @@ impl Owning {
         Raw(self.0.0.bytes(request.len()))
     }
 
-    /// The handler gives chunks back, which have an owner; or takes none, of an empty request.
+    /// Answers each chunk with bytes that call the nodes on drop. Hangs if the request is empty.
     #[method(name = "echo", marker = Echo)]
     async fn echo(
         &self,
@@ -213,8 +213,7 @@ async fn have_poked(nodes: &Nodes, count: usize) {
     eventually(&runtime, || nodes.count() >= count).await;
 }
 
-/// Requests, answers and what is beside them: sent, given up while they wait or are under way, and
-/// refused.
+/// Covers requests, answers and attachments that are sent, cancelled or refused.
 #[test]
 fn owners_of_messages_are_dropped_where_nothing_is_locked() {
     story(|one, two, nodes| async move {
@@ -236,7 +235,7 @@ fn owners_of_messages_are_dropped_where_nothing_is_locked() {
                 expected += 2;
             }
         }
-        // More than have room: some wait, and are given up there.
+        // The calls exceed the capacity, so some are cancelled in the wait queue.
         let calls: Vec<_> = (0..100)
             .map(|_| {
                 let (client, body) = (owning(&one, 2), Raw(nodes.bytes(1)));
@@ -252,7 +251,7 @@ fn owners_of_messages_are_dropped_where_nothing_is_locked() {
             drop(call.await);
         }
         expected += 200;
-        // Given up while the answers are queued, whose bytes nobody else holds.
+        // These calls are cancelled while the send queue holds the last reference to their answers.
         for _ in 0..5 {
             let calls: Vec<_> = (0..16)
                 .map(|_| {
@@ -268,7 +267,7 @@ fn owners_of_messages_are_dropped_where_nothing_is_locked() {
                 drop(call.await);
             }
         }
-        // Refused: too large, to nobody, with a deadline that has passed.
+        // These calls are refused: too large, to an unknown node, or past their deadline.
         let large = Raw(nodes.bytes(20 << 20));
         drop(owning(&one, 2).request::<Blob>(&large).send().await);
         drop(owning(&one, 9).request::<Blob>(&Raw(nodes.bytes(10))).send().await);
@@ -280,7 +279,7 @@ fn owners_of_messages_are_dropped_where_nothing_is_locked() {
     });
 }
 
-/// Chunks both ways: of streams that go on to the end, and that are given up.
+/// Covers chunks in both directions, of completed and of cancelled streams.
 #[test]
 #[ignore = "slow"]
 fn owners_of_chunks_are_dropped_where_nothing_is_locked() {
@@ -298,7 +297,7 @@ fn owners_of_chunks_are_dropped_where_nothing_is_locked() {
                     let send = echo.send(&chunk);
                     expected += 1;
                     if given_up {
-                        // One that waits for room is given up too.
+                        // A blocked send is cancelled too.
                         drop(tokio::time::timeout(Duration::from_millis(2), send).await);
                     } else {
                         send.await.expect("sent");
@@ -307,7 +306,7 @@ fn owners_of_chunks_are_dropped_where_nothing_is_locked() {
                 }
             }
         }
-        // Many at once, given up while the chunks that come back are queued.
+        // Many streams are cancelled while their echoed chunks are queued.
         for _ in 0..5 {
             let mut open = Vec::new();
             for _ in 0..20 {
@@ -325,11 +324,11 @@ fn owners_of_chunks_are_dropped_where_nothing_is_locked() {
     });
 }
 
-/// What ends with a connection, and with a node.
+/// Covers values that are dropped when a connection or a node ends.
 #[test]
 fn what_a_node_holds_is_dropped_where_nothing_is_locked() {
     story(|one, two, nodes| async move {
-        // What lasts as long as the node is counted apart.
+        // Values that live as long as the node have a separate counter.
         let of_node = Nodes { count: Arc::default(), ..nodes.clone() };
         one.add_interceptor(Role::Outbound, of_node.poker());
         one.add_interceptor(Role::Inbound, of_node.poker());
@@ -340,7 +339,7 @@ fn what_a_node_holds_is_dropped_where_nothing_is_locked() {
         have_poked(&nodes, 2).await;
         assert!(one.remove_service::<Owning>());
         have_poked(&nodes, 3).await;
-        // Waiting, under way and held by handlers when the peer ends.
+        // When the peer ends, these calls are queued, in transit or held by handlers.
         let calls: Vec<_> = (0..100)
             .map(|at| {
                 let (client, len) = (owning(&one, 2), if at % 2 == 0 { 1 } else { 700_000 });
@@ -372,7 +371,6 @@ impl SeedProvider for Poker {
     }
 }
 
-/// Providers of seeds that are asked, replaced and removed.
 #[test]
 fn providers_are_asked_and_dropped_where_nothing_is_locked() {
     story(|one, two, nodes| async move {

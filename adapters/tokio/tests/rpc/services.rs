@@ -1,6 +1,5 @@
-//! Several services and messages on one node: what datacake-rpc's own tests ask for and the suite
-//! of all runtimes does not have already (a basic call, a service's error, headers, streamed
-//! bodies, and unknown services are there).
+//! Several services and messages on one node. These are the cases of datacake-rpc's tests that the
+//! conformance suite does not cover.
 
 use chinwag_conformance::probe::{PATIENCE, sees};
 use chinwag_tokio::chinwag::Node;
@@ -74,7 +73,7 @@ async fn ask<S: Handler<M>, M: Message<Reply = String>>(
     }
 }
 
-/// Many at once, of every message and service, and no answer is another's.
+/// Concurrent calls to all methods of all services each get their own answer.
 #[test]
 fn every_message_of_every_service_has_its_own_handler() {
     on_threads(async {
@@ -106,7 +105,7 @@ fn every_message_of_every_service_has_its_own_handler() {
     });
 }
 
-/// And not the others: whoever is removed is gone until added again, and the rest goes on.
+/// The other services keep working, and the removed one can be added again.
 #[test]
 fn removing_a_service_removes_that_service() {
     on_threads(async {

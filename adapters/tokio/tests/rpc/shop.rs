@@ -1,5 +1,5 @@
-//! A service with errors of its own, on the members that have its role: what callers get back over
-//! a connection, through another handler, and when it does not fit.
+//! Application errors of a service that runs on members with a role: returned directly, forwarded
+//! by another handler, and too large to send.
 
 use std::fmt;
 use std::time::Duration;
@@ -29,7 +29,7 @@ struct Buy {
     articles: u32,
 }
 
-/// Has nothing for whoever wants something.
+/// A service that is always sold out.
 struct Shop;
 
 #[service(name = "shop")]
@@ -43,7 +43,7 @@ impl Shop {
     }
 }
 
-/// Buys for others.
+/// A service that forwards purchases to a [`Shop`].
 struct Agent;
 
 #[service(name = "agent")]
@@ -115,7 +115,7 @@ async fn errors_come_back_as_they_were_from_members_with_the_role() {
     assert_eq!(passed_on.app_error(), Some(sold_out(2)));
     assert_eq!(passed_on.headers().get("till"), None, "headers end at the handler that got them");
 
-    // More than the caller takes beside an answer, and more than any header holds.
+    // The first error exceeds the caller's limit for headers. The second exceeds any header's size.
     for articles in [1_500, 20_000] {
         let too_long = front.client::<Shop>(2).call(&Buy { articles }).await.expect_err("long");
         assert_eq!((too_long.code, too_long.app_error::<ShopError>()), (Code::TooLarge, None));

@@ -1,4 +1,4 @@
-//! tokio passes the suite of all runtimes, on one thread and on several; and what only tokio has.
+//! The conformance suite on single- and multi-threaded tokio, and tests specific to tokio.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ mod encrypted {
     chinwag_conformance::suite!(super::super::encrypted());
 }
 
-/// On the runtime around it, and on none where there is none.
+/// Outside a runtime, the start fails with `NoRuntime`.
 #[test]
 fn a_node_starts_on_the_runtime_it_is_started_in() {
     async fn start(id: u64, seeds: Vec<String>) -> Result<Node, StartError> {
@@ -71,7 +71,7 @@ fn a_node_starts_on_the_runtime_it_is_started_in() {
     assert!(matches!(started, Poll::Ready(Err(StartError::NoRuntime(_)))));
 }
 
-/// As tokio counts them, with whatever it needs for chinwag.
+/// tokio's own metrics must show no live task after the nodes are dropped.
 #[test]
 fn no_task_is_left() {
     let _watchdog = chinwag_conformance::Watchdog::start();

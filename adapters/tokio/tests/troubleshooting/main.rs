@@ -1,6 +1,5 @@
-//! The lines that a user reads in the first hour: each mistake is made here, and what the library
-//! says is compared with `expected.txt`. A process of its own, because the log is the whole
-//! process's.
+//! Makes common beginners' mistakes, and compares the library's messages with `expected.txt`. The
+//! test has its own process because the logger is global.
 
 mod mistakes;
 mod table;
@@ -10,7 +9,7 @@ use std::collections::BTreeMap;
 use chinwag_tests::log::Log;
 use table::Row;
 
-/// What each mistake brings about, by its name in the table.
+/// The message for each mistake, by the mistake's name in `expected.txt`.
 type Lines = BTreeMap<&'static str, String>;
 
 #[test]

@@ -26,8 +26,7 @@ fn builder(id: u64) -> Builder<Tokio> {
     Node::builder(id, addr("127.0.0.1:0"))
 }
 
-/// `text` with the name that the table has for each of these addresses, and without the system's
-/// number of an error, which its words have said.
+/// Returns `text` with each address replaced by its name, and without OS error numbers.
 fn plain(text: &str, names: &[(SocketAddr, &str)]) -> String {
     let mut text = text.to_owned();
     for (addr, name) in names {
@@ -44,7 +43,7 @@ fn refusal(started: Result<Node, StartError>) -> String {
     let error = started.expect_err("it does not start");
     let text = error.to_string();
     assert_eq!(format!("{error:?}"), text, "what a `main` prints that returns it");
-    // What it rests on is there for programs, and said for people.
+    // The error's text must include that of its source.
     if let Some(source) = std::error::Error::source(&error) {
         assert!(text.contains(&source.to_string()), "{text} / {source}");
     }
@@ -120,7 +119,7 @@ pub(crate) async fn while_joining(lines: &mut Lines) {
     }
     let second = builder(105).seeds([seed.to_string()]).start().await.expect("it starts");
     let said = logged(105, "chinwag::node", "two live nodes").await;
-    // Either of the two says it, with its own address first.
+    // Either node may log the conflict, and names its own address first.
     let mut both = [seed, second.local_addr()];
     both.sort_by_key(|addr| said.find(&addr.to_string()));
     let names = [(both[0], "10.0.0.1:7000"), (both[1], "10.0.0.2:7000")];
@@ -193,7 +192,7 @@ pub(crate) async fn while_joining_with_secrets(lines: &mut Lines) {
         lines.insert(mistake, plain(&said, &[(addr, "10.0.0.2:7000")]));
         node.shutdown().await;
     }
-    // The seed says it too.
+    // The seed logs the mistake too.
     let said = logged(107, "chinwag::security", "another secret").await;
     assert!(said.starts_with("WARN no connection with 127.0.0.1:"), "{said}");
 }
@@ -252,7 +251,7 @@ pub(crate) async fn in_calls(lines: &mut Lines) {
     let said = loop {
         let status = client.call(&hello).await.expect_err("nobody listens there");
         let said = status.to_string();
-        // What was in flight when it ended says that the connection was lost.
+        // Retry while calls still fail on the old connection.
         if !said.contains("was lost") {
             break said;
         }
@@ -261,7 +260,7 @@ pub(crate) async fn in_calls(lines: &mut Lines) {
     one.shutdown().await;
 }
 
-/// Other versions of the service: the names of this one are [`Greeter`]'s and [`Hello`]'s.
+/// Other versions of the service, with the same names as [`Greeter`] and [`Hello`].
 mod versions {
     use super::*;
 

@@ -1,6 +1,6 @@
-//! What each mistake is expected to say: `expected.txt` has its name, and below that its line.
+//! The expected messages. In `expected.txt`, each follows the name of its mistake.
 
-/// What stands for text that differs from host to host, in a line.
+/// The wildcard for text that differs between hosts.
 const ANY: char = '…';
 
 pub(crate) struct Row {

@@ -1,5 +1,5 @@
-//! `ring` gives what `core::seal` expects, and TLS over a stream that takes and gives little at a
-//! time. How nodes use both is tested on every runtime.
+//! Tests of `ring` as the cryptography of `core::seal`, and of TLS over a stream with short reads
+//! and writes. The conformance suite tests both in whole nodes.
 
 pub(crate) mod certificates;
 mod files;
@@ -73,7 +73,7 @@ fn s2_6_the_vector_is_what_it_was() {
     );
 }
 
-/// One direction of a pipe that holds little, and gives it in pieces of changing size.
+/// One direction of a pipe with a small buffer. Reads return pieces of varying size.
 #[derive(Default)]
 struct Direction {
     bytes: VecDeque<u8>,
@@ -152,7 +152,7 @@ fn connect(dialer: &Security, acceptor: &Security) -> Ends {
     (near, acceptor.accept(Box::new(far)))
 }
 
-/// Sends `data` one way, and says what came and how it ended, or which errors both ends got.
+/// Sends `data` from the first end to the second. Returns the received bytes, or both ends' errors.
 fn send(ends: &mut Ends, data: &[u8]) -> Result<Vec<u8>, (Option<String>, Option<String>)> {
     let cx = &mut Context::from_waker(Waker::noop());
     let (mut sent, mut is_closed, mut came) = (0, false, Vec::new());
@@ -178,7 +178,7 @@ fn send(ends: &mut Ends, data: &[u8]) -> Result<Vec<u8>, (Option<String>, Option
                 if near.is_some() {
                     break;
                 }
-                // What the far end has to say still passes.
+                // The near end can still read the far end's TLS alert.
                 for _ in 0..100 {
                     if let Poll::Ready(Err(error)) = ends.0.poll_read(cx, &mut buf) {
                         near = Some(error.to_string());
@@ -254,7 +254,7 @@ fn s5_13_4_an_end_without_notice_is_an_error() {
         if let Some(stream) = &mut near {
             let written = stream.poll_write_vectored(cx, &[IoSlice::new(b"half of a frame")]);
             if written.is_ready() {
-                // The process is killed: its socket closes, and TLS says nothing.
+                // The process is killed, so its socket closes without a TLS `close_notify`.
                 let _handed_on = stream.poll_flush(cx);
                 near = None;
             }
@@ -270,8 +270,7 @@ fn s5_13_4_an_end_without_notice_is_an_error() {
     assert!(end.contains("cut off"), "{end}");
 }
 
-/// Each byte of a whole exchange, one at a time: never does the other end get other bytes than were
-/// sent, and it is reported.
+/// Corrupts one byte per exchange, at every seventh offset. Each corrupted exchange must fail.
 #[test]
 fn s5_13_a_flipped_bit_gives_no_bytes() {
     let (one, two) = (security(1), security(1));
@@ -294,11 +293,11 @@ fn s5_13_a_flipped_bit_gives_no_bytes() {
     assert!(flipped > 50, "{flipped} exchanges had a flipped bit");
 }
 
-/// Two nodes on their way from one key to another, each as far as it may be.
+/// Two nodes can connect while they are at most one step apart in a key rotation.
 #[test]
 fn s5_13_2_keys_change_in_any_order() {
     let new = Secret::from_bytes([2; 32]);
-    // With both keys and the old one in use; with both and the new one; with the new one alone.
+    // Stage 0 installs the new key, stage 1 uses it, and stage 2 removes the old key.
     let stage = |stage: u8| {
         let security = security(1);
         let (old, id) = (security.key_in_use(), security.install(&new).expect("installed"));
@@ -314,7 +313,7 @@ fn s5_13_2_keys_change_in_any_order() {
         let arrived = send(&mut connect(&stage(one), &stage(two)), b"hello");
         assert_eq!(arrived.as_deref(), Ok(&b"hello"[..]), "{one} and {two}");
     }
-    // And with one that has not begun.
+    // A node that lacks the new key can connect until its peer removes the old key.
     assert!(send(&mut connect(&security(1), &stage(1)), b"hello").is_ok());
     assert!(send(&mut connect(&stage(1), &security(1)), b"hello").is_ok());
     assert!(send(&mut connect(&stage(2), &security(1)), b"hello").is_err());

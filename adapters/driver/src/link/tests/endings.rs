@@ -26,7 +26,7 @@ fn s4_15_1_a_lifeline_stays_however_long_it_is_idle() {
     }
 }
 
-/// Gossip for a member that leaves, the acknowledgement of its leave, say, waits for its hello.
+/// Gossip for a leaving member, such as the ack of its leave, stays queued until its hello arrives.
 #[test]
 fn s5_9_5_what_waits_for_a_peer_that_has_left_is_written_before_the_go_away() {
     let pair = Pair::default();

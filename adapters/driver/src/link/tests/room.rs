@@ -1,4 +1,4 @@
-//! Whoever waits for room in a connection is notified when there is some.
+//! Blocked senders are woken when a connection has capacity again.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
@@ -14,8 +14,7 @@ impl Wake for Woken {
     }
 }
 
-/// What the task has taken from the machine, to write it, has left room there, however long the
-/// write may take.
+/// Bytes free their space in the queue when the link's task takes them, even if the write blocks.
 #[test]
 fn a_sender_is_notified_of_room_while_the_stream_takes_nothing() {
     let tight = rpc::Config { outbound_len_max: 64 * 1024, ..rpc::Config::default() };
@@ -51,7 +50,7 @@ fn a_sender_is_notified_of_room_while_the_stream_takes_nothing() {
     assert!(woken.0.load(Ordering::SeqCst));
 }
 
-/// A long connection carries many large answers.
+/// If consumed answers still counted against the limit, a long-lived connection would reach it.
 #[test]
 fn a_large_answer_that_is_taken_leaves_nothing_behind() {
     let tight = rpc::Config { message_len_max: 51_000, answers_out_max: 0, ..Default::default() };

@@ -1,5 +1,5 @@
-//! What the fingerprint of a method sees of its messages, as `docs/messages.md` says it, "What is
-//! not checked": sizes and alignments of the outermost types.
+//! A method's fingerprint covers only the size and alignment of its outermost message types
+//! (`docs/messages.md`, "What is not checked").
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! What a peer may send is any bytes at all: nothing here may panic or read past the end, and valid
-//! bytes are not copied.
+//! A peer can send arbitrary bytes. Validation must not panic, read out of bounds or copy valid
+//! bytes.
 
 use super::*;
 use crate::message::method::Body;
@@ -231,7 +231,7 @@ fn views_are_shared_between_threads() {
     });
 }
 
-/// What is said of it travels, and where this process keeps its memory is nobody's business.
+/// The error text is sent to the peer, so it must not reveal memory addresses.
 #[test]
 fn what_is_malformed_is_reported_without_addresses() {
     let mut reported = 0;
@@ -241,7 +241,7 @@ fn what_is_malformed_is_reported_without_addresses() {
         broken[at] ^= 0xff;
         if let Err(malformed) = View::<Rich>::new(broken.into()) {
             let text = malformed.to_string();
-            // Its numbers are places in the message, and no addresses.
+            // Every number in the text must be an offset into the message.
             let mut numbers =
                 text.split(|it: char| !it.is_ascii_digit()).filter(|it| !it.is_empty());
             let is_place = |number: &str| number.parse().is_ok_and(|at: usize| at <= bytes.len());
@@ -271,7 +271,7 @@ fn wide(id: u64) -> Wide {
     Wide { id, name: "wide".into() }
 }
 
-/// What is charged stays so while the copy is read.
+/// A realigned copy keeps the original bytes alive, so they still count against their budget.
 #[test]
 fn a_copy_keeps_what_it_was_made_of() {
     struct Charged(rkyv::util::AlignedVec<256>, #[expect(dead_code)] Arc<()>);

@@ -18,7 +18,7 @@ fn seeds(names: &[&str]) -> Seeds {
     seeds
 }
 
-/// A round in which the seeds of these names are answered so.
+/// Runs one round of look-ups, in which each named seed gets the given answer.
 fn round(seeds: &mut Seeds, answers: Vec<(&str, Answer)>) {
     seeds.begin_round(at(0), false, NodeId::new(1));
     for (number, (name, answer)) in (1..).zip(answers) {
@@ -105,7 +105,7 @@ fn the_log_says_it_at_once_and_then_at_a_distance_that_doubles() {
     assert_eq!(distances[9..], [3_600, 3_600, 3_600, 3_600][..distances.len() - 9]);
     assert!(distances.len() > 10);
     assert_eq!(said[0], 1);
-    // Somebody was found, and is gone again.
+    // The warnings start over after the node has found a member and lost it again.
     assert_eq!(seeds.warning(at(50_000), false), None);
     assert!(seeds.warning(at(50_001), true).is_some());
     assert!(seeds.warning(at(50_011), true).is_some());

@@ -1,4 +1,4 @@
-//! The node task on a runtime whose time and datagrams are in the test's hand.
+//! The node task, on a runtime whose time and datagrams the test controls.
 
 mod duties;
 #[cfg(feature = "secure")]
@@ -36,12 +36,12 @@ struct Pair {
 const OTHER: &str = "10.0.0.1:2";
 
 impl Pair {
-    /// Both see each other.
+    /// Returns a pair whose members see each other.
     fn new() -> Self {
         Self::with(Metadata::new(), |start| start)
     }
 
-    /// The same, where the other member says `metadata` of itself and `set` has set up the node.
+    /// Returns a pair whose other member has `metadata`. `set` configures the node.
     fn with(
         metadata: Metadata,
         set: impl FnOnce(Builder<OnRuntime>) -> Builder<OnRuntime>,
@@ -71,12 +71,12 @@ impl Pair {
         panic!("the two do not see each other");
     }
 
-    /// What the node thinks of the other member.
+    /// Returns the other member's state in the node's view.
     fn state(&self) -> Option<State> {
         self.node.members().get(2.into()).map(|member| member.state)
     }
 
-    /// Time passes, both do what they want, and what they send arrives.
+    /// Advances time, runs both members, and delivers their messages.
     fn step(&mut self, time: Duration) {
         self.runtime.advance(time);
         self.runtime.run();
@@ -86,7 +86,7 @@ impl Pair {
         self.runtime.run();
     }
 
-    /// The other member takes what the node has sent. Returns whether that was anything.
+    /// Delivers the node's output to the other member. Returns whether there was any.
     fn hear_node(&mut self) -> bool {
         let sent = std::mem::take(&mut *lock(&self.runtime.udp.from_node));
         for (datagram, _) in &sent {
@@ -101,7 +101,7 @@ impl Pair {
         self.answer_on(&[Plane::Datagram, Plane::Stream]);
     }
 
-    /// The same, but what goes over another plane gets lost.
+    /// Delivers the other member's output on `planes`, and drops the rest.
     fn answer_on(&mut self, planes: &[Plane]) {
         let Member { id, epoch, addr, .. } = self.other.local();
         let mut bytes = Vec::new();
@@ -149,9 +149,8 @@ fn steps_to_a_suspicion() -> usize {
     panic!("a member that does not answer is not suspected");
 }
 
-/// An answer that arrives just before the time for it is over may be read together with the end of
-/// that time, as after a pause of the process. It is read first, so that the pause is not taken for
-/// the other member's silence (`docs/protocol.md` §4.4).
+/// After a pause of the process, an ack and its timeout can both be ready. The ack is read first,
+/// so that the other member is not suspected (`docs/protocol.md` §4.4).
 #[test]
 fn datagrams_that_wait_are_read_before_timeouts_are_handled() {
     let steps = steps_to_a_suspicion();
@@ -186,8 +185,8 @@ fn after_a_stall_the_socket_is_read_again_before_timeouts_are_handled() {
     assert_eq!(pair.node.stats().membership.probes_failed, 0);
 }
 
-/// The system picks a TCP port without asking whether the UDP port is free or reserved. Only that
-/// is tried again, and only where the port is the system's choice.
+/// The system picks a TCP port without asking whether the UDP port is free or reserved. The node
+/// retries only those two errors, and only for port 0.
 #[test]
 fn a_port_whose_udp_is_taken_is_tried_again() {
     use std::io::ErrorKind::{AddrInUse, OutOfMemory, PermissionDenied};
@@ -204,7 +203,7 @@ fn a_port_whose_udp_is_taken_is_tried_again() {
         let start = Node::builder(1, listen).cluster("test").start_on(runtime.clone());
         let port = runtime.block_on(start).map(|node| node.local_addr().port());
         assert_eq!(port.is_ok(), starts, "{listen}, {refusal}");
-        // After a reserved port, the node leaves the block that the system has come to.
+        // Ports are reserved in blocks, so after a reserved port the node picks a port itself.
         assert!(
             port.is_err() || port.is_ok_and(|port| port >= 49_152) == (refusal == PermissionDenied)
         );
@@ -233,13 +232,13 @@ fn pass(runtime: &FakeRuntime, seconds: u64) {
     }
 }
 
-/// Where connections were dialled to, and were then closed.
+/// Closes the dialled connections, and returns their addresses.
 fn dialed(runtime: &FakeRuntime) -> Vec<String> {
     lock(&runtime.dialed).drain(..).map(|stream| stream.peer.to_string()).collect()
 }
 
-/// `docs/protocol.md` §4.8.3: look-ups run side by side, each for so long and no longer, and each
-/// answer is used when it comes.
+/// `docs/protocol.md` §4.8.3: look-ups run concurrently, each with a timeout, and each answer is
+/// used when it comes.
 #[test]
 fn a_name_whose_server_is_silent_holds_up_nobody() {
     let runtime = Arc::<FakeRuntime>::default();
@@ -263,7 +262,7 @@ fn a_name_whose_server_is_silent_holds_up_nobody() {
     assert!(node.stats().seed_dials_failed > 0, "of what was dialled, nobody answered");
 }
 
-/// `docs/protocol.md` §4.8.3: so many look-ups at a time, and all in the end.
+/// `docs/protocol.md` §4.8.3: concurrent look-ups are limited, but every name gets one.
 #[test]
 fn many_names_are_looked_up_a_few_at_a_time() {
     let runtime = Arc::<FakeRuntime>::default();
@@ -332,13 +331,12 @@ fn a_look_up_that_panics_is_one_that_failed() {
     node.add_seed_provider("broken", || async { panic!("the provider is broken") });
     let polled = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| runtime.run()));
     assert!(polled.is_err(), "the provider has been asked");
-    // The panic took the fake runtime's tasks with it, as it would take that one task elsewhere.
+    // The panic has ended all tasks of the fake runtime. A real runtime would lose only one task.
     let left = node.shared().node.inbox.take().lookups;
     assert!(left.iter().any(|(_, answer)| answer.is_err()), "{left:?}");
 }
 
-/// `docs/protocol.md` §3.4: half a second is what a stamp may be ahead, unless the node was
-/// configured otherwise.
+/// `docs/protocol.md` §3.4: by default, a timestamp may be at most 500 ms ahead.
 #[test]
 fn a_stamp_from_the_future_is_refused_and_a_bound_given() {
     let runtime = Arc::<FakeRuntime>::default();
@@ -392,7 +390,8 @@ fn s5_9_5_a_leave_waits_so_long_for_a_silent_peer() {
     assert_eq!(steps, 50, "5 s");
 }
 
-/// docs/protocol.md §4.15.7: who refuses at an address of another host is not this node's kernel.
+/// docs/protocol.md §4.15.7: if a node advertises another host's address, a refused connection
+/// there does not come from the node's kernel.
 #[test]
 fn refusals_count_only_at_an_address_of_the_own_host() {
     for is_own in [true, false] {

@@ -174,7 +174,7 @@ fn counters_go_on_after_a_restart_and_nodes_of_one_process_stay_apart() {
     assert_eq!(kept.get("chinwag_retries_total node_id=2"), [5.0]);
 }
 
-/// `Node::record_metrics`: at once, and then again and again.
+/// `Node::record_metrics` records immediately, and then periodically.
 #[test]
 fn a_node_records_for_as_long_as_it_runs() {
     let (kept, runtime) = (Kept::default(), Arc::<FakeRuntime>::default());

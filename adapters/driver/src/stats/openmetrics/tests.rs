@@ -66,7 +66,7 @@ fn buckets_count_all_that_is_shorter_and_are_always_the_same() {
         })
         .collect();
     assert_eq!(buckets.len(), 24);
-    // 16.384 µs, 32.768 µs, 1.048576 ms, 1.073741824 s, and the one of 100 s past the last end.
+    // The buckets are cumulative. The duration of 100 s is above the last finite bound.
     for (end, count) in [
         ("0.000016384", 2),
         ("0.000032768", 3),

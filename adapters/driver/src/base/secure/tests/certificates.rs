@@ -1,4 +1,4 @@
-//! Certificates: who is let in at both ends, and what a node says of its own that cannot be used.
+//! Which certificates each end accepts, and the errors for a node's own unusable certificate.
 
 use std::fs;
 use std::future::Future;
@@ -22,7 +22,7 @@ pub(crate) struct Authority {
     pub(super) issuer: Issuer<'static, KeyPair>,
 }
 
-/// What a certificate says.
+/// The contents of a certificate.
 struct Said<'a> {
     uris: &'a [&'a str],
     serial: u64,
@@ -67,18 +67,18 @@ impl Authority {
         self.issue_in("demo", id);
     }
 
-    /// The same, for a node of this cluster.
+    /// Issues a valid certificate for node `id` of `cluster`.
     pub(crate) fn issue_in(&self, cluster: &str, id: u64) {
         let uri = format!("spiffe://example.org/{cluster}/{id}");
         self.issue(&id.to_string(), &Said { uris: &[&uri], serial: id, last_year: 2_100 });
     }
 
-    /// Writes a list of what is revoked, which is good until this year.
+    /// Writes a revocation list that expires in the given year.
     pub(crate) fn revoke(&self, serials: &[u64], last_year: i32) {
         fs::write(self.path("revoked.pem"), self.list(serials, last_year)).expect("written");
     }
 
-    /// Returns such a list as PEM.
+    /// Returns a revocation list as PEM.
     pub(super) fn list(&self, serials: &[u64], last_year: i32) -> String {
         let revoked = |serial: &u64| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
@@ -106,7 +106,7 @@ impl Authority {
         node(id, self.certificates(&id.to_string())).expect("its certificate is good")
     }
 
-    /// A node that looks at the list.
+    /// Returns a node that checks the revocation list.
     pub(super) fn careful(&self, id: u64) -> Security {
         let certificates = self.certificates(&id.to_string());
         let certificates = certificates.revocation_lists(self.path("revoked.pem"));
@@ -152,7 +152,7 @@ fn s5_14_1_members_of_one_authority_let_each_other_in_by_name() {
     assert_eq!(send(&mut ends, b"hello").as_deref(), Ok(&b"hello"[..]));
     let (near, far) = ends;
     assert!(near.may_be(NodeId::new(2)) && far.may_be(NodeId::new(1)));
-    // A member with a good certificate is nobody else.
+    // A certificate authenticates only the node id that it names.
     assert!(!near.may_be(NodeId::new(1)) && !far.may_be(NodeId::new(2)));
     assert!(!near.may_be(NodeId::new(3)));
 }
@@ -175,11 +175,11 @@ fn s5_14_2_who_is_not_let_in() {
     assert!(send(&mut connect(&careful, &authority.security(2)), b"hello").is_ok());
     refused(&authority.security(3), "the certificate is revoked");
     refused(&stranger.security(2), "no root that is trusted");
-    // One that has a secret alone has no certificate to show.
+    // A node that has only the secret is refused.
     for (dialer, acceptor) in [(&careful, &security(1)), (&security(1), &careful)] {
         assert!(send(&mut connect(dialer, acceptor), b"hello").is_err());
     }
-    // A list that has expired goes on refusing what it lists, and no more.
+    // An expired revocation list still refuses the listed certificates, and only those.
     authority.revoke(&[3], 2_001);
     let late = authority.careful(1);
     assert!(send(&mut connect(&late, &authority.security(2)), b"hello").is_ok());
@@ -224,12 +224,12 @@ fn s5_14_2_roots_of_one_name_have_lists_of_their_own() {
     let careful = old.careful(1);
     let revoked = |of: &Authority| [2, 3].map(|id| is_revoked(&careful, &of.security(id)));
     assert_eq!([revoked(&old), revoked(&new)], [[true, false], [false, true]]);
-    // The list of the one does not stand in for that of the other.
+    // One root's revocation list does not cover the other root.
     old.revoke(&[], 2_100);
     assert!(send(&mut connect(&new.security(2), &old.careful(1)), b"hello").is_err());
 }
 
-/// Who is refused hears why, and counts it, also where its own part of the handshake was done.
+/// The refused end learns the reason and counts it, even if its part of the handshake was complete.
 #[test]
 fn s5_14_2_both_ends_name_the_reason() {
     let (authority, stranger) = (Authority::new("one"), Authority::new("two"));
@@ -250,7 +250,7 @@ fn s5_14_2_both_ends_name_the_reason() {
     assert_eq!(careful.handshakes_refused(), 2);
 }
 
-/// What a peer would refuse is refused at the node's own start, in the same words.
+/// A node reports the same reason at its start that a peer would give in a handshake.
 #[test]
 fn s5_14_4_a_certificate_that_cannot_be_used_is_refused_at_the_start() {
     let authority = Authority::new("one");
@@ -302,7 +302,7 @@ fn s5_14_4_files_are_read_again_and_what_is_not_good_changes_nothing() {
     let (one, two) = (authority.careful(1), authority.security(2));
     let let_in = || send(&mut connect(&one, &two), b"hello").is_ok();
     assert!(let_in());
-    // Half of a new pair: the old pair stays.
+    // If the certificate and the key do not match, the node keeps the old pair.
     let key = fs::read(authority.path("1.key")).expect("read");
     authority.issue_to(1);
     let new_key = fs::read(authority.path("1.key")).expect("read");
@@ -320,7 +320,7 @@ fn s5_14_4_files_are_read_again_and_what_is_not_good_changes_nothing() {
     assert!(matches!(security(1).reload_certificates(), Ok(false)), "it has none");
 }
 
-/// Who dials says by its ClientHello what it has, also if that comes in pieces.
+/// The ClientHello shows whether the dialler uses a certificate, even if it arrives in pieces.
 #[test]
 fn s5_14_5_a_transitional_node_takes_certificates_and_secrets_until_certificates_are_required() {
     let authority = Authority::new("one");
@@ -335,11 +335,11 @@ fn s5_14_5_a_transitional_node_takes_certificates_and_secrets_until_certificates
     for dialer in [&two, &old, &transitional(2)] {
         let mut ends = connect(dialer, &one);
         assert_eq!(send(&mut ends, b"hello").as_deref(), Ok(&b"hello"[..]));
-        // A certificate still names its node, and a secret nobody.
+        // A certificate limits the peer to one node id. The secret does not.
         assert_eq!(ends.1.may_be(NodeId::new(3)), dialer.certified() == Certified::Nobody);
     }
     assert!(send(&mut connect(&security(2), &one), b"hello").is_err(), "another secret");
-    // Keys still change.
+    // Keys can still be installed and removed.
     let new = one.install(&Secret::from_bytes([9; 32])).expect("room");
     assert!(send(&mut connect(&security(9), &one), b"hello").is_ok());
     one.remove(new).expect("not in use");
@@ -351,7 +351,7 @@ fn s5_14_5_a_transitional_node_takes_certificates_and_secrets_until_certificates
     assert!(send(&mut connect(&two, &one), b"hello").is_ok());
 }
 
-/// Only what is then tried in another way is no failure (docs/protocol.md §5.13.3).
+/// A failed handshake is counted unless the dial has a fallback (docs/protocol.md §5.13.3).
 #[test]
 fn a_stranger_that_does_not_encrypt_is_counted_where_certificates_are_transitional() {
     let authority = Authority::new("one");
@@ -370,7 +370,8 @@ fn a_stranger_that_does_not_encrypt_is_counted_where_certificates_are_transition
     assert_eq!(one.handshakes_refused(), 1);
 }
 
-/// What a member says of itself decides how it is dialled; a stranger's refusal decides for it.
+/// A member's metadata decides how it is dialled. An unknown peer is dialled with the secret after
+/// it has refused the certificate.
 #[test]
 fn s5_14_6_who_has_no_certificate_is_dialled_with_the_secret() {
     let authority = Authority::new("one");
@@ -385,7 +386,7 @@ fn s5_14_6_who_has_no_certificate_is_dialled_with_the_secret() {
         member.metadata = metadata;
         member
     };
-    // How often it has to dial a node that has the secret alone, and whether it gets there.
+    // Counts the dials that it takes to reach a node that has only the secret.
     let dials = |id: Option<NodeId>| {
         let mut dial = pin!(one.connect(addr, id));
         let cx = &mut Context::from_waker(Waker::noop());
@@ -427,7 +428,7 @@ fn s5_14_8_a_peer_is_not_trusted_once_its_certificate_expires() {
     let uris = &["spiffe://example.org/demo/2"];
     authority.issue("2", &Said { uris, serial: 2, last_year: 2_010 });
     for (is_dialled, years) in [(true, 1), (true, 5), (false, 1), (false, 5)] {
-        // Its time begins in the year 2006.
+        // The fake runtime's clock starts in 2006.
         let runtime = Arc::<FakeRuntime>::default();
         let [one, two] = [1, 2].map(|id| {
             node_on(&runtime, id, authority.certificates(&id.to_string())).expect("it is good")

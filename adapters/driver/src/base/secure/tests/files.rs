@@ -1,5 +1,5 @@
-//! Secrets and certificates as people save them, and what a node says of files that cannot be used
-//! and of certificates that expire.
+//! File formats of secrets and certificates, and the messages for unusable files and expiring
+//! certificates.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The keyring file, and what a node says of keys that it lacks.
+//! The keyring file, and the messages for missing keys.
 
 use std::fs;
 use std::path::Path;

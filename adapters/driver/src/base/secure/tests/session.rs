@@ -19,7 +19,7 @@ fn encrypted(from: &mut Session, plain: &[u8]) -> Vec<u8> {
     wire
 }
 
-/// Carries bytes to and fro, until each end has heard the other or has failed.
+/// Runs a handshake until it completes or fails, and returns both sessions.
 fn meet(dialer: &Tls, acceptor: &Tls) -> [Session; 2] {
     let mut ends = [dialer.dial().expect("random bytes"), acceptor.accept()];
     for (from, to) in [(0, 1), (1, 0), (0, 1), (1, 0)] {

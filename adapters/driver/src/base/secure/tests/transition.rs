@@ -1,4 +1,4 @@
-//! A node that also speaks to those that do not encrypt (`docs/protocol.md` §2.10).
+//! A node that also accepts unencrypted peers (`docs/protocol.md` §2.10).
 
 use std::future::Future;
 use std::pin::pin;
@@ -46,7 +46,7 @@ fn s2_10_3_who_dials_may_encrypt_or_not() {
     let mut ends = connect(&security(1), &one);
     assert_eq!(send(&mut ends, b"in secret").as_deref(), Ok(&b"in secret"[..]));
     assert_eq!(one.connections_plain(), 1);
-    // Another secret is not let in for it.
+    // Transitional mode still refuses a wrong secret.
     let mut ends = connect(&security(2), &one);
     assert!(send(&mut ends, b"in secret").is_err());
 }
@@ -68,7 +68,7 @@ fn member(id: u64, epoch: u64, metadata: Metadata) -> Member {
     member
 }
 
-/// What a node says of itself decides how others dial it; of a stranger, the stranger's first byte.
+/// A member's metadata decides whether dials to it are encrypted.
 #[test]
 fn s2_10_4_a_dial_is_encrypted_unless_the_peer_does_not() {
     let (plain, sealed) = (Metadata::new(), security(1).own(&Metadata::new()).expect("fits"));
@@ -82,7 +82,7 @@ fn s2_10_4_a_dial_is_encrypted_unless_the_peer_does_not() {
     }
 }
 
-/// A stranger's first byte decides: a hello instead of TLS, and it is dialled again in clear.
+/// If an unknown peer answers with a plain hello instead of TLS, it is dialled again unencrypted.
 #[test]
 fn s2_10_4_a_stranger_is_dialled_with_tls_first() {
     let runtime = Arc::new(FakeRuntime::default());

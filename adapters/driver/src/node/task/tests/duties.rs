@@ -1,4 +1,4 @@
-//! What the node task has to pass on, and what it has to leave undone.
+//! Inputs that the node task must forward, and actions that it must not take.
 
 use std::task::{Context, Waker};
 

@@ -28,8 +28,8 @@ fn started_on(runtime: &Arc<FakeRuntime>, id: u16, seed: u8, mode: SecurityMode)
     runtime.block_on(start.start_on(runtime.clone())).expect("it starts")
 }
 
-/// A member that does not encrypt, or that uses a key, is shut out by nothing but `require_anyway`
-/// and `remove_anyway` (`docs/protocol.md` §2.10.5).
+/// Only `require_anyway` and `remove_anyway` can lock out a member that does not encrypt, or that
+/// still uses a removed key (`docs/protocol.md` §2.10.5).
 #[test]
 fn no_member_is_shut_out_by_mistake() {
     let other = NodeId::new(2);
@@ -47,7 +47,7 @@ fn no_member_is_shut_out_by_mistake() {
     assert_eq!(security.mode(), SecurityMode::Required);
 }
 
-/// A change that takes the trust in node 1 away.
+/// A change after which node 1 is no longer trusted.
 #[derive(Clone, Copy, Debug)]
 enum Change {
     RemoveKey,
@@ -112,7 +112,7 @@ impl Change {
     }
 }
 
-/// Also over a socket that was opened before the change and kept silent until after it.
+/// This includes a socket that was opened before the change and first used after it.
 #[test]
 fn s5_13_6_a_peer_that_is_no_longer_trusted_begins_nothing() {
     for change in Change::ALL {
@@ -218,8 +218,7 @@ fn the_log_warns_while_others_are_heard_in_clear() {
     }
 }
 
-/// The other member hears of the node as if that had asked it for the table, over a connection that
-/// is not there.
+/// Makes the node known to the other member, by injecting a table request in the node's name.
 fn introduce(pair: &mut Pair) {
     let (now, node) = (pair.runtime.now(), &pair.node);
     let (id, epoch, addr) = (node.id(), node.epoch(), node.local_addr());
@@ -236,8 +235,8 @@ fn introduce(pair: &mut Pair) {
     assert!(pair.other.is_joined());
 }
 
-/// docs/protocol.md §4.9.12: whoever has the secret can have sent a datagram. So with certificates
-/// a member has not left until it says so over a connection.
+/// docs/protocol.md §4.9.12: any holder of the secret can forge a datagram. With certificates, a
+/// leave therefore counts only if it arrives over a connection.
 #[test]
 fn with_certificates_a_datagram_does_not_say_who_has_left() {
     let authority = Authority::new("one");
