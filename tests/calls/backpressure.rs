@@ -142,7 +142,7 @@ async fn upload(client: &Client<Worker>, wait_ms: u64) -> Result<(), Status> {
     upload.reply().await.map(drop)
 }
 
-/// Their reserves are 75 MiB together.
+/// The uploads need 75 MiB of stream reserves in total.
 #[test]
 fn s5_12_5_uploads_wait_for_their_reserve() {
     check(0..1, |world| async move {
@@ -152,7 +152,8 @@ fn s5_12_5_uploads_wait_for_their_reserve() {
     });
 }
 
-/// Both wait for longer than five connections last.
+/// The calls and uploads wait through five certificate renewals, each of which replaces the
+/// connection.
 #[test]
 #[ignore = "slow"]
 fn s5_9_3_calls_and_streams_that_wait_outlive_renewals() {
@@ -176,7 +177,7 @@ fn s5_9_3_calls_and_streams_that_wait_outlive_renewals() {
     });
 }
 
-/// More chains than there are slots, or than the budget holds, from both ends.
+/// Both ends start more call chains than the slots or the budget allow.
 #[test]
 #[ignore = "slow"]
 fn s5_12_10_saturated_chains_of_depth_six_are_answered() {
@@ -220,7 +221,8 @@ fn s5_12_3_requests_that_handlers_keep_are_waited_for_only_so_long() {
         let mut ended = at_once(&client, 5, kept()).await;
         assert_refused(&ended.remove(4).expect_err("four fill it"), "`request_budget`");
         assert_all_ok(ended);
-        // Nothing wakes the connection when they are dropped.
+        // Dropping the kept requests does not wake the connection, but the waiting call must still
+        // begin.
         let release = async {
             world.run_for(secs(1)).await;
             worker.seen().kept.clear();
@@ -258,7 +260,7 @@ fn s5_12_2_a_limit_that_is_set_sheds_load() {
     });
 }
 
-/// Handlers that all end at the same moment have been let in before anybody knew of their answers.
+/// The handlers all answer at once, and were admitted before the size of their answers was known.
 #[test]
 #[ignore = "slow"]
 fn s5_12_7_an_exhausted_node_drops_answers_and_says_so() {

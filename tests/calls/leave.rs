@@ -109,7 +109,8 @@ fn s4_11_5_a_shutdown_signals_and_waits_for_no_guard() {
 #[test]
 fn s4_11_5_an_eviction_signals_and_waits_for_no_guard() {
     check(0..1, |world| async move {
-        // Beside the world's own nodes, whose oracles know of no eviction.
+        // Start separate nodes, because the oracles of the world's own nodes do not model
+        // evictions.
         let mut nodes: Vec<Node> = Vec::new();
         for (host, of_world) in (0..).zip(pair(&world).await) {
             let node = Node::builder(of_world.id(), (of_world.local_addr().ip(), 8_000).into());

@@ -59,7 +59,7 @@ fn s5_6_1_small_messages_do_not_overtake_large_ones() {
     });
 }
 
-/// It takes longer than the default timeout, to send and to flush.
+/// Sending and flushing each take longer than the default timeout.
 #[test]
 #[ignore = "slow"]
 fn s5_6_2_send_is_slowed_down_to_the_pace_of_a_serial_handler() {

@@ -1,12 +1,11 @@
-//! The methods that a program needs which was written for addresses and another RPC library
-//! (`docs/porting.md`).
+//! The methods for porting a program from an RPC library that calls by address (`docs/porting.md`).
 
 use chinwag::codec::Cbor;
 use chinwag::{Bytes, Context, NodeOrGuest, Raw, Snapshot, service};
 
 use super::*;
 
-/// It is not `Clone`.
+/// A type that is not `Clone`.
 #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
 struct Ticket(u8);
 

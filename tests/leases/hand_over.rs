@@ -65,7 +65,7 @@ fn nothing_is_lost_in_a_rolling_restart_of_the_voters() {
                 caller.run((host + 1) % 3, millis(100)).await;
             }
             world.start(host).await;
-            // Some runs go on before the new voter grants anything.
+            // With some seeds, the test continues before the restarted voter can grant leases.
             caller.run((host + 1) % 3, millis((1_200 + world.choose(4_000)).into())).await;
         }
         caller.run(0, secs(7)).await;
@@ -121,7 +121,7 @@ fn a_call_waits_out_a_killed_holder_and_fails_without_a_majority() {
         let (_, first) = add(&slots, "first").await.expect("answered");
         world.now_goes_wrong().kill(2);
         world.run_for(millis(10)).await;
-        // A slot whose state was lost counts since a later token.
+        // A slot that has lost its state has a later token in `since`.
         let is_kept = |(count, since)| (count, since < first + 2_000_000);
         assert_eq!(caller.add_all(0).await.into_iter().map(is_kept).collect::<Vec<_>>(), expected);
 

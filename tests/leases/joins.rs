@@ -136,7 +136,7 @@ fn the_only_node_of_an_election_keeps_state_that_it_takes_late() {
     });
 }
 
-/// Its program can then save the state.
+/// The node's program can then save the state.
 #[test]
 fn the_last_node_gets_its_inherited_state_also_after_it_has_withdrawn() {
     check(0..1, |world| async move {

@@ -202,7 +202,8 @@ fn a_node_withdraws_and_returns_and_an_observer_only_routes() {
             nodes.iter().all(|node| node.view().local().metadata.get("chinwag.leases").is_none())
         );
 
-        // The name is free for another count, and a lease alone keeps its node competing.
+        // The name can be reopened with another slot count. Holding a lease keeps the node
+        // competing.
         let lease = all[0].leader("jobs").expect("added").next().await.expect("it competes");
         assert_eq!(held().await, [1, 0, 0]);
         drop(nodes);

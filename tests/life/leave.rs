@@ -165,7 +165,8 @@ fn a_nested_call_is_refused_unless_the_leaver_waits_for_its_caller() {
         let gateway = GatewayClient(nodes[0].client(2));
         let peer = PeerClient(nodes[2].client(2).without_timeout());
         let job = async move {
-            // A subscription gives the gateway a connection, and is no call that waits for it.
+            // The subscription opens a connection to node 3, but is not a call that the leaver
+            // waits for.
             let _subscription = peer.subscribe().await?;
             peer.ping().await?;
             let status = gateway.pass().await.expect_err("the leaver refuses it");

@@ -135,7 +135,7 @@ pub(super) struct Order {
     pub(super) chunks: usize,
     /// How long the handler waits.
     pub(super) hold: Duration,
-    /// The host to which a forwarding handler turns.
+    /// The host to which the handler forwards.
     pub(super) next: Host,
     /// How often a forwarded call or message is forwarded in all.
     pub(super) hops: u32,

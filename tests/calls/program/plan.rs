@@ -22,7 +22,7 @@ impl Dice {
         Self(Rng::new(mix(seed)))
     }
 
-    /// Returns dice whose throws do not depend on later throws of these.
+    /// Returns an independent source of random choices.
     pub(super) fn split(&mut self) -> Self {
         Self::new(self.0.next_u64())
     }

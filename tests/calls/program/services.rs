@@ -1,4 +1,5 @@
-//! The three services. Each handler records its operation, and then does what that has ordered.
+//! The three services. Each handler records its operation, and then carries out that operation's
+//! order.
 
 use std::sync::{Arc, OnceLock};
 

@@ -114,7 +114,7 @@ impl<S: Stage> Story<'_, S> {
         self.spawn((from, to), |load| load.subscribe(4, hold))
     }
 
-    /// Shows that every caller has its room at every node again.
+    /// Checks that every caller can again use its full capacity at every node.
     async fn probe(&self) -> Result<(), Hang> {
         self.wait_until(|| self.record.history().ops.iter().all(|op| op.is_over())).await?;
         if self.plan.is_simulated {

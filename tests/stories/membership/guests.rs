@@ -103,7 +103,7 @@ fn s5_15_2_guests_find_the_members_again_and_disturb_nobody() {
     });
 }
 
-/// Nobody is left who could say that there are other runs now.
+/// No member survives that could notify the guest of the restarts.
 #[test]
 #[ignore = "slow"]
 fn s5_15_5_guests_find_members_that_have_all_restarted() {

@@ -126,7 +126,7 @@ fn s4_9_1_pods_that_restart_with_each_others_address_are_seen_there_soon() {
     check(0..4, |world| async move {
         let hosts = cluster(&world, 5).await;
         let (processes, mut nodes) = Process::cluster(&world, &hosts, 5).await;
-        // The network of a pod goes before its process, so nobody is refused.
+        // The pods lose their network before their processes end, so no dial is refused.
         world.now_goes_wrong().lasting(secs(1)).partition([3, 4], [0, 1, 2]);
         world.run_for(millis(1)).await;
         drop((processes[3].kill(), processes[4].kill()));

@@ -1,5 +1,5 @@
-//! Processes that run in the place of a node and are not its own (`docs/protocol.md` §4.9): a
-//! second node of another one's id, and a node of another cluster.
+//! Impostors (`docs/protocol.md` §4.9): a second node with a member's id, and a node of another
+//! cluster at a member's address.
 
 use chinwag::{Event, Node};
 use chinwag_sim::fault::Fault;
@@ -7,7 +7,7 @@ use chinwag_sim::{check, millis, secs};
 
 use crate::echo::{Echo, Run};
 
-/// The second one has a later epoch, and all that the first one has: the same program runs there.
+/// The second node runs the same program as the first, and has a later epoch.
 #[test]
 #[ignore = "slow"]
 fn a_second_node_of_an_id_gets_neither_the_place_nor_the_calls() {
@@ -29,7 +29,7 @@ fn a_second_node_of_an_id_gets_neither_the_place_nor_the_calls() {
     });
 }
 
-/// It has the id, the address and the seeds of the member that was there.
+/// The foreign node has the id, the address and the seeds of the member that was there.
 #[test]
 #[ignore = "slow"]
 fn a_node_of_another_cluster_at_a_members_address_is_no_member() {

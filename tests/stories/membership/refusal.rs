@@ -1,5 +1,5 @@
-//! The shipping driver on simulated kernels (`docs/protocol.md` §4.15): who was killed is known at
-//! once, and whoever runs is not declared dead because something on the way refuses or resets.
+//! The real driver on simulated kernels (`docs/protocol.md` §4.15). A killed process is detected at
+//! once. Refusals and resets by the network do not get a running member declared dead.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -8,9 +8,9 @@ use chinwag::{Cause, Event, Node, Watch};
 use chinwag_sim::check::{World, check};
 use chinwag_sim::fault::{Fault, Quality};
 
-/// Long enough for lifelines, and for datagrams from whom a node observes.
+/// The time in which every node opens its lifelines and hears from the members that it observes.
 const SETTLED: Duration = Duration::from_secs(3);
-/// How soon the killed are known to all.
+/// The time within which all nodes must detect a killed process.
 const AT_ONCE: Duration = Duration::from_millis(100);
 /// Below the shortest suspicion of the `lan` preset.
 const BEFORE_SILENCE: Duration = Duration::from_secs(3);
@@ -21,7 +21,7 @@ async fn cluster(world: &World, count: usize) -> Vec<Watch> {
     nodes.iter().map(Node::watch).collect()
 }
 
-/// Why the deaths were that came since, each at one node.
+/// Returns the cause of each death that each watch has seen since the last call.
 fn causes(watches: &mut [Watch]) -> Vec<Cause> {
     let mut causes = Vec::new();
     for watch in watches {
@@ -44,7 +44,7 @@ fn a_killed_process_is_known_at_once() {
         world.now_goes_wrong().crash(4);
         world.run_for(AT_ONCE).await;
         let causes = causes(&mut watches[..4]);
-        // Some die with their whole host, which nobody hears of.
+        // With some seeds the whole host vanishes, so no connection is refused.
         assert!(causes.is_empty() || causes == [Cause::Refused; 4], "{causes:?}");
         KNOWN.fetch_add(usize::from(!causes.is_empty()), Ordering::SeqCst);
     });
@@ -52,7 +52,7 @@ fn a_killed_process_is_known_at_once() {
     assert!(known >= 10, "{known} of {SEEDS}");
 }
 
-/// Whatever refuses or resets on the way, while datagrams pass: nobody dies of it.
+/// Refused and reset connections cause no death while datagrams still pass.
 #[test]
 #[ignore = "slow"]
 fn firewalls_translators_and_proxies_kill_nobody() {
@@ -72,7 +72,7 @@ fn firewalls_translators_and_proxies_kill_nobody() {
     }
 }
 
-/// A proxy accepts connections for who is down, so its death comes by silence.
+/// A proxy accepts connections for a killed node, so only failed probes detect the death.
 #[test]
 #[ignore = "slow"]
 fn behind_a_proxy_the_killed_are_silent() {
@@ -85,8 +85,8 @@ fn behind_a_proxy_the_killed_are_silent() {
     });
 }
 
-/// §4.15.9: a node that ends in good order, with a leave or without, has said goodbye on all of its
-/// connections before its host refuses new ones.
+/// §4.15.9: in an orderly shutdown, with or without a leave, a node sends a go-away on every
+/// connection before its host refuses new ones.
 #[test]
 #[ignore = "slow"]
 fn s4_15_9_whoever_ends_in_good_order_is_not_refused() {
@@ -99,7 +99,7 @@ fn s4_15_9_whoever_ends_in_good_order_is_not_refused() {
     });
 }
 
-/// A process that stands still has a kernel that accepts.
+/// The kernel of a stopped process still accepts connections.
 #[test]
 #[ignore = "slow"]
 fn the_stopped_are_not_dead() {

@@ -1,5 +1,5 @@
-//! What keeps nodes from finding each other, and what becomes of it: names that mislead
-//! (`docs/protocol.md` §4.8), and clocks that are behind (§4.9).
+//! Nodes find each other despite wrong DNS answers (`docs/protocol.md` §4.8), and clocks that are
+//! behind (§4.9).
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -42,8 +42,7 @@ fn islands_that_names_have_made_become_one_cluster() {
     });
 }
 
-/// A resolver that never answers costs its own look-ups and nothing else: once it answers, the
-/// nodes find each other.
+/// Look-ups that hang are repeated, so the nodes find each other once the resolver answers.
 #[test]
 #[ignore = "slow"]
 fn names_that_were_never_answered_are_asked_again() {
@@ -58,9 +57,8 @@ fn names_that_were_never_answered_are_asked_again() {
     });
 }
 
-/// §4.9.5: a node that comes back on the same port with its clock an hour behind is asked for its
-/// earlier run. It knows the others at once all the same, although they may still have a connection
-/// with that run.
+/// §4.9.5: a node restarts on the same port with its clock an hour behind. It learns the members at
+/// once, although they may still have connections to its previous run.
 #[test]
 #[ignore = "slow"]
 fn a_node_whose_clock_is_behind_knows_the_others_at_once() {

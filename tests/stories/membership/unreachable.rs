@@ -125,7 +125,8 @@ async fn say_hello(world: &World, host: u32, node: &Node, id: u64) -> impl Send 
 
 #[test]
 fn s5_7_8_the_longest_idle_stranger_gives_way_to_a_newcomer() {
-    // From the newcomer's own host, and from so many hosts that all strangers' share is used.
+    // The connections come from the newcomer's own host, or from enough hosts to reach the limit
+    // for non-members.
     for hosts in [&[5_u32][..], &[1, 2, 3, 4]] {
         check(0..1, |world| async move {
             let configure = |builder: Builder<_>, _| builder.connections_max(64);

@@ -140,7 +140,8 @@ impl<S: Stage> Story<'_, S> {
         Ok(())
     }
 
-    /// Gives `keyring` to processes that start, and repeats `step` until every other one is done.
+    /// Sets `keyring` for future processes, and repeats `step` until it succeeds on all running
+    /// ones.
     async fn take_step(&self, keyring: Keyring, step: impl Fn(&Party) -> bool) -> Result<(), Hang> {
         *self.stage.cast().keyring() = keyring;
         // A process that has read the last keyring has started by then.
