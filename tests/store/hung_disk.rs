@@ -212,9 +212,13 @@ fn on_a_slow_disk_writes_end_at_their_timeout() {
 #[test]
 #[ignore = "slow"]
 fn a_replica_is_unready_for_as_long_as_its_disk_is_too_slow() {
-    let cases =
-        [(millis(1_500), Health::Ready), (secs(4), Health::Joining), (secs(8), Health::Failed)];
-    for (commit_time, health) in cases {
+    // The time of a commit, whether the node is ready, and its health.
+    let cases = [
+        (millis(1_500), true, Health::Ready),
+        (secs(4), false, Health::Ready),
+        (secs(8), false, Health::Failed),
+    ];
+    for (commit_time, is_ready, health) in cases {
         check(0..1, move |world| async move {
             let (node, storage, own, _) = cluster(&world).await;
             storage.set_commit_time(commit_time);
@@ -222,7 +226,8 @@ fn a_replica_is_unready_for_as_long_as_its_disk_is_too_slow() {
             let watch = async {
                 world.run_for(secs(10)).await;
                 for _ in 0..140 {
-                    assert_eq!(node.health(), health, "with commits of {commit_time:?}");
+                    let found = (node.readiness().is_ready(), node.health());
+                    assert_eq!(found, (is_ready, health), "with commits of {commit_time:?}");
                     world.run_for(millis(500)).await;
                 }
             };
