@@ -6,6 +6,7 @@ use core::ops::Range;
 
 use super::*;
 use crate::rng::Rng;
+use crate::wire::datagram::encode;
 
 fn are_known_dead(net: &Net, subjects: Range<usize>) -> bool {
     subjects.into_iter().all(|subject| is_known_dead(net, subject))
@@ -103,6 +104,65 @@ fn s4_15_10_an_earlier_kill_does_not_vouch_for_a_firewall() {
     raise_firewall(&mut net, &[0], &[1, 2, 3]);
     net.run_for(secs(8));
     assert!(!has_declared_death(&net, 0, &[1, 2, 3]));
+}
+
+#[test]
+fn s4_15_10_members_on_one_host_vouch_for_each_other() {
+    let mut net = Net::new(1, Config::lan());
+    for (host, port) in (0..3).zip(addr(0).port()..) {
+        let at = SocketAddr::new(addr(0).ip(), port);
+        net.start_as(host, id(host), at, Epoch::at(net.clock().wall), &[0]);
+    }
+    net.run_for(secs(SETTLED));
+    (1..3).for_each(|host| net.kill(host));
+    assert!(net.run_until(secs(2), |net| are_known_dead(net, 1..3)));
+}
+
+#[test]
+fn s4_15_10_a_member_that_was_suspected_before_the_search_is_examined_too() {
+    let mut net = settled(1, Config::lan(), 3);
+    net.stall(2, secs(60));
+    assert!(net.run_until(secs(3), |net| net.emitted(0, 2).contains(&"suspected")));
+    (1..3).for_each(|host| net.kill(host));
+    assert!(net.run_until(secs(2), |net| are_known_dead(net, 1..3)));
+}
+
+/// This firewall resets no connection, so it starts no new search.
+#[test]
+fn s4_15_10_a_finished_search_does_not_vouch_for_a_firewall() {
+    let mut net = settled(1, Config::lan(), 7);
+    (3..7).for_each(|host| net.kill(host));
+    net.run_for(secs(10));
+    net.rejected.extend([(0, 1), (0, 2)]);
+    net.partition(&[0], &[1, 2]);
+    net.run_for(secs(8));
+    assert!(!has_declared_death(&net, 0, &[1, 2]));
+}
+
+#[test]
+fn s4_15_10_an_answer_from_before_a_pause_does_not_vouch_for_a_firewall() {
+    let mut net = settled(1, Config::lan(), 5);
+    net.stall(2, secs(3));
+    assert!(net.run_until(secs(3), |net| net.emitted(0, 2).contains(&"suspected")));
+    (3..5).for_each(|host| net.kill(host));
+    net.run_for(millis(300));
+    net.stall(0, secs(2));
+    net.rejected.extend([(0, 1), (0, 2)]);
+    net.partition(&[0], &[1, 2]);
+    net.run_for(secs(5));
+    assert!(!has_declared_death(&net, 0, &[1, 2]));
+}
+
+#[test]
+fn s4_15_10_an_ack_from_an_unverified_address_does_not_vouch_for_a_firewall() {
+    let mut net = settled(1, Config::lan(), 3);
+    raise_firewall(&mut net, &[0], &[1, 2]);
+    net.run_for(millis(300));
+    let incarnation = net.hosts[1].machine.local().incarnation;
+    let ack = Forge::of(&net, 1).payload(|bytes| encode::ack(bytes, 0, incarnation));
+    net.inject(0, addr(9), &ack);
+    net.run_for(millis(7_700));
+    assert!(!has_declared_death(&net, 0, &[1, 2]));
 }
 
 /// The firewall rejects the member for all but one node, and a real kill starts the search.
