@@ -91,8 +91,8 @@
 //! [`Snapshot`]. `metrics` reports statistics to the crate of that name. `fuzzing` is for chinwag's
 //! own fuzz targets and benches. The crate needs Rust 1.88 or newer.
 //!
-//! chinwag has no server or coordinator, provides no consensus, and stores nothing. During a
-//! partition both sides keep running.
+//! This crate provides no consensus, so both sides of a partition keep running. A node writes only
+//! the files that you name with `member_file` and `keyring_file`.
 //!
 //! # How it is built
 //!

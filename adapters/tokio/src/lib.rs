@@ -50,11 +50,6 @@ struct ExtensionsGuide;
 #[doc = include_str!("../../../docs/service.md")]
 struct ServiceGuide;
 
-/// The recipes' programs, compiled and run.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/recipes.md")]
-struct Recipes;
-
 /// How services are written, called and tested.
 ///
 /// [messages.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md

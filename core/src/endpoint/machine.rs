@@ -24,6 +24,17 @@ use crate::time::{Instant, Now};
 
 /// One node without its I/O. See the [module](super) for the loop that drives it.
 ///
+/// A driver needs only a few methods:
+///
+/// - Pass in [`handle_datagram`](Self::handle_datagram) and
+///   [`handle_timeout`](Self::handle_timeout).
+/// - Report connections with [`handle_accepted`](Self::handle_accepted),
+///   [`handle_connection`](Self::handle_connection),
+///   [`handle_end_of_stream`](Self::handle_end_of_stream) and
+///   [`handle_report`](Self::handle_report).
+/// - Act on [`poll_output`](Self::poll_output), [`poll_event`](Self::poll_event),
+///   [`poll_lookup`](Self::poll_lookup) and [`poll_timeout`](Self::poll_timeout).
+///
 /// `C` is the cipher. `S` and `T` are the seal and the table themselves, unless a driver shares
 /// them with other threads: see [`Endpoint::with_parts`].
 #[derive(Debug)]

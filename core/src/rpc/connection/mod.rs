@@ -90,6 +90,14 @@ pub enum Side {
 /// The state machine for one byte stream, which carries calls, one-way messages and gossip in both
 /// directions.
 ///
+/// A driver needs only a few methods:
+///
+/// - Pass in [`handle_received`](Self::handle_received), [`handle_closed`](Self::handle_closed) and
+///   [`handle_timeout`](Self::handle_timeout).
+/// - Act on [`poll_event`](Self::poll_event), [`poll_transmit`](Self::poll_transmit) and
+///   [`poll_timeout`](Self::poll_timeout).
+/// - Free memory with [`release`](Self::release) and [`take_trash`](Self::take_trash).
+///
 /// Its methods form four families. `handle_*` take input, and `poll_*` return output. The verbs
 /// ([`request`](Self::request), [`respond`](Self::respond), [`cancel`](Self::cancel), …) are the
 /// user's commands. The rest are getters.
