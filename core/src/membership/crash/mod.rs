@@ -48,8 +48,8 @@ const FEW: usize = 16;
 pub(crate) enum Finding {
     /// The process of this run has ended.
     Dead(Run, Arc<Death>),
-    /// A member looks killed, but its observers have no verdict: call the roll (§4.15.10).
-    Undecided,
+    /// Members may have been killed together with their observers: call the roll (§4.15.10).
+    PossibleOutage,
 }
 
 /// Detects crashed members by their broken and refused connections. Holds the members that this
@@ -291,8 +291,15 @@ impl CrashDetector {
                     }
                 }
                 Effect::DeclareDead(run, death) => return Some(Finding::Dead(run, death)),
-                Effect::PassOn(id) => self.pass_on(cx, id, true),
-                Effect::Undecided => return Some(Finding::Undecided),
+                Effect::PassOn(id) => {
+                    self.pass_on(cx, id, true);
+                    // Another member may have lost all its observers, so that none accuses it. That
+                    // takes this member, its second observer, and the verdict's second accuser.
+                    if (3..=FEW).contains(&table.live_count()) {
+                        return Some(Finding::PossibleOutage);
+                    }
+                }
+                Effect::Undecided => return Some(Finding::PossibleOutage),
                 Effect::Unreachable(run) => {
                     if let Some(slot) = table.find_live(run) {
                         cx.out.emit(Event::Unreachable(table.member(slot)));

@@ -26,7 +26,7 @@ use crate::membership::table::ring::Slot;
 use crate::membership::types::member::Rank;
 use crate::time::Instant;
 
-/// The state of the search for further killed members, after a crash check without a verdict.
+/// The state of the search for further killed members.
 #[derive(Debug, Default)]
 pub(crate) struct Outage {
     /// The start of the latest search. Suspects are collected for `CASE_LIFETIME` from then.

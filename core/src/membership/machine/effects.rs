@@ -242,7 +242,7 @@ impl Membership {
         while let Some(finding) = self.crashes.carry_out(&mut context!(self, now)) {
             match finding {
                 Finding::Dead(run, death) => _ = self.declare_dead(now, run, death),
-                Finding::Undecided => self.search_for_crashes(now),
+                Finding::PossibleOutage => self.search_for_crashes(now),
             }
         }
     }

@@ -23,7 +23,7 @@ impl Membership {
         }
     }
 
-    /// Looks for further killed members, after a crash check without a verdict (§4.15.10).
+    /// Looks for further killed members, whose observers may be dead too (§4.15.10).
     pub(super) fn search_for_crashes(&mut self, now: Now) {
         if self.may_call_roll(now) {
             self.crashes.outage.begin(&context!(self, now));

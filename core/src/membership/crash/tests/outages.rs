@@ -64,6 +64,24 @@ fn s4_15_10_a_third_of_a_large_cluster_is_known_within_two_seconds() {
     }
 }
 
+/// Only a large data centre observes its own members, and these also observe a small one's. So a
+/// member can die with all its observers, while each of those gets a verdict.
+#[test]
+fn s4_15_10_a_member_that_is_killed_with_all_its_observers_is_known_within_two_seconds() {
+    for [one, other] in [[1, 3], [1, 4], [1, 5], [3, 4], [3, 5], [4, 5]] {
+        let mut net = Net::new(1, Config::lan());
+        net.centers = [1, 3, 5].map(|host| (host, "us")).into();
+        (0..6).for_each(|host| net.start(host, &[0]));
+        net.run_for(secs(SETTLED));
+        net.kill(2);
+        net.run_for(secs(15));
+        let killed = [0, one, other];
+        killed.iter().for_each(|&host| net.kill(host));
+        let are_known = |net: &Net| killed.iter().all(|&host| is_known_dead(net, host));
+        assert!(net.run_until(secs(2), are_known), "{killed:?}");
+    }
+}
+
 /// Processes with unread input reset their connections, as a firewall does.
 #[test]
 fn s4_15_10_resets_count_only_if_another_member_answers() {
