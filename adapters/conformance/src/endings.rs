@@ -2,8 +2,9 @@
 //!
 //! These cases drop their host, so they run with [`run_ending`](crate::run_ending).
 
-use std::sync::Arc;
+use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -18,6 +19,42 @@ pub type MakeHost<'a> = &'a dyn Fn() -> Box<dyn Host>;
 
 /// The looping tasks on each node.
 const TASKS: usize = 20;
+
+/// The real time in which a woken task must run or be dropped.
+const TASK_ENDS_WITHIN: Duration = Duration::from_secs(20);
+
+/// Wakes a task after its host was dropped. An executor that has ended must have dropped the task,
+/// and a global one must run it. Neither may do so inside the waker.
+pub fn a_task_runs_or_is_dropped_after_its_host_has_ended(make: MakeHost<'_>) {
+    thread_local! {
+        static IS_WAKING: Cell<bool> = const { Cell::new(false) };
+    }
+    /// Sends at its drop whether that happens inside the waker.
+    struct Guard(mpsc::Sender<bool>);
+    impl Drop for Guard {
+        fn drop(&mut self) {
+            _ = self.0.send(IS_WAKING.get());
+        }
+    }
+    let host = make();
+    let steps = Arc::new(Tally::default());
+    let own_steps = steps.clone();
+    let (sender, dropped) = mpsc::channel();
+    host.runtime().spawn(Box::pin(async move {
+        let _guard = Guard(sender);
+        own_steps.add();
+        own_steps.reaches(2).await;
+    }));
+    host.block_on(Box::pin(steps.reaches(1)));
+    drop(host);
+    IS_WAKING.set(true);
+    steps.add();
+    IS_WAKING.set(false);
+    let Ok(was_in_waker) = dropped.recv_timeout(TASK_ENDS_WITHIN) else {
+        panic!("a task has leaked: a runtime that ends must drop its tasks");
+    };
+    assert!(!was_in_waker, "a waker has dropped its task: the runtime must do that when it ends");
+}
 
 /// Checks that a timer with a far deadline is never ready at two polls in a row, whether or not it
 /// is reset between them.
@@ -45,7 +82,8 @@ pub fn a_timer_yields_after_its_runtime_has_ended(make: MakeHost<'_>) {
 pub fn a_program_with_looping_tasks_ends(make: MakeHost<'_>) {
     // Whether a task is being polled at the end of its runtime is a matter of chance.
     for _ in 0..3 {
-        let (host, has_ended) = (make(), Arc::new(AtomicBool::new(false)));
+        let host = make();
+        let has_ended = Arc::new(AtomicBool::new(false));
         host.block_on(Box::pin(start_loops(&*host, &has_ended)));
         drop(host);
         // A global executor outlives its host, and would keep the tasks.
@@ -54,13 +92,16 @@ pub fn a_program_with_looping_tasks_ends(make: MakeHost<'_>) {
 }
 
 async fn start_loops(host: &dyn Host, has_ended: &Arc<AtomicBool>) {
-    let (nodes, begun) = (cluster(host, 3).await, Arc::new(Tally::default()));
+    let nodes = cluster(host, 3).await;
+    let begun = Arc::new(Tally::default());
     let guest = guest(host, &[&nodes[0].0]).await.expect("connected");
     let kinds = Loop::ON_TIMERS.into_iter().chain(Loop::ON_NODES).cycle();
     for (node, _) in &nodes {
         for (number, kind) in kinds.clone().take(TASKS).enumerate() {
-            let (own, guest) = (node.clone(), guest.clone());
-            let (begun, has_ended) = (begun.clone(), has_ended.clone());
+            let own = node.clone();
+            let guest = guest.clone();
+            let begun = begun.clone();
+            let has_ended = has_ended.clone();
             let task = async move {
                 begun.add();
                 let looping = kind.run(&own, &guest, || !has_ended.load(Ordering::SeqCst));

@@ -173,7 +173,7 @@ fn on_a_thread(limit: Duration, work: Box<dyn FnOnce() + Send>) {
     });
     // Nothing is sent. The wait ends when the sender is dropped, which a panic also does.
     if is_done.recv_timeout(limit) == Err(mpsc::RecvTimeoutError::Timeout) {
-        panic!("not done after {limit:?}");
+        panic!("not done after {limit:?}: if a case of `tasks` or `timers` fails, start there");
     }
     if let Err(panic) = thread.join() {
         resume_unwind(panic);
@@ -349,6 +349,7 @@ macro_rules! suite {
         $crate::ending_cases! {
             @[$attribute] $host;
             a_timer_yields_after_its_runtime_has_ended
+            a_task_runs_or_is_dropped_after_its_host_has_ended
             a_program_with_looping_tasks_ends
         }
     };

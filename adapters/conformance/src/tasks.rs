@@ -5,12 +5,16 @@ use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use chinwag::Runtime;
 use futures_lite::future::{yield_now, zip};
 
 use crate::Host;
 use crate::tools::{Tally, spawn};
+
+/// The time for which a task may keep another from running, on the runtime's clock.
+const STARVES_MAX: Duration = Duration::from_secs(30);
 
 /// Runs a chain of 100 tasks, each spawned by the previous one.
 pub async fn tasks_spawn_tasks(host: &dyn Host) {
@@ -80,8 +84,10 @@ impl Slot {
 /// both.
 pub async fn no_wake_up_is_lost(host: &dyn Host) {
     const COUNT: u32 = 10_000;
-    let (runtime, slot) = (host.runtime(), Arc::new(Slot::default()));
-    let (putter, taker) = (slot.clone(), slot);
+    let runtime = host.runtime();
+    let slot = Arc::new(Slot::default());
+    let putter = slot.clone();
+    let taker = slot;
     let puts = spawn(&*runtime, async move {
         for value in 0..COUNT {
             putter.put(value).await;
@@ -101,15 +107,22 @@ pub async fn no_wake_up_is_lost(host: &dyn Host) {
 /// Other tasks still run while one task wakes itself at every poll.
 pub async fn a_task_that_is_always_ready_starves_nobody(host: &dyn Host) {
     let runtime = host.runtime();
-    let is_enough = Arc::new(AtomicBool::new(false));
-    let (asked, signal) = (is_enough.clone(), is_enough);
+    let own = runtime.clone();
     let busy = spawn(&*runtime, async move {
-        while !asked.load(Ordering::SeqCst) {
+        let has_run = Arc::new(AtomicBool::new(false));
+        let signal = has_run.clone();
+        own.spawn(Box::pin(async move { signal.store(true, Ordering::SeqCst) }));
+        let deadline = own.now().mono + STARVES_MAX;
+        while !has_run.load(Ordering::SeqCst) && own.now().mono < deadline {
             yield_now().await;
         }
+        has_run.load(Ordering::SeqCst)
     });
-    spawn(&*runtime, async move { signal.store(true, Ordering::SeqCst) }).await;
-    busy.await;
+    assert!(
+        busy.await,
+        "a task that wakes itself has starved another for {STARVES_MAX:?}: queue a woken task \
+         behind those that are ready"
+    );
 }
 
 /// After a task panics, other tasks keep running and new ones can be spawned.
@@ -121,7 +134,8 @@ pub async fn a_task_that_panics_ends_alone(host: &dyn Host) {
         }
     }
     let runtime = host.runtime();
-    let (dropped, go_on) = (Arc::new(Tally::default()), Arc::new(Tally::default()));
+    let dropped = Arc::new(Tally::default());
+    let go_on = Arc::new(Tally::default());
     let waiting = go_on.clone();
     let other = spawn(&*runtime, async move { waiting.reaches(1).await });
     let guard = Dropped(dropped.clone());
@@ -139,9 +153,11 @@ pub async fn a_task_that_panics_ends_alone(host: &dyn Host) {
 /// A thread outside the runtime can wake a task.
 #[expect(clippy::disallowed_methods, reason = "a thread that no runtime knows")]
 pub async fn a_task_is_woken_from_another_thread(host: &dyn Host) {
-    let (runtime, tally) = (host.runtime(), Arc::new(Tally::default()));
+    let runtime = host.runtime();
+    let tally = Arc::new(Tally::default());
     let (wanted, hears) = mpsc::channel();
-    let (signal, counted) = (tally.clone(), tally);
+    let signal = tally.clone();
+    let counted = tally;
     let stranger = std::thread::spawn(move || hears.iter().for_each(|()| signal.add()));
     let counts = spawn(&*runtime, async move {
         for count in 1..=1_000 {

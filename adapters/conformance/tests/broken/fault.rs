@@ -22,6 +22,8 @@ pub(crate) enum Fault {
     PollsInsideSpawn,
     LosesWakeUps,
     StarvesOthers,
+    LeaksTasks,
+    WakersOwnTasks,
     DiesOfPanics,
     IgnoresOtherThreads,
     WrongSender,

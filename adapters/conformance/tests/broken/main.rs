@@ -10,7 +10,9 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use chinwag_conformance::{Host, names, run_within, tasks, tcp, threads, timers, udp};
+use chinwag_conformance::{
+    Host, endings, names, run, run_ending, run_within, tasks, tcp, threads, timers, udp,
+};
 
 use fault::Fault;
 use runtime::Broken;
@@ -111,6 +113,27 @@ faults! {
     a_node_of_one_thread: TimersAtHomeOnly
         is caught by threads::a_node_is_used_from_a_second_thread;
     a_runtime_that_is_nowhere: IsNowhere is caught by threads::services_stay_where_the_runtime_is;
+}
+
+#[test]
+#[should_panic = "has starved another"]
+fn starvation_fails_with_its_reason() {
+    run(|| Broken::new(Fault::StarvesOthers), tasks::a_task_that_is_always_ready_starves_nobody);
+}
+
+#[test]
+#[ignore = "slow"]
+#[should_panic = "a task has leaked"]
+fn a_runtime_that_leaks_its_tasks() {
+    let case = endings::a_task_runs_or_is_dropped_after_its_host_has_ended;
+    run_ending(|| Broken::new(Fault::LeaksTasks), case);
+}
+
+#[test]
+#[should_panic = "a waker has dropped its task"]
+fn a_waker_that_drops_its_task() {
+    let case = endings::a_task_runs_or_is_dropped_after_its_host_has_ended;
+    run_ending(|| Broken::new(Fault::WakersOwnTasks), case);
 }
 
 /// Without a fault, the wrapper must pass the whole suite.

@@ -1,13 +1,13 @@
 //! [`Broken`]: smol on the test's own thread, with one fault.
 
 use std::cell::Cell;
-use std::future::{Future, pending};
+use std::future::{Future, pending, poll_fn};
 use std::io;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ use smol::Executor;
 use crate::fault::{Fault, Shared, waker};
 use crate::sockets;
 
-/// How long a task starves the others. It exceeds a case's time limit, but is finite.
-const STARVATION: Duration = Duration::from_secs(5);
+/// How long a task starves the others. It exceeds the case's bound, but is finite.
+const STARVATION: Duration = Duration::from_secs(3_600);
 
 pub(crate) struct Broken {
     executor: Arc<Executor<'static>>,
@@ -103,6 +103,11 @@ impl Runtime for Faulty {
         {
             now.mono = earlier(now.mono, Duration::from_millis(1));
         }
+        if self.shared.has(Fault::StarvesOthers) {
+            // Each reading takes a second, so that the case reaches its bound at once.
+            now.mono =
+                now.mono + Duration::from_secs(self.shared.count.fetch_add(1, Ordering::SeqCst));
+        }
         now
     }
 
@@ -124,7 +129,15 @@ impl Runtime for Faulty {
         {
             return;
         }
-        self.inner.spawn(Box::pin(Task { task, runtime: self.clone() }));
+        if self.shared.has(Fault::LeaksTasks) {
+            std::mem::forget(self.inner.clone());
+        }
+        if self.shared.has(Fault::WakersOwnTasks) {
+            task = owned_by_wakers(task);
+        }
+        // A task that held its executor would keep it from ending.
+        let runtime = Self { inner: Smol::new(), shared: self.shared.clone() };
+        self.inner.spawn(Box::pin(Task { task, runtime }));
     }
 
     fn timer(&self) -> Box<dyn Timer> {
@@ -184,6 +197,20 @@ impl Runtime for Faulty {
             }),
         )
     }
+}
+
+/// Wraps `task` so that it lives as long as any of its wakers.
+fn owned_by_wakers(task: BoxFuture<()>) -> BoxFuture<()> {
+    let task = Arc::new(Mutex::new(task));
+    Box::pin(poll_fn(move |cx| {
+        let owned = task.clone();
+        let outer = cx.waker().clone();
+        let owner = waker(move || {
+            let _owned = &owned;
+            outer.wake_by_ref();
+        });
+        task.lock().expect("it does not panic").as_mut().poll(&mut Context::from_waker(&owner))
+    }))
 }
 
 fn earlier(at: Instant, by: Duration) -> Instant {

@@ -33,6 +33,9 @@
 //!   its nodes learn of it. Its timers do not panic then. They keep working, or they expire early
 //!   and *yield before each expiry*: they wake their waker and return [`Poll::Pending`], as the one
 //!   exception to the rule on wakers. Otherwise a task that sleeps in a loop could not be dropped.
+//! * **Fairness.** A task that wakes itself lets the other ready tasks run.
+//! * **No waker drops its task**, not even after the runtime has ended. The task's destructors may
+//!   need a lock that the caller of the waker holds.
 //!
 //! # Which thread calls what
 //!
@@ -85,7 +88,7 @@ pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 ///    `Node::builder(..).start()` works.
 /// 4. Add `chinwag-conformance` as a dev-dependency, implement its trait `Host`, and write
 ///    `chinwag_conformance::suite!(YourHost);`. That gives one test for each part of the contract,
-///    and tests of nodes on your runtime. `adapters/smol/tests/suite.rs` is an example.
+///    and tests of nodes on your runtime. `adapters/smol/tests/suite` is an example.
 pub trait Runtime: Send + Sync + 'static {
     /// Returns the current time. `mono` never decreases, is the clock of [`Runtime::timer`], and
     /// may have any origin. `wall` may step in either direction.
