@@ -198,3 +198,76 @@ fn it_works_within_a_leave_guard_and_ends_with_its_node() {
         assert_eq!((seen.next().await, reader.list("")), (None, vec![]));
     });
 }
+
+#[test]
+fn watches_see_the_value_that_a_member_sets_just_before_it_leaves() {
+    check(0..3, |world| async move {
+        let cluster = Cluster::start(&world, 4).await;
+        let watches = [1, 2, 3].map(|host| {
+            let mut changes = cluster.at(host).registry.watch("state");
+            let runtime = cluster.node(host).runtime();
+            let timer = runtime.clone();
+            runtime.spawn(async move { timer.timeout(secs(5), changes.next()).await })
+        });
+        cluster.at(0).registry.set("state", "retired").expect("it fits");
+        let began = world.now();
+        cluster.node(0).leave().await.expect("it leaves");
+        assert!(world.now() - began < secs(1));
+        for watch in watches {
+            let first = watch.await.expect("the node runs");
+            assert!(matches!(first, Ok(Some(Change::Set(_)))), "{first:?}");
+        }
+    });
+}
+
+#[test]
+fn a_stalled_reader_delays_a_leave_only_briefly_and_only_if_it_lacks_a_change() {
+    check(0..2, |world| async move {
+        let cluster = Cluster::start(&world, 3).await;
+        world.now_goes_wrong().pause(2);
+        let mut limit = millis(500);
+        if world.seed() % 2 == 1 {
+            cluster.at(0).registry.set("state", "retired").expect("it fits");
+            limit += secs(2);
+        }
+        world.now_goes_wrong().leave(0);
+        let observer = cluster.node(1);
+        observer.wait_for(|view| view.get(NodeId::new(1)).is_none(), limit).await.expect("it left");
+    });
+}
+
+#[test]
+fn a_plan_is_replaced_as_a_whole_or_not_at_all() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 2).await;
+        // A plan takes several chunks, and there is room for only one.
+        let settings = RegistryExtension::new().member_len_max(110_000);
+        let writer = nodes[0].add_extension(settings).await.expect("added");
+        let reader = nodes[1].add_extension(settings).await.expect("added");
+        let plan = |name: char, len: Option<usize>| {
+            (0..50).map(move |shard| (format!("{name}/{shard}"), len.map(|len| vec![7; len])))
+        };
+        writer.apply(plan('b', Some(2_000))).expect("it fits");
+        writer.flush().await.expect("all answer");
+        let old = reader.list("");
+
+        assert!(matches!(writer.apply(plan('a', Some(2_000))), Err(SetError::Full { .. })));
+        let too_large = writer.apply(plan('b', None).chain(plan('c', Some(ENTRY_LEN_MAX))));
+        assert!(matches!(too_large, Err(SetError::TooLarge { .. })));
+        assert!(writer.list("") == old);
+
+        let overwritten = plan('a', Some(9_000));
+        writer
+            .apply(overwritten.chain(plan('a', Some(2_000))).chain(plan('b', None)))
+            .expect("fits");
+        world.now_goes_wrong().links(Quality { bandwidth: Some(1_000_000), ..Quality::default() });
+        let deadline = world.now() + secs(5);
+        while reader.list("") == old && world.now() < deadline {
+            world.run_for(millis(1)).await;
+        }
+        assert_eq!(reader.list("a/").len(), 50);
+        assert!(reader.list("") == writer.list("a/"));
+        nodes[0].leave().await.expect("it leaves");
+        assert_eq!(writer.apply(plan('a', None)), Err(SetError::Closed));
+    });
+}

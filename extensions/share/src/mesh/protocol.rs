@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::task::Waker;
+use std::time::Duration;
 
 use chinwag::cluster::Epoch;
 use chinwag::messages::{Described, Received};
@@ -10,7 +11,7 @@ use chinwag::server::Methods;
 use chinwag::{Bytes, Code, Member, NodeId, Status, body, message};
 use futures_util::task::AtomicWaker;
 
-use super::Server;
+use super::{Mesh, Server};
 
 /// One lifetime of a member, from its start to its end: the node id and the start time.
 #[message]
@@ -42,6 +43,9 @@ pub(crate) trait Protocol: Sized + Send + Sync + 'static {
     type Source: Source<Self>;
     /// The state machine that applies the updates from other members.
     type Sink: Sink<Self>;
+
+    /// Delays the announcement of this node's leave, for at most `timeout`.
+    fn prepare_leave(mesh: &Mesh<Self>, timeout: Duration) -> impl Future<Output = ()> + Send;
 
     /// Adds the methods that only this extension has.
     fn add_methods(_: &mut Methods<Server<Self>>) {}

@@ -8,14 +8,14 @@ use chinwag::cluster::State;
 use chinwag::{Event, Member, Watch, WorkGuard};
 use futures_lite::future::{or, zip};
 
-use super::protocol::{Protocol, Run, Sink, Source};
-use super::{Mesh, Probing, reader};
+use super::protocol::{Protocol, Run, Sink};
+use super::{Mesh, reader};
 
 /// The time for which a node that has left keeps serving its streams, so that other members can
 /// read the last chunks.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time for which a leave waits for members that are opening or moving their streams.
+/// The time for which a leave waits for the members that read from this node.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the task that starts and stops stream readers as members come and go. Dropping the task,
@@ -33,17 +33,17 @@ pub(super) fn follow_view<P: Protocol>(
             roster.follow(&mut watch).await;
             roster.close();
             // Handlers still read the registry, whereas messages have no subscription left.
-            if let Some(guard) = guard.as_ref().filter(|_| !P::READS_LEAVERS) {
+            if let Some(guard) = &guard
+                && !P::READS_LEAVERS
+            {
                 or(guard.drained_last(), roster.follow(&mut watch)).await;
             }
             roster.0.with(|state, effects| state.feeds.cancel_all(effects));
         };
         let serve = async {
             let Some(guard) = &guard else { return };
-            if P::READS_LEAVERS {
-                guard.leaving().await;
-                roster.settle_streams().await;
-            }
+            guard.leaving().await;
+            P::prepare_leave(&roster.0, SETTLE_TIMEOUT).await;
             guard.drained_last().await;
         };
         zip(read, serve).await;
@@ -89,16 +89,6 @@ impl<P: Protocol> Roster<P> {
         if let Some(ticket) = ticket {
             drop(mesh.runtime.spawn(reader::read(mesh.clone(), ticket)));
         }
-    }
-
-    /// Waits up to [`SETTLE_TIMEOUT`] until every member has a stream from this node, and none is
-    /// between two connections. After the announcement of the leave no stream can be opened, so a
-    /// member without one would have to assume that it has missed something.
-    async fn settle_streams(&self) {
-        let is_settled = |state: &super::State<P>, run| {
-            state.sessions.source.has_begun(run) && !state.sessions.is_parked(run)
-        };
-        _ = self.0.wait(Probing::Never, SETTLE_TIMEOUT, is_settled).await;
     }
 
     /// Ends the subscriptions, watches and waits of this node.

@@ -58,8 +58,14 @@ enum Unsent {
 
 impl Journal {
     pub(super) fn new(len_max: usize) -> Self {
-        let (by_key, by_version, readers) = Default::default();
-        Self { by_key, by_version, version: 0, len: 0, len_max, readers }
+        Self {
+            by_key: BTreeMap::new(),
+            by_version: BTreeMap::new(),
+            version: 0,
+            len: 0,
+            len_max,
+            readers: BTreeMap::new(),
+        }
     }
 
     pub(super) fn version(&self) -> u64 {
@@ -76,36 +82,57 @@ impl Journal {
         self.readers.get(&reader).is_some_and(|reader| reader.acked >= Some(version))
     }
 
-    /// Stores `value` under `key`, and wakes idle streams to send it. Returns `false` if the key
-    /// already had this value. Fails if the entry, or all entries together, would be too large.
+    /// Calls [`Journal::store`] if [`Journal::check`] allows it.
     pub(super) fn set(
         &mut self,
         key: &Arc<str>,
         value: &Bytes,
         effects: &mut Effects,
     ) -> Result<bool, SetError> {
-        let entry_len = key.len() + value.len();
-        if entry_len > ENTRY_LEN_MAX {
-            return Err(SetError::TooLarge { len: entry_len });
+        self.check([(key, Some(value))])?;
+        Ok(self.store(key, value, effects))
+    }
+
+    /// Fails if an entry, or all entries together, would be too large after `changes`. Each key
+    /// must occur once, and `None` is a removal.
+    pub(super) fn check<'a>(
+        &self,
+        changes: impl IntoIterator<Item = (&'a Arc<str>, Option<&'a Bytes>)>,
+    ) -> Result<(), SetError> {
+        let mut len = self.len;
+        for (key, value) in changes {
+            let entry_len = value.map_or(0, |value| key.len() + value.len());
+            if entry_len > ENTRY_LEN_MAX {
+                return Err(SetError::TooLarge { len: entry_len });
+            }
+            len += entry_len;
+            len -= self.by_key.get(key).map_or(0, |old| key.len() + old.value.len());
         }
-        let old = self.by_key.get(key).cloned();
-        let len = self.len + entry_len - old.as_ref().map_or(0, |old| key.len() + old.value.len());
         if len > self.len_max {
             return Err(SetError::Full { len, len_max: self.len_max });
         }
+        Ok(())
+    }
+
+    /// Stores `value` under `key`, and wakes idle streams to send it. Returns `false` if the key
+    /// already had this value.
+    pub(super) fn store(&mut self, key: &Arc<str>, value: &Bytes, effects: &mut Effects) -> bool {
+        let old = self.by_key.get(key).cloned();
         if old.as_ref().is_some_and(|old| old.value == value) {
-            return Ok(false);
+            return false;
         }
         self.advance(effects);
-        let (version, since) = (self.version, old.as_ref().map_or(self.version, |old| old.since));
+        let version = self.version;
+        let since = old.as_ref().map_or(self.version, |old| old.since);
         let record = Arc::new(Record { key: key.clone(), value: value.clone(), version, since });
         if let Some(old) = old {
             self.by_version.remove(&old.version);
+            self.len -= key.len() + old.value.len();
         }
         self.by_key.insert(key.clone(), record.clone());
         self.by_version.insert(version, record);
-        self.len = len;
-        Ok(true)
+        self.len += key.len() + value.len();
+        true
     }
 
     /// Removes the entry of `key`, and queues the removal for the readers that know the key.
@@ -161,7 +188,8 @@ impl Source<Entries> for Journal {
             let set = self.by_version.range(before.unwrap_or(0) + 1..);
             reader.unsent = removed.chain(set.map(|(_, it)| Unsent::Set(it.clone()))).collect();
         }
-        let (mut items, mut len) = (Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut len = 0;
         while len < CHUNK_LEN
             && let Some(unsent) = reader.unsent.pop_front()
         {

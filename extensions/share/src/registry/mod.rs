@@ -8,10 +8,12 @@ mod table;
 mod watchers;
 mod wire;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::cluster::Snapshot;
 use chinwag::{Bytes, ClusterExtension, Node, NodeId};
 
 use self::changes::Changes;
@@ -21,7 +23,7 @@ use self::mirrors::Mirrors;
 use self::table::{Gauges, Table};
 use crate::error::{InitError, SetError, SyncError};
 use crate::limits::{MEMBER_LEN_DEFAULT, TIMEOUT_DEFAULT};
-use crate::mesh::protocol::{Protocol, Run};
+use crate::mesh::protocol::{Protocol, Run, Source};
 use crate::mesh::{Mesh, Probing, State};
 
 /// The settings of a [`Registry`], for [`Node::add_extension`].
@@ -87,6 +89,10 @@ impl ClusterExtension for RegistryExtension {
 /// member's entries are removed when it leaves, dies or restarts. The copy of a leaving node stays
 /// current until its handlers have ended.
 ///
+/// A leave waits up to 2 s until the connected members have applied the changes that were made
+/// before it began. A watch that has not read a value when its entry is removed still misses it, so
+/// publish a message that must arrive in a topic.
+///
 /// The condition `registry` of [`Node::readiness`] waits until this node has heard from every
 /// member once. After 15 s, it keeps waiting only if there are several members and the node hears
 /// none of them. Members that it does not hear are reported as stale.
@@ -107,7 +113,8 @@ impl Registry {
     /// # Errors
     /// See [`SetError`].
     pub fn set(&self, key: impl AsRef<str>, value: impl AsRef<[u8]>) -> Result<(), SetError> {
-        let (key, value) = (Arc::from(key.as_ref()), Bytes::copy_from_slice(value.as_ref()));
+        let key = Arc::from(key.as_ref());
+        let value = Bytes::copy_from_slice(value.as_ref());
         self.mesh.with(|state, effects| {
             if state.is_closed {
                 return Err(SetError::Closed);
@@ -128,6 +135,48 @@ impl Registry {
             let Some(key) = removed.flatten() else { return false };
             state.feeds.sink.table.put(key, self.own, None, effects);
             true
+        })
+    }
+
+    /// Changes several entries of this node together: `Some` sets a value, and `None` removes it.
+    /// Of several changes to one key, the last counts.
+    ///
+    /// One call of [`Registry::list`] or [`Registry::list_member`], on any node, shows all of the
+    /// changes or none. Watches still report them key by key.
+    ///
+    /// ```
+    /// # fn example(registry: &chinwag_share::Registry) -> Result<(), chinwag_share::SetError> {
+    /// registry.apply([("shard/7", None), ("shard/8", Some("ready"))])
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`SetError`]; nothing has changed then. Only the final size counts for `member_len_max`.
+    pub fn apply<K: AsRef<str>, V: AsRef<[u8]>>(
+        &self,
+        changes: impl IntoIterator<Item = (K, Option<V>)>,
+    ) -> Result<(), SetError> {
+        let mut by_key = BTreeMap::new();
+        for (key, value) in changes {
+            let value = value.map(|value| Bytes::copy_from_slice(value.as_ref()));
+            by_key.insert(Arc::<str>::from(key.as_ref()), value);
+        }
+        self.mesh.with(|state, effects| {
+            if state.is_closed {
+                return Err(SetError::Closed);
+            }
+            let journal = &mut state.sessions.source;
+            journal.check(by_key.iter().map(|(key, value)| (key, value.as_ref())))?;
+            for (key, value) in by_key {
+                let has_changed = match &value {
+                    Some(value) => journal.store(&key, value, effects),
+                    None => journal.remove(&key, effects).is_some(),
+                };
+                if has_changed {
+                    state.feeds.sink.table.put(key, self.own, value, effects);
+                }
+            }
+            Ok(())
         })
     }
 
@@ -232,6 +281,18 @@ impl Protocol for Entries {
     type Update = wire::Update;
     type Source = Journal;
     type Sink = Mirrors;
+
+    /// Waits until the connected readers have applied the changes so far, because they drop this
+    /// node's stream when they hear of the leave.
+    async fn prepare_leave(mesh: &Mesh<Self>, timeout: Duration) {
+        let version = mesh.with(|state, _| state.sessions.source.version());
+        let behind = |state: &State<Self>, view: &Snapshot| {
+            let journal = &state.sessions.source;
+            let runs = view.members().iter().map(Run::of);
+            runs.filter(|run| journal.has_begun(*run) && !journal.is_acked(*run, version)).collect()
+        };
+        mesh.wait_for_none(mesh.runtime.now().mono + timeout, behind).await;
+    }
 }
 
 #[cfg(test)]

@@ -107,7 +107,8 @@ impl ClusterExtension for TopicsExtension {
         }
         node.spawn(monitor::run(mesh.clone(), node.watch()));
         let outlet = Arc::new(Outlet::new(mesh.clone(), published, self));
-        let (condition, probing) = (node.condition("topics"), Probing::WhileStarting);
+        let condition = node.condition("topics");
+        let probing = Probing::WhileStarting;
         node.spawn(mesh.clone().report_first_sync(condition, probing, is_ready));
         Ok(Topics { mesh, outlet, timeout: self.timeout })
     }
@@ -154,7 +155,8 @@ impl Topics {
         if topic.len() > TOPIC_LEN_MAX {
             return Err(SubscribeError::NameTooLong { len: topic.len() });
         }
-        let (layout, waker) = (body::fingerprint::<T>(), TaskWaker::default());
+        let layout = body::fingerprint::<T>();
+        let waker = TaskWaker::default();
         let id = self
             .mesh
             .with(|state, effects| state.feeds.sink.add(topic, layout, waker.clone(), effects))?;
@@ -194,7 +196,8 @@ impl Topics {
         topic: impl AsRef<str>,
         message: &T,
     ) -> Result<(), PublishError> {
-        let (topic, layout) = (topic.as_ref(), body::fingerprint::<T>());
+        let topic = topic.as_ref();
+        let layout = body::fingerprint::<T>();
         let bytes = encode(topic, message)?;
         self.outlet.publish(Message { topic, layout, bytes: &bytes }).await
     }
@@ -213,7 +216,8 @@ impl Topics {
         topic: impl AsRef<str>,
         message: &T,
     ) -> Result<(), PublishError> {
-        let (topic, layout) = (topic.as_ref(), body::fingerprint::<T>());
+        let topic = topic.as_ref();
+        let layout = body::fingerprint::<T>();
         self.outlet.publish_now(Message { topic, layout, bytes: &encode(topic, message)? })
     }
 
@@ -282,6 +286,16 @@ impl Protocol for Messages {
     type Update = wire::Update;
     type Source = Publisher;
     type Sink = Subscribers;
+
+    /// Waits until every member has a stream from this node, and none is between two connections.
+    /// After the announcement of the leave no stream can be opened, so a member without one would
+    /// have to assume that it has missed something.
+    async fn prepare_leave(mesh: &Mesh<Self>, timeout: Duration) {
+        let is_settled = |state: &State<Self>, run| {
+            state.sessions.source.has_begun(run) && !state.sessions.is_parked(run)
+        };
+        mesh.wait(Probing::Never, timeout, is_settled).await;
+    }
 
     fn add_methods(methods: &mut Methods<Server<Self>>) {
         methods.add::<wire::WhichEnded>();
