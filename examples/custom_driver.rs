@@ -20,6 +20,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs as _, UdpSocket
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::messages::call_fingerprint;
 use chinwag::protocol::clock::SharedHlc;
 use chinwag::protocol::endpoint::{Action, ConnectionId, Endpoint, Output, Report};
 use chinwag::protocol::membership::{Destination, Dialed, Local};
@@ -89,17 +90,21 @@ pub(crate) fn main() -> Result<()> {
     };
     let listener = TcpListener::bind(addr)?;
     listener.set_nonblocking(true)?;
-    let (now, addr) = (clock(), listener.local_addr()?);
+    let now = clock();
+    let addr = listener.local_addr()?;
     let udp = UdpSocket::bind(addr)?;
     udp.set_read_timeout(Some(TURN))?;
 
     // The seed drives all random choices. It only has to differ between nodes.
-    let (seed, id, started) = (now.wall.as_nanos() ^ id, id.into(), Timestamp::at(now.wall));
+    let seed = now.wall.as_nanos() ^ id;
+    let id = id.into();
+    let started = Timestamp::at(now.wall);
     let secret = secret.map(Secret::from_file).transpose()?;
     let seal = secret.as_ref().map(|secret| Seal::new(Ring, &cluster, id, secret.bytes(), started));
     let tls = secret.map(|secret| Tls::new(&cluster, &secret, &[]));
     let local = Local { id, epoch: Epoch::at(now.wall), addr, metadata: Metadata::new() };
-    let (config, hlc) = (Config { cluster, ..Config::local() }, SharedHlc::new(CLOCK_AHEAD_MAX));
+    let config = Config { cluster, ..Config::local() };
+    let hlc = SharedHlc::new(CLOCK_AHEAD_MAX);
     let endpoint = Endpoint::new(config, local, seal, Arc::new(hlc), seed, now)?;
     let mut driver = Driver { endpoint, streams: BTreeMap::new(), tls, udp };
     driver.endpoint.membership_mut().join(now);
@@ -108,7 +113,8 @@ pub(crate) fn main() -> Result<()> {
     let mut datagram = vec![0; 65_536];
     loop {
         // An error is either the read timeout or about a datagram that was sent earlier.
-        let (received, now) = (driver.udp.recv_from(&mut datagram), clock());
+        let received = driver.udp.recv_from(&mut datagram);
+        let now = clock();
         if let Ok((len, from)) = received {
             _ = driver.endpoint.handle_datagram(now, from, &mut datagram[..len]);
         }
@@ -197,7 +203,7 @@ impl Driver {
         let Ok(id) = self.endpoint.connect(now, to) else { return Ok(()) };
         self.carry_out(now)?;
         let body = encode(&Hello { name: "custom driver".into() })?;
-        let request = Request::new("greeter", Hello::NAME, Hello::FINGERPRINT, body);
+        let request = Request::new("greeter", Hello::NAME, call_fingerprint::<Hello>(), body);
         if let Some(stream) = self.streams.get_mut(&id) {
             // It fails only if the connection is ending. A greeting is not worth a second try.
             stream.callee = stream.machine.request(now, request).ok().map(|_| member.id.get());
@@ -224,7 +230,7 @@ impl Stream {
             endpoint.handle_connection(now, id, &event);
             match event {
                 rpc::Event::Request { id, method_id, body, .. } => {
-                    let answer = serve(self.machine.method(method_id), body);
+                    let answer = serve(&self.machine, method_id, body);
                     // It fails only if the caller has given up.
                     _ = self.machine.respond(now, id, answer);
                 }
@@ -258,10 +264,15 @@ impl Stream {
 }
 
 /// The one service of this node.
-fn serve(name: Option<rpc::MethodName<'_>>, body: Bytes) -> Result<Body<'static>, Status> {
-    let name = name.map(|name| (name.service, name.method, name.fingerprint.get()));
-    if name != Some(("greeter", Hello::NAME, Hello::FINGERPRINT.get())) {
+fn serve(machine: &Connection, method_id: u16, body: Bytes) -> Result<Body<'static>, Status> {
+    let name = machine.method(method_id);
+    let Some(name) = name.filter(|it| it.service == "greeter" && it.method == Hello::NAME) else {
         return Err(Status::new(Code::UnknownService, "no service here but `greeter`"));
+    };
+    let own = call_fingerprint::<Hello>();
+    let mut differing = own.layouts().differing(machine.method_layouts(method_id));
+    if name.fingerprint.get() != own.get() || differing.next().is_some() {
+        return Err(Status::new(Code::SchemaMismatch, "the caller has other types for `hello`"));
     }
     encode(&format!("Hello, {}!", View::<Hello>::new(body).map_err(failed)?.name))
 }

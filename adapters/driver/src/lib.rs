@@ -128,7 +128,7 @@ mod serve;
 mod stats;
 mod tcp;
 
-/// Items used by macro-generated code. They are not part of the API.
+/// Items used by macro-generated code and by the simulator. They are not part of the API.
 #[doc(hidden)]
 pub mod __private {
     pub use std::string::String;
@@ -142,6 +142,7 @@ pub mod __private {
     pub use crate::message::reply_errors::{ErrorTest, ErrorsOf, Opaque};
     pub use crate::message::width::plan::Of;
     pub use crate::message::width::{Check, TooWide, Widths, check_field, check_named};
+    pub use crate::node::simulated;
     pub use crate::serve::signature::{
         Answers, Borrowed, IntoReply, Is, Otherwise, Output, Parameter, is_output, is_request,
         is_value,
@@ -259,7 +260,8 @@ pub mod messages {
     pub use crate::message::codec::{Codec, Encoded};
     pub use crate::message::layouts::Layouts;
     pub use crate::message::method::{
-        Body, Described, Message, Method, Never, Payload, Received, Streaming,
+        Body, Described, Message, Method, Never, Payload, Received, Streaming, call_fingerprint,
+        stream_fingerprint,
     };
     pub use crate::serve::layout_file::{check_layouts, layouts_text};
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chinwag::{NodeId, Secret, Status, View, message, service};
+use chinwag::{Code, NodeId, Secret, Status, View, message, service};
 use chinwag_agent::process::{Agent, Program};
 use chinwag_tokio::Node;
 use serde_json::Value;
@@ -148,4 +148,39 @@ async fn it_joins_an_encrypted_cluster_and_calls_and_answers() {
         within("the leave is reported", agent.reports("left", 3, custom.epoch())).await;
     }
     assert!(within("it ends by itself", custom.ends()).await.success());
+}
+
+/// A message with the name, size and alignment of [`Hello`], and other fields.
+#[message(name = "hello", reply = String)]
+struct ChangedHello {
+    first: u32,
+    second: u32,
+}
+
+struct ChangedGreeter;
+
+#[service(name = "greeter")]
+impl ChangedGreeter {
+    async fn hello(&self, hello: View<ChangedHello>) -> String {
+        format!("misread as {} and {}", hello.first, hello.second)
+    }
+}
+
+#[tokio::test]
+async fn a_message_with_other_fields_is_refused_in_both_directions() {
+    let node = Node::builder(1, ANY_PORT.parse().expect("an address")).start().await;
+    let node = node.expect("it starts");
+    node.add_service(ChangedGreeter).expect("its first service");
+    let mut custom = start(2, &[&node.local_addr().to_string()]).await;
+    let is_reply = |event: &Value| event["event"] == "reply";
+    within("its call is answered", custom.until(|events| events.iter().any(is_reply))).await;
+    let reply = custom.events().iter().find(|event| is_reply(event)).expect("it has come");
+    assert!(reply["text"].to_string().contains("another layout"), "{reply}");
+
+    node.wait_for(|view| view.live() == 2, PATIENCE).await.expect("it joins");
+    let greeter = ChangedGreeterClient(node.client(2).timeout(PATIENCE));
+    // These bytes are also a valid string.
+    let letters = u32::from_le_bytes(*b"abcd");
+    let answer = greeter.hello(&ChangedHello { first: letters, second: letters }).await;
+    assert_eq!(answer.expect_err("it is refused").code, Code::SchemaMismatch);
 }

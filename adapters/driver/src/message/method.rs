@@ -237,6 +237,7 @@ pub trait Message: Payload + Sized {
     /// A hash of the name and of the archived layouts of request and reply. It is sent with every
     /// call, so that two builds that disagree get a `SchemaMismatch` instead of garbage. It covers
     /// only the size and alignment of the outermost types; [`Message::LAYOUTS`] covers the rest.
+    /// A custom driver needs both, which [`call_fingerprint`] returns.
     ///
     /// The upper 32 bits stand for the request and the lower 32 for the reply, so that a failed
     /// call can say which differs. Keep that split if you set a fingerprint yourself.
@@ -434,16 +435,21 @@ impl Layouts {
 }
 
 /// Returns the fingerprint for a unary call of `M`, with the hashes of its deep layouts.
+///
+/// A custom driver sends this, and not [`Method::FINGERPRINT`]. Before it serves a call, it checks
+/// that [`Fingerprint::get`] is equal, and that no layout
+/// [differs](chinwag_core::rpc::LayoutHashes::differing) from the caller's
+/// [`method_layouts`](chinwag_core::rpc::Connection::method_layouts).
 #[inline]
-pub(crate) fn call_fingerprint<M: Method>() -> Fingerprint {
+pub fn call_fingerprint<M: Method>() -> Fingerprint {
     if const { Layouts::in_call::<M>().is_empty() } {
         return M::FINGERPRINT;
     }
     const { &Layouts::in_call::<M>() }.stamp::<M>(M::FINGERPRINT)
 }
 
-/// Returns the fingerprint for a streaming call of `M`, with the hashes of its deep layouts.
-pub(crate) fn stream_fingerprint<M: Streaming>() -> Fingerprint {
+/// Returns the fingerprint for a streaming call of `M`, like [`call_fingerprint`].
+pub fn stream_fingerprint<M: Streaming>() -> Fingerprint {
     Layouts::in_stream::<M>().stamp::<fn(M)>(M::STREAM_FINGERPRINT)
 }
 

@@ -31,6 +31,7 @@ use crate::node::identity::Identity;
 use crate::node::member_file::MemberFile;
 use crate::node::on;
 use crate::node::own_address::{self, OwnAddress};
+use crate::node::simulated::{self, StartedMember};
 use crate::node::start::{Place, advertised, announce, bind, is_own_address};
 use crate::node::start_error::StartError;
 use crate::node::task::NodeTask;
@@ -200,7 +201,8 @@ impl<R> Builder<R> {
     /// Sets a file in which this node alone stores the addresses of up to 256 known members. They
     /// serve as extra seeds, so a restarted node finds its cluster even if all other seeds are
     /// down. A missing file is created once the node has found a member. Text that is not an
-    /// address is ignored. Do not use it in the simulator. The file may have at most 64 KiB.
+    /// address is ignored. The file may have at most 64 KiB. Simulated programs ignore this
+    /// setting, and other simulated nodes must not use it.
     #[must_use]
     pub fn member_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.member_file = Some(MemberFile::new(path.into()));
@@ -378,6 +380,11 @@ impl<R> Builder<R> {
 
     async fn try_start(mut self, runtime: Arc<dyn Runtime>) -> Result<(Node, Watch), StartError> {
         self.check()?;
+        let simulated = simulated::current();
+        if let Some(process) = &simulated {
+            self.ignore_files(&**process);
+            process.delay_start().await;
+        }
         if self.must_find_address() {
             let seeds = self.seed_list()?;
             let OwnAddress { ip, reason } =
@@ -397,6 +404,7 @@ impl<R> Builder<R> {
             self.config.refusals = false;
         }
         let is_exposed = !(addr.ip().is_loopback() && sockets.addr.ip().is_loopback());
+        let drift_max = self.drift_max;
         let shared = self.assemble(runtime, Place::Member { addr, bound: sockets.addr })?;
         announce(&shared, is_exposed);
         let watch = shared.view.watch();
@@ -405,11 +413,25 @@ impl<R> Builder<R> {
         if let Some(file) = member_file {
             file.keep(&node);
         }
+        if let Some(process) = simulated {
+            process.report_start(StartedMember::new(&node, drift_max));
+        }
         Ok((node, watch))
     }
 }
 
 impl<R> Builder<R> {
+    /// Removes the settings that would make a simulated node write to the real disk.
+    fn ignore_files(&mut self, process: &dyn simulated::Process) {
+        if self.member_file.take().is_some() {
+            process.report_ignored_file("member_file");
+        }
+        #[cfg(feature = "secure")]
+        if self.encryption.keyring_file.take().is_some() {
+            process.report_ignored_file("keyring_file");
+        }
+    }
+
     fn must_find_address(&self) -> bool {
         self.advertise.is_none() && self.listen.ip().is_unspecified()
     }
@@ -455,8 +477,8 @@ impl<R: Ambient> Builder<R> {
     pub async fn start_watched(mut self) -> Result<(on::Node<R>, Watch), StartError> {
         // On Windows a refused connection is no evidence of a crash: Windows reports it after 2 s,
         // and also refuses for a process that is only slow.
-        self.config.refusals &= !cfg!(windows);
-        let runtime = R::current().map_err(StartError::NoRuntime)?;
+        self.config.refusals &= !cfg!(windows) || simulated::current().is_some();
+        let runtime = simulated::runtime_or::<R>().map_err(StartError::NoRuntime)?;
         let (node, watch) = self.start_watched_on(runtime).await?;
         Ok((on::Node::from(node), watch))
     }

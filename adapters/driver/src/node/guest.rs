@@ -35,6 +35,7 @@ use crate::node::handle::Node;
 use crate::node::on;
 #[cfg(feature = "secure")]
 use crate::node::security::Security;
+use crate::node::simulated;
 use crate::node::start::Place;
 use crate::node::start_error::StartError;
 use crate::serve::service::Service;
@@ -440,7 +441,9 @@ impl<R: Ambient> GuestBuilder<R> {
     /// # Errors
     /// See [`ConnectError`].
     pub async fn connect(self) -> Result<on::Guest<R>, ConnectError> {
-        let runtime = R::current().map_err(StartError::NoRuntime).map_err(ConnectError::Start)?;
+        let runtime = simulated::runtime_or::<R>()
+            .map_err(StartError::NoRuntime)
+            .map_err(ConnectError::Start)?;
         self.connect_on(runtime).await.map(on::Guest::from)
     }
 }

@@ -4,6 +4,8 @@ use std::io;
 
 use chinwag_core::id::NodeId;
 
+use crate::node::simulated;
+
 /// The id of a new node, and its optional human-readable name.
 ///
 /// It converts from a number, a [`NodeId`], or a name. For a name, the id is [`NodeId::from_name`],
@@ -16,7 +18,8 @@ pub struct Identity {
 
 impl Identity {
     /// Names a node after its host. In Kubernetes that is the name of the pod, unless the pod uses
-    /// the host's network. Two nodes on one host need other names, and so do simulated nodes.
+    /// the host's network. Two nodes on one host need other names. In the simulator's
+    /// `World::programs`, host 3 has the name `node3`.
     ///
     /// ```
     /// use chinwag_tokio::{Identity, Node};
@@ -30,6 +33,9 @@ impl Identity {
     /// # Errors
     /// The host name cannot be read, is empty, or is a placeholder such as `localhost`.
     pub fn of_host() -> io::Result<Self> {
+        if let Some(process) = simulated::current() {
+            return Ok(process.host_name().into());
+        }
         Self::of_host_name(&hostname::get()?.to_string_lossy())
     }
 

@@ -27,6 +27,7 @@ mod report;
 #[cfg(feature = "secure")]
 pub(crate) mod security;
 mod seeds;
+pub mod simulated;
 mod sources;
 mod stall;
 mod start;

@@ -65,7 +65,7 @@ impl<R> Builder<R> {
 
     /// Sets a file in which this node alone stores its keys, so that a restart loses no step of a
     /// key rotation. The node writes it with mode 600 before each change, and the change fails if
-    /// the write does. Do not use it in the simulator.
+    /// the write does. Simulated programs ignore it, and other simulated nodes must not use it.
     ///
     /// If the file exists, the node starts with the keys in it. A secret of this builder applies
     /// only if the node has never had it, because it may have been removed on purpose. A new secret
@@ -268,7 +268,8 @@ impl Security<'_> {
     /// certificate, retires all connections, so that the next call dials again (docs/protocol.md
     /// §5.13.5). Otherwise has each connection check that its peer is still trusted.
     fn change<T>(&self, change: impl FnOnce(&secure::Security) -> T) -> T {
-        let (shared, before) = (self.node.shared(), self.keys.renewals());
+        let shared = self.node.shared();
+        let before = self.keys.renewals();
         let changed = change(self.keys);
         if self.keys.renewals() == before {
             shared.check_connections();

@@ -18,7 +18,7 @@ use crate::base::seeds::{SeedList, Source};
 use crate::base::state::{NodeParts, NodeState};
 use crate::base::text;
 use crate::node::builder::Builder;
-use crate::node::start_error::StartError;
+use crate::node::start_error::{StartError, UdpBindError};
 use crate::node::task::Sockets;
 use crate::serve::shared::{Parts, Shared};
 
@@ -59,7 +59,8 @@ impl<R> Builder<R> {
         }
         super::typos::warn_of(&self.config, &self.rpc);
         let mut metadata = self.metadata.map_err(StartError::Metadata)?;
-        let (now, seed) = (runtime.now(), runtime.seed());
+        let now = runtime.now();
+        let seed = runtime.seed();
         let clock = Arc::new(SharedHlc::resume(self.clock_floor, self.drift_max));
         let cluster = self.config.cluster.clone();
         let started = clock.tick(now.wall);
@@ -77,7 +78,8 @@ impl<R> Builder<R> {
             Place::Member { addr, bound } => (addr, bound, false),
             Place::Guest => (nowhere, nowhere, true),
         };
-        let (id, epoch) = (self.id, Epoch::at(now.wall));
+        let id = self.id;
+        let epoch = Epoch::at(now.wall);
         let (view, membership) = if is_guest {
             self.config.validate().map_err(StartError::Config)?;
             let mut local = Member::new(id, epoch, addr);
@@ -170,7 +172,8 @@ pub(super) async fn bind(
     listen: SocketAddr,
     planes: Planes,
 ) -> Result<Sockets, StartError> {
-    let (mut addr, mut attempts) = (listen, 0);
+    let mut addr = listen;
+    let mut attempts = 0;
     loop {
         attempts += 1;
         let error = match bind_both(runtime, addr, planes).await {
@@ -195,7 +198,7 @@ async fn bind_both(runtime: &dyn Runtime, addr: SocketAddr, planes: Planes) -> i
     let addr = listener.local_addr()?;
     let udp = match planes {
         Planes::StreamOnly => None,
-        _ => Some(runtime.bind_udp(addr).await?),
+        _ => Some(runtime.bind_udp(addr).await.map_err(UdpBindError::wrap)?),
     };
     Ok(Sockets { addr, listener, udp })
 }

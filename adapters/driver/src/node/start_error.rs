@@ -17,7 +17,7 @@ use crate::base::seeds::SeedError;
 #[non_exhaustive]
 pub enum StartError {
     /// A socket could not be bound, for example because the port is in use.
-    #[error("cannot listen on {addr}: {error}{}", advice(.error))]
+    #[error("cannot listen on {addr}: {}", explain_bind(.error))]
     Bind {
         /// The address that could not be bound.
         addr: SocketAddr,
@@ -100,12 +100,35 @@ fn alternatives(ips: &[IpAddr]) -> String {
     ips.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ")
 }
 
-fn advice(bind_error: &io::Error) -> &'static str {
-    match bind_error.kind() {
-        io::ErrorKind::AddrInUse => "; stop the program that has this port, or choose another one",
-        io::ErrorKind::AddrNotAvailable => "; this host has no such address",
-        io::ErrorKind::PermissionDenied => "; ports below 1024 need a privilege",
-        _ => "",
+/// The error of binding the UDP socket. Any other error in [`StartError::Bind`] is that of TCP.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub(super) struct UdpBindError(io::Error);
+
+impl UdpBindError {
+    /// Marks `error` as that of the UDP socket, and keeps its kind and text.
+    pub(super) fn wrap(error: io::Error) -> io::Error {
+        io::Error::new(error.kind(), Self(error))
+    }
+}
+
+/// Names the protocol and the remedy. For the usual causes it omits the system's text, which a
+/// report of the error's sources would repeat.
+fn explain_bind(error: &io::Error) -> String {
+    let is_udp = error.get_ref().is_some_and(|inner| inner.is::<UdpBindError>());
+    let protocol = if is_udp { "UDP" } else { "TCP" };
+    match error.kind() {
+        io::ErrorKind::AddrInUse => format!(
+            "the {protocol} port is taken; stop the program that has this port, or choose another \
+             one"
+        ),
+        io::ErrorKind::AddrNotAvailable => {
+            format!("{protocol} cannot be bound; this host has no such address")
+        }
+        io::ErrorKind::PermissionDenied => {
+            format!("the {protocol} port is not allowed; ports below 1024 need a privilege")
+        }
+        _ => format!("{protocol} cannot be bound: {error}"),
     }
 }
 
@@ -117,7 +140,8 @@ mod tests {
 
     #[test]
     fn an_error_keeps_its_cause() {
-        let (addr, why) = (SocketAddr::from(([10, 0, 0, 1], 1)), || io::Error::other("why"));
+        let addr = SocketAddr::from(([10, 0, 0, 1], 1));
+        let why = || io::Error::other("why");
         for error in [StartError::Bind { addr, error: why() }, StartError::NoRuntime(why())] {
             let cause = error.source().expect("the system's error");
             assert_eq!(cause.to_string(), "why");

@@ -153,7 +153,8 @@ impl Shared {
         let node = Arc::new(NodeState::new(node, seed));
         let ids = Arc::new(TraceIds::new(seed));
         let chain = |role| Chain::new(role, ids.clone(), node.runtime.clone());
-        let (outbound, inbound) = (chain(Role::Outbound), chain(Role::Inbound));
+        let outbound = chain(Role::Outbound);
+        let inbound = chain(Role::Inbound);
         let conditions = Arc::new(Conditions::new(node.runtime.clone()));
         let registry = Registry::on(node.tasks.clone());
         if !node.is_guest {
@@ -163,7 +164,8 @@ impl Shared {
             let links =
                 Links::new(node.clone(), this.clone(), LinkTask::spawn, seed, connections_max);
             let links = Arc::new(links);
-            let (seal, table) = (node.security.clone().map(SharedSeal), SharedTable(links.clone()));
+            let seal = node.security.clone().map(SharedSeal);
+            let table = SharedTable(links.clone());
             Self {
                 endpoint: membership.map(|it| Mutex::new(Endpoint::with_parts(it, seal, table))),
                 links,
@@ -201,13 +203,18 @@ impl Shared {
 
     /// Creates the handle whose drop shuts the node down. Call it only once.
     pub(crate) fn bind(self: Arc<Self>) -> Arc<Handle> {
-        let handle = Arc::new(Handle { shared: self, of_threads: Sharded::default() });
+        let handle = self.separate_handle();
         let bound = handle.shared.handle.set(Arc::downgrade(&handle));
         debug_assert!(bound.is_ok(), "a node has one handle, made once");
         if !handle.shared.node.is_guest {
             handle.shared.node.tasks.set_handle(&handle);
         }
         handle
+    }
+
+    /// Returns a handle with its own reference count. The node ends when any such count is zero.
+    pub(crate) fn separate_handle(self: Arc<Self>) -> Arc<Handle> {
+        Arc::new(Handle { shared: self, of_threads: Sharded::default() })
     }
 
     /// Returns a new id for a caller on this node, such as a client or a handler. Callers whose
@@ -232,7 +239,9 @@ impl Shared {
     /// list to the node's watchers. Then closes the connections that they have ended. The seal
     /// (datagram encryption) and the connection table must have processed the events already.
     pub(crate) fn publish(&self, snapshot: Option<Snapshot>, events: &[Event]) {
-        if let Some(security) = self.node.security.as_ref().filter(|_| !events.is_empty()) {
+        if let Some(security) = &self.node.security
+            && !events.is_empty()
+        {
             for event in events {
                 if let Some(member) = event.live_member() {
                     security.handle_member(member);

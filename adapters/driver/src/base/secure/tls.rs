@@ -128,11 +128,15 @@ impl Tls {
         dialer.alpn_protocols = vec![PROTOCOL.to_vec()];
         dialer.resumption = Resumption::disabled();
         dialer.enable_sni = false;
+        // A program may turn on rustls's feature `brotli`, whose decompressor lets an unknown peer
+        // allocate 1 GiB before version 0.23.46 (RUSTSEC-2026-0348).
+        dialer.cert_decompressors.clear();
         let mut acceptor = ServerConfig::builder_with_details(provider.clone(), time.clone())
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(shown.clone());
         acceptor.alpn_protocols = vec![PROTOCOL.to_vec()];
+        acceptor.cert_decompressors.clear();
         acceptor.send_tls13_tickets = 0;
         acceptor.session_storage = Arc::new(NoServerSessionStorage {});
         let acceptor = Arc::new(acceptor);

@@ -1,0 +1,89 @@
+//! The hook through which `chinwag-sim` runs a program's own start-up code. It is not part of the
+//! API.
+
+use std::cell::RefCell;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag_core::drain::Phase;
+
+use crate::base::runtime::{Ambient, BoxFuture, Runtime};
+use crate::base::watch::Watch;
+use crate::node::handle::Node;
+
+thread_local! {
+    static CURRENT: RefCell<Option<Arc<dyn Process>>> = const { RefCell::new(None) };
+}
+
+/// A simulated process whose program starts its own node.
+pub trait Process: Send + Sync {
+    /// Returns the runtime that replaces the adapter's.
+    fn runtime(&self) -> Arc<dyn Runtime>;
+
+    /// Returns the name of the simulated host.
+    fn host_name(&self) -> String;
+
+    /// Returns a future that a member awaits before it binds its sockets.
+    fn delay_start(&self) -> BoxFuture<()>;
+
+    /// Reports that the builder's `setting` is ignored, because it names a file on the real disk.
+    fn report_ignored_file(&self, setting: &'static str);
+
+    /// Reports a member that has started, and has not sent anything yet.
+    fn report_start(&self, member: StartedMember);
+}
+
+/// A member that a simulated program has started.
+#[non_exhaustive]
+pub struct StartedMember {
+    /// A handle that does not keep the node alive. Dropping its last clone still ends the node.
+    pub node: Node,
+    /// A watch with every event of the node.
+    pub watch: Watch,
+    /// The name of the node's cluster.
+    pub cluster: String,
+    /// The value of [`Builder::drift_max`](crate::Builder::drift_max).
+    pub drift_max: Duration,
+}
+
+impl StartedMember {
+    pub(super) fn new(node: &Node, drift_max: Duration) -> Self {
+        let shared = node.shared();
+        Self {
+            node: Node::from_handle(shared.clone().separate_handle()),
+            watch: shared.view.watch(),
+            cluster: shared.node.cluster.clone(),
+            drift_max,
+        }
+    }
+}
+
+/// Runs `work` as code of `process`.
+pub fn enter<T>(process: Arc<dyn Process>, work: impl FnOnce() -> T) -> T {
+    struct Restore(Option<Arc<dyn Process>>);
+
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            CURRENT.set(self.0.take());
+        }
+    }
+
+    let _restore = Restore(CURRENT.replace(Some(process)));
+    work()
+}
+
+/// Returns whether `node` has completed a leave.
+pub fn has_left(node: &Node) -> bool {
+    node.shared().node.life.leave.has_reached(Phase::Left)
+}
+
+/// Returns the simulated process in which the caller runs.
+pub(super) fn current() -> Option<Arc<dyn Process>> {
+    CURRENT.try_with(|current| current.borrow().clone()).ok()?
+}
+
+/// Returns the runtime of the caller's simulated process, or else that of the adapter `R`.
+pub(super) fn runtime_or<R: Ambient>() -> io::Result<Arc<dyn Runtime>> {
+    current().map_or_else(R::current, |process| Ok(process.runtime()))
+}
