@@ -70,6 +70,8 @@ pub use {
     search::{args, case, explore, run},
 };
 
-pub use check::{Handles, World, check, check_bytes, millis, secs, step, step_back};
+pub use check::{
+    Handles, World, check, check_bytes, check_bytes_isolated, millis, secs, step, step_back,
+};
 /// The `chinwag` library, re-exported so that a test needs only this one dependency.
 pub use chinwag;

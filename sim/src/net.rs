@@ -2,7 +2,8 @@
 //! and [`World::use_tokio`](crate::World::use_tokio).
 //!
 //! A socket belongs to the process whose code opens it, and suffers the faults of that host and its
-//! links. Host 3 has the name `node3`. The story has no host, so it opens sockets in a node's task.
+//! links. Host 3 has the name `node3`, and [`World::name`](crate::World::name) adds others. The
+//! story has no host, so it opens sockets in a node's task.
 //!
 #![cfg_attr(runs_tokio, doc = " ```")]
 #![cfg_attr(not(runs_tokio), doc = " ```no_run")]
@@ -130,8 +131,12 @@ impl TcpStream {
     }
 
     fn new(socket: Socket<VirtualStream>) -> Self {
-        let (readers, writers, has_reported_reset) = Default::default();
-        Self { socket, readers, writers, has_reported_reset }
+        Self {
+            socket,
+            readers: AssertUnwindSafe::default(),
+            writers: AssertUnwindSafe::default(),
+            has_reported_reset: AtomicBool::new(false),
+        }
     }
 
     /// Lets only the first read or write that fails report a reset, as Linux does. After it, reads
@@ -267,8 +272,10 @@ impl<S> Socket<S> {
         let name =
             name.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}")).unwrap_or(name);
         let addrs = process.lookup(&name).await.map_err(|error| {
-            let text =
-                format!("cannot resolve {name:?}, which should be like \"node0:80\": {error}");
+            let text = format!(
+                "cannot resolve {name:?}, which should be like \"node0:80\", or have a name \
+                 from `World::name`: {error}"
+            );
             io::Error::new(error.kind(), text)
         })?;
         let mut last_error = ErrorKind::NotFound.into();

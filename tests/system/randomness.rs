@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, Mutex};
 use std::thread;
 
-use chinwag_sim::{World, check, millis, secs};
+use chinwag_sim::{World, check, check_bytes_isolated, millis, secs};
 use chinwag_tests::reports::{assert_found_and_replayed, assert_says, nothing, report};
 
 /// Returns a number that depends on the keys of a new map.
@@ -33,6 +33,15 @@ fn a_run_has_the_keys_of_its_seed_and_other_threads_have_random_ones() {
     assert_eq!(inside.into_inner().unwrap().len(), 8);
     let outside = outside.into_inner().unwrap();
     assert_eq!(BTreeSet::from_iter(&outside).len(), outside.len());
+}
+
+#[test]
+fn a_fuzzer_input_has_the_same_keys_each_time() {
+    let mut hashes = BTreeSet::new();
+    for _ in 0..3 {
+        check_bytes_isolated(b"input", async |_| _ = hashes.insert(hash()));
+    }
+    assert_eq!(hashes.len(), 1);
 }
 
 /// Shrinking removes the fault and all chance, and the order stays.

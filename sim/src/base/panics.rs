@@ -15,7 +15,9 @@ const TOKIO_REMEDIES: [(&str, &str); 3] = [
     ),
     (
         "context was found, but IO is disabled",
-        "The simulator has no real sockets. Use `chinwag_sim::net` in place of `tokio::net`.",
+        "The simulator has no real sockets. Use `chinwag_sim::net` in place of `tokio::net`. For \
+         UDP, use `Runtime::bind_udp` of `world.runtime(host)`. In place of reqwest, use hyper \
+         with a connector.",
     ),
     (
         "context was found, but it is being shutdown",

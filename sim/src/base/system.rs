@@ -8,7 +8,7 @@
     not(all(
         target_os = "linux",
         target_env = "gnu",
-        target_arch = "x86_64",
+        any(target_arch = "x86_64", target_arch = "aarch64"),
         target_pointer_width = "64",
         not(target_feature = "crt-static"),
         not(miri)
@@ -35,9 +35,10 @@ use super::pool::lock;
 /// inside libraries. Clock faults reach them. Threads outside a run keep the real clocks and real
 /// randomness, and so do threads that a story starts, other than by `spawn_blocking`.
 ///
-/// The macro replaces libc's `clock_gettime`, `clock_nanosleep`, `nanosleep`, `getrandom` and
-/// `syscall`. That works on x86-64 Linux with a dynamically linked glibc. Elsewhere the macro does
-/// nothing, and the report of a run that does not repeat says so.
+/// The macro replaces libc's `clock_gettime`, `gettimeofday`, `time`, `clock_nanosleep`,
+/// `nanosleep`, `getrandom`, `getentropy` and `syscall`. That works on x86-64 and aarch64 Linux
+/// with a dynamically linked glibc. Elsewhere the macro does nothing, and the report of a run that
+/// does not repeat says so.
 ///
 /// - Time stands still while a task runs. So that no code hangs, `thread::sleep`, an expired wait
 ///   on a `Condvar` and a busy loop move the host's system clocks ahead. Those then stand still
@@ -45,7 +46,8 @@ use super::pool::lock;
 /// - Keys that are generated in a run are predictable.
 /// - A replay runs the story twice, because the first run of a process fills lazy statics.
 /// - [`check_bytes`](crate::check_bytes) runs on the caller's thread, where `HashMap` and `rand`
-///   keep their state from one input to the next. Only the clocks repeat there.
+///   keep their state from one input to the next. They repeat in
+///   [`check_bytes_isolated`](crate::check_bytes_isolated).
 #[macro_export]
 macro_rules! simulate_system {
     () => {
@@ -109,7 +111,8 @@ impl System {
 
     /// Moves the current host's clocks ahead.
     pub fn sleep(&mut self, time: Duration) {
-        let (now, host) = (self.now.mono, self.host());
+        let now = self.now.mono;
+        let host = self.host();
         host.floor = host.floor.max(now) + time;
     }
 
@@ -161,7 +164,9 @@ fn with_flag<T>(is_simulated: bool, work: impl FnOnce() -> T) -> T {
 /// Makes `host` the current one. `now` reads its clocks.
 pub(crate) fn enter(host: Option<u32>, now: impl FnOnce() -> Now) {
     System::with(|system| {
-        (system.current, system.now, system.readings) = (host, now(), 0);
+        system.current = host;
+        system.now = now();
+        system.readings = 0;
         // Allocate now, because an allocator may read the clock under its own lock.
         system.host();
     });
@@ -181,7 +186,8 @@ pub(crate) fn at_zero<T>(work: impl FnOnce() -> T) -> T {
 /// Returns a function that makes another thread share this thread's system.
 #[cfg(runs_tokio)]
 pub(crate) fn inherit() -> impl Fn() {
-    let (system, is_simulated) = (SYSTEM.with_borrow(Clone::clone), IS_SIMULATED.get());
+    let system = SYSTEM.with_borrow(Clone::clone);
+    let is_simulated = IS_SIMULATED.get();
     move || {
         SYSTEM.set(system.clone());
         IS_SIMULATED.set(is_simulated);

@@ -1,20 +1,44 @@
-//! [`Handles`]: the values that a test's `boot` function returns on each host.
+//! [`Handles`]: the values that a test's program or `boot` function returns on each host.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use chinwag::{Epoch, Node, WeakNode};
 
-use super::world::World;
+use super::world::{World, millis, secs};
 use crate::base::pool::lock;
 use crate::node::Hook;
 
-/// The value that `boot` returned on each host, for the process that currently runs there; see
-/// [`World::cluster_of`]. A value is dropped when its process ends, which frees its resources for
-/// the next process. Clones are cheap, and share the values.
+/// The longest wait for a program to return.
+const STARTS_WITHIN: Duration = secs(300);
+
+/// The value that the current process of each host has returned from its start; see
+/// [`World::programs`] and [`World::cluster_of`]. A value is dropped when its process ends, which
+/// frees its resources for the next process. Clones are cheap, and share the values.
 pub struct Handles<T> {
     world: World,
-    by_host: Arc<Mutex<BTreeMap<u32, (Process, T)>>>,
+    by_host: Arc<Mutex<BTreeMap<u32, Entry<T>>>>,
+}
+
+struct Entry<T> {
+    /// The node for which `boot` has returned the value. A program's value belongs to no node.
+    process: Option<Process>,
+    /// The value, unless it was taken.
+    value: Option<T>,
+}
+
+/// A guard whose drop drops the value of `host`.
+pub(super) struct ValueGuard<T> {
+    handles: Handles<T>,
+    host: u32,
+}
+
+impl<T> Drop for ValueGuard<T> {
+    fn drop(&mut self) {
+        let old = lock(&self.handles.by_host).remove(&self.host);
+        drop(old);
+    }
 }
 
 /// The process to which a value belongs.
@@ -43,9 +67,16 @@ impl<T> Handles<T> {
 
     pub(super) fn put(&self, host: u32, node: &Node, handle: T) {
         let process = Process { node: node.downgrade(), epoch: node.epoch() };
-        let old = lock(&self.by_host).insert(host, (process, handle));
+        let old =
+            lock(&self.by_host).insert(host, Entry { process: Some(process), value: Some(handle) });
         // Dropping the old value runs user code, so do it after releasing the lock.
         drop(old);
+    }
+
+    /// Stores the value of a program until the result is dropped.
+    pub(super) fn put_until_dropped(&self, host: u32, value: T) -> ValueGuard<T> {
+        lock(&self.by_host).insert(host, Entry { process: None, value: Some(value) });
+        ValueGuard { handles: self.clone(), host }
     }
 
     pub(super) fn has(&self, host: u32) -> bool {
@@ -55,10 +86,53 @@ impl<T> Handles<T> {
     /// Removes and returns the handle of `host`, so that the caller can drop it. Returns `None` in
     /// the same cases as [`Handles::get`].
     pub fn take(&self, host: u32) -> Option<T> {
-        let node = self.world.node(host)?;
-        let mut handles = lock(&self.by_host);
-        handles.get(&host).filter(|(of, _)| of.is(&node))?;
-        handles.remove(&host).map(|(_, handle)| handle)
+        self.with_value(host, Option::take)
+    }
+
+    /// Starts a process on `host` like [`World::start`], but waits until its program or `boot` has
+    /// returned. The process needs no node.
+    ///
+    /// # Panics
+    /// If there is no such host. The test fails after a wait of five minutes.
+    pub async fn start(&self, host: u32) {
+        self.world.start_process(host, false).await;
+        self.wait_for(host).await;
+    }
+
+    /// Kills the process on `host`, if one runs, and [starts](Handles::start) another one at once.
+    ///
+    /// # Panics
+    /// As [`Handles::start`].
+    pub async fn restart(&self, host: u32) {
+        self.world.start_process(host, true).await;
+        self.wait_for(host).await;
+    }
+
+    /// Waits until the process on `host` has returned its value.
+    pub(super) async fn wait_for(&self, host: u32) {
+        let began = self.world.now();
+        while self.with_value(host, |_| Some(())).is_none() {
+            let waited = self.world.now() - began;
+            if waited >= STARTS_WITHIN {
+                let reason = format!(
+                    "the start of host {host} has not returned after {STARTS_WITHIN:?}; a program \
+                     must spawn its loops"
+                );
+                self.world.orders(|orders| orders.stuck = Some(reason));
+            }
+            self.world.run_for(millis(1) + waited / 32).await;
+        }
+    }
+
+    /// Calls `act` on the value of `host`, if the current process has returned one.
+    fn with_value<U>(&self, host: u32, act: impl FnOnce(&mut Option<T>) -> Option<U>) -> Option<U> {
+        let node = self.world.node(host);
+        let mut by_host = lock(&self.by_host);
+        let entry = by_host.get_mut(&host)?;
+        match &entry.process {
+            Some(process) if !process.is(node.as_ref()?) => None,
+            _ => act(&mut entry.value),
+        }
     }
 }
 
@@ -74,11 +148,9 @@ impl<T: Send + 'static> Handles<T> {
 }
 
 impl<T: Clone> Handles<T> {
-    /// Returns a clone of the handle of the node on `host`. Returns `None` if no node runs there,
-    /// its `boot` has not finished, or its handle was taken.
+    /// Returns a clone of the handle of `host`. Returns `None` if no process runs there, its
+    /// start has not finished, or its handle was taken.
     pub fn get(&self, host: u32) -> Option<T> {
-        let node = self.world.node(host)?;
-        let handles = lock(&self.by_host);
-        handles.get(&host).filter(|(of, _)| of.is(&node)).map(|(_, handle)| handle.clone())
+        self.with_value(host, |value| value.clone())
     }
 }

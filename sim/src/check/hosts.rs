@@ -8,7 +8,7 @@ use std::time::Duration;
 use chinwag::Node;
 
 use super::at::At;
-use super::world::{World, millis};
+use super::world::{Orders, World, millis};
 use crate::disk::Disk;
 use crate::fault::{DiskFault, HostFault};
 use crate::network::Regions;
@@ -74,10 +74,14 @@ impl World {
     /// a spare one, or one whose node has crashed, left or shut down. Other faults continue. If a
     /// node already runs there, returns that node.
     ///
+    /// With [`World::programs`], it starts the program, and returns as soon as that has a node.
+    /// [`Handles::start`](super::Handles::start) waits for the whole program, and needs no node.
+    ///
     /// # Panics
     /// Before [`World::cluster`], and if there is no such host.
     pub async fn start(&self, index: u32) -> Node {
-        self.start_host(index, false).await
+        self.start_process(index, false).await;
+        self.wait_for_node(index).await
     }
 
     /// [Kills](At::kill) the process on host `index`, if one runs, and [starts](World::start)
@@ -86,7 +90,8 @@ impl World {
     /// # Panics
     /// As [`World::start`].
     pub async fn restart(&self, index: u32) -> Node {
-        self.start_host(index, true).await
+        self.start_process(index, true).await;
+        self.wait_for_node(index).await
     }
 
     /// Returns the disk of host `index`, for the process that runs there, or for the next process
@@ -117,28 +122,34 @@ impl World {
         self.orders(|orders| orders.on_crash.push(Arc::new(hook)));
     }
 
-    async fn start_host(&self, index: u32, restarts: bool) -> Node {
+    pub(super) async fn start_process(&self, index: u32, restarts: bool) {
         self.require_host(index);
         // Let 1 ms pass, so that earlier requests take effect first and the new process gets a new
         // epoch.
         self.run_for(millis(1)).await;
         self.orders(|orders| orders.starts.push((index, restarts)));
+        self.wait_until(|orders| (!orders.starts.contains(&(index, restarts))).then_some(())).await;
+    }
+
+    async fn wait_for_node(&self, index: u32) -> Node {
+        self.wait_until(|orders| orders.nodes.get(&index).cloned()).await
+    }
+
+    /// Waits until `find` returns a value. It is called whenever a process or node starts or ends.
+    async fn wait_until<T>(&self, find: impl Fn(&Orders) -> Option<T>) -> T {
         poll_fn(|cx| {
             self.orders(|orders| {
-                let is_obeyed = !orders.starts.contains(&(index, restarts));
-                match orders.nodes.get(&index).filter(|_| is_obeyed) {
-                    Some(node) => Poll::Ready(node.clone()),
-                    None => {
-                        orders.node_waiters.push(cx.waker().clone());
-                        Poll::Pending
-                    }
-                }
+                let Some(found) = find(orders) else {
+                    orders.node_waiters.push(cx.waker().clone());
+                    return Poll::Pending;
+                };
+                Poll::Ready(found)
             })
         })
         .await
     }
 
-    fn require_host(&self, index: u32) {
+    pub(super) fn require_host(&self, index: u32) {
         let hosts = self.engine().state().host_states.len();
         assert!((index as usize) < hosts, "{}", no_host(index, hosts));
     }

@@ -6,7 +6,7 @@ use std::fmt;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::Record;
 use crate::checker::Violation;
-use crate::fault::{Fault, Mistake, Scheduled};
+use crate::fault::{Concern, Fault, Scheduled};
 
 /// The number of the first fault that a swarm (random plan) draws. The faults that the test
 /// schedules itself count from 0, so their numbers are the same for every seed.
@@ -48,8 +48,10 @@ impl Failed {
     /// panic's location or the description of the wait that timed out.
     pub(super) fn what(self) -> FailureKey {
         let Violation { oracle, detail } = self.violation;
-        let waits = || detail.split(':').next().filter(|_| oracle == "test").map(str::to_owned);
-        (oracle, self.place.or_else(waits))
+        match self.place {
+            None if oracle == "test" => (oracle, detail.split(':').next().map(str::to_owned)),
+            place => (oracle, place),
+        }
     }
 }
 
@@ -74,12 +76,12 @@ pub(super) struct StoryOutcome {
     pub(super) trace: Vec<Record>,
     /// The last lines of the run's log.
     pub(super) lines: Vec<String>,
-    /// The number of hosts, including spare ones.
-    pub(super) nodes: usize,
+    /// The label of each host in the timeline.
+    pub(super) lanes: Vec<String>,
     /// The virtual time at which the run ended, in nanoseconds.
     pub(super) ended_at: u64,
-    /// The warnings about the test's own faults.
-    pub(super) warnings: Vec<(Mistake, String)>,
+    /// The warnings about parts of the test that have no effect.
+    pub(super) warnings: Vec<(Concern, String)>,
 }
 
 impl StoryOutcome {

@@ -17,7 +17,7 @@ use crate::base::pool::lock;
 use crate::base::repeat::{causes, difference};
 use crate::base::trace::timeline::Heading;
 use crate::base::trace::{TraceHash, short_digest, write_timeline, write_trace};
-use crate::fault::Mistake;
+use crate::fault::Concern;
 
 const TAKES_ALL: &str = "strings take all";
 
@@ -32,7 +32,7 @@ pub(super) struct Test {
     /// The file that `SIM_HASHES` names.
     hashes: Option<String>,
     /// The kinds of mistake of which the test has been warned.
-    warned: Mutex<BTreeSet<Mistake>>,
+    warned: Mutex<BTreeSet<Concern>>,
 }
 
 impl Test {
@@ -45,7 +45,7 @@ impl Test {
         // The executable is two folders below `target`, unless this is a doctest.
         let is_built_by_cargo = is_in(&program, "deps") || is_in(&program, "examples");
         let is_example = is_in(&program, "examples") && thread.name() == Some("main");
-        let target = program.ancestors().nth(3).filter(|_| is_built_by_cargo);
+        let target = if is_built_by_cargo { program.ancestors().nth(3) } else { None };
         let target = target.unwrap_or(Path::new("target"));
         // Tests in two binaries may have the same name, so each binary gets its own folder.
         let folder = target.join("chinwag-sim").join(name_of(&program));
@@ -222,7 +222,7 @@ impl Test {
         let folder = self.folder.join(format!("{}-{run}", self.name.replace("::", "-")));
         let heading = Heading {
             title: format!("{}: {kind} {run}: {what}", self.name),
-            nodes: (0..outcome.nodes).map(|node| format!("node {node}")).collect(),
+            nodes: outcome.lanes.clone(),
             replay,
         };
         let timeline = folder.join("timeline.html");

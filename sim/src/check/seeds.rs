@@ -139,6 +139,9 @@ fn examine(test: &Test, seed: u64, first: &Failed, story: &BoxedStory<'_>) {
 /// as the body of a fuzz target for your services (`docs/simulation.md`): a coverage-guided fuzzer
 /// finds schedules that seeds reach only by luck.
 ///
+/// It runs on the calling thread. If the story uses `HashMap` or `rand`, use
+/// [`check_bytes_isolated`].
+///
 /// # Panics
 /// If an invariant is violated, or the story panics or waits for ever. The message gives the path
 /// of the run's timeline.
@@ -147,13 +150,32 @@ where
     F: FnOnce(World) -> S,
     S: Future<Output = ()>,
 {
+    check_input(&Test::here(), bytes, story);
+}
+
+/// Runs like [`check_bytes`], but on a new thread. With
+/// [`simulate_system!`](crate::simulate_system), an input then gives the same run even if the story
+/// uses `HashMap` or `rand`, which keep state in their thread.
+///
+/// # Panics
+/// As [`check_bytes`].
+pub fn check_bytes_isolated<F, S>(bytes: &[u8], story: F)
+where
+    F: FnOnce(World) -> S + Send,
+    S: Future<Output = ()>,
+{
+    let test = Test::here();
+    isolated(|| check_input(&test, bytes, story));
+}
+
+fn check_input<S: Future<Output = ()>>(test: &Test, bytes: &[u8], story: impl FnOnce(World) -> S) {
     let input = RunInput { traces: true, ..RunInput::of(0) };
     // A fuzzer aborts at the first panic that it sees, so hide panics until the timeline is
     // written.
     take_hidden();
     let outcome = quietly(|| run_story_with(&input, Box::new(Bytes::new(bytes)), story));
     let fail = |what: &str, text: &dyn std::fmt::Display| {
-        let left = Test::here().leave_input(bytes, &outcome, what);
+        let left = test.leave_input(bytes, &outcome, what);
         panic!("{text}\n    {}\n  {left}", outcome.lines.join("\n    "));
     };
     match (&outcome.failed, take_hidden()) {
@@ -174,7 +196,8 @@ fn first_failing(
     twice: Twice,
     story: &BoxedStory<'_>,
 ) -> Option<(u64, Failed)> {
-    let (failing, done) = (Mutex::new(Vec::new()), AtomicU64::new(0));
+    let failing = Mutex::new(Vec::new());
+    let done = AtomicU64::new(0);
     let progress = Progress::new(seeds.end.saturating_sub(seeds.start));
     pool::for_each(seeds.clone(), jobs, |seed| {
         let run = || quietly(|| run_story(&RunInput::of(seed), story));
@@ -182,11 +205,13 @@ fn first_failing(
         test.log_hash(seed, outcome.hash);
         test.warn(seed, &outcome);
         let failed = outcome.failed.or_else(|| {
-            let (mut hash, mut again) = (outcome.hash, twice.holds(seed - seeds.start).then(run)?);
+            let mut hash = outcome.hash;
+            let mut again = twice.holds(seed - seeds.start).then(run)?;
             // Each new `HashMap` increments its thread's key. So a lazy static with a map changes
             // the order of all later maps, but only in the run that fills it.
             if again.hash != hash && again.failed.is_none() && overrides::are_linked() {
-                (hash, again) = (again.hash, run());
+                hash = again.hash;
+                again = run();
             }
             let has_parted = again.hash != hash;
             again.failed.or_else(|| has_parted.then(|| Failed::of_two_runs(outcome.ended_at)))

@@ -94,7 +94,8 @@ fn run_in_new_world<F: Future<Output = ()>>(
     story: impl FnOnce(World) -> F,
 ) -> StoryOutcome {
     let world = World::new(input.token.seed);
-    let (mut _ended_runtime, mut tokio) = (None, None);
+    let mut _ended_runtime = None;
+    let mut tokio = None;
     let begun = caught(|| {
         let mut story: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(story(world.clone()));
         let mut poll = || story.as_mut().poll(&mut Context::from_waker(Waker::noop()));
@@ -119,14 +120,14 @@ fn run_in_new_world<F: Future<Output = ()>>(
     if let Some(tokio) = tokio {
         story_run.cluster.engine.use_tokio(tokio);
     }
-    let nodes = story_run.cluster.setup.nodes;
     let ended = story_run.run_to_its_end(story.as_mut());
-    let (place, at) = (story_run.place.take(), story_run.cluster.engine.now());
+    let place = story_run.place.take();
+    let at = story_run.cluster.engine.now();
     let failed = ended.err().map(|violation| Failed { violation, place, at });
     // Drop the test's `Node` handles before the nodes themselves.
     let ended = caught(|| drop(story));
     let tasks = story_run.cluster.engine.tasks_of_users();
-    let mut outcome = story_run.outcome(failed, nodes);
+    let mut outcome = story_run.outcome(failed);
     // Drop each value separately: a second panic while the first unwinds would abort the process.
     let mut ended = ended.and(caught(|| drop(story_run)));
     let mut orders = world.orders(std::mem::take);
@@ -177,13 +178,13 @@ impl<'a> StoryRun<'a> {
         order: ClusterOrder,
         choices: Box<dyn Choices>,
     ) -> Self {
-        let ClusterOrder { count, config, configure, boot } = order;
+        let ClusterOrder { count, config, startup } = order;
+        let spare_hosts = world.orders(|orders| orders.spare_hosts);
         let setup = Setup {
-            nodes: count + world.orders(|orders| orders.spare_hosts),
+            nodes: count + spare_hosts,
             seed: input.token.seed,
             config,
-            configure,
-            boot,
+            startup,
             story_lines: if input.traces { LINES } else { 0 },
             traces: input.traces,
             mutant: None,
@@ -192,6 +193,7 @@ impl<'a> StoryRun<'a> {
         let mut cluster = Cluster::new(setup, Plan::default(), choices);
         let regions = world.orders(|orders| orders.regions.take()).unwrap_or_default();
         cluster.engine.with(|state| state.network.regions = regions);
+        cluster.spare_hosts = spare_hosts;
         cluster.oracles.views.allow_users();
         for host in (0..cluster.hosts()).take(count) {
             cluster.start_at(u64::from(host) * START_EVERY, host);
@@ -275,9 +277,9 @@ impl<'a> StoryRun<'a> {
                 );
                 ("blocking", detail, None)
             }
-            None => match take_tokio_misuse().filter(|_| has_passed) {
-                Some(panic) => ("panic", panic.message, panic.place),
-                None => return Ok(()),
+            None => match take_tokio_misuse() {
+                Some(panic) if has_passed => ("panic", panic.message, panic.place),
+                _ => return Ok(()),
             },
         };
         self.place = place;
@@ -297,18 +299,27 @@ impl<'a> StoryRun<'a> {
         self.cluster.take_steps();
         self.obey()?;
         if !self.cluster.step(until)? && !self.cluster.engine.is_anybody_woken() {
-            let detail = "the test waits for something that does not happen within a virtual \
-                          hour; split a longer sleep into steps"
-                .into();
-            return Err(Violation { oracle: "test", detail });
+            return Err(self.stuck(
+                "the test waits for something that does not happen within a virtual hour; split a \
+                 longer sleep into steps",
+            ));
         }
         self.show_nodes();
         Ok(false)
     }
 
+    /// Returns the failure of a wait. The tasks follow a colon, so that shrinking ignores them.
+    fn stuck(&self, reason: &str) -> Violation {
+        let tasks = self.cluster.engine.describe_waiting_tasks();
+        Violation { oracle: "test", detail: format!("{reason}: {tasks}") }
+    }
+
     /// Carries out the requests that the test has queued in `Orders`: faults, starts, shutdowns and
     /// convergence checks.
     fn obey(&mut self) -> Check {
+        if let Some(reason) = self.world.orders(|orders| orders.stuck.take()) {
+            return Err(self.stuck(&reason));
+        }
         let (faults, swarm, is_calm, looks, shut_down) = self.world.orders(|orders| {
             self.cluster.on_crash.append(&mut orders.on_crash);
             let looks = std::mem::take(&mut orders.look_waiters);
@@ -322,12 +333,14 @@ impl<'a> StoryRun<'a> {
         });
         shut_down.into_iter().for_each(|host| self.cluster.shut_down(host));
         for fault in faults {
-            let (hosts, (from, to)) = (self.cluster.setup.nodes, fault.timed.fault.sides());
+            let hosts = self.cluster.setup.nodes;
+            let (from, to) = fault.timed.fault.sides();
             // A fault between nodes may name hosts that do not exist, because no traffic goes to
             // them anyway.
-            let named =
-                from.into_iter().chain(to).filter(|_| !fault.timed.fault.is_between_nodes());
-            if let Some(host) = named.max().filter(|&host| host as usize >= hosts) {
+            if !fault.timed.fault.is_between_nodes()
+                && let Some(host) = from.into_iter().chain(to).max()
+                && host as usize >= hosts
+            {
                 return Err(Violation { oracle: "test", detail: no_host(host, hosts) });
             }
             let past = (fault.timed.at < self.cluster.engine.now()).then_some(Mistake::InThePast);
@@ -342,7 +355,8 @@ impl<'a> StoryRun<'a> {
             self.show_nodes();
         }
         if let Some((span, is_odd)) = swarm {
-            let (now, nodes) = (self.cluster.engine.now(), self.cluster.setup.nodes);
+            let now = self.cluster.engine.now();
+            let nodes = self.cluster.setup.nodes;
             let draw = if is_odd { swarm::odd } else { swarm::plan };
             let plan =
                 self.cluster.engine.with(|state| draw(&mut *state.choices, nodes, nanos(span)));
@@ -370,15 +384,23 @@ impl<'a> StoryRun<'a> {
 
     /// Warns of the test's own faults that have not begun.
     fn warn_of_future_faults(&self, mistake: Mistake) {
-        let (now, unscheduled) =
-            (self.cluster.engine.now(), self.world.orders(|it| it.faults.clone()));
+        let now = self.cluster.engine.now();
+        let unscheduled = self.world.orders(|it| it.faults.clone());
         let own = self.faults.range(..SWARM_FIRST).map(|(_, fault)| fault);
         if let Some(fault) = own.filter(|fault| fault.timed.at > now).chain(&unscheduled).next() {
             self.world.warn(mistake, fault, fault.timed.at);
         }
     }
 
-    fn add(&mut self, timed: Scheduled, is_of_swarm: bool) {
+    fn add(&mut self, mut timed: Scheduled, is_of_swarm: bool) {
+        if self.cluster.runs_programs() {
+            let possible = without_builder(&timed.timed.fault);
+            if !is_of_swarm && possible.as_ref() != Some(&timed.timed.fault) {
+                self.world.warn(Mistake::NeedsBuilder, &timed, timed.timed.at);
+            }
+            let Some(possible) = possible else { return };
+            timed.timed.fault = possible;
+        }
         let asked = &mut self.asked[usize::from(is_of_swarm)];
         let number = *asked;
         *asked += 1;
@@ -420,22 +442,33 @@ impl<'a> StoryRun<'a> {
         waiters.into_iter().for_each(Waker::wake);
     }
 
-    fn outcome(&mut self, failed: Option<Failed>, nodes: usize) -> StoryOutcome {
+    fn outcome(&mut self, failed: Option<Failed>) -> StoryOutcome {
         failed.iter().for_each(|failed| self.cluster.trace(None, || failed.violation.record()));
         if failed.is_none() {
             self.warn_of_future_faults(Mistake::AfterTheEnd);
         }
         let trace = self.cluster.engine.with(|state| std::mem::take(&mut state.trace));
+        let mut warnings = self.world.orders(|orders| std::mem::take(&mut orders.warnings));
+        warnings.extend(self.cluster.engine.with(|state| std::mem::take(&mut state.warnings)));
         StoryOutcome {
             failed,
             hash: self.cluster.engine.hash(),
             faults: std::mem::take(&mut self.faults),
             trace: trace.into_records(),
             lines: std::mem::take(&mut self.cluster.oracles.story).into_lines(),
-            nodes,
+            lanes: self.cluster.lanes(),
             ended_at: self.cluster.engine.now(),
-            warnings: self.world.orders(|orders| std::mem::take(&mut orders.warnings)),
+            warnings,
         }
+    }
+}
+
+/// Returns the part of `fault` that can happen to a program, whose builder the world cannot change.
+fn without_builder(fault: &Fault) -> Option<Fault> {
+    match *fault {
+        Fault::Twin { .. } | Fault::Foreign(_) => None,
+        Fault::Crash { node, .. } => Some(Fault::Crash { node, moves: false, keeps_clock: false }),
+        _ => Some(fault.clone()),
     }
 }
 

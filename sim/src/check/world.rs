@@ -17,9 +17,9 @@ use crate::base::choices::{Odds, Site};
 use crate::base::panics::raise;
 use crate::base::pool::lock;
 use crate::base::trace::record::RecordKind;
-use crate::fault::{Mistake, Scheduled};
+use crate::fault::{Concern, Mistake, Scheduled};
 use crate::network::Regions;
-use crate::node::{Boot, Configure, Hook, Inner, Virtual, VirtualTimer};
+use crate::node::{Boot, Configure, Hook, Inner, Startup, Virtual, VirtualTimer};
 
 /// The interval at which a waiting test checks whether the cluster has started or converged.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -41,8 +41,8 @@ pub const fn millis(count: u64) -> Duration {
 /// A simulated cluster: hosts, the network between them, and virtual time. It is cheap to clone,
 /// and all clones refer to the same world.
 ///
-/// Nodes are named by their index from 0; node 0 has the id 1. Virtual time advances only while the
-/// test awaits something in the world.
+/// Nodes are named by their index from 0; node 0 has the id 1, unless its program chooses another.
+/// Virtual time advances only while the test awaits something in the world.
 #[derive(Clone)]
 pub struct World {
     pub(super) shared: Arc<Shared>,
@@ -69,7 +69,11 @@ pub(super) struct Orders {
     pub(super) look: Option<Look>,
     pub(super) wants_tokio: bool,
     preempts_tasks: bool,
-    pub(super) warnings: Vec<(Mistake, String)>,
+    pub(super) warnings: Vec<(Concern, String)>,
+    /// The DNS names that the test has defined before the hosts exist.
+    pub(super) names: BTreeMap<String, Vec<u32>>,
+    /// The reason for which the test has given up waiting. The run then fails.
+    pub(super) stuck: Option<String>,
     /// The hosts whose nodes the test has asked to shut down.
     pub(super) shut_down: Vec<u32>,
     /// The node that currently runs on each host, by host index.
@@ -91,8 +95,7 @@ pub(super) struct Orders {
 pub(super) struct ClusterOrder {
     pub(super) count: usize,
     pub(super) config: Config,
-    pub(super) configure: Configure,
-    pub(super) boot: Boot,
+    pub(super) startup: Startup,
 }
 
 #[derive(Clone)]
@@ -140,7 +143,7 @@ impl World {
     ///   task catches in its last poll. A task of a `LocalSet` reports its panic only to its
     ///   `JoinHandle`.
     /// - Jobs of `spawn_blocking` run one at a time, while nothing else runs. A job that waits for
-    ///   a task fails the seed after one real minute.
+    ///   a task fails the seed after one real minute. So use a job per request, and no worker.
     ///
     /// # Panics
     /// After [`World::cluster`]. The test fails if it was built without that flag.
@@ -265,7 +268,9 @@ impl World {
         self.orders(|orders| orders.on_end = Some(handles.remover()));
         let booted = handles.clone();
         let spawn = move |node: &Node, host| {
-            let (booting, booted, own) = (boot(node.clone()), booted.clone(), node.clone());
+            let booting = boot(node.clone());
+            let booted = booted.clone();
+            let own = node.clone();
             node.spawn(async move {
                 let handle = booting.await.unwrap_or_else(|error| {
                     panic!("`boot` fails on node {host}: {error}");
@@ -274,8 +279,8 @@ impl World {
             });
             Ok(())
         };
-        let (configure, boot) = (Arc::new(configure), Arc::new(spawn));
-        let order = ClusterOrder { count, config, configure, boot };
+        let startup = Startup::Node { configure: Arc::new(configure), boot: Arc::new(spawn) };
+        let order = ClusterOrder { count, config, startup };
         let nodes = self.start_cluster(order).await;
         let until = self.now() + secs(60);
         while let Some(host) = (0..).take(count).find(|&host| !handles.has(host)) {
@@ -298,20 +303,28 @@ impl World {
         boot: impl Fn(&Node) -> Result<(), E> + Send + Sync + 'static,
     ) -> Vec<Node> {
         let boot: Boot = Arc::new(move |node, _| boot(node).map_err(|error| error.to_string()));
-        self.start_cluster(ClusterOrder { count, config, configure: Arc::new(configure), boot })
-            .await
+        let configure: Configure = Arc::new(configure);
+        let startup = Startup::Node { configure, boot };
+        self.start_cluster(ClusterOrder { count, config, startup }).await
     }
 
-    async fn start_cluster(&self, order: ClusterOrder) -> Vec<Node> {
+    pub(super) async fn create_hosts(&self, order: ClusterOrder) {
         assert!(!self.has_cluster(), "a world has one cluster");
-        let count = order.count;
-        self.check_regions(count);
+        self.check_regions(order.count);
         self.orders(|orders| orders.cluster = Some(order));
         // The simulator's loop creates the cluster after this poll returns.
         poll_fn(
             |_| if self.shared.engine.get().is_some() { Poll::Ready(()) } else { Poll::Pending },
         )
         .await;
+        for (name, hosts) in self.orders(|orders| std::mem::take(&mut orders.names)) {
+            self.name(&name, hosts);
+        }
+    }
+
+    async fn start_cluster(&self, order: ClusterOrder) -> Vec<Node> {
+        let count = order.count;
+        self.create_hosts(order).await;
         while self.orders(|orders| orders.nodes.len()) < count {
             self.run_for(LOOK_EVERY).await;
         }
@@ -340,7 +353,7 @@ impl World {
     /// });
     /// ```
     ///
-    /// Do not start a member on it, because the oracles know only those that the world has started.
+    /// Do not start a member on it, because the oracles would not know it. Use [`World::programs`].
     ///
     /// [`Guest`]: chinwag::Guest
     ///
@@ -414,19 +427,24 @@ impl World {
     }
 
     /// Shuts down the node on host `index`, and returns when it has ended. The node does not
-    /// restart by itself. Does nothing if no node runs there.
+    /// restart by itself. A [program](World::programs) ends too, even one without a node.
     ///
     /// # Panics
     /// The test fails if the node does not end within two seconds, or if the node or its extensions
-    /// leave a task or a socket behind. The check for leaks is skipped on a host for which
-    /// [`World::runtime`] was called, or that has opened a socket of the module `net`.
+    /// leave a task or a socket behind. The check for leaks is skipped on a host that runs a
+    /// program, has opened a socket of the module `net`, or was passed to [`World::runtime`].
     pub async fn shut_down(&self, index: u32) {
         self.orders(|orders| orders.shut_down.push(index));
         let until = self.now() + ENDS_WITHIN;
-        while self.node(index).is_some() {
+        while self.node(index).is_some() || self.is_program_ending(index) {
             assert!(self.now() < until, "node {index} has not ended within {ENDS_WITHIN:?}");
             self.run_for(millis(1)).await;
         }
+    }
+
+    fn is_program_ending(&self, index: u32) -> bool {
+        let runs_programs = self.engine().state().runs_programs;
+        runs_programs && self.orders(|orders| orders.shut_down.contains(&index))
     }
 
     /// Writes a line into the trace and the timeline of a failing run. The check of determinism
@@ -438,7 +456,9 @@ impl World {
     }
 
     pub(super) fn warn(&self, mistake: Mistake, fault: impl Display, at: u64) {
-        self.orders(|orders| orders.warnings.push((mistake, mistake.warning(fault, at))));
+        self.orders(|orders| {
+            orders.warnings.push((Concern::Fault(mistake), mistake.warning(fault, at)))
+        });
     }
 
     pub(super) fn has_cluster(&self) -> bool {
@@ -446,7 +466,7 @@ impl World {
     }
 
     pub(super) fn engine(&self) -> &Arc<Inner> {
-        self.shared.engine.get().expect("`World::cluster` comes first")
+        self.shared.engine.get().expect("`World::programs` or `World::cluster` comes first")
     }
 
     pub(super) fn orders<T>(&self, act: impl FnOnce(&mut Orders) -> T) -> T {

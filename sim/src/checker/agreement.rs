@@ -6,7 +6,7 @@ use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Member, Membership};
 
 use super::oracles::Oracles;
-use super::views::{id, rank};
+use super::views::rank;
 
 /// Read access to one node's member list, for either a bare state machine or a whole `Node`.
 pub(crate) trait HostView {
@@ -51,7 +51,8 @@ impl Oracles {
     /// A correct view holds exactly the other healthy nodes, each with its own current record.
     pub(crate) fn unconverged(&self, now: u64, well: &[(u32, &impl HostView)]) -> Option<String> {
         if let Some((node, view)) = well.iter().find(|(_, view)| view.others() + 1 != well.len()) {
-            let (sees, others) = (view.others(), well.len() - 1);
+            let sees = view.others();
+            let others = well.len() - 1;
             return Some(format!("node {node} sees {sees} of {others} others"));
         }
         for &(subject, of) in well {
@@ -61,7 +62,7 @@ impl Oracles {
                 return Some(format!("node {subject} is in quarantine"));
             }
             for &(observer, view) in well.iter().filter(|(observer, _)| *observer != subject) {
-                let Some(mut seen) = view.member(id(subject)) else {
+                let Some(mut seen) = view.member(truth.id) else {
                     return Some(format!("node {observer} does not see node {subject}"));
                 };
                 self.mutation.shows(observer, now, &mut seen);
@@ -70,7 +71,9 @@ impl Oracles {
                     return Some(format!("node {observer} holds {seen:?}, which is {truth:?}"));
                 }
                 // The events must be up to date too, because a user may rely on events alone.
-                if self.are_on && self.views.of(observer, subject) != Some(rank(&truth)) {
+                if self.are_on
+                    && self.views.of(observer, self.views.subject_on(subject)) != Some(rank(&truth))
+                {
                     return Some(format!("node {observer} has not reported {truth:?}"));
                 }
             }

@@ -38,6 +38,8 @@
 //!   Among the rare faults, only take-overs, restarts, impostors, moves and
 //!   suspensions excuse deaths, and a twin never excuses that of its original.
 //! - **A bare machine that leaves while it is cut off** may be declared dead once it has ended.
+//! - **Two programs that run with one id** excuse the suspicions and deaths of that id, and by it.
+//!   They never count as converged.
 //! - **`--faults mild`** excuses nothing. It adds delays of up to 20 ms and one pause of up to 2 s
 //!   to those harmless faults.
 //! - **Corruption** without a secret is forgery, so it disables the oracles of identity, accuracy
@@ -57,6 +59,7 @@ pub mod clocks;
 pub mod deaths;
 #[cfg(feature = "lab")]
 pub mod groups;
+mod identities;
 #[cfg(feature = "lab")]
 pub mod machine;
 pub mod mutant;

@@ -59,6 +59,7 @@ impl Oracles {
     /// in which the node's view has changed.
     pub(crate) fn own(&mut self, now: u64, node: u32, mut own: Member, word: Word) -> Check {
         self.mutation.local(node, now, &mut own);
+        self.views.identities.add_run(node, &own);
         self.deaths.epoch(node, own.epoch.get());
         self.views.life(node, &own, word)?;
         self.views.local(node, &own, word.has_left)
@@ -75,18 +76,28 @@ impl Oracles {
         }
     }
 
-    /// Returns the index and the record of the member that `event` is about, or `None` if the event
+    /// Returns the host and the record of the member that `event` is about, or `None` if the event
     /// is about no node of this cluster.
     pub(crate) fn subject<'a>(&self, event: &'a Event) -> Option<(u32, &'a Member)> {
-        event.member().and_then(|member| Some((index(member.id, self.nodes)?, member)))
+        let member = event.member()?;
+        let host = match &self.views.identities {
+            chosen if chosen.is_empty() => index(member.id, self.nodes),
+            chosen => chosen.host_of(member),
+        };
+        Some((host?, member))
     }
 
     /// Checks an event that `node` emits. `are_well` is true if both `node` and the event's subject
     /// are healthy.
     pub(crate) fn event(&mut self, now: u64, node: u32, event: &Event, are_well: bool) -> Check {
         self.views.event(node, event)?;
-        let subject = self.subject(event).filter(|_| !self.views.is_users_eviction(event));
-        let Some((subject, member)) = subject else { return Ok(()) };
+        let Some((subject, member)) = self.subject(event) else { return Ok(()) };
+        let ids = &self.views.identities;
+        let has_twin =
+            ids.is_duplicate(member.id) || ids.newest(node).is_some_and(|id| ids.is_duplicate(id));
+        if ids.is_replaced(subject, member) || has_twin || self.views.is_users_eviction(event) {
+            return Ok(());
+        }
         ensure(!(self.rests && are_well) || matches!(event, Event::Updated(_)), "rests", || {
             format!("all had agreed, no fault is left, and node {node} emits {event:?}")
         })?;

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Cause, Event, Member, Metadata, State};
 
+use super::identities::Identities;
 use super::{Check, ensure};
 
 /// The key by which claims about a member are ordered: epoch, incarnation, state
@@ -51,18 +52,23 @@ pub fn index(id: NodeId, nodes: usize) -> Option<u32> {
 
 /// The oracle for membership views. It holds each node's view of every other node, rebuilt from
 /// events, and every life (epoch and incarnation) that each node has really begun.
+///
+/// A `node` or `observer` is a host, and a `subject` is the [index](Views::index) of an id. The two
+/// are equal unless programs choose their ids.
 #[derive(Debug)]
 pub struct Views {
     nodes: usize,
-    seen: Vec<Option<Rank>>,
+    pub(crate) identities: Identities,
+    /// For each observer and subject, the rank in the last event.
+    seen: Vec<Vec<Option<Rank>>>,
     live: Vec<usize>,
-    /// For each node, the highest incarnation that it has reached in each of its epochs.
+    /// For each subject, the highest incarnation that it has reached in each of its epochs.
     issued: Vec<BTreeMap<u64, u32>>,
     own: Vec<Option<Rank>>,
     /// For each node, the last record that its current process reported of itself, with its
     /// counters at that time.
     word: Vec<Option<(Member, Word)>>,
-    /// For each node, every combination of epoch, address and metadata that it has had.
+    /// For each subject, every combination of epoch, address and metadata that it has had.
     details: Vec<Vec<(u64, SocketAddr, Metadata)>>,
     /// The payloads that any node has broadcast. `given` holds those delivered to each node's
     /// current process.
@@ -84,7 +90,8 @@ impl Views {
     pub fn new(nodes: usize, forges: bool) -> Self {
         Self {
             nodes,
-            seen: vec![None; nodes * nodes],
+            identities: Identities::default(),
+            seen: vec![vec![None; nodes]; nodes],
             live: vec![0; nodes],
             issued: vec![BTreeMap::new(); nodes],
             own: vec![None; nodes],
@@ -123,7 +130,7 @@ impl Views {
     /// Returns the epoch, incarnation and state of `subject` in the last event that `observer`
     /// emitted about it, or `None` if there was none.
     pub fn of(&self, observer: u32, subject: u32) -> Option<Rank> {
-        self.seen[observer as usize * self.nodes + subject as usize]
+        self.seen[observer as usize][subject as usize]
     }
 
     /// Returns the number of other live members in the view of `observer`, according to its events.
@@ -133,12 +140,24 @@ impl Views {
 
     /// Records that `node` has started a new process, and clears its view.
     pub fn started(&mut self, node: u32) {
-        let row = node as usize * self.nodes;
-        self.seen[row..row + self.nodes].fill(None);
+        self.seen[node as usize].fill(None);
         self.live[node as usize] = 0;
         self.own[node as usize] = None;
         self.word[node as usize] = None;
         self.given[node as usize].clear();
+    }
+
+    /// Records that the program on `node` has chosen `id`.
+    pub(crate) fn set_id(&mut self, node: u32, id: NodeId) {
+        let subjects = self.identities.start(node, id);
+        self.seen.iter_mut().for_each(|row| row.resize(subjects, None));
+        self.issued.resize(subjects, BTreeMap::new());
+        self.details.resize(subjects, Vec::new());
+    }
+
+    /// Returns the subject that stands for the newest id of `node`.
+    pub(super) fn subject_on(&self, node: u32) -> u32 {
+        self.identities.newest(node).and_then(|id| self.index(id)).unwrap_or(node)
     }
 
     /// Checks and stores `local`, the new member record that `node` has of itself.
@@ -161,7 +180,8 @@ impl Views {
         ensure(before.is_none_or(|before| before <= now), "self_is_alive", || {
             format!("node {node} went back from {before:?} to {now:?}")
         })?;
-        let highest = self.issued[node as usize].entry(now.0).or_insert(0);
+        let subject = self.subject_on(node);
+        let highest = self.issued[subject as usize].entry(now.0).or_insert(0);
         *highest = now.1.max(*highest);
         Ok(())
     }
@@ -174,7 +194,7 @@ impl Views {
     /// `own_life` if the change has no reason, or comes after the node has left.
     pub fn life(&mut self, node: u32, local: &Member, word: Word) -> Check {
         let at = node as usize;
-        self.says(node, local);
+        self.says(self.subject_on(node), local);
         let Some((before, then)) = self.word[at].replace((local.clone(), word)) else {
             return Ok(());
         };
@@ -201,9 +221,10 @@ impl Views {
         self.says(node, own);
     }
 
-    /// Adds the epoch, address and metadata of `own` to those that `node` is known to have had.
-    fn says(&mut self, node: u32, own: &Member) {
-        let (details, epoch) = (&mut self.details[node as usize], own.epoch.get());
+    /// Adds the epoch, address and metadata of `own` to those that `subject` is known to have had.
+    fn says(&mut self, subject: u32, own: &Member) {
+        let details = &mut self.details[subject as usize];
+        let epoch = own.epoch.get();
         let is_known = details.iter().any(|(of, addr, metadata)| {
             *of == epoch && *addr == own.addr && *metadata == own.metadata
         });
@@ -253,15 +274,16 @@ impl Views {
             });
         };
         let now = rank(member);
-        let at = observer as usize * self.nodes + subject as usize;
-        let before = self.seen[at];
-        let describe = || format!("node {observer} of node {subject}: {before:?}, then {event:?}");
-        ensure(observer != subject, "event_order", || {
+        let before = self.of(observer, subject);
+        let host = self.identities.host_of(member).unwrap_or(subject);
+        let describe = || format!("node {observer} of node {host}: {before:?}, then {event:?}");
+        ensure(self.subject_on(observer) != subject, "event_order", || {
             format!("node {observer} emits an event about itself: {event:?}")
         })?;
         // Of two live nodes with one id, the earlier member keeps its place, whatever their epochs.
         // So ranks are not compared between a twin's run and another run.
-        let is_twin = |rank: Rank| self.twins.contains(&(subject, rank.0));
+        let is_duplicate = self.identities.is_duplicate(member.id);
+        let is_twin = |rank: Rank| is_duplicate || self.twins.contains(&(subject, rank.0));
         let of_both = |before: &Rank| before.0 != now.0 && (is_twin(*before) || is_twin(now));
         if let Some(before) = before.filter(|before| !of_both(before)) {
             let is_risen =
@@ -286,9 +308,9 @@ impl Views {
         ensure(self.forges || is_owners, "owners_word", || {
             format!("{}; it has had {:?}", describe(), self.details[subject as usize])
         })?;
-        let (was_live, is_live) =
-            (before.is_some_and(|before| before.2.is_live()), now.2.is_live());
-        self.seen[at] = Some(now);
+        let was_live = before.is_some_and(|before| before.2.is_live());
+        let is_live = now.2.is_live();
+        self.seen[observer as usize][subject as usize] = Some(now);
         self.live[observer as usize] += usize::from(is_live);
         self.live[observer as usize] -= usize::from(was_live);
         Ok(())
@@ -301,7 +323,8 @@ impl Views {
     /// `events_fold` if the two disagree about a live member; `incarnation_lattice` if a tombstone
     /// ranks below the last event.
     pub fn got(&self, observer: u32, subject: u32, got: Option<&Member>) -> Check {
-        let (seen, got) = (self.of(observer, subject), got.map(rank));
+        let seen = self.of(observer, subject);
+        let got = got.map(rank);
         let describe =
             || format!("node {observer} of node {subject}: events say {seen:?}, get says {got:?}");
         match (seen, got) {
@@ -323,9 +346,10 @@ impl Views {
     pub fn snapshot(&self, observer: u32, members: &[Member], live_count: usize) -> Check {
         let known =
             members.iter().filter_map(|member| Some((self.index(member.id)?, rank(member))));
-        let row = &self.seen[observer as usize * self.nodes..][..self.nodes];
-        let folded = (0u32..).zip(row).filter_map(|(subject, seen)| Some((subject, (*seen)?)));
-        let is_equal = known.eq(folded.filter(|(_, seen)| seen.2.is_live()));
+        let row = &self.seen[observer as usize];
+        let is_equal = members.is_sorted_by(|one, next| one.id < next.id)
+            && known.clone().count() == self.live_count(observer)
+            && known.clone().all(|(at, rank)| rank.2.is_live() && row[at as usize] == Some(rank));
         let is_counted = members.len() == live_count;
         ensure(is_equal && is_counted, "events_fold", || {
             format!(
@@ -337,7 +361,7 @@ impl Views {
 
     /// Returns the index of the node with this id, or `None` if the cluster has no such node.
     pub fn index(&self, id: NodeId) -> Option<u32> {
-        index(id, self.nodes)
+        if self.identities.is_empty() { index(id, self.nodes) } else { self.identities.index(id) }
     }
 
     fn was_given(&mut self, observer: u32, payload: &[u8]) -> Check {

@@ -5,6 +5,16 @@ use std::fmt;
 
 use super::{Fault, Plan};
 
+/// The subject of a warning. A test prints one warning for each, however many seeds cause it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Concern {
+    Fault(Mistake),
+    /// A host has lost power after it has used the real disk.
+    RealDisk,
+    /// The method of a program's builder that has no effect.
+    IgnoredSetting(&'static str),
+}
+
 /// The reason why a fault cannot happen as it is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Mistake {
@@ -14,6 +24,7 @@ pub(crate) enum Mistake {
     Probability,
     OnBothSides,
     UnknownHost,
+    NeedsBuilder,
 }
 
 impl Mistake {
@@ -47,6 +58,7 @@ impl Mistake {
                 "is in the past when it is added: `at` counts from the world's start"
             }
             Self::Probability => "has a probability outside of 0 to 1",
+            Self::NeedsBuilder => "cannot choose the id, cluster, port or clock floor of a program",
             Self::OnBothSides => "has a host on both sides",
             Self::UnknownHost => "names a host that does not exist: hosts are numbered from 0",
         };

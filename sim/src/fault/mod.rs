@@ -22,7 +22,7 @@ use crate::base::trace::record::RecordKind;
 
 pub(crate) use host::Scheduled;
 pub use host::{DiskFault, HostFault};
-pub(crate) use mistakes::Mistake;
+pub(crate) use mistakes::{Concern, Mistake};
 pub use odd::{Addresses, Answers, ODD_FAMILIES};
 pub(crate) use odd::{Impostor, Return};
 pub use quality::{HALF_OPEN_FOR, QUEUE_MAX, Quality};

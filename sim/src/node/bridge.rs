@@ -20,6 +20,7 @@ use chinwag::runtime::Timer;
 use super::engine::Inner;
 use super::runtime::{Virtual, VirtualTimer};
 use super::tasks::{Origin, TaskId};
+use super::waiting::WaitingTask;
 use crate::base::panics::Panic;
 
 pub(crate) use event_loop::{EventLoop, enter_ended_runtime, is_in_tokio_task};
@@ -92,7 +93,8 @@ pub(super) struct Bridge {
 
 impl Bridge {
     pub(super) fn new(world: &Arc<Inner>, story: EventLoop) -> Self {
-        let (pump, timer) = (world.wakeups.story_pump(), VirtualTimer::new(world, None));
+        let pump = world.wakeups.story_pump();
+        let timer = VirtualTimer::new(world, None);
         let story = Attached::new(story, Owner::Story, (Entry::StoryPump, pump), timer);
         Self { world: world.clone(), runtimes: [(None, story)].into(), failure: None }
     }
@@ -113,6 +115,7 @@ impl Bridge {
         let event_loop = &mut runtime.event_loop;
         let operation = if entry == Entry::Call { 0 } else { world.state().draw_preemption(host) };
         event_loop.preempt_next(operation);
+        event_loop.set_true_time(world.state().now);
         // Only a poll of the pump runs a task of tokio.
         let is_pump = entry == runtime.pumped_by;
         let done = runtime.owner.enter(|| {
@@ -129,8 +132,17 @@ impl Bridge {
         {
             self.failure.get_or_insert(TokioFailure::Panic { host, panic });
         }
+        if let Some(host) = host
+            && event_loop.has_used_real_disk()
+        {
+            world.state().host_state(host).has_used_real_disk = true;
+        }
         runtime.schedule_pump(now);
         done
+    }
+
+    pub(super) fn waiting_tasks(&self) -> impl Iterator<Item = WaitingTask> {
+        self.runtimes.iter().flat_map(|(host, runtime)| runtime.event_loop.waiting_tasks(*host))
     }
 
     /// Removes the runtime of `host`. Dropping it drops its tasks, in an order that does not

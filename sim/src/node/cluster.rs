@@ -6,12 +6,16 @@ mod calm;
 mod hosts;
 mod impostors;
 mod observe;
+mod programs;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
+use chinwag::runtime::BoxFuture;
 use chinwag::{Builder, Config, Node, NodeId, OnRuntime, StartError, Timestamp, Watch};
 
 #[cfg(feature = "lab")]
@@ -19,6 +23,7 @@ use super::clear::Clear;
 use super::engine::{Engine, EngineStep};
 #[cfg(feature = "lab")]
 use super::ledger::Ledger;
+use super::names::host_name;
 use super::state::Step;
 use crate::base::choices::{Choices, Site};
 use crate::base::clock::nanos;
@@ -46,14 +51,27 @@ pub(crate) type Configure =
 /// A callback for an event of a process, such as a crash. It gets the host's index.
 pub(crate) type Hook = Arc<dyn Fn(u32) + Send + Sync>;
 
+/// The code of a process, given the host's index. Its future ends only with the error of a start.
+pub(crate) type Program = Arc<dyn Fn(u32) -> BoxFuture<String> + Send + Sync>;
+
+/// The way in which a process starts.
+#[derive(Clone)]
+pub(crate) enum Startup {
+    /// The cluster builds a node, whose id is its host plus one.
+    Node {
+        configure: Configure,
+        boot: Boot,
+    },
+    Program(Program),
+}
+
 /// The parameters of a simulated cluster.
 #[derive(Clone)]
 pub(crate) struct Setup {
     pub(crate) nodes: usize,
     pub(crate) seed: u64,
     pub(crate) config: Config,
-    pub(crate) configure: Configure,
-    pub(crate) boot: Boot,
+    pub(crate) startup: Startup,
     pub(crate) story_lines: usize,
     pub(crate) traces: bool,
     pub(crate) mutant: Option<Mutant>,
@@ -69,7 +87,7 @@ struct Process {
     version: u64,
     last_stamp: Timestamp,
     has_left: bool,
-    /// Whether the cluster has begun to shut the node down. `Post::ShutDown` reports the end.
+    /// Whether the cluster has told the node to leave or shut down. A `Post` reports the end.
     is_ending: bool,
     /// The address of each peer in this node's latest event about it, by host. Dead peers stay.
     known: BTreeMap<u32, SocketAddr>,
@@ -79,9 +97,11 @@ struct Process {
 #[derive(Default)]
 struct Operated {
     process: Option<Process>,
-    /// Whether a node is starting on this host, and is not yet stored in `process`.
+    /// Whether a process has started on this host, and has not had a node yet.
     is_starting: bool,
-    /// The number of the last process in which a node was started.
+    /// The name or id of the newest node that a program has started here.
+    member_name: Option<String>,
+    /// The number of the last process in which a node or a program was started.
     started_in: Option<u32>,
     /// Whether the node has left or shut down on command, so that its process exits.
     exits: bool,
@@ -109,6 +129,7 @@ enum Post {
     /// The node has left, as ordered by the fault with this number.
     Left(usize),
     ShutDown,
+    ProgramFailed(String),
 }
 
 /// A simulated cluster: the engine, one node per host, the fault plan and the oracles.
@@ -137,6 +158,12 @@ pub(crate) struct Cluster {
     /// The numbers of the faults that a test's swarm (random fault generator) has picked.
     drawn: BTreeSet<usize>,
     pub(crate) on_crash: Vec<Hook>,
+    /// The number of hosts, counted from the last, that start only on command.
+    pub(crate) spare_hosts: usize,
+    /// The cluster name of the first node that a program has started.
+    cluster_name: Option<String>,
+    /// The highest `drift_max` of any node.
+    drift_max: Duration,
 }
 
 impl Cluster {
@@ -147,7 +174,7 @@ impl Cluster {
         engine.stay_here();
         engine.with(|state| state.trace = Trace::new(setup.traces));
         let hosts = u32::try_from(nodes).unwrap_or(u32::MAX);
-        (0..hosts).for_each(|host| engine.set_name(&name(host), host));
+        (0..hosts).for_each(|host| engine.set_name(&host_name(host), host));
         let mut cluster = Self {
             engine,
             #[cfg(feature = "lab")]
@@ -164,9 +191,13 @@ impl Cluster {
             crashes_due: BTreeSet::new(),
             drawn: BTreeSet::new(),
             on_crash: Vec::new(),
+            spare_hosts: 0,
+            cluster_name: None,
+            drift_max: DRIFT_MAX_DEFAULT,
             plan: Plan::default(),
             setup,
         };
+        cluster.engine.with(|state| state.runs_programs = cluster.runs_programs());
         for timed in plan.faults {
             cluster.add_fault(timed);
         }
@@ -188,7 +219,7 @@ impl Cluster {
         self.engine.with(|state| {
             if let Some(node) = timed.fault.node() {
                 state.network.install(&timed.fault, &mut state.host_states[node as usize].clock);
-                state.set_name(&name(node), node);
+                state.set_name(&host_name(node), node);
             }
             state.schedule(timed.at, Step::Begin(number));
             if timed.until != u64::MAX {
@@ -277,11 +308,12 @@ impl Cluster {
         self.trace(host, || RecordKind::Stop { why: why.into() });
         self.has_new_nodes = true;
         self.sites[host as usize].process = None;
+        self.seed_spare_hosts();
     }
 
     // ---- processes ----
 
-    /// Starts a node on `host`, unless the host is absent or already has a node.
+    /// Starts a process on `host`, unless the host is absent or has one whose node has not ended.
     fn start(&mut self, host: u32) {
         let site = &mut self.sites[host as usize];
         if site.process.is_some() || site.is_starting || self.setup.absent.contains(&host) {
@@ -291,21 +323,27 @@ impl Cluster {
         self.exit(host);
         let process = self.process_number(host);
         let site = &mut self.sites[host as usize];
-        (site.started_in, site.exits, site.crashed_without_node_by) = (Some(process), false, None);
+        site.started_in = Some(process);
+        site.exits = false;
+        site.crashed_without_node_by = None;
         self.engine.start(host);
         #[cfg(feature = "lab")]
         self.ledger.leaves(host, None);
         let floor = if site.keeps_clock { site.persisted } else { Timestamp::default() };
-        let (builder, on) = (self.builder(host, id(host)), self.engine.runtime(host));
-        let builder = builder.clock_floor(floor);
-        self.spawn(host, async move { Post::Started(builder.start_watched_on(on).await) });
         self.record(|| format!("node {host} starts"));
+        if let Startup::Program(program) = &self.setup.startup {
+            return self.start_program(host, program.clone());
+        }
+        let builder = self.builder(host, id(host)).clock_floor(floor);
+        let on = self.engine.runtime(host);
+        self.spawn(host, async move { Post::Started(builder.start_watched_on(on).await) });
     }
 
     /// Runs `work` on the runtime of `host`, and queues its result in `post`. It is not spawned on
     /// the node, because a node's tasks end with the node.
     fn spawn(&self, host: u32, work: impl Future<Output = Post> + Send + 'static) {
-        let (post, process) = (self.post.clone(), self.process_number(host));
+        let post = self.post.clone();
+        let process = self.process_number(host);
         self.engine.runtime(host).spawn(Box::pin(async move {
             let done = work.await;
             lock(&post).push((host, process, done));
@@ -315,7 +353,8 @@ impl Cluster {
     /// Returns the configured builder for a node with `id` on `host`.
     fn builder(&self, host: u32, id: NodeId) -> Builder<OnRuntime> {
         let port = FIRST_PORT + self.sites[host as usize].port_offset;
-        let seeds = (0..self.hosts().min(SEEDS)).map(|seed| format!("{}:{FIRST_PORT}", name(seed)));
+        let seeds =
+            (0..self.hosts().min(SEEDS)).map(|seed| format!("{}:{FIRST_PORT}", host_name(seed)));
         let data_center =
             self.engine.with(|state| state.network.regions.data_center(host).to_owned());
         let builder = Node::builder(id, self.engine.addr_at(host, port))
@@ -323,7 +362,8 @@ impl Cluster {
             .cluster(self.setup.config.cluster.clone())
             .data_center(&data_center)
             .seeds(seeds);
-        self.engine.enter(Some(host), || (self.setup.configure)(builder, host))
+        let Startup::Node { configure, .. } = &self.setup.startup else { return builder };
+        self.engine.enter(Some(host), || configure(builder, host))
     }
 
     /// Ends the process of a node that has left or shut down on command. If the node has ended
@@ -334,20 +374,24 @@ impl Cluster {
         }
     }
 
-    /// Ends the process in which the last node of `host` ran, because tokio's tasks do not end with
-    /// the node.
+    /// Ends the process in which the last node of `host` ran, because a program and tokio's tasks
+    /// do not end with the node.
     fn exit(&mut self, host: u32) {
-        let is_running = self.sites[host as usize].started_in == Some(self.process_number(host));
-        if is_running && self.engine.uses_tokio() {
+        if self.is_started_process(host) && (self.engine.uses_tokio() || self.runs_programs()) {
             self.kill(host, true);
         }
+    }
+
+    /// Returns whether the last process that the cluster has started on `host` still runs.
+    fn is_started_process(&self, host: u32) -> bool {
+        self.sites[host as usize].started_in == Some(self.process_number(host))
     }
 
     /// Crashes the process of `host` for fault `number`, by a kill or a power cut.
     fn crash(&mut self, host: u32, number: usize) {
         let chosen = self.host_faults.get(&number).map(|fault| *fault == HostFault::Kill);
         let site = &self.sites[host as usize];
-        if site.process.is_none() {
+        if !self.has_process(host) {
             if !site.is_starting && site.impostor.is_none() {
                 self.crash_without_node(host, number, chosen == Some(false));
             }
@@ -360,6 +404,7 @@ impl Cluster {
         self.kill(host, sends_reset);
         let site = &mut self.sites[host as usize];
         site.crashed_by = Some(number);
+        site.is_starting = false;
         site.commands.clear();
         site.floor = site.process.take().map(|process| process.last_stamp).unwrap_or_default();
         self.stopped(host, Truth::Down(self.engine.now()), "crash");
@@ -380,6 +425,9 @@ impl Cluster {
     /// Ends all tasks and sockets of `host`, and logs the data that its disk has lost.
     fn kill(&mut self, host: u32, sends_reset: bool) {
         self.engine.kill(host, sends_reset);
+        if !sends_reset {
+            self.warn_of_real_disk(host);
+        }
         for loss in self.engine.with(|state| std::mem::take(&mut state.disk_losses)) {
             self.record(|| format!("node {host}: {loss}"));
         }
@@ -411,7 +459,7 @@ impl Cluster {
         }
         self.record(|| format!("begins: {fault:?}"));
         self.oracles.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
-        let is_up = fault.node().is_some_and(|host| self.node(host).is_some());
+        let is_up = fault.node().is_some_and(|host| self.has_process(host));
         self.engine.with(|state| {
             state.record(fault.node(), || fault.record(number));
             state.begin_fault(number, &fault);
@@ -534,11 +582,7 @@ impl Cluster {
     /// Describes how the views of the healthy nodes differ from the real membership. Returns `None`
     /// if they match.
     pub(crate) fn unconverged(&self) -> Option<String> {
-        self.oracles.unconverged(self.engine.now(), &self.well_views())
+        let reason = self.oracles.unconverged(self.engine.now(), &self.well_views())?;
+        Some(self.describe_twins().unwrap_or(reason))
     }
-}
-
-/// Returns the host name of `host`, such as `node3`.
-pub(crate) fn name(host: u32) -> String {
-    format!("node{host}")
 }

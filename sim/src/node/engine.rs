@@ -6,12 +6,15 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Context, Poll};
 
+use chinwag::__private::simulated;
 use chinwag::Runtime;
 
 use super::bridge::{Bridge, Entry, EventLoop, TokioFailure};
+use super::program::ProgramProcess;
 use super::runtime::Virtual;
 use super::state::State;
 use super::tasks::{Running, Unended, Wakeups};
+use super::waiting;
 use crate::base::choices::Choices;
 use crate::base::panics::message;
 use crate::base::pool::lock;
@@ -118,6 +121,15 @@ impl Engine {
         self.inner.state().tasks.of_users()
     }
 
+    /// Lists the unfinished tasks of user code, with those of tokio.
+    pub(crate) fn describe_waiting_tasks(&self) -> String {
+        let mut tasks = self.inner.state().tasks.waiting();
+        if let Some(bridge) = self.bridge.get() {
+            tasks.extend(lock(bridge).waiting_tasks());
+        }
+        waiting::describe(&tasks)
+    }
+
     pub(crate) fn inner(&self) -> &Arc<Inner> {
         &self.inner
     }
@@ -151,9 +163,17 @@ impl Engine {
     }
 
     fn enter_for<T>(&self, entry: Entry, host: Option<u32>, work: impl FnOnce() -> T) -> T {
-        self.enter_dead(host, || match self.bridge.get() {
+        let runs_programs = self.inner.state().runs_programs;
+        let work_in_runtime = || match self.bridge.get() {
             Some(bridge) => lock(bridge).enter(host, entry, work),
             None => work(),
+        };
+        self.enter_dead(host, || match host {
+            Some(host) if runs_programs => {
+                let process = ProgramProcess { world: self.inner.clone(), host };
+                simulated::enter(Arc::new(process), work_in_runtime)
+            }
+            _ => work_in_runtime(),
         })
     }
 
@@ -242,7 +262,9 @@ impl Engine {
     }
 
     fn poll_task(&self, mut running: Running) -> EngineStep {
-        let (id, host, waker) = (running.id, running.host, running.begin());
+        let id = running.id;
+        let host = running.host;
+        let waker = running.begin();
         let mut cx = Context::from_waker(&waker);
         // Unwind safety: a future that has panicked is dropped and never polled again.
         let polled = catch_unwind(AssertUnwindSafe(|| running.future.as_mut().poll(&mut cx)));

@@ -38,7 +38,8 @@ impl Engine {
     pub fn start(&self, host: u32) {
         self.with(|state| {
             let host_state = state.host_state(host);
-            (host_state.is_up, host_state.is_off) = (true, false);
+            host_state.is_up = true;
+            host_state.is_off = false;
         });
     }
 
@@ -151,7 +152,8 @@ impl State {
 
     /// Blocks the thread of the process on `host` for `time` nanoseconds after the current poll.
     pub(super) fn stall(&mut self, host: u32, time: u64) {
-        let (now, until) = (self.now, self.now.saturating_add(time));
+        let now = self.now;
+        let until = self.now.saturating_add(time);
         let host_state = self.host_state(host);
         if host_state.stalled_until < now {
             host_state.stalled_since = now;
@@ -171,13 +173,14 @@ impl State {
         if host_state.stalled_until == now { now - host_state.stalled_since } else { 0 }
     }
 
-    /// Removes and returns all sockets, timers and wakers, for the caller to drop outside the lock.
+    /// Removes and returns all sockets, nodes, timers and wakers, to be dropped outside the lock.
     pub(super) fn forget(&mut self) -> impl Sized + use<> {
         let sockets = (
             std::mem::take(&mut self.udp),
             std::mem::take(&mut self.listeners),
             std::mem::take(&mut self.conns),
         );
-        (sockets, std::mem::take(&mut self.timers), std::mem::take(&mut self.wakers))
+        let members = std::mem::take(&mut self.started_members);
+        (sockets, members, std::mem::take(&mut self.timers), std::mem::take(&mut self.wakers))
     }
 }

@@ -8,6 +8,8 @@
 //!   engine      runs tasks and events, one at a time, on one thread
 //!   tasks       wakers, and the order in which tasks run
 //!   runtime     the Runtime of one simulated process
+//!   program     the hook through which a program starts its own node
+//!   waiting     the tasks in the report of a stuck story
 //!   bridge      a tokio runtime for each process
 //!   clear       the time since which no fault disturbs calls
 //!   state       hosts, timers, and the event queue
@@ -61,17 +63,19 @@ pub(crate) mod files;
 pub(crate) mod ledger;
 mod moment;
 mod names;
+mod program;
 mod runtime;
 mod state;
 mod tasks;
 mod tcp;
 mod udp;
+mod waiting;
 #[cfg(feature = "lab")]
 pub(crate) mod workload;
 
 #[cfg(feature = "lab")]
 pub use at_node_level::{run, run_with};
-pub(crate) use cluster::{Boot, Cluster, Configure, Hook, Setup};
+pub(crate) use cluster::{Boot, Cluster, Configure, Hook, Program, Setup, Startup};
 pub(crate) use disks::Access;
 pub use engine::Engine;
 pub(crate) use engine::Inner;

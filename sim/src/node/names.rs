@@ -5,6 +5,11 @@ use std::net::SocketAddr;
 use super::state::State;
 use crate::fault::Answers;
 
+/// Returns the name of `host`, such as `node3`.
+pub(super) fn host_name(host: u32) -> String {
+    format!("node{host}")
+}
+
 impl State {
     /// Makes `name` resolve to the address of `host`.
     pub(crate) fn set_name(&mut self, name: &str, host: u32) {
@@ -28,9 +33,17 @@ impl State {
     ) -> Option<Vec<SocketAddr>> {
         let (name, port) = name.rsplit_once(':')?;
         let port: u16 = port.parse().ok()?;
-        let place = self.names.keys().position(|known| known == name)?;
+        let targets = match self.aliases.get(name) {
+            Some(hosts) => hosts.iter().copied().map(host_name).collect(),
+            None => vec![name.to_owned()],
+        };
         let names: Vec<_> = self.names.values().map(|&ip| SocketAddr::new(ip, port)).collect();
         let how = (answers, self.host_states[host as usize].conditions.lookups);
-        Some(self.network.resolve((host, port), how, &names, place)).filter(|all| !all.is_empty())
+        let mut addrs = Vec::new();
+        for target in targets {
+            let place = self.names.keys().position(|known| *known == target)?;
+            addrs.extend(self.network.resolve((host, port), how, &names, place));
+        }
+        Some(addrs).filter(|all| !all.is_empty())
     }
 }

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::net::{IpAddr, SocketAddr};
 use std::panic::Location;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -49,7 +49,8 @@ impl Virtual {
     }
 
     pub(crate) fn bind_tcp(&self, addr: SocketAddr) -> BoxFuture<io::Result<VirtualListener>> {
-        let (world, process) = (self.world.clone(), self.process);
+        let world = self.world.clone();
+        let process = self.process;
         self.in_process(move |state, host| {
             Ok(VirtualListener { bound: state.bind_listener(host, addr)?, world, host, process })
         })
@@ -87,7 +88,9 @@ impl Virtual {
         &self,
         act: impl FnOnce(&mut State, u32) -> io::Result<T> + Send + 'static,
     ) -> BoxFuture<io::Result<T>> {
-        let (world, host, process) = (self.world.clone(), self.host, self.process);
+        let world = self.world.clone();
+        let host = self.host;
+        let process = self.process;
         Box::pin(async move {
             let mut state = world.state();
             if !is_there(&state, host, process) {
@@ -155,9 +158,10 @@ impl Runtime for Virtual {
 
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn UdpSocket>>> {
         let world = self.world.clone();
+        let process = self.process;
         self.in_process(move |state, host| {
             let bound = state.bind_udp(host, addr)?;
-            Ok(Box::new(VirtualUdp { world, host, bound }) as _)
+            Ok(Box::new(VirtualUdp { world, host, process, bound }) as _)
         })
     }
 
@@ -172,7 +176,9 @@ impl Runtime for Virtual {
     }
 
     fn lookup(&self, name: &str) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
-        let (world, host, name) = (self.world.clone(), self.host, name.to_owned());
+        let world = self.world.clone();
+        let host = self.host;
+        let name = name.to_owned();
         Box::pin(async move {
             if let Ok(addr) = name.parse() {
                 return Ok(vec![addr]);
@@ -252,7 +258,20 @@ impl Drop for VirtualTimer {
 struct VirtualUdp {
     world: Arc<Inner>,
     host: u32,
+    process: u32,
     bound: SocketAddr,
+}
+
+impl VirtualUdp {
+    /// Locks the state. Fails if the socket has outlived its process, because the port may then
+    /// belong to the next one.
+    fn state(&self) -> io::Result<MutexGuard<'_, State>> {
+        let state = self.world.state();
+        if !is_there(&state, self.host, self.process) {
+            return Err(ErrorKind::NotConnected.into());
+        }
+        Ok(state)
+    }
 }
 
 impl UdpSocket for VirtualUdp {
@@ -261,7 +280,7 @@ impl UdpSocket for VirtualUdp {
         cx: &mut Context<'_>,
         buf: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        self.world.state().receive_udp(self.host, self.bound.port(), cx.waker(), buf)
+        self.state()?.receive_udp(self.host, self.bound.port(), cx.waker(), buf)
     }
 
     fn poll_send_to(
@@ -270,7 +289,7 @@ impl UdpSocket for VirtualUdp {
         datagram: &[u8],
         to: SocketAddr,
     ) -> Poll<io::Result<()>> {
-        self.world.state().send_udp(self.host, self.bound.port(), cx.waker(), datagram, to)
+        self.state()?.send_udp(self.host, self.bound.port(), cx.waker(), datagram, to)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -280,7 +299,9 @@ impl UdpSocket for VirtualUdp {
 
 impl Drop for VirtualUdp {
     fn drop(&mut self) {
-        self.world.state().udp.remove(&(self.host, self.bound.port()));
+        if let Ok(mut state) = self.state() {
+            state.udp.remove(&(self.host, self.bound.port()));
+        }
     }
 }
 

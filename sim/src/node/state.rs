@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::task::Waker;
 
+use chinwag::__private::simulated::StartedMember;
 use chinwag::protocol::rng::mix;
 use chinwag::protocol::time::{Instant, Now};
 use chinwag::runtime::BoxFuture;
@@ -22,6 +23,7 @@ use crate::base::queue::Queue;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::{RecordKind, Trace};
 use crate::checker::tally::Tally;
+use crate::fault::Concern;
 use crate::fault::conditions::Conditions;
 use crate::network::Network;
 
@@ -90,6 +92,8 @@ pub(crate) struct HostState {
     pub(crate) is_off: bool,
     /// Whether a test uses the host's runtime, so that tasks and sockets may not be the node's.
     pub(crate) is_shared: bool,
+    /// Whether any process of this host has used `tokio::fs`.
+    pub(crate) has_used_real_disk: bool,
     pub(crate) conditions: Conditions,
     /// The number of pauses, suspensions and stalls that have begun on this host.
     pub(crate) pauses_begun: u32,
@@ -154,6 +158,13 @@ pub(crate) struct State {
     /// Descriptions of the data lost in power cuts, kept until the cluster logs them.
     pub(crate) disk_losses: Vec<String>,
     pub(crate) names: BTreeMap<String, IpAddr>,
+    /// The hosts behind each name that the test has defined.
+    pub(crate) aliases: BTreeMap<String, Vec<u32>>,
+    /// Whether the hosts run programs that start their own nodes.
+    pub(crate) runs_programs: bool,
+    /// The members that a program has started in the current poll.
+    pub(super) started_members: Vec<StartedMember>,
+    pub(crate) warnings: BTreeMap<Concern, String>,
     /// The host and the message of each task that has panicked.
     pub(crate) panics: Vec<(u32, String)>,
     pub(crate) hash: TraceHash,
@@ -199,6 +210,10 @@ impl State {
             is_discarding: false,
             disk_losses: Vec::new(),
             names: BTreeMap::new(),
+            aliases: BTreeMap::new(),
+            runs_programs: false,
+            started_members: Vec::new(),
+            warnings: BTreeMap::new(),
             panics: Vec::new(),
             hash: TraceHash::default(),
             trace: Trace::default(),
@@ -272,7 +287,8 @@ impl State {
     }
 
     pub(super) fn record_clock(&mut self, host: u32) {
-        let (clock, now) = (self.host_state(host).clock, self.now);
+        let clock = self.host_state(host).clock;
+        let now = self.now;
         self.record(host, || RecordKind::clock(&clock, now));
     }
 
@@ -294,7 +310,7 @@ impl State {
             let most = u32::try_from(waiting.min(PICKED_FROM_MAX) - 1).unwrap_or(0);
             let odds = Odds { per_million: SCHEDULE_ODDS, most };
             let place = if most > 0 { self.choose(Site::Schedule, host, 0, odds) } else { 0 };
-            let Some(running) = self.tasks.begin(host, place as usize) else { continue };
+            let Some(running) = self.tasks.begin(host, place as usize, self.now) else { continue };
             self.tally.events += 1;
             self.polls_at_once += 1;
             return Some(running);
@@ -371,7 +387,8 @@ impl State {
 
     pub(crate) fn has_expired(&mut self, id: u64, waker: &Waker) -> bool {
         let Some(timing) = self.timers.get(&id) else { return false };
-        let (host, deadline) = (timing.host, timing.deadline);
+        let host = timing.host;
+        let deadline = timing.deadline;
         if deadline != Instant::FAR_FUTURE && self.now_of(host).mono >= deadline {
             return true;
         }
@@ -398,7 +415,8 @@ impl State {
             return;
         };
         timing.queued_at = u64::MAX;
-        let (host, deadline) = (timing.host, timing.deadline);
+        let host = timing.host;
+        let deadline = timing.deadline;
         if deadline == Instant::FAR_FUTURE || self.now_of(host).mono < deadline {
             self.queue_timer(id);
         } else {
@@ -477,7 +495,8 @@ impl State {
         let host_state = self.host_state(host);
         host_state.process += 1;
         host_state.is_shared = false;
-        (host_state.is_up, host_state.is_off) = (false, !sends_reset);
+        host_state.is_up = false;
+        host_state.is_off = !sends_reset;
         host_state.stalled_until = 0;
         host_state.unsent.clear();
         host_state.unsent_len = 0;

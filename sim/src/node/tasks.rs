@@ -13,6 +13,7 @@ use std::thread::{self, ThreadId};
 
 use chinwag::runtime::BoxFuture;
 
+use super::waiting::WaitingTask;
 use crate::base::pool::lock;
 
 /// How many tasks at the front of a queue the scheduler picks from. A larger number would not reach
@@ -228,6 +229,8 @@ struct Task {
     host: u32,
     /// The task's future, or `None` while it is being polled.
     future: Option<BoxFuture<()>>,
+    /// The true time of the last poll, in nanoseconds.
+    polled_at: u64,
     task_waker: Arc<TaskWaker>,
 }
 
@@ -235,6 +238,13 @@ struct Task {
 struct Slot {
     turn: u64,
     task: Option<Task>,
+}
+
+impl Slot {
+    /// Returns the task `id`, unless it has ended.
+    fn task_of(&mut self, id: TaskId) -> Option<&mut Task> {
+        if self.turn == id.turn { self.task.as_mut() } else { None }
+    }
 }
 
 /// All tasks of a simulation, and the queues of the woken ones.
@@ -279,18 +289,14 @@ impl Tasks {
             wakeups: self.wakeups.clone(),
         });
         let waker = task_waker.clone().into();
-        self.slots[slot].task = Some(Task { host, future: Some(future), task_waker });
+        self.slots[slot].task = Some(Task { host, future: Some(future), polled_at: 0, task_waker });
         self.enqueue(id);
         (id, waker)
     }
 
     /// Appends a woken task to its host's queue, unless the task has ended.
     pub(crate) fn enqueue(&mut self, id: TaskId) {
-        let Some(task) =
-            self.slots[id.slot].task.as_ref().filter(|_| self.slots[id.slot].turn == id.turn)
-        else {
-            return;
-        };
+        let Some(task) = self.slots[id.slot].task_of(id) else { return };
         let queue = &mut self.queues[task.host as usize];
         if queue.is_empty() {
             self.turns.push_back(task.host);
@@ -306,7 +312,7 @@ impl Tasks {
 
     /// Takes the task at index `place` out of the queue of `host` to poll it, and moves the host to
     /// the end of the rotation. Returns `None` if the task has ended.
-    pub(crate) fn begin(&mut self, host: u32, place: usize) -> Option<Running> {
+    pub(crate) fn begin(&mut self, host: u32, place: usize, now: u64) -> Option<Running> {
         let queue = &mut self.queues[host as usize];
         let id = queue.remove(place);
         self.turns.retain(|&other| other != host);
@@ -314,8 +320,8 @@ impl Tasks {
             self.turns.push_back(host);
         }
         let id = id?;
-        let slot = &mut self.slots[id.slot];
-        let task = slot.task.as_mut().filter(|_| slot.turn == id.turn)?;
+        let task = self.slots[id.slot].task_of(id)?;
+        task.polled_at = now;
         let future = task.future.take()?;
         Some(Running { id, host, future, task_waker: task.task_waker.clone() })
     }
@@ -364,6 +370,16 @@ impl Tasks {
             self.slots.iter().filter_map(|slot| slot.task.as_ref()).map(|task| &task.task_waker);
         let of_users = wakeups.filter(|task_waker| matches!(task_waker.origin, Origin::User(_)));
         of_users.map(|task_waker| Unended(Arc::downgrade(task_waker), task_waker.name())).collect()
+    }
+
+    /// Returns the same tasks as [`Tasks::of_users`], for the report of a stuck story.
+    pub(super) fn waiting(&self) -> Vec<WaitingTask> {
+        let waiting = |slot: &Slot| {
+            let task = slot.task.as_ref()?;
+            let Origin::User(spawned_at) = task.task_waker.origin else { return None };
+            Some(WaitingTask { host: Some(task.host), spawned_at, polled_at: task.polled_at })
+        };
+        self.slots.iter().filter_map(waiting).collect()
     }
 
     /// Returns a description of each unfinished task on `host`, except the pump, which never ends.

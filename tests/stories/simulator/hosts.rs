@@ -3,6 +3,7 @@
 
 mod disks;
 mod processes;
+mod replacements;
 mod reports;
 #[path = "../../../sim/examples/wal/service.rs"]
 mod wal;

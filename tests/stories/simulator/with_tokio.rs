@@ -8,6 +8,7 @@ mod golden;
 #[cfg(target_os = "linux")]
 mod like_linux;
 mod processes;
+mod programs;
 mod races;
 mod sockets;
 mod tasks;

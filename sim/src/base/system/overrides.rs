@@ -11,7 +11,7 @@ use std::ffi::{c_int, c_long, c_uint, c_void};
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering::Relaxed};
 use std::time::Duration;
 
-pub use libc::timespec;
+pub use libc::{timespec, timeval};
 
 use super::{System, unsimulated};
 
@@ -26,12 +26,15 @@ static ARE_LINKED: AtomicBool = AtomicBool::new(false);
 macro_rules! __override_libc {
     () => {
         const _: () = {
-            use $crate::system::overrides::timespec;
+            use $crate::system::overrides::{timespec, timeval};
             $crate::__override_libc! {
                 clock_gettime(clock: i32, time: *mut timespec) -> i32;
                 clock_nanosleep(clock: i32, flags: i32, time: *const timespec, left: *mut timespec)
                     -> i32;
                 nanosleep(time: *const timespec, left: *mut timespec) -> i32;
+                gettimeofday(time: *mut timeval, zone: *mut ::core::ffi::c_void) -> i32;
+                time(seconds: *mut i64) -> i64;
+                getentropy(bytes: *mut u8, len: usize) -> i32;
                 getrandom(bytes: *mut u8, len: usize, flags: u32) -> isize;
                 syscall(number: i64, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize)
                     -> i64;
@@ -39,6 +42,8 @@ macro_rules! __override_libc {
         };
     };
     ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)+) => {$(
+        // Stable Rust cannot define `syscall` as variadic, which this lint may come to demand.
+        #[allow(unknown_lints, invalid_runtime_symbol_definitions)]
         #[unsafe(no_mangle)]
         unsafe extern "C" fn $name($($argument: $type),*) -> $result {
             // SAFETY: Both functions have the contract of the one in libc.
@@ -83,6 +88,36 @@ pub unsafe fn clock_gettime(clock: c_int, time: *mut timespec) -> c_int {
     0
 }
 
+/// Reads the wall clock of the current host, in microseconds.
+pub unsafe fn gettimeofday(time: *mut timeval, zone: *mut c_void) -> c_int {
+    type Function = unsafe extern "C" fn(*mut timeval, *mut c_void) -> c_int;
+    // SAFETY: The type is that of the manual page, and the arguments are the caller's.
+    let result = unsafe { original!(c"gettimeofday" as Function)(time, zone) };
+    System::with(System::count_reading);
+    if let Some(now) = read(libc::CLOCK_REALTIME).map(to_timespec)
+        && !time.is_null()
+    {
+        // SAFETY: The caller passes a pointer that is null or valid for writes.
+        unsafe { time.write(timeval { tv_sec: now.tv_sec, tv_usec: now.tv_nsec / 1_000 }) };
+    }
+    result
+}
+
+/// Reads the wall clock of the current host, in seconds.
+pub unsafe fn time(seconds: *mut libc::time_t) -> libc::time_t {
+    type Function = unsafe extern "C" fn(*mut libc::time_t) -> libc::time_t;
+    System::with(System::count_reading);
+    let Some(now) = read(libc::CLOCK_REALTIME).map(to_timespec) else {
+        // SAFETY: The type is that of the manual page, and the argument is the caller's.
+        return unsafe { original!(c"time" as Function)(seconds) };
+    };
+    if !seconds.is_null() {
+        // SAFETY: The caller passes a pointer that is null or valid for writes.
+        unsafe { seconds.write(now.tv_sec) };
+    }
+    now.tv_sec
+}
+
 /// Moves the current host's clocks ahead, without waiting.
 pub unsafe fn clock_nanosleep(
     clock: c_int,
@@ -121,11 +156,22 @@ pub unsafe fn getrandom(bytes: *mut u8, len: usize, flags: c_uint) -> isize {
     }
 }
 
+/// Draws bytes from the current host's stream. libc refuses a request for more than 256.
+pub unsafe fn getentropy(bytes: *mut u8, len: usize) -> c_int {
+    type Function = unsafe extern "C" fn(*mut u8, usize) -> c_int;
+    // SAFETY: The caller passes `len` writable bytes.
+    if len <= 256 && unsafe { fill(bytes, len) }.is_some() {
+        return 0;
+    }
+    // SAFETY: The type is that of the manual page, and the arguments are the caller's.
+    unsafe { original!(c"getentropy" as Function)(bytes, len) }
+}
+
 /// Handles two system calls that crates make directly: `getrandom`, and a futex's timed wait.
 ///
-/// libc's function is variadic. On x86-64, variadic integers travel like fixed ones, and glibc also
-/// reads six words however many were passed. Rust does not define the absent ones, so they are
-/// only passed on.
+/// libc's function is variadic. On both supported targets, variadic integers travel like fixed
+/// ones, and glibc also reads six words however many were passed. Rust does not define the absent
+/// ones, so they are only passed on.
 pub unsafe fn syscall(
     number: c_long,
     a: usize,

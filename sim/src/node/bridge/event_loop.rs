@@ -1,6 +1,8 @@
 //! [`EventLoop`]: a tokio runtime that does nothing by itself. Only this file uses tokio's unstable
 //! API.
 
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Mutex, mpsc};
@@ -8,12 +10,13 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
-use tokio::runtime::{Builder, Handle, RngSeed, RuntimeMetrics, event_loop};
-use tokio::task::coop;
+use tokio::runtime::{Builder, Handle, RngSeed, RuntimeMetrics, TaskMeta, event_loop};
+use tokio::task::{Id, coop};
 
 use crate::base::panics::{self, Panic};
 use crate::base::pool::{isolated, lock};
 use crate::base::system;
+use crate::node::waiting::WaitingTask;
 
 /// A seeded tokio runtime whose clock, tasks and blocking jobs advance only when it is told so.
 pub(crate) struct EventLoop {
@@ -29,15 +32,22 @@ pub(crate) struct EventLoop {
     panic: Arc<Mutex<Option<Panic>>>,
     /// The operation at which the next task that is polled yields, or 0 for none.
     yields_at: Arc<AtomicU32>,
+    activity: Arc<Mutex<Activity>>,
 }
 
 impl EventLoop {
     pub(crate) fn new(seed: u64) -> Self {
-        let (waker, panic) = (Arc::new(Mutex::new(None)), Arc::new(Mutex::new(None)));
-        let (woken, first_panic) = (waker.clone(), panic.clone());
-        let (set_quietness, set_system) = (panics::inherit_quietness(), system::inherit());
+        let waker = Arc::new(Mutex::new(None));
+        let panic = Arc::new(Mutex::new(None));
+        let woken = waker.clone();
+        let first_panic = panic.clone();
+        let set_quietness = panics::inherit_quietness();
+        let set_system = system::inherit();
         let yields_at = Arc::new(AtomicU32::new(0));
         let task_yields_at = yields_at.clone();
+        let activity = Arc::new(Mutex::new(Activity::default()));
+        let activity_at_poll = activity.clone();
+        let activity_at_end = activity.clone();
         let mut builder = paused();
         builder
             .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
@@ -49,11 +59,15 @@ impl EventLoop {
                 set_quietness();
                 set_system();
             })
-            .on_before_task_poll(move |_| limit_budget(&task_yields_at))
+            .on_before_task_poll(move |task| {
+                lock(&activity_at_poll).record_poll(task);
+                limit_budget(&task_yields_at);
+            })
             .on_work_available(move || lock(&woken).iter().for_each(Waker::wake_by_ref))
             // A task that ends after a panic has most likely ended by it. `unhandled_panic` would
             // be exact, but loses the message, and drops all tasks while their sockets are open.
-            .on_task_terminate(move |_| {
+            .on_task_terminate(move |task| {
+                lock(&activity_at_end).record_end(task);
                 if let Some(panic) = panics::take_last() {
                     lock(&first_panic).get_or_insert(panic);
                 }
@@ -61,9 +75,18 @@ impl EventLoop {
         // tokio's clock starts at std's reading, and `tick` then adds all of the host's time.
         let runtime = system::at_zero(|| builder.build_event_loop())
             .expect("a runtime without I/O needs nothing from the system");
-        let (metrics, runtime) = (runtime.handle().metrics(), Some(runtime));
-        let mut new =
-            Self { runtime, metrics, now: Instant::ZERO, gate: None, waker, panic, yields_at };
+        let metrics = runtime.handle().metrics();
+        let runtime = Some(runtime);
+        let mut new = Self {
+            runtime,
+            metrics,
+            now: Instant::ZERO,
+            gate: None,
+            waker,
+            panic,
+            yields_at,
+            activity,
+        };
         new.run_blocking_jobs(Duration::MAX);
         new
     }
@@ -77,6 +100,20 @@ impl EventLoop {
     /// With 0, it is not preempted.
     pub(super) fn preempt_next(&self, operation: u32) {
         self.yields_at.store(operation, Relaxed);
+    }
+
+    /// Sets the time, in nanoseconds, that is recorded for the next polls.
+    pub(super) fn set_true_time(&self, now: u64) {
+        lock(&self.activity).now = now;
+    }
+
+    /// Returns the unfinished tasks, as those of `host`.
+    pub(super) fn waiting_tasks(&self, host: Option<u32>) -> Vec<WaitingTask> {
+        lock(&self.activity).tasks.values().map(|task| WaitingTask { host, ..*task }).collect()
+    }
+
+    pub(super) fn has_used_real_disk(&self) -> bool {
+        lock(&self.activity).has_used_real_disk
     }
 
     /// Moves the clock to `now`, and runs `work` in the runtime's context. `work` has the budget of
@@ -128,7 +165,8 @@ impl EventLoop {
     /// Runs the queued blocking jobs in order: queues a new gate behind them, ends the old one, and
     /// waits until the new one runs. Returns `false` if that takes more real time than `timeout`.
     pub(super) fn run_blocking_jobs(&mut self, timeout: Duration) -> bool {
-        let ((gate, ended), (start, started)) = (mpsc::channel(), mpsc::channel());
+        let (gate, ended) = mpsc::channel();
+        let (start, started) = mpsc::channel();
         self.runtime().handle().spawn_blocking(move || {
             _ = start.send(());
             _ = ended.recv();
@@ -149,6 +187,29 @@ impl Drop for EventLoop {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
+    }
+}
+
+/// The facts that tokio's hooks report about the tasks of one runtime.
+#[derive(Default)]
+struct Activity {
+    now: u64,
+    tasks: BTreeMap<Id, WaitingTask>,
+    has_used_real_disk: bool,
+}
+
+impl Activity {
+    fn record_poll(&mut self, task: &TaskMeta<'_>) {
+        let spawned_at = task.spawned_at();
+        self.tasks.insert(task.id(), WaitingTask { host: None, spawned_at, polled_at: self.now });
+    }
+
+    fn record_end(&mut self, task: &TaskMeta<'_>) {
+        self.tasks.remove(&task.id());
+        // Each operation of `tokio::fs` is a blocking job that this module of tokio spawns.
+        let file = task.spawned_at().file();
+        let is_in_fs = Path::new(file).parent().is_some_and(|folder| folder.ends_with("src/fs"));
+        self.has_used_real_disk |= is_in_fs && file.contains("tokio");
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use chinwag::protocol::time::Instant;
 
 use crate::base::panics::Panic;
+use crate::node::waiting::WaitingTask;
 
 pub(crate) struct EventLoop(Infallible);
 
@@ -28,6 +29,18 @@ impl EventLoop {
     }
 
     pub(super) fn preempt_next(&self, _: u32) {
+        match self.0 {}
+    }
+
+    pub(super) fn set_true_time(&self, _: u64) {
+        match self.0 {}
+    }
+
+    pub(super) fn waiting_tasks(&self, _: Option<u32>) -> Vec<WaitingTask> {
+        match self.0 {}
+    }
+
+    pub(super) fn has_used_real_disk(&self) -> bool {
         match self.0 {}
     }
 

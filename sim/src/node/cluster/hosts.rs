@@ -2,7 +2,8 @@
 
 use super::Cluster;
 use crate::base::trace::record::RecordKind;
-use crate::fault::{DiskFault, HostFault, Scheduled};
+use crate::fault::{Concern, DiskFault, HostFault, Scheduled};
+use crate::network::SEEDS;
 use crate::node::state::Step;
 
 /// Nanoseconds that a power cut waits for a disk write before it happens anyway.
@@ -32,8 +33,12 @@ impl Cluster {
     /// Starts a process on `host` unless one runs there, and ends the fault that kept it down. If
     /// `restarts` is set, a running process is killed first.
     pub(crate) fn start_now(&mut self, host: u32, restarts: bool) {
-        if restarts && (self.node(host).is_some() || self.engine.uses_tokio()) {
-            let (now, number) = (self.engine.now(), self.plan.faults.len());
+        if !restarts && self.stop_if_left(host) {
+            self.kill(host, true);
+        }
+        if restarts && (self.has_process(host) || self.engine.uses_tokio()) {
+            let now = self.engine.now();
+            let number = self.plan.faults.len();
             self.schedule(Scheduled::of_host(now, now, host, HostFault::Kill));
             self.begin(number);
         }
@@ -41,6 +46,32 @@ impl Cluster {
             self.end(number);
         }
         self.start(host);
+    }
+
+    /// Gives the nodes on spare hosts the running nodes as seeds, if none of the usual seeds runs.
+    pub(super) fn seed_spare_hosts(&self) {
+        let staying = |host| self.node(host).filter(|node| !node.is_leaving());
+        if self.runs_programs() || (0..self.hosts().min(SEEDS)).any(|it| staying(it).is_some()) {
+            return;
+        }
+        for node in (0..self.hosts()).rev().take(self.spare_hosts).filter_map(staying) {
+            for seed in (0..self.hosts()).filter_map(staying).take(SEEDS as usize) {
+                // It fails only if the node has ended.
+                _ = node.add_seed(seed.advertised_addr().to_string());
+            }
+        }
+    }
+
+    /// Warns if `host`, which has lost power, keeps files where that has no effect.
+    pub(super) fn warn_of_real_disk(&self, host: u32) {
+        let mut state = self.engine.inner().state();
+        if state.host_state(host).has_used_real_disk {
+            let warning = format!(
+                "host {host} loses power, but `tokio::fs` uses the real disk, so a missing sync \
+                 stays hidden: use `World::disk`"
+            );
+            state.warnings.insert(Concern::RealDisk, warning);
+        }
     }
 
     /// Begins fault `number`, which is `fault` of `host`.
@@ -53,7 +84,7 @@ impl Cluster {
         if !matches!(fault, HostFault::Disk(fault) if !is_slow(fault)) {
             self.oracles.deaths.fault(timed, false);
         }
-        let is_up = self.node(host).is_some();
+        let is_up = self.has_process(host);
         let family = match fault {
             HostFault::Disk(_) => "disk",
             HostFault::LosesPacketsOver(_) => "mtu",

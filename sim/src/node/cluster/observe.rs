@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
+use chinwag::__private::simulated;
 use chinwag::{Event, Node, StartError, State, Timestamp, Watch};
 
-use super::{Cluster, Post, Process};
+use super::{Cluster, Post, Process, Startup};
 use crate::base::pool::lock;
 use crate::base::trace::record::RecordKind;
 use crate::checker::deaths::Truth;
@@ -21,28 +21,50 @@ const SLACK_MICROS: u64 = 1_000;
 impl Cluster {
     /// Runs the oracles on everything that a poll of a task on `host` may have changed.
     pub(super) fn observe(&mut self, host: u32) -> Check {
-        let now = self.engine.now();
         #[cfg(feature = "lab")]
-        self.ledger.watch(now, self.clear.since(), |host| self.is_well(host))?;
+        self.ledger.watch(self.engine.now(), self.clear.since(), |host| self.is_well(host))?;
         if let Some((host, words)) = self.engine.with(|state| state.panics.pop()) {
             let detail = format!("a task of node {host}: {words}");
             return Err(Violation { oracle: "panic", detail });
         }
+        self.take_started_members(host)?;
         self.take_post()?;
         if let Some(node) = &self.sites[host as usize].impostor {
             self.oracles.impostor(host, node.members().local());
         }
         self.deafen();
+        self.observe_node(host)
+    }
+
+    /// Runs the oracles on the node of `host`, and notices its end.
+    pub(super) fn observe_node(&mut self, host: u32) -> Check {
         let Some(mut process) = self.sites[host as usize].process.take() else { return Ok(()) };
         let looked = self.look(host, &mut process);
-        let has_ended =
-            !process.has_left && !process.is_ending && process.node.runtime().has_ended();
+        let has_ended = !process.is_ending && process.node.runtime().has_ended();
         self.sites[host as usize].process = Some(process);
-        if has_ended {
+        if has_ended && !self.stop_if_left(host) {
             // The node's own code or the test has aborted the node, or shut it down.
-            self.stopped(host, Truth::Down(now), "shut down");
+            self.stopped(host, Truth::Down(self.engine.now()), "shut down");
         }
         looked
+    }
+
+    /// Records the end of the node on `host` if it has left by itself. Returns whether it has.
+    pub(super) fn stop_if_left(&mut self, host: u32) -> bool {
+        let process = self.sites[host as usize].process.as_ref();
+        let has_left = process.is_some_and(|it| !it.is_ending && simulated::has_left(&it.node));
+        if has_left {
+            self.stopped(host, Truth::Left, "left");
+        }
+        has_left
+    }
+
+    /// Restarts `host`, whose process has left, once the fault `number` that ordered that is over.
+    pub(super) fn restart_after(&mut self, host: u32, number: usize) {
+        self.sites[host as usize].crashed_by = Some(number);
+        if self.is_over[number] {
+            self.come_back(host, number, Return::default());
+        }
     }
 
     /// Injects the `Deaf` defect once it is due: cuts all traffic to the node for ever, without
@@ -72,11 +94,9 @@ impl Cluster {
                 Post::Left(number) => {
                     self.stopped(host, Truth::Left, "left");
                     self.sites[host as usize].exits = true;
-                    self.sites[host as usize].crashed_by = Some(number);
-                    if self.is_over[number] {
-                        self.come_back(host, number, Return::default());
-                    }
+                    self.restart_after(host, number);
                 }
+                Post::ProgramFailed(error) => self.take_program_failure(host, &error)?,
                 Post::ShutDown => {
                     self.stopped(host, Truth::Down(self.engine.now()), "shut down");
                     self.sites[host as usize].exits = true;
@@ -91,27 +111,45 @@ impl Cluster {
         let failed = |detail| Violation { oracle: "start", detail };
         let (node, watch) =
             started.map_err(|error| failed(format!("node {host} does not start: {error}")))?;
+        self.record_start(host, &node);
+        self.boot(&node, host).map_err(|error| failed(format!("node {host}: {error}")))?;
+        self.adopt(host, node, watch);
+        Ok(())
+    }
+
+    /// Records the start of `node` in the oracles and the trace.
+    pub(super) fn record_start(&mut self, host: u32, node: &Node) {
         self.oracles.started(host);
         #[cfg(feature = "lab")]
         self.ledger.sees(host, self.hosts(), &node.members());
         self.engine.with(|state| state.record_clock(host));
         let epoch = node.epoch().get();
         self.trace(host, || RecordKind::Start { epoch });
-        self.boot(&node, host).map_err(|error| failed(format!("node {host}: {error}")))?;
+    }
+
+    /// Makes `node` the node of `host`.
+    pub(super) fn adopt(&mut self, host: u32, node: Node, watch: Watch) {
         self.has_new_nodes = true;
         let site = &mut self.sites[host as usize];
         site.is_starting = false;
         let last_stamp =
             if std::mem::take(&mut site.keeps_clock) { site.floor } else { Timestamp::default() };
-        let (version, has_left, is_ending, known) = (u64::MAX, false, false, BTreeMap::new());
-        site.process =
-            Some(Process { node, watch, version, last_stamp, has_left, is_ending, known });
-        Ok(())
+        site.process = Some(Process {
+            node,
+            watch,
+            version: u64::MAX,
+            last_stamp,
+            has_left: false,
+            is_ending: false,
+            known: BTreeMap::new(),
+        });
+        self.seed_spare_hosts();
     }
 
     /// Runs the `boot` callback for the started `node`, in the context of its host and runtime.
     pub(super) fn boot(&self, node: &Node, host: u32) -> Result<(), String> {
-        self.engine.enter(Some(host), || node.runtime().enter(|| (self.setup.boot)(node, host)))
+        let Startup::Node { boot, .. } = &self.setup.startup else { return Ok(()) };
+        self.engine.enter(Some(host), || node.runtime().enter(|| boot(node, host)))
     }
 
     fn look(&mut self, host: u32, process: &mut Process) -> Check {
@@ -147,7 +185,8 @@ impl Cluster {
     /// wall clock. Also stores the bound that the HLC asks to have persisted.
     fn look_at_clock(&mut self, host: u32, process: &mut Process) -> Check {
         let clock = process.node.clock();
-        let (now, last) = (self.engine.now(), clock.last());
+        let now = self.engine.now();
+        let last = clock.last();
         let last = self.oracles.mutation.stands(host, now, last);
         let before = std::mem::replace(&mut process.last_stamp, last);
         // A restored clock reads zero until it issues its first timestamp, which is past the old
@@ -155,9 +194,9 @@ impl Cluster {
         ensure(before <= last || last == Timestamp::default(), "hlc_rises", || {
             format!("node {host} stood at {before}, then at {last}")
         })?;
-        let drift_max = u64::try_from(DRIFT_MAX_DEFAULT.as_micros()).unwrap_or(u64::MAX);
-        let most = self.engine.with(|state| state.wall_max()) + 2 * drift_max + SLACK_MICROS;
-        ensure(last.micros() <= most, "hlc_bound", || {
+        let wall_max = self.engine.with(|state| state.wall_max());
+        let most = u128::from(wall_max + SLACK_MICROS) + 2 * self.drift_max.as_micros();
+        ensure(u128::from(last.micros()) <= most, "hlc_bound", || {
             format!(
                 "node {host} stands at {last}, and no wall clock was ever past {most} less the \
                     drift allowed"
@@ -171,7 +210,8 @@ impl Cluster {
 
     fn hear(&mut self, host: u32, process: &mut Process, event: &Event) -> Check {
         self.record(|| format!("node {host}: {event:?}"));
-        let (now, about) = (self.engine.now(), self.oracles.subject(event));
+        let now = self.engine.now();
+        let about = self.oracles.subject(event);
         self.engine.with(|state| {
             state.tally.count(event);
             event.member().into_iter().for_each(|member| state.hash.add_view(now, host, member));
@@ -179,7 +219,9 @@ impl Cluster {
         let Some((subject, member)) = about else {
             return self.oracles.event(now, host, event, false);
         };
-        self.trace(host, || RecordKind::view(subject, member));
+        if !self.oracles.views.identities.is_replaced(subject, member) {
+            self.trace(host, || RecordKind::view(subject, member));
+        }
         process.known.insert(subject, member.addr);
         if matches!(event, Event::Died(_)) && self.has(host, Defect::NeverForgives) {
             self.shun(vec![subject], host);

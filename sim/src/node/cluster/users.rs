@@ -12,12 +12,18 @@ impl Cluster {
     pub(super) fn command(&mut self, number: usize) {
         let fault = self.plan.faults[number].fault.clone();
         let Some(host) = fault.node() else { return };
-        let Some(process) = &mut self.sites[host as usize].process else { return };
+        let Some(process) = &mut self.sites[host as usize].process else {
+            if matches!(fault, Fault::Leave(_)) && self.end_program(host) {
+                self.restart_after(host, number);
+            }
+            return;
+        };
         let node = process.node.clone();
         self.engine.with(|state| state.network.count_fault(fault.family()));
         match fault {
             Fault::Leave(_) => {
                 process.has_left = true;
+                process.is_ending = true;
                 #[cfg(feature = "lab")]
                 self.ledger.leaves(host, Some(self.engine.now()));
                 if self.has(host, Defect::HangsUp) {
@@ -55,7 +61,10 @@ impl Cluster {
     /// Begins to shut down the node on `host`. The check for leaked tasks and sockets follows
     /// later.
     pub(crate) fn shut_down(&mut self, host: u32) {
-        let Some(process) = &mut self.sites[host as usize].process else { return };
+        let Some(process) = &mut self.sites[host as usize].process else {
+            self.end_program(host);
+            return;
+        };
         process.is_ending = true;
         let node = process.node.clone();
         self.spawn(host, async move {
@@ -70,7 +79,8 @@ impl Cluster {
         if self.engine.with(|state| state.host_state(host).is_shared) {
             return Ok(());
         }
-        let (tasks, sockets) = (self.engine.tasks_of(host), self.engine.sockets_of(host));
+        let tasks = self.engine.tasks_of(host);
+        let sockets = self.engine.sockets_of(host);
         ensure((tasks, sockets) == (0, 0), "leaks", || {
             let names = self.engine.with(|state| state.tasks.names_of(host)).join(" ");
             format!(

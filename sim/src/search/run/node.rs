@@ -15,7 +15,7 @@ use crate::checker::views::id;
 use crate::checker::{Check, Violation, ensure};
 use crate::fault::Plan;
 use crate::node::workload::User;
-use crate::node::{Cluster, Setup};
+use crate::node::{Boot, Cluster, Configure, Setup, Startup};
 
 /// The interval between the starts of two nodes, in nanoseconds.
 const START_EVERY: u64 = 10_000_000;
@@ -36,7 +36,8 @@ pub(super) fn run(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut 
     let ended = run.drive(scenario, outcome);
     run.user.shared.clear();
     let trace = run.cluster.engine.with(|state| {
-        (outcome.hash, outcome.tally) = (state.hash, state.tally);
+        outcome.hash = state.hash;
+        outcome.tally = state.tally;
         outcome.applied = state.network.applied_by_family();
         outcome.tape = state.choices.take_tape();
         std::mem::take(&mut state.trace)
@@ -57,8 +58,10 @@ impl Run {
             nodes: scenario.nodes,
             seed: scenario.seed,
             config: scenario.config.clone(),
-            configure: Arc::new(|builder, _| builder),
-            boot: Arc::new(|_, _| Ok(())),
+            startup: Startup::Node {
+                configure: Arc::new(|builder, _| builder),
+                boot: Arc::new(|_, _| Ok(())),
+            },
             story_lines: scenario.story_lines,
             traces: scenario.traces,
             mutant: scenario.mutant,
@@ -66,19 +69,21 @@ impl Run {
         };
         let mut cluster = Cluster::new(setup, plan, choices);
         let user = User::of(&cluster);
-        let (first, on) = (user.clone(), user.shared.clone());
+        let first = user.clone();
+        let on = user.shared.clone();
         let secret = scenario.is_encrypted.then(|| Secret::from_bytes([7; 32]));
-        cluster.setup.configure = Arc::new(move |builder, host| {
+        let configure: Configure = Arc::new(move |builder, host| {
             let builder = on.watch(builder, host);
             match &secret {
                 Some(secret) => builder.secret(secret.clone()),
                 None => builder,
             }
         });
-        cluster.setup.boot = Arc::new(move |node, host| {
+        let boot: Boot = Arc::new(move |node, host| {
             let user = User { host, ..first.clone() };
             if node.id() == id(host) { user.boot(node) } else { user.stands_in(node) }
         });
+        cluster.setup.startup = Startup::Node { configure, boot };
         (0..cluster.hosts()).for_each(|host| cluster.start_at(u64::from(host) * START_EVERY, host));
         Self { cluster, user }
     }

@@ -1,0 +1,94 @@
+//! [`World::programs`] and [`World::name`]: hosts that run a program's own start-up code.
+
+use std::fmt::Display;
+use std::future::pending;
+use std::sync::Arc;
+
+use chinwag::Config;
+
+use super::handles::Handles;
+use super::world::{ClusterOrder, World};
+use crate::node::{Program, Startup};
+
+impl World {
+    /// Runs `program` on `count` hosts, and returns the values that it has returned on each. It
+    /// gets the host's index, and runs at every start of a process, also after a crash. This call
+    /// takes the place of [`World::cluster`], but does not wait until the nodes see each other.
+    ///
+    /// In a program and its tasks, `Node::builder(..).start()` and `Guest::builder(..).connect()`
+    /// of any adapter run on the simulated host. So the program chooses its node's id, settings and
+    /// seeds, and the oracles check that node. The [guide](crate::guide) has an example.
+    ///
+    /// - Listen on `0.0.0.0`, and find other hosts by a [name](World::name). Host 3 is also called
+    ///   `node3`, which `Identity::of_host` returns.
+    /// - Return once the program has started, and spawn its loops. Keep the node in the returned
+    ///   value or in a task, because [`World::node`] does not keep it alive.
+    /// - A process has at most one member at a time, and all members have one cluster name. A
+    ///   program without a node, such as a mock database, suffers the same faults.
+    /// - A process ends by a crash, [`At::leave`](super::At::leave), [`World::shut_down`] or a
+    ///   restart. It outlives a node that it ends itself.
+    ///
+    /// # Limits
+    /// - Hosts share statics, the environment and the global log subscriber.
+    /// - `member_file` and `keyring_file` are ignored, with a warning.
+    /// - The world cannot change the builder. So [`World::regions`] sets no data centre, the faults
+    ///   `Twin` and `Foreign` do not happen, and a crash has neither `moves` nor `keeps_clock`.
+    /// - An address cannot move to another host. Move a name, or restart the host with another id.
+    ///
+    /// # Panics
+    /// If the world already has a cluster. The test fails if a program ever returns an error, or if
+    /// this call waits five minutes for one.
+    pub async fn programs<T, E, F>(
+        &self,
+        count: usize,
+        program: impl Fn(u32) -> F + Send + Sync + 'static,
+    ) -> Handles<T>
+    where
+        T: Send + 'static,
+        E: Display,
+        F: Future<Output = Result<T, E>> + Send + 'static,
+    {
+        let handles = Handles::new(self.clone());
+        let own_handles = handles.clone();
+        let process: Program = Arc::new(move |host| {
+            let starting = program(host);
+            let handles = own_handles.clone();
+            Box::pin(async move {
+                // The end of the process drops this task, and with it the value.
+                let _guard = match starting.await {
+                    Ok(value) => handles.put_until_dropped(host, value),
+                    Err(error) => return format!("{error:#}"),
+                };
+                pending().await
+            })
+        });
+        let startup = Startup::Program(process);
+        self.create_hosts(ClusterOrder { count, config: Config::lan(), startup }).await;
+        for host in (0..).take(count) {
+            handles.wait_for(host).await;
+        }
+        handles
+    }
+
+    /// Makes the DNS name `name` resolve to the addresses of `hosts`, whether or not they run. A
+    /// later call replaces the list, and an empty list makes look-ups fail.
+    ///
+    /// # Panics
+    /// If `name` is no host name, for example because it has a port. Also if a host does not exist,
+    /// once the world has its hosts.
+    #[track_caller]
+    pub fn name(&self, name: &str, hosts: impl IntoIterator<Item = u32>) {
+        let is_allowed = |it: char| it.is_ascii_alphanumeric() || matches!(it, '-' | '.' | '_');
+        assert!(
+            name.chars().all(is_allowed) && name.contains(char::is_alphabetic),
+            "`World::name` takes a host name without a port, such as \"db\", and not {name:?}"
+        );
+        let hosts = Vec::from_iter(hosts);
+        if self.has_cluster() {
+            hosts.iter().for_each(|host| self.require_host(*host));
+            self.engine().state().aliases.insert(name.to_owned(), hosts);
+        } else {
+            self.orders(|orders| orders.names.insert(name.to_owned(), hosts));
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Processes whose program starts its own node, or none.
+
+use chinwag::__private::simulated::StartedMember;
+use chinwag::NodeId;
+
+use super::{Cluster, Post, Program, Startup};
+use crate::base::trace::record::RecordKind;
+use crate::checker::{Check, ensure};
+
+impl Cluster {
+    pub(crate) fn runs_programs(&self) -> bool {
+        matches!(self.setup.startup, Startup::Program(_))
+    }
+
+    /// Returns whether a node or a program runs on `host`.
+    pub(super) fn has_process(&self, host: u32) -> bool {
+        self.node(host).is_some() || (self.runs_programs() && self.is_started_process(host))
+    }
+
+    pub(super) fn start_program(&self, host: u32, program: Program) {
+        // The program's own tasks and sockets are no leaks of its node.
+        self.engine.with(|state| state.host_state(host).is_shared = true);
+        self.spawn(host, async move { Post::ProgramFailed(program(host).await) });
+    }
+
+    /// Ends the program on `host`, which has no node that could leave or shut down first. Returns
+    /// whether one ran.
+    pub(super) fn end_program(&mut self, host: u32) -> bool {
+        let was_running = self.has_process(host);
+        if was_running {
+            self.exit(host);
+            self.sites[host as usize].is_starting = false;
+            self.trace(host, || RecordKind::Stop { why: "shut down".into() });
+        }
+        was_running
+    }
+
+    /// Fails with the `error` of a program, unless the test has ended its node during the start.
+    pub(super) fn take_program_failure(&self, host: u32, error: &str) -> Check {
+        let site = &self.sites[host as usize];
+        let is_ending = site.exits || site.process.as_ref().is_some_and(|it| it.is_ending);
+        ensure(is_ending, "start", || format!("the program on host {host} fails: {error}"))
+    }
+
+    /// Puts the members that the last poll on `host` has started under the oracles.
+    pub(super) fn take_started_members(&mut self, host: u32) -> Check {
+        let members = std::mem::take(&mut self.engine.inner().state().started_members);
+        // The power may have failed during that poll.
+        for member in members {
+            if self.has_process(host) {
+                self.take_started_member(host, member)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn take_started_member(&mut self, host: u32, member: StartedMember) -> Check {
+        let StartedMember { node, watch, cluster, drift_max, .. } = member;
+        self.observe_node(host)?;
+        self.stop_if_left(host);
+        ensure(self.node(host).is_none_or(|old| old.runtime().has_ended()), "start", || {
+            format!(
+                "the program on host {host} starts a second node while its first one runs: give \
+                 each member a host of its own"
+            )
+        })?;
+        let first = self.cluster_name.get_or_insert_with(|| cluster.clone());
+        ensure(*first == cluster, "start", || {
+            format!(
+                "the program on host {host} names its cluster {cluster:?}, and an earlier one \
+                 {first:?}: a world has one cluster"
+            )
+        })?;
+        if self.other_host_with(node.id(), host).is_some() {
+            self.oracles.views.identities.add_duplicate(node.id());
+        }
+        self.oracles.views.set_id(host, node.id());
+        self.drift_max = self.drift_max.max(drift_max);
+        let own = node.members().local().clone();
+        self.record(|| format!("node {host} is the member {own}"));
+        let name = if own.name().is_empty() { own.id.to_string() } else { own.name().to_owned() };
+        self.sites[host as usize].member_name = Some(name);
+        self.record_start(host, &node);
+        self.adopt(host, node, watch);
+        Ok(())
+    }
+
+    /// Names two hosts whose nodes have the same id, if there are any.
+    pub(super) fn describe_twins(&self) -> Option<String> {
+        (0..self.hosts()).find_map(|host| {
+            let id = self.node(host).filter(|node| !node.is_leaving())?.id();
+            let other = self.other_host_with(id, host).filter(|other| self.is_well(*other))?;
+            Some(format!("nodes {host} and {other} both have the id {id}"))
+        })
+    }
+
+    fn other_host_with(&self, id: NodeId, host: u32) -> Option<u32> {
+        let has_id = |other| self.node(other).is_some_and(|node| node.id() == id);
+        (0..self.hosts()).find(|&other| other != host && has_id(other))
+    }
+
+    /// Returns the label of each host in a timeline, with the newest id that its program chose.
+    pub(crate) fn lanes(&self) -> Vec<String> {
+        let lanes = self.sites.iter().enumerate().map(|(host, site)| match &site.member_name {
+            Some(name) => format!("node {host}: {name}"),
+            None => format!("node {host}"),
+        });
+        lanes.collect()
+    }
+}
