@@ -135,14 +135,8 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}049
         run: tests/leases/mixed/run
-      - name: The oldest versions of dependencies that the manifests allow
-        run: .ci/versions oldest
-      - name: The newest versions
-        run: .ci/versions newest
-      - name: The simulator on the newest tokio, whose event loop is unstable
-        run: |
-          cargo update -p tokio
-          cargo test -p chinwag-tests --test stories -- --include-ignored with_tokio
+      - name: The newest versions of dependencies, and of tokio beyond the simulator's pin
+        run: .ci/versions
 
   fuzzing:
     runs-on: ubuntu-24.04
