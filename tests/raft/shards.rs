@@ -1,5 +1,6 @@
 //! Numbered groups of one state machine.
 
+mod loading;
 mod many;
 mod moves;
 

@@ -94,6 +94,8 @@ impl Queue {
     /// Has no type parameter and hides its future, so that only this crate compiles openraft.
     #[inline(never)]
     fn start_boxed(node: Node, log: RedbLog, store: StoreExtension) -> Starting {
+        // The node must not be ready before every extension has added its own condition.
+        node.condition("queue");
         Box::pin(async move { Self::assemble(&node, log, store).await })
     }
 

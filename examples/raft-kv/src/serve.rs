@@ -51,6 +51,8 @@ impl Serve {
             builder = builder.metadata_entry(SHARDS_KEY, &count.to_string());
         }
         let node = builder.seeds(self.seed).start().await?;
+        // The node must not be ready before every replica has added its own condition.
+        let loading = node.condition("loading");
         // This example has no secret, so any caller can read all keys and change the voters anyway.
         node.add_extension(Admin::Open).await?;
 
@@ -63,7 +65,8 @@ impl Serve {
         if started.iter().all(Result::is_err) {
             return started.swap_remove(0).map(drop);
         }
-        let (mut groups, mut backups) = (Vec::new(), BTreeMap::new());
+        let mut groups = Vec::new();
+        let mut backups = BTreeMap::new();
         for ((shard, file), started) in files.into_iter().zip(started) {
             match started {
                 Ok(kv) => {
@@ -80,6 +83,7 @@ impl Serve {
             }
         }
         node.add_service(Backups(backups))?;
+        loading.remove();
         println!("{}", node.local_addr());
         Err(join_all(groups.iter().map(Replicated::stopped)).await.swap_remove(0).into())
     }

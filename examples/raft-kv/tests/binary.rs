@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use chinwag::Codec;
 use chinwag::codec::CborCodec;
@@ -182,6 +183,34 @@ fn a_shard_moves_to_another_node_with_only_its_keys() {
     let again = ["serve", "4", "127.0.0.1:0", "--data", &file("kv.4"), "--shards", "8"];
     refuses(&again, "made with `--shards 4`");
     refuses(&again[..5], "needs `--shards`");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_restarted_node_is_unready_until_all_its_shards_have_loaded() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut replicas = serve(&["1", "2", "3"], folder.path(), &["--shards", "4"]);
+    put(&replicas[0].1, "colour", "green");
+    replicas.pop();
+    let guest = Guest::builder([replicas[0].1.clone()]).cluster("raft-kv");
+    let guest = guest.connect().await.expect("connected");
+    let mut command = Command::new(PROGRAM);
+    command.args(["serve", "3", "127.0.0.1:0", "--shards", "4", "--seed", &replicas[0].1]);
+    command.arg("--data").arg(folder.path().join("kv.3")).stdout(Stdio::null());
+    let _restarted = KillOnDrop::spawn(&mut command);
+    let first_ready = async {
+        loop {
+            if let Ok(status) = guest.client::<Administration>(3).call(&GetStatus).await
+                && status.conditions.iter().all(|it| it.reason.is_none())
+            {
+                return status;
+            }
+            guest.runtime().sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let status = guest.runtime().timeout(Duration::from_secs(120), first_ready).await;
+    let status = status.expect("it becomes ready");
+    assert_eq!(status.parts.iter().filter(|it| it.version.1 > 0).count(), 4);
 }
 
 #[tokio::test]

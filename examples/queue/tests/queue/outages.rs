@@ -201,6 +201,20 @@ fn without_the_majority_of_raft_limits_and_workers_are_still_served() {
 
 #[test]
 #[ignore = "slow"]
+fn a_restarted_node_is_unready_until_its_replica_has_loaded() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::start(&world, 3).await;
+        world.now_goes_wrong().lasting(secs(10)).disk(0, DiskFault::Slow(millis(100)));
+        world.restart(0).await;
+        let node = world.node(0).expect("it runs");
+        node.ready(secs(60)).await.expect("it is back");
+        assert!(node.stats().conditions.iter().any(|it| it.name == "raft queue.jobs"));
+        cluster.assert_serves().await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_election_fails_no_call_and_moves_no_slot() {
     check(0..1, |world| async move {
         let cluster = Cluster::start(&world, 3).await;
