@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod jobs;
+mod start;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use futures_lite::future::{Boxed, or};
 use tokio::sync::Mutex;
 
 use crate::jobs::{Command, Jobs};
+pub use crate::start::{NodeSettings, start};
 
 /// Any error of the start.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -116,7 +118,8 @@ impl Queue {
             store,
             leases,
         });
-        let (mut changes, own) = (queue.topics.subscribe::<()>("limits").await?, queue.clone());
+        let mut changes = queue.topics.subscribe::<()>("limits").await?;
+        let own = queue.clone();
         node.spawn(async move {
             // A gap may hide a change, so it clears the cache too.
             while changes.next().await.is_some() {

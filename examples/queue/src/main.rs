@@ -4,12 +4,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chinwag_admin::Admin;
 use chinwag_openraft::RedbLog;
 use chinwag_store::RedbStorage;
-use chinwag_tokio::{Nearest, Node, OPENMETRICS_END, OPENMETRICS_TYPE, Secret};
+use chinwag_tokio::{Node, OPENMETRICS_END, OPENMETRICS_TYPE, Secret};
 use clap::Parser;
-use queue::{Error, Queue};
+use queue::{Error, NodeSettings};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal;
@@ -67,12 +66,11 @@ async fn main() -> Result<(), Error> {
     let log = RedbLog::open(data.join("jobs")).await?;
     let disk = RedbStorage::open(data.join("limits")).await?;
     let listener = TcpListener::bind(http).await?;
-    let builder = Node::builder(id, listen).cluster("queue").seeds([seeds]).selector(Nearest);
-    let node = builder.secret(Secret::from_file(secret_file)?).start().await?;
-    node.condition("queue"); // it waits until the extensions have added their own conditions
-    node.add_extension(Admin::default()).await?; // for the tool `chinwag`
+    let secret = Secret::from_file(secret_file)?;
+    let settings = NodeSettings { id, listen, seeds, secret };
+    let (node, starting) = queue::start(settings, log, disk).await?;
     let serve = async {
-        Queue::start(&node, log, disk).await?;
+        starting.await?;
         std::future::pending().await
     };
     tokio::spawn(serve_http(listener, node.clone()));
@@ -99,7 +97,8 @@ async fn serve_http(listener: TcpListener, node: Node) {
 async fn answer(mut stream: TcpStream, node: Node) -> std::io::Result<()> {
     let (mut request, mut page) = ([0; 4096], String::new());
     let len = stream.read(&mut request).await?;
-    let (health, readiness) = (node.health(), node.readiness());
+    let health = node.health();
+    let readiness = node.readiness();
     let status = |is_ok| if is_ok { "200 OK" } else { "503 Service Unavailable" };
     let (status, kind, body) = match request[..len].split(|byte| *byte == b' ').nth(1) {
         Some(b"/live") => (status(health.is_live()), "text/plain", format!("{health}\n")),
