@@ -331,7 +331,7 @@ impl<'a> StoryRun<'a> {
                 std::mem::take(&mut orders.shut_down),
             )
         });
-        shut_down.into_iter().for_each(|host| self.cluster.shut_down(host));
+        shut_down.into_iter().try_for_each(|host| self.cluster.shut_down(host))?;
         for fault in faults {
             let hosts = self.cluster.setup.nodes;
             let (from, to) = fault.timed.fault.sides();

@@ -105,6 +105,8 @@ struct Operated {
     started_in: Option<u32>,
     /// Whether the node has left or shut down on command, so that its process exits.
     exits: bool,
+    /// The node that has left by itself in the last process, until the test shuts it down.
+    left_node: Option<Node>,
     port_offset: u16,
     /// The number of the fault that ended the process. The process restarts when that fault ends.
     crashed_by: Option<usize>,
@@ -325,6 +327,7 @@ impl Cluster {
         let site = &mut self.sites[host as usize];
         site.started_in = Some(process);
         site.exits = false;
+        site.left_node = None;
         site.crashed_without_node_by = None;
         self.engine.start(host);
         #[cfg(feature = "lab")]

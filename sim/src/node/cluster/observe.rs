@@ -54,6 +54,7 @@ impl Cluster {
         let process = self.sites[host as usize].process.as_ref();
         let has_left = process.is_some_and(|it| !it.is_ending && simulated::has_left(&it.node));
         if has_left {
+            self.sites[host as usize].left_node = self.node(host).cloned();
             self.stopped(host, Truth::Left, "left");
         }
         has_left

@@ -45,8 +45,8 @@ impl Cluster {
     /// Puts the members that the last poll on `host` has started under the oracles.
     pub(super) fn take_started_members(&mut self, host: u32) -> Check {
         let members = std::mem::take(&mut self.engine.inner().state().started_members);
-        // The power may have failed during that poll.
         for member in members {
+            // The power may have failed during that poll.
             if self.has_process(host) {
                 self.take_started_member(host, member)?;
             }

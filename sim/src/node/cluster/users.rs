@@ -1,5 +1,8 @@
 //! Simulated user commands to nodes: leave, set metadata, broadcast and shut down.
 
+use std::pin::pin;
+use std::task::{Context, Waker};
+
 use chinwag::Metadata;
 
 use super::{Cluster, Post};
@@ -60,10 +63,9 @@ impl Cluster {
 
     /// Begins to shut down the node on `host`. The check for leaked tasks and sockets follows
     /// later.
-    pub(crate) fn shut_down(&mut self, host: u32) {
+    pub(crate) fn shut_down(&mut self, host: u32) -> Check {
         let Some(process) = &mut self.sites[host as usize].process else {
-            self.end_program(host);
-            return;
+            return self.shut_down_without_node(host);
         };
         process.is_ending = true;
         let node = process.node.clone();
@@ -71,6 +73,19 @@ impl Cluster {
             node.shutdown().await;
             Post::ShutDown
         });
+        Ok(())
+    }
+
+    /// Ends a program without a node, or the process of a node that has left by itself.
+    fn shut_down_without_node(&mut self, host: u32) -> Check {
+        self.end_program(host);
+        let Some(node) = self.sites[host as usize].left_node.take() else { return Ok(()) };
+        // Tasks that are still ending are no leaks.
+        if pin!(node.shutdown()).poll(&mut Context::from_waker(Waker::noop())).is_ready() {
+            self.nothing_is_left(host)?;
+        }
+        self.exit(host);
+        Ok(())
     }
 
     /// Fails if `host` still has a task or a socket. Skips the check if a test has taken the host's

@@ -236,3 +236,22 @@ fn tasks_that_call_each_other_repeat_under_swarms() {
         answers
     });
 }
+
+#[test]
+fn a_shutdown_ends_the_process_of_a_node_that_has_left_by_itself() {
+    chinwag_sim::check(0..1, |world| async move {
+        world.use_tokio().await;
+        let nodes = world.cluster(2, nothing).await;
+        let (sender, dropped) = oneshot::channel::<()>();
+        let hold = async move {
+            let _sender = sender;
+            pending::<()>().await;
+        };
+        on(&nodes[1], async { drop(tokio::spawn(hold)) }).await;
+        nodes[1].leave().await.expect("it leaves");
+        nodes[1].shutdown().await;
+        assert!(world.node(1).is_none());
+        world.shut_down(1).await;
+        assert!(dropped.await.is_err());
+    });
+}
