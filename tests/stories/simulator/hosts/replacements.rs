@@ -13,7 +13,7 @@ fn a_node_that_has_left_by_itself_is_started_again() {
     check(0..2, |world| async move {
         let nodes = world.cluster(3, nothing).await;
         nodes[1].leave().await.expect("it leaves");
-        if world.seed() % 2 == 0 {
+        if world.seed().is_multiple_of(2) {
             nodes[1].shutdown().await;
         }
         assert!(world.start(1).await.epoch() > nodes[1].epoch());
@@ -28,7 +28,7 @@ fn hosts_are_replaced_one_by_one_beyond_the_last_seed() {
         world.spare_hosts(10);
         world.cluster(3, nothing).await;
         for old in 0..10 {
-            if world.seed() % 2 == 0 {
+            if world.seed().is_multiple_of(2) {
                 world.start(old + 3).await;
             }
             world.shut_down(old).await;

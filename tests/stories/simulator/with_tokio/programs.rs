@@ -115,7 +115,7 @@ fn a_program_restarts_its_node_and_ends_it_by_a_drop() {
 #[ignore = "slow"]
 fn programs_with_old_or_new_ids_pass_the_oracles_in_swarms() {
     check(seeds!(quick: 4, whole: 24), |world| async move {
-        let keeps_ids = world.seed() % 2 == 0;
+        let keeps_ids = world.seed().is_multiple_of(2);
         let next_id = AtomicU64::new(1_000);
         let id_of = move |host| match keeps_ids {
             true => 3 - u64::from(host),
