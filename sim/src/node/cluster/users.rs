@@ -1,5 +1,8 @@
 //! Simulated user commands to nodes: leave, set metadata, broadcast and shut down.
 
+use std::pin::pin;
+use std::task::{Context, Waker};
+
 use chinwag::Metadata;
 
 use super::{Cluster, Post};
@@ -12,12 +15,18 @@ impl Cluster {
     pub(super) fn command(&mut self, number: usize) {
         let fault = self.plan.faults[number].fault.clone();
         let Some(host) = fault.node() else { return };
-        let Some(process) = &mut self.sites[host as usize].process else { return };
+        let Some(process) = &mut self.sites[host as usize].process else {
+            if matches!(fault, Fault::Leave(_)) && self.end_program(host) {
+                self.restart_after(host, number);
+            }
+            return;
+        };
         let node = process.node.clone();
         self.engine.with(|state| state.network.count_fault(fault.family()));
         match fault {
             Fault::Leave(_) => {
                 process.has_left = true;
+                process.is_ending = true;
                 #[cfg(feature = "lab")]
                 self.ledger.leaves(host, Some(self.engine.now()));
                 if self.has(host, Defect::HangsUp) {
@@ -54,14 +63,29 @@ impl Cluster {
 
     /// Begins to shut down the node on `host`. The check for leaked tasks and sockets follows
     /// later.
-    pub(crate) fn shut_down(&mut self, host: u32) {
-        let Some(process) = &mut self.sites[host as usize].process else { return };
+    pub(crate) fn shut_down(&mut self, host: u32) -> Check {
+        let Some(process) = &mut self.sites[host as usize].process else {
+            return self.shut_down_without_node(host);
+        };
         process.is_ending = true;
         let node = process.node.clone();
         self.spawn(host, async move {
             node.shutdown().await;
             Post::ShutDown
         });
+        Ok(())
+    }
+
+    /// Ends a program without a node, or the process of a node that has left by itself.
+    fn shut_down_without_node(&mut self, host: u32) -> Check {
+        self.end_program(host);
+        let Some(node) = self.sites[host as usize].left_node.take() else { return Ok(()) };
+        // Tasks that are still ending are no leaks.
+        if pin!(node.shutdown()).poll(&mut Context::from_waker(Waker::noop())).is_ready() {
+            self.nothing_is_left(host)?;
+        }
+        self.exit(host);
+        Ok(())
     }
 
     /// Fails if `host` still has a task or a socket. Skips the check if a test has taken the host's
@@ -70,7 +94,8 @@ impl Cluster {
         if self.engine.with(|state| state.host_state(host).is_shared) {
             return Ok(());
         }
-        let (tasks, sockets) = (self.engine.tasks_of(host), self.engine.sockets_of(host));
+        let tasks = self.engine.tasks_of(host);
+        let sockets = self.engine.sockets_of(host);
         ensure((tasks, sockets) == (0, 0), "leaks", || {
             let names = self.engine.with(|state| state.tasks.names_of(host)).join(" ");
             format!(
