@@ -95,6 +95,8 @@ enum Size {
     /// The nodes use `Config::wan`, so a successor starts long before a death is seen. The operator
     /// replaces dead hosts whenever it can.
     Wan,
+    /// The operator cuts off a new replica that takes writes, whenever it can.
+    NewWriters,
 }
 
 struct Operator {
@@ -171,6 +173,7 @@ impl Operator {
         let preferred: &[Change] = match self.size {
             Size::TwoSites => &[Change::StopSite],
             Size::Wan => &[Change::RepeatedDeaths, Change::ReplaceHost, Change::RestartAll],
+            Size::NewWriters => &[Change::InterruptedJoin],
             Size::Usual | Size::Small => &[],
         };
         let preferred = preferred.iter().copied().find(|it| changes.contains(it));
@@ -337,6 +340,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         Size::Usual => [3, 5, 4, 3, 7][(world.seed() % 5) as usize],
         Size::Small => [1, 3, 2, 1][(world.seed() % 4) as usize],
         Size::TwoSites => 4,
+        Size::NewWriters => 3,
         Size::Wan => [3, 3, 5][(world.seed() / 3 % 3) as usize],
     };
     let two_sites = |host| ["east", "west"][host as usize % 2];
@@ -476,6 +480,15 @@ fn a_site_that_stops_leaves_the_other_a_majority() {
         seeds!(quick: 2, whole: 3),
         |world| async move { run(&world, Size::TwoSites, met).await },
     );
+    let met = met.lock().expect("whole");
+    assert!(met.judged > 0, "{met:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn new_replicas_that_write_while_they_are_cut_off_undo_no_delete() {
+    let met = &Mutex::default();
+    check(0..1, |world| async move { run(&world, Size::NewWriters, met).await });
     let met = met.lock().expect("whole");
     assert!(met.judged > 0, "{met:?}");
 }

@@ -10,7 +10,7 @@ use chinwag::Consistency::{All, None as Local, One, Quorum};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::ReplicaState::{Away, Joining, Left, Ready, Removed};
-use chinwag_store::{StoreExtension, Version};
+use chinwag_store::{StoreExtension, Version, WriteError};
 use futures_lite::future::poll_once;
 
 use crate::cluster::id;
@@ -311,6 +311,44 @@ fn a_failed_write_of_a_new_replica_undoes_no_later_delete() {
         deployment.ready([3]).await;
         let found = deployment.keyspace(0).get("later", All).await.expect("all are there");
         assert_eq!(found, None, "a deleted key returns");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_copying_replica_that_is_cut_off_stores_no_write_below_quorum() {
+    for (level, restarts) in [(Local, false), (One, false), (Local, true)] {
+        check(0..1, |world| async move {
+            let deployment = with_a_copying_replica(&world).await;
+            deployment.split(&[3], secs(100));
+            world.run_for(millis(1)).await;
+            if restarts {
+                deployment.down([3], End::Crash).await;
+                deployment.up([3]).await;
+                world.run_for(secs(1)).await;
+            }
+            let written = deployment.keyspace(3).put("later", "x", level).await;
+            world.run_for(secs(10)).await;
+            assert!(purges(&deployment, 0).await);
+            world.run_for(secs(90)).await;
+            deployment.ready([3]).await;
+            let found = deployment.keyspace(0).get("later", All).await.expect("all are there");
+            assert_eq!(found, None, "a deleted key returns");
+            assert!(matches!(written, Err(WriteError::Select(_))), "{written:?}");
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_copying_replica_that_a_voter_knows_goes_on_writing_while_it_is_cut_off() {
+    check(0..1, |world| async move {
+        let deployment = with_a_copying_replica(&world).await;
+        deployment.keyspace(3).put("first", "x", Local).await.expect("a voter is reachable");
+        deployment.split(&[3], MINUTE);
+        deployment.sees(3, 0).await;
+        deployment.keyspace(3).put("later", "x", Local).await.expect("local");
+        assert!(!purges(&deployment, 0).await);
     });
 }
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use chinwag::NodeId;
+use chinwag::{Consistency, NodeId};
 use chinwag_sim::secs;
-use chinwag_store::Store;
+use chinwag_store::{ReplicaState, Store};
 use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
@@ -12,7 +12,7 @@ use super::super::cluster::contents;
 use super::super::deployment::{End, id_of};
 use super::deaths::DEATHS;
 use super::sites::host_of;
-use super::{HOSTS, LONG, Operator, REPLICAS_MAX};
+use super::{HOSTS, LONG, Operator, REPLICAS_MAX, Size};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Change {
@@ -30,7 +30,7 @@ pub(super) enum Change {
     ReplaceHost,
     /// Several hosts are replaced in turn, and none is forgotten.
     RepeatedDeaths,
-    /// A new replica dies while it joins, and returns later.
+    /// A new replica dies or is cut off while it joins, and returns later.
     InterruptedJoin,
     /// All disks move to nodes with new ids, and the old ids are forgotten.
     NewIds,
@@ -114,6 +114,9 @@ impl Operator {
             Change::EmptyDisk => self.empty_disk(end).await,
             Change::ReplaceHost => self.replace_host(self.some(1)[0]).await,
             Change::RepeatedDeaths => self.lose_hosts_repeatedly().await,
+            Change::InterruptedJoin if end != End::Crash || self.size == Size::NewWriters => {
+                self.cut_off_new_writer().await;
+            }
             Change::InterruptedJoin => self.interrupt_join().await,
             Change::NewIds => self.change_ids().await,
             Change::LoseMajority => {
@@ -146,6 +149,43 @@ impl Operator {
         self.deployment.split(&hosts, time);
         self.add(count).await;
         self.deployment.world.run_for(time).await;
+    }
+
+    /// Cuts a new replica off once it has met the store. It takes a put below `Quorum`, and a voter
+    /// deletes that key soon enough to purge the tombstone before the replica is back.
+    async fn cut_off_new_writer(&self) {
+        let deployment = &self.deployment;
+        let voter = self.some(1)[0];
+        let host = self.unused.get();
+        // A write of the users would make the replica known to the voters first.
+        self.are_users_paused.set(true);
+        self.site_users.note_disorder();
+        self.add(1).await;
+        let has_met = || deployment.state(host, voter) == Some(ReplicaState::Ready);
+        let deadline = deployment.world.now() + secs(5);
+        while !has_met() && deployment.world.now() < deadline {
+            self.pause(&[2]).await;
+        }
+        self.pause(&[0, 5, 20, 100]).await;
+        self.are_users_paused.set(false);
+        if !has_met() {
+            return;
+        }
+        let key = u64::from(host) << 32;
+        let level = self.draw(&[Consistency::None, Consistency::One]);
+        self.note(&format!("{host} is cut off, and puts {key} at {level:?}"));
+        deployment.split(&[host], secs(30));
+        let keyspace = deployment.keyspace(host);
+        let put = async move { _ = keyspace.put(key, "cut off", level).await };
+        deployment.world.node(host).expect("it runs").spawn(put);
+        self.pause(&[5_000]).await;
+        if deployment.running(voter).is_some() {
+            let keyspace = deployment.keyspace(voter);
+            let users = self.users.clone();
+            let delete = async move { _ = users.write(&keyspace, (key, voter, 0), true).await };
+            deployment.world.node(voter).expect("it runs").spawn(delete);
+        }
+        self.pause(&[25_000]).await;
     }
 
     /// Stops and forgets `count` replicas, each after the one before it is removed.

@@ -65,7 +65,8 @@ pub enum IsKept {
 pub enum WriteError {
     /// The write exceeds a limit.
     Limit(LimitError),
-    /// Fewer replicas are available than the consistency level needs.
+    /// Fewer replicas are available than the consistency level needs. At any level, the first write
+    /// of a replica that is new to an existing store also needs one voter.
     /// [`Store::missing`](crate::Store::missing) names the absent ones.
     Select(SelectError),
     /// One of the keys already has the greatest possible timestamp, so it cannot be written again

@@ -152,7 +152,8 @@ impl<'a> Census<'a> {
         let Some(peer) = self.peer(id) else { return self.state.ledger.standing(id).is_removed() };
         // If the rosters differ, the recorded storage may be outdated, so a mismatch proves
         // nothing.
-        let (roster, holder) = (self.roster(), peer.heard.and_then(|heard| heard.badge.holder));
+        let roster = self.roster();
+        let holder = peer.heard.and_then(|heard| heard.badge.holder);
         holder.is_some_and(|it| it.roster == roster.id() && !roster.seats(id, it.storage))
     }
 
@@ -195,9 +196,20 @@ impl<'a> Census<'a> {
         !self.roster().exists() && !knows_others() && !needs_others
     }
 
+    /// Returns whether this joining replica knows of a store with voters, even if their roster has
+    /// not arrived yet. Releases 0.1.1 and 0.1.2 have no voters.
+    pub(crate) fn has_met_store(&self) -> bool {
+        if self.roster().exists() {
+            return true;
+        }
+        let sees_voter = self.peers.iter().any(|peer| !peer.is_joining());
+        !self.has_old_peers() && (sees_voter || !self.absent_members().is_empty())
+    }
+
     /// Returns the state of every other replica that is known.
     pub(crate) fn states(&self) -> BTreeMap<NodeId, ReplicaState> {
-        let (roster, ledger) = (self.roster(), &self.state.ledger);
+        let roster = self.roster();
+        let ledger = &self.state.ledger;
         let state = |id: NodeId| match self.peer(id) {
             Some(peer) if self.votes(peer) => ReplicaState::Ready,
             Some(peer) if !roster.exists() && !peer.is_joining() => ReplicaState::Ready,
@@ -261,7 +273,8 @@ impl<'a> Census<'a> {
     /// replicas. The local replica becomes joining if it has missed a purge. `leavers` are the
     /// members that have left, each with whether it ran an earlier release.
     pub(crate) fn reviewed(&self, wall: WallTime, leavers: &[(NodeId, bool)]) -> State {
-        let (mut state, roster) = (self.state.clone(), self.roster());
+        let mut state = self.state.clone();
+        let roster = self.roster();
         // New replicas without a roster do not record each other, so none waits for another later.
         let owes = |peer: &Peer<'_>| {
             roster.exists() || !self.state.join.is_joining || peer.is_old || peer.has_store()

@@ -50,6 +50,8 @@ pub(crate) struct Shared {
     /// Whether a write has needed a roster. Until then, a new, empty replica that is alone creates
     /// none.
     is_roster_wanted: AtomicBool,
+    /// The replica's latest term that a voter is known to hold, or 0.
+    announced_term: AtomicU64,
 }
 
 impl Shared {
@@ -71,6 +73,7 @@ impl Shared {
             commands: AtomicU64::new(0),
             is_sealed: AtomicBool::new(false),
             is_roster_wanted: AtomicBool::new(false),
+            announced_term: AtomicU64::new(0),
         }
     }
 
@@ -105,6 +108,16 @@ impl Shared {
         self.is_roster_wanted.load(Ordering::Relaxed)
     }
 
+    /// Returns whether purges are known to wait for this replica. That stays so for the rest of its
+    /// term, also when no voter is live any more.
+    pub(crate) fn is_announced(&self, census: &Census<'_>) -> bool {
+        let term = census.state.own_record().term;
+        if census.is_announced() {
+            self.announced_term.fetch_max(term, Ordering::Relaxed);
+        }
+        self.announced_term.load(Ordering::Relaxed) >= term
+    }
+
     /// Plans which replicas a read or write at `level` asks. Shortly after the start, or while the
     /// roster is about to change, waits up to `until` for enough replicas instead of failing
     /// (PROTOCOL.md §6.3.8).
@@ -114,7 +127,8 @@ impl Shared {
         (level, access): (Consistency, Access),
         until: Instant,
     ) -> Result<Plan, SelectError> {
-        let (replica, counts) = (&self.replica, Counted::of(level) != Counted::Copies);
+        let replica = &self.replica;
+        let counts = Counted::of(level) != Counted::Copies;
         // The waits are boxed: they are rare, and would enlarge the future of every read and write.
         let is_unsure = counts && self.is_starting(node.now().mono) && self.is_unsure(level);
         if is_unsure {

@@ -13,6 +13,7 @@ use crate::replica::Failure;
 use crate::replica::error::{LimitError, TooFew, WriteError};
 use crate::replica::wire::{ArchivedReplicateReply, Doc, FreshnessClaim, Replicate, Ticket};
 use crate::roster::badge::Badge;
+use crate::roster::census::Census;
 use crate::roster::count::Counted;
 use crate::storage::any::StorageError;
 use crate::sync::gather::gather;
@@ -75,7 +76,8 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Written, WriteError> {
         check(&values)?;
-        let (shared, node) = (&self.shared, self.shared.replica.node_for_user().await?);
+        let shared = &self.shared;
+        let node = self.shared.replica.node_for_user().await?;
         // Select the replicas before writing, so that an error for too few replicas has no effect.
         let until = node.now().mono + shared.config.timeout;
         let plan = shared.plan(&node, (level, Access::Write), until);
@@ -97,8 +99,12 @@ impl Keyspace {
         values: Vec<(Key, Option<Bytes>)>,
         level: Consistency,
     ) -> Option<Vec<Result<Written, WriteError>>> {
-        let (shared, count) = (&self.shared, values.len());
-        let node = shared.replica.node().ok().filter(|_| shared.replica.has_room_for_batch())?;
+        let shared = &self.shared;
+        let count = values.len();
+        let node = shared.replica.node().ok()?;
+        if !shared.replica.has_room_for_batch() {
+            return None;
+        }
         let until = node.now().mono + shared.config.timeout;
         let plan = shared.plan(&node, (level, Access::Write), until).now_or_never()?;
         let plan = plan.ok().filter(|it| !self.must_announce(it))?;
@@ -126,10 +132,12 @@ impl Keyspace {
         if !may_differ {
             return Some(stored.documents.iter().map(share).collect());
         }
-        let (stored, plan, share) = (&stored, &plan, &share);
+        let stored = &stored;
+        let plan = &plan;
+        let share = &share;
         let alone = |at: usize| async move {
-            let (sending, mut rest) =
-                (stored.sending(self, &stored.documents[at..=at]), Rest::new(self.clone(), &[]));
+            let sending = stored.sending(self, &stored.documents[at..=at]);
+            let mut rest = Rest::new(self.clone(), &[]);
             sending
                 .finish(level, plan.clone(), &mut rest)
                 .await
@@ -139,18 +147,25 @@ impl Keyspace {
     }
 
     fn must_announce(&self, plan: &Plan) -> bool {
-        plan.counted != Counted::Copies
-            && plan.state.join.is_joining
-            && self.shared.replica.census(|it| !it.is_announced()).unwrap_or(false)
+        if !plan.state.join.is_joining {
+            return false;
+        }
+        let must_wait = |census: &Census<'_>| {
+            // A replica that has met no store knows no voter that it could wait for.
+            let has_voters = plan.counted != Counted::Copies || census.has_met_store();
+            has_voters && !self.shared.is_announced(census)
+        };
+        self.shared.replica.census(must_wait).unwrap_or(false)
     }
 
-    /// Makes the replica a keeper, and waits until a voter knows that. A write that fails could
-    /// otherwise outlive the purge of a later delete (PROTOCOL.md §6.10.1).
+    /// Makes the replica a keeper, and waits until a voter knows that. Its write could otherwise
+    /// outlive the purge of a later delete (PROTOCOL.md §6.10.1).
     async fn announce(&self, until: Instant) -> Result<(), WriteError> {
-        let (shared, replica) = (&self.shared, self.shared.replica.clone());
+        let shared = &self.shared;
+        let replica = self.shared.replica.clone();
         let saved = shared.replica.to_the_end(async move { replica.become_keeper().await });
         shared.replica.unless_stalled(saved).await???;
-        let announced = shared.wait_for(until, |it| it.is_announced().then_some(())).await?;
+        let announced = shared.wait_for(until, |it| shared.is_announced(it).then_some(())).await?;
         announced.ok_or(WriteError::Select(SelectError::NotEnoughNodes { live: 0, required: 1 }))
     }
 
@@ -160,7 +175,8 @@ impl Keyspace {
         node: Node,
         values: Vec<(Key, Option<Bytes>)>,
     ) -> Result<(Stored, Rest), WriteError> {
-        let (shared, replica) = (&self.shared, &self.shared.replica);
+        let shared = &self.shared;
+        let replica = &self.shared.replica;
         let keyspace = self.clone();
         let kept = |documents: &[_]| Rest::new(keyspace, documents);
         let until = node.now().mono + shared.config.timeout;
@@ -208,7 +224,8 @@ impl Sending<'_> {
         plan: Plan,
         rest: &mut Rest,
     ) -> Result<Written, WriteError> {
-        let (shared, replica) = (&self.keyspace.shared, &self.keyspace.shared.replica);
+        let shared = &self.keyspace.shared;
+        let replica = &self.keyspace.shared.replica;
         let Some(version) = self.documents.last().map(|(_, document)| document.version) else {
             // No keys, so nothing to wait for.
             let version = Version { stamp: chinwag::Timestamp::default(), node: replica.me };
@@ -250,7 +267,8 @@ impl Sending<'_> {
         mut written: Written,
         rest: &mut Rest,
     ) -> Result<Written, WriteError> {
-        let (version, answered) = (written.version, written.replicas.len());
+        let version = written.version;
+        let answered = written.replicas.len();
         let few = TooFew { answered, needed: answered + 1, failures: Vec::new() };
         let plan = self.plan(Consistency::Quorum).await;
         let plan = plan.ok_or(WriteError::Replicas { version, few })?;
@@ -265,7 +283,7 @@ impl Sending<'_> {
     async fn plan(&self, level: Consistency) -> Option<Plan> {
         let shared = &self.keyspace.shared;
         let plan = shared.plan(self.node, (level, Access::Write), self.until).await;
-        plan.ok().filter(|_| shared.replica.node().is_ok())
+        if shared.replica.node().is_ok() { plan.ok() } else { None }
     }
 
     /// Sends the write to peers until as many have acknowledged it as `plan` requires, or fails
@@ -277,7 +295,8 @@ impl Sending<'_> {
         rest: &mut Rest,
         version: Version,
     ) -> Result<Written, TooFew> {
-        let (shared, replica) = (&self.keyspace.shared, &self.keyspace.shared.replica);
+        let shared = &self.keyspace.shared;
+        let replica = &self.keyspace.shared.replica;
         // The local copy counts only if the roster (the list of voting replicas) has not changed
         // since the plan was made.
         if plan.is_void(replica) {
@@ -287,8 +306,8 @@ impl Sending<'_> {
                 failures: Vec::new(),
             });
         }
-        let (patience, is_void) =
-            (shared.write_patience.wait(shared.config.timeout), || plan.is_void(replica));
+        let patience = shared.write_patience.wait(shared.config.timeout);
+        let is_void = || plan.is_void(replica);
         let gathered =
             gather(self.node, &plan.quota, patience, is_void, |it| self.send(plan, it)).await;
         replica.counters().replicated += (rest.keys.len() * gathered.answers.len()) as u64;
@@ -309,7 +328,8 @@ impl Sending<'_> {
     /// once.
     async fn send(&self, plan: &Plan, peer: NodeId) -> Result<usize, Status> {
         let Keyspace { shared, name, .. } = self.keyspace;
-        let (replica, begun) = (&shared.replica, self.node.now().mono);
+        let replica = &shared.replica;
+        let begun = self.node.now().mono;
         let client = self.node.client::<StoreService>(peer).until(self.until);
         let documents = self.documents.iter().map(|(key, it)| Doc::new(key, it)).collect();
         let (origin, mut badge) = self.origin;
@@ -326,7 +346,8 @@ impl Sending<'_> {
                     return Ok((newer.to_native() as usize).min(self.documents.len()));
                 }
                 ArchivedReplicateReply::Stale { ref ticket } if !is_again => {
-                    (is_again, badge) = (true, replica.badge());
+                    is_again = true;
+                    badge = replica.badge();
                     message = self.read_again(ticket.check()).await?;
                 }
                 ArchivedReplicateReply::Stale { .. } => {
@@ -356,7 +377,8 @@ impl Sending<'_> {
         let got = self.keyspace.read_local(keys.clone(), replica.config.timeout).await;
         let got = got.map_err(Failure::Storage)?;
         let held: Vec<_> = keys.into_iter().zip(got).collect();
-        let (keyspace, documents) = (self.keyspace.name.to_string(), Doc::all_of(&held));
+        let keyspace = self.keyspace.name.to_string();
+        let documents = Doc::all_of(&held);
         Ok(Replicate { origin, keyspace, documents })
     }
 }
