@@ -3,6 +3,7 @@
 //! The two meet in the node's memory, so neither crate depends on the other, and no caller on the
 //! network reaches a command without passing `Admin`.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::pin::Pin;
@@ -75,19 +76,33 @@ pub struct Backup {
 
 /// The parts of one node, by name.
 #[derive(Default)]
-pub struct Parts(Mutex<BTreeMap<String, Weak<dyn Part>>>);
+pub struct Parts {
+    by_name: Mutex<BTreeMap<String, Weak<dyn Part>>>,
+    shared: Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
+}
 
 impl Parts {
     /// Lists `part` until it is dropped or replaced. `name` is that of its condition.
     pub fn add(&self, name: impl Into<String>, part: &Arc<impl Part + 'static>) {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.by_name);
         all.retain(|_, part| part.strong_count() > 0);
         all.insert(name.into(), Arc::downgrade(part) as _);
     }
 
+    /// Returns the one value of the type `T` that all parts of this node share.
+    pub fn shared<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        let new = Arc::new(T::default());
+        let mut shared = lock(&self.shared);
+        if let Some(found) = shared.iter().find_map(|value| value.clone().downcast().ok()) {
+            return found;
+        }
+        shared.push(new.clone());
+        new
+    }
+
     /// Returns the parts that exist now.
     pub fn all(&self) -> BTreeMap<String, Arc<dyn Part>> {
-        let all = lock(&self.0);
+        let all = lock(&self.by_name);
         all.iter().filter_map(|(name, part)| Some((name.clone(), part.upgrade()?))).collect()
     }
 }

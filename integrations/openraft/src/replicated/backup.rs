@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
+use chinwag::Bytes;
 use chinwag::part::Backup;
 use futures_lite::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::LogIdOptionExt;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::bridge::stored;
 use super::catch_up::applied;
@@ -19,6 +22,9 @@ use super::wire::{Ids, Position, Standing};
 use super::{Replicated, TARGET};
 use crate::log::{Files, Mark, encode};
 
+/// The time that a backup waits for the node's earlier ones, whose disk or reader may hang.
+const TURN_TIMEOUT: Duration = Duration::from_secs(600);
+
 impl<S: StateMachine> Replicated<S> {
     /// Writes the state of this node's replica to the new file `path`, and returns the index of the
     /// last entry in it. Only [`recover`](Self::recover) accepts the file. On Unix it has the mode
@@ -27,6 +33,9 @@ impl<S: StateMachine> Replicated<S> {
     /// If the replica reaches a leader and its majority, the backup has every write that ended
     /// before this call. Otherwise it has all that the answering replicas know as committed, which
     /// may be less, and a warning is logged. So it needs no majority.
+    ///
+    /// A backup copies the state in memory. So the backups of one node take turns, also those of
+    /// different groups.
     ///
     /// # Errors
     /// See [`BackupError`]. It looks for a leader for two election timeouts, or up to eight if
@@ -39,35 +48,79 @@ impl<S: StateMachine> Replicated<S> {
     pub(super) async fn backup_to(&self, path: Option<PathBuf>) -> Result<Backup, BackupError> {
         let replica = self.router.local().ok_or(BackupError::NoReplica)?;
         let member = replica.member.get().ok_or(BackupError::NoReplica)?;
-        let (log, runtime) = (&replica.shared.log, member.node.runtime());
+        let runtime = member.node.runtime();
         let survey = Survey::until_leader(&replica, member).await;
-        if let Some(leader) = survey.foreign_leader.filter(|_| !survey.has_leader()) {
+        if !survey.has_leader()
+            && let Some(leader) = survey.foreign_leader
+        {
             return Err(BackupError::OtherGroup { leader });
         }
         check(&replica, member, &survey.answers).await?;
 
-        let copy = member.raft.with_state_machine(|it| Box::pin(std::future::ready(it.copy())));
-        let mut copy = runtime.scope(copy).await.map_err(|_| BackupError::NoReplica)?;
-        let (last, data) = (last_of::<S>(&copy.meta)?, copy.encode().await?);
-        let marks = vec![
-            (Mark::Backup, encode(&true)?),
-            (Mark::Owner, owner(replica.shared.name, runtime.id())?),
-            (Mark::Purged, encode(&last)?),
-        ];
-        let (snapshot, mut backup) = (stored::<S>(&copy.meta, data)?, Backup::default());
-        (backup.index, backup.is_confirmed) = (last.index, survey.has_leader());
-        match path {
-            Some(path) => Files::of(log).create(path, marks, snapshot).await?,
-            None => backup.file = log.image(marks, snapshot).await?,
-        }
+        let lock = member.node.upgrade().map(|node| node.parts().shared::<Mutex<Turn>>());
+        let turn = lock.ok_or(BackupError::NoReplica)?.lock_owned();
+        let turn = match runtime.timeout(TURN_TIMEOUT, turn).await {
+            Ok(turn) => turn,
+            Err(_) if runtime.has_ended() => return Err(BackupError::NoReplica),
+            Err(_) => return Err(BackupError::Busy),
+        };
+        // Work on a blocking thread cannot be cancelled, so a task holds the turn until it ends.
+        let written = runtime.spawn(write(replica.clone(), path, turn));
+        let mut backup = written.await.map_err(|_| BackupError::NoReplica)??;
+        backup.is_confirmed = survey.has_leader();
         if !backup.is_confirmed {
             tracing::warn!(
-                target: TARGET, group = S::NAME, shard = member.shard, index = last.index,
+                target: TARGET, group = S::NAME, shard = member.shard, index = backup.index,
                 "no leader with a majority has answered, so the backup may lack the latest writes"
             );
         }
         Ok(backup)
     }
+}
+
+/// The right to hold a backup in memory. Each node has one.
+#[derive(Default)]
+struct Turn;
+
+/// The bytes of a backup, which keep the node's turn until they are sent and freed.
+struct Image {
+    bytes: Bytes,
+    _turn: OwnedMutexGuard<Turn>,
+}
+
+impl AsRef<[u8]> for Image {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Copies the replica's present state to `path`, or without one into the result.
+async fn write<S: StateMachine>(
+    replica: Arc<Replica<S>>,
+    path: Option<PathBuf>,
+    turn: OwnedMutexGuard<Turn>,
+) -> Result<Backup, BackupError> {
+    let member = replica.member.get().ok_or(BackupError::NoReplica)?;
+    let log = &replica.shared.log;
+    let copy = member.raft.with_state_machine(|it| Box::pin(std::future::ready(it.copy())));
+    let mut copy = copy.await.map_err(|_| BackupError::NoReplica)?;
+    let last = last_of::<S>(&copy.meta)?;
+    let data = copy.encode().await?;
+    let marks = vec![
+        (Mark::Backup, encode(&true)?),
+        (Mark::Owner, owner(replica.shared.name, member.node.runtime().id())?),
+        (Mark::Purged, encode(&last)?),
+    ];
+    let snapshot = stored::<S>(&copy.meta, data)?;
+    let mut backup = Backup::default();
+    backup.index = last.index;
+    if let Some(path) = path {
+        Files::of(log).create(path, marks, snapshot).await?;
+    } else {
+        let bytes = log.image(marks, snapshot).await?;
+        backup.file = Bytes::from_owner(Image { bytes, _turn: turn });
+    }
+    Ok(backup)
 }
 
 /// The answers to one round of probes.
@@ -97,7 +150,9 @@ impl Survey {
     /// Asks until a leader is certain: first the known voters, and then all members, because the
     /// voters may have been replaced.
     async fn take<S: StateMachine>(replica: &Replica<S>, member: &MemberOf<S>) -> Self {
-        let (peers, shared, voters) = (&Peers::of(member), &replica.shared, replica.voters());
+        let peers = &Peers::of(member);
+        let shared = &replica.shared;
+        let voters = replica.voters();
         let answers = BTreeMap::from([(peers.runtime.id().get(), replica.answer())]);
         let mut survey = Self { answers, foreign_leader: None };
         let others = &Ids::from_iter(peers.live()) - &voters;
@@ -135,7 +190,8 @@ async fn check<S: StateMachine>(
     member: &MemberOf<S>,
     answers: &BTreeMap<u64, Standing>,
 ) -> Result<(), BackupError> {
-    let (runtime, progress) = (member.node.runtime(), member.raft.watch_apply_progress());
+    let runtime = member.node.runtime();
+    let progress = member.raft.watch_apply_progress();
     let behind = |needed: Position| match progress.get().index() {
         None | Some(0) => BackupError::Empty,
         Some(applied) => BackupError::Behind { applied, needed: needed.index },

@@ -105,6 +105,9 @@ pub enum BackupError {
         /// The id of the other group's leader.
         leader: u64,
     },
+    /// The backup has waited ten minutes for the node's earlier backups.
+    #[error("another backup of this node is still being written or sent; try again later")]
+    Busy,
 }
 
 /// Prints the same text as `Display`, because `main` prints a returned error with `Debug`.
@@ -192,7 +195,8 @@ async fn recover<S: StateMachine>(
         None => GroupName::of::<S>(None),
     };
     let mut copy = replay(state, log.clone()).await?.copy();
-    let (last, data) = (last_of::<S>(&copy.meta)?, copy.encode().await?);
+    let last = last_of::<S>(&copy.meta)?;
+    let data = copy.encode().await?;
 
     // The snapshot ends with one more entry, which has the new term and names the only voter.
     let voted = log.mark::<VoteOf<Types<S>>>(Mark::Vote)?.map_or(0, |vote| vote.leader_id.term);
