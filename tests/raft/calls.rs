@@ -124,3 +124,26 @@ fn an_entry_is_confirmed_only_when_it_is_synced() {
         );
     });
 }
+
+/// The answers to the entries were lost, and the leader has committed and purged some of them.
+#[test]
+fn a_snapshot_that_ends_inside_the_log_leaves_the_later_entries_usable() {
+    check(0..1, |world| async move {
+        let (raft, leader) = follower(&world).await;
+        for index in 1..4 {
+            let uncommitted = AppendEntriesRequest { leader_commit: None, ..append(index) };
+            leader.call_method::<Append>(&uncommitted.into()).await.expect("appended");
+        }
+        let heartbeat = AppendEntriesRequest { entries: Vec::new(), ..append(4) };
+        let last_log_id = Some(log_id::<Types>(1, 2, 2));
+        let meta = SnapshotMetaOf::<Types> { last_log_id, ..Default::default() };
+        let call = leader.open_with::<Install>(&(heartbeat.vote, meta).into(), &[]).await;
+        let mut call = call.expect("opened");
+        let empty_map = Raw(vec![0xa0].into());
+        call.send(&empty_map).await.expect("sent");
+        call.reply().await.expect("taken");
+        leader.call_method::<Append>(&heartbeat.into()).await.expect("it runs");
+        world.run_for(millis(100)).await;
+        assert_eq!(raft.watch_apply_progress().get(), Some(log_id::<Types>(1, 2, 3)));
+    });
+}

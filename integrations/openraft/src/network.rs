@@ -28,6 +28,7 @@ use openraft::raft::{
     StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use openraft::vote::RaftVote;
 use openraft::{LogIdOptionExt, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -154,7 +155,11 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        self.call::<PreVote<C>, _>(&request.into(), &option).await
+        let mut answer = self.call::<PreVote<C>, _>(&request.into(), &option).await?;
+        // openraft would cancel the whole round at one refusal by a voter that has the same vote as
+        // this member, and only knows in addition that it has won.
+        answer.vote = C::Vote::from_leader_id(answer.vote.leader_id().clone(), false);
+        Ok(answer)
     }
 
     async fn transfer_leader(
@@ -172,7 +177,8 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
-        let (session, last) = (self.confirmed.begin(), snapshot.meta.last_log_id.index());
+        let session = self.confirmed.begin();
+        let last = snapshot.meta.last_log_id.index();
         let request = Cbor::new((vote, snapshot.meta));
         let sent = self.stream::<Install<C>, _>(&request, snapshot.snapshot);
         or(async { Err(cancel.await.into()) }, async {
@@ -219,7 +225,8 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
         check_commit(&request).map_err(unreachable)?;
         let AppendEntriesRequest { vote, mut prev_log_id, mut entries, leader_commit } = request;
-        let (mut encoded, mut is_first) = (&encoded[..], true);
+        let mut encoded = &encoded[..];
+        let mut is_first = true;
         loop {
             let count = first_batch(encoded, C::BATCH_LEN_MAX);
             let rest = entries.split_off(count);
@@ -240,7 +247,10 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
                 }
                 result => return Ok(result.map_err(unreachable)?),
             }
-            (prev_log_id, entries, encoded, is_first) = (last, rest, &encoded[count..], false);
+            prev_log_id = last;
+            entries = rest;
+            encoded = &encoded[count..];
+            is_first = false;
         }
     }
 
@@ -326,7 +336,8 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         Member<C, M>: Handler<K> + StreamHandler<L>,
     {
         if len <= C::BATCH_LEN_MAX {
-            let (client, total) = (self.client().await?, len_ahead + len);
+            let client = self.client().await?;
+            let total = len_ahead + len;
             let timeout = TIME_PER_BYTE * u32::try_from(total).unwrap_or(u32::MAX);
             let client = if total > SHORT_LEN_MAX { client.timeout(timeout) } else { client };
             match client.call_method::<K>(body).await {

@@ -98,13 +98,21 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         vote: VoteOf<C>,
         snapshot: SnapshotOf<C, M::SnapshotData>,
     ) -> Result<SnapshotResponse<C>, Status> {
+        let last = snapshot.meta.last_log_id.clone();
+        let commit = || AppendEntriesRequest {
+            vote: vote.clone(),
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: last.clone(),
+        };
+        // openraft loses track of the entries after a snapshot that ends inside the log. It skips
+        // such a snapshot if it knows that the snapshot's entries are committed.
+        self.append(commit()).await?;
         let reply =
             self.raft.install_full_snapshot(vote.clone(), snapshot).await.map_err(failed)?;
-        // openraft skips a snapshot whose entries it has, and answers before those are synced. It
-        // answers an empty append only afterwards.
-        let (prev_log_id, entries, leader_commit) = Default::default();
-        let empty = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
-        match self.raft.append_entries(empty).await.map_err(failed)? {
+        // openraft answers for a skipped snapshot before its entries are synced. It answers an
+        // empty append only afterwards.
+        match self.raft.append_entries(commit()).await.map_err(failed)? {
             AppendEntriesResponse::HigherVote(vote) => Ok(SnapshotResponse::new(vote)),
             _ => Ok(reply),
         }
@@ -124,7 +132,8 @@ impl<C: RaftGroup, M: Machine<C>> Handler<Append<C>> for Member<C, M> {
 
 impl<C: RaftGroup, M: Machine<C>> Handler<MayStand> for Member<C, M> {
     async fn handle(&self, _: &Context, _: Cbor<()>) -> Result<Cbor<bool>, Status> {
-        let (id, metrics) = (self.node.runtime().id().get(), self.raft.metrics());
+        let id = self.node.runtime().id().get();
+        let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let votes = metrics.membership_config.voter_ids().any(|voter| voter == id);
         Ok(Cbor::new(self.may_stand() && votes && metrics.running_state.is_ok()))

@@ -44,7 +44,9 @@ impl<C: RaftTypeConfig> RaftLogReader<C> for RedbLog {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<C::Entry>> {
-        self.read::<C>(start..end, READ_LEN_MAX).await
+        let entries = self.read::<C>(start..end, READ_LEN_MAX).await?;
+        // A purge can overtake this read, and openraft would send the rest with a gap before it.
+        Ok(if entries.first().map(RaftEntry::index) == Some(start) { entries } else { Vec::new() })
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<C>>> {
