@@ -31,7 +31,8 @@ impl<S: StateMachine> Leader<S> {
     /// and is still a voter. A leader that is being removed would not learn the result of further
     /// writes.
     pub(super) fn of(member: &Arc<MemberOf<S>>) -> Option<Self> {
-        let (metrics, lease) = (member.raft.metrics(), member.raft.config().election_timeout_max);
+        let metrics = member.raft.metrics();
+        let lease = member.raft.config().election_timeout_max;
         let now = metrics.borrow_watched();
         let leads = now.state.is_leader()
             && now.membership_config.voter_ids().any(|id| id == now.id)
@@ -75,7 +76,9 @@ impl<S: StateMachine> Leader<S> {
         if !now.state.is_leader() {
             return Ok(deposed());
         }
-        let (leader, term, behind) = (now.id, now.current_term, behind(&now));
+        let leader = now.id;
+        let term = now.current_term;
+        let behind = behind(&now);
         let learners = self.learners();
         Ok(Outcome::Done(Report { leader, term, voters, ready, behind, differing, learners }))
     }
@@ -124,9 +127,10 @@ impl<S: StateMachine> Leader<S> {
         // Concurrent changes would remove each other's learners.
         let turn = turn.lock_owned().await;
         let change = runtime.spawn(async move {
-            let added = &wanted - &self.learners();
             let outcome = self.change_voters(&wanted, deadline).await;
-            self.remove_learners(&added).await;
+            // New replicas that are late go on copying, so that a later call can succeed.
+            let live = Ids::from_iter(Peers::of(&self.0).live());
+            self.remove_learners(&(&wanted - &live)).await;
             drop(turn);
             outcome
         });
@@ -138,7 +142,8 @@ impl<S: StateMachine> Leader<S> {
         wanted: &Ids,
         deadline: Option<Instant>,
     ) -> Result<Outcome<()>, Status> {
-        let (raft, voters) = (&self.0.raft, self.metrics().membership_config);
+        let raft = &self.0.raft;
+        let voters = self.metrics().membership_config;
         if voters.get_joint_config() == std::slice::from_ref(wanted) {
             // The entry that names these voters may be uncommitted. A blank entry commits it.
             return raft.write_blank().await.map(|_| Outcome::Done(())).map_err(unknown);
@@ -168,7 +173,7 @@ impl<S: StateMachine> Leader<S> {
             let late = late(&now);
             return Ok(Outcome::Refused(format!(
                 "the voters are unchanged: the replicas {late:?} have not caught up in time; start \
-                 them, or allow a longer timeout"
+                 them, and repeat the call or allow a longer timeout"
             )));
         }
         let changed =
@@ -224,7 +229,7 @@ pub(super) async fn query_state<S: StateMachine>(
 }
 
 /// Runs `test` for all `ids` at once, and returns those for which it is true.
-pub(super) async fn those<F: Future<Output = bool>>(ids: &Ids, test: impl Fn(u64) -> F) -> Ids {
+async fn those<F: Future<Output = bool>>(ids: &Ids, test: impl Fn(u64) -> F) -> Ids {
     let results = join_all(ids.iter().copied().map(test)).await;
     ids.iter().zip(results).filter_map(|(&id, is_true)| is_true.then_some(id)).collect()
 }

@@ -7,17 +7,22 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chinwag::{Cbor, Code};
 use futures_lite::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use super::admission::is_left_out;
-use super::leader::{Leader, those};
+use super::leader::Leader;
 use super::machine::StateMachine;
 use super::peers::Peers;
 use super::service::{MemberOf, Replica};
 use super::wire::{AddLearner, Ids, Standing};
+
+/// The time for which a new voter's finished copy is kept current, for `set_voters` to be repeated.
+const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 
 /// Returns whether `sets` are a change of the voters that removes `id`. The log of a removed voter
 /// usually ends there, because the leader does not send it the entry that completes the change.
@@ -32,8 +37,10 @@ pub(super) async fn ask_silent_leader<S: StateMachine>(
     member: &MemberOf<S>,
     mut known: Ids,
 ) -> Infallible {
-    let (peers, shared) = (Peers::of(member), &replica.shared);
-    let (runtime, pause_min) = (&peers.runtime, shared.silence_max / 4);
+    let peers = Peers::of(member);
+    let shared = &replica.shared;
+    let runtime = &peers.runtime;
+    let pause_min = shared.silence_max / 4;
     if !shared.is_learner {
         runtime.sleep(pause_min).await;
     }
@@ -83,7 +90,8 @@ async fn find_leader<S: StateMachine>(
         known.extend(answer.all_voters());
         answers.insert(id, answer);
     }
-    let (shared, id) = (&replica.shared, peers.runtime.id().get());
+    let shared = &replica.shared;
+    let id = peers.runtime.id().get();
     answers.insert(id, replica.answer());
     if peers.shard.is_some()
         && !shared.is_learner
@@ -96,22 +104,37 @@ async fn find_leader<S: StateMachine>(
 }
 
 /// While this replica leads, removes the learners that have stopped or died, and the replicas that
-/// an interrupted change of the voters has left behind.
+/// an abandoned change of the voters has left behind.
 pub(super) async fn drop_gone_learners<S: StateMachine>(
     replica: &Replica<S>,
     member: &Arc<MemberOf<S>>,
 ) -> Infallible {
-    let (peers, silence_max) = (&Peers::of(member), replica.shared.silence_max);
-    let is_gone = |id| async move {
-        match peers.probe(id, silence_max).await {
-            Ok(answer) => !answer.is_learner,
-            Err(status) => status.code == Code::UnknownService || !peers.sees_any(&[id].into()),
-        }
-    };
+    let peers = Peers::of(member);
+    let silence_max = replica.shared.silence_max;
+    // For each new voter, the time since which it has had its copy.
+    let mut copied_at = BTreeMap::new();
     loop {
         peers.runtime.sleep(silence_max).await;
+        let earlier = std::mem::take(&mut copied_at);
         let Some(leader) = Leader::of(member) else { continue };
-        let gone = those(&leader.learners(), is_gone).await;
+        let learners = leader.learners();
+        let answers = join_all(learners.iter().map(|&id| peers.probe(id, silence_max))).await;
+        let now = peers.runtime.now().mono;
+        let mut gone = Ids::new();
+        for (id, answer) in learners.into_iter().zip(answers) {
+            let is_gone = match answer {
+                Ok(answer) if answer.is_learner || answer.is_catching_up => false,
+                Ok(_) => {
+                    let since = earlier.get(&id).copied().unwrap_or(now);
+                    copied_at.insert(id, since);
+                    now.since(since) >= ABANDONED_AFTER
+                }
+                Err(status) => status.code == Code::UnknownService || !peers.sees_any(&[id].into()),
+            };
+            if is_gone {
+                gone.insert(id);
+            }
+        }
         if let Ok(_no_change_of_voters) = replica.change.try_lock() {
             leader.remove_learners(&gone).await;
         }

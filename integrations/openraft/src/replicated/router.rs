@@ -104,9 +104,9 @@ enum Finding {
 
 impl<S: StateMachine> Router<S> {
     pub(super) fn new(peers: Peers<S>, named: Ids, local: Weak<Replica<S>>) -> Self {
-        let shared = local.upgrade().map(|it| it.shared.clone());
-        let (founders, group) =
-            shared.map(|it| (it.founders.clone(), it.identity.saved.clone())).unwrap_or_default();
+        let shared = local.upgrade().map(|replica| replica.shared.clone());
+        let founders = shared.as_ref().map(|it| it.founders.clone()).unwrap_or_default();
+        let group = shared.map(|it| it.identity.saved.clone()).unwrap_or_default();
         let permits = peers.shard.map(|_| Semaphore::new(SHARD_REQUESTS_MAX));
         Self { peers, named, local, founders, group, known: Mutex::default(), permits }
     }
@@ -132,28 +132,26 @@ impl<S: StateMachine> Router<S> {
         T: Serialize + DeserializeOwned + Send + Sync + 'static,
         Replica<S>: Handler<K>,
     {
-        let (began, reasons) = (self.now(), Reasons::default());
-        let (deadline, mut may_have_run) = (began + timeout, false);
-        let _permit = match self.permits.as_ref().filter(|_| uses_state::<K, S>()) {
-            Some(permits) => {
+        let began = self.now();
+        let reasons = Reasons::default();
+        let deadline = began + timeout;
+        let mut may_have_run = false;
+        let _permit = match &self.permits {
+            Some(permits) if uses_state::<K, S>() => {
                 let permit = self.peers.runtime.timeout_at(deadline, permits.acquire()).await;
                 Some(permit.map_err(|_| self.no_permit(timeout))?)
             }
-            None => None,
+            _ => None,
         };
         let failure = loop {
             if self.peers.runtime.has_ended() {
                 break ended();
             }
             let found = self.peers.runtime.timeout_at(deadline, self.leader(&reasons)).await;
-            let Some(Found { leader, is_foreign }) =
-                found.ok().flatten().filter(|_| self.now() < deadline)
-            else {
-                break if self.peers.runtime.has_ended() {
-                    ended()
-                } else {
-                    gave_up(self.name(), timeout, &reasons)
-                };
+            let Found { leader, is_foreign } = match found {
+                Ok(Some(found)) if self.now() < deadline => found,
+                _ if self.peers.runtime.has_ended() => break ended(),
+                _ => break gave_up(self.name(), timeout, &reasons),
             };
             if is_foreign && uses_state::<K, S>() {
                 break self.founders.refusal(self.name());
@@ -228,11 +226,7 @@ impl<S: StateMachine> Router<S> {
         if let Some(leader) = self.trusted() {
             return Some(Found { leader, is_foreign: false });
         }
-        let logged = self.local().map(|it| it.voters()).unwrap_or_default();
-        let (mut voters, mut round_time) = match logged.contains(&self.peers.runtime.id().get()) {
-            true => (logged, ROUND_TIME),
-            false => (&(&logged | &self.named) | &lock(&self.known).voters, FIRST_ROUND_TIME),
-        };
+        let (mut voters, mut round_time) = self.first_round();
         let began = self.now();
         let mut looks_further = !self.peers.sees_any(&voters);
         while !self.peers.runtime.has_ended() {
@@ -249,10 +243,28 @@ impl<S: StateMachine> Router<S> {
             match finding {
                 Ok(Finding::Leader(leader)) => return Some(leader),
                 Ok(Finding::Voters(more)) => voters.extend(more),
-                Err(_) => (looks_further, round_time) = (true, ROUND_TIME),
+                Err(_) => {
+                    looks_further = true;
+                    round_time = ROUND_TIME;
+                }
             }
         }
         None
+    }
+
+    /// Returns the nodes that a search asks first, and the time after which it asks others too.
+    fn first_round(&self) -> (Ids, Duration) {
+        let local = self.local();
+        let logged = local.as_ref().map(|replica| replica.voters()).unwrap_or_default();
+        let with_reported = &logged | &lock(&self.known).voters;
+        if !logged.contains(&self.peers.runtime.id().get()) {
+            (&with_reported | &self.named, FIRST_ROUND_TIME)
+        } else if local.is_some_and(|replica| replica.shared.hears_leader(self.now())) {
+            (logged, ROUND_TIME)
+        } else {
+            // The voters in the log may have been replaced while this replica was down.
+            (with_reported, ROUND_TIME)
+        }
     }
 
     /// Probes the node `id` repeatedly, until it is the leader or reports voters that are not in
