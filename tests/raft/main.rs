@@ -22,4 +22,5 @@ mod rollout;
 mod runtime;
 mod shards;
 mod transfers;
+mod upstream;
 mod watching;

@@ -1,5 +1,6 @@
 //! Numbered groups of one state machine.
 
+mod leaders;
 mod loading;
 mod many;
 mod moves;
@@ -10,8 +11,8 @@ use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
 
 use crate::founding::nodes;
-use crate::group::{VOTERS, is_ready};
-use crate::machine::{Map, put};
+use crate::group::{VOTERS, is_ready, throttle};
+use crate::machine::{Command, Map, put};
 
 pub(crate) const NO_VOTERS: [u64; 0] = [];
 
@@ -271,5 +272,100 @@ fn a_founder_that_returns_empty_after_all_voters_were_replaced_is_ready() {
         world.run_for(secs(3)).await;
         assert!(is_ready(&world, 0), "{}", node(&world, 0).readiness());
         returned.write(put("a", "1")).await.expect_err("it may have meant another group");
+    });
+}
+
+/// Starts shard 0 with the voter 1, and a replica on node 2 whose copy needs 20 s.
+async fn with_a_slow_copy(world: &World) -> Replicated<Map> {
+    nodes(world, 2).await;
+    let settings = Settings::default().shard(0).snapshot_every(2);
+    let first = node(world, 0);
+    let started = Replicated::start_with(&first, [1], open(world, 0, 0), Map::default(), settings);
+    let group = started.await.expect("it starts");
+    for _ in 0..4 {
+        group.write(put("a", &"x".repeat(200_000))).await.expect("written");
+    }
+    group.write(Command::Fill(800_000)).await.expect("written");
+    world.run_for(secs(1)).await;
+    throttle(world, 0, 1, 50_000);
+    start(world, 1, 0, &[]).await;
+    group
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_slow_copy_goes_on_between_calls_and_the_move_ends() {
+    for pause in [0, 5] {
+        check(0..1, |world| async move {
+            let group = with_a_slow_copy(&world).await;
+            let began = world.now();
+            while let Err(status) = group.set_voters([2]).await {
+                assert!(world.now() < began + secs(40), "{status}");
+                world.run_for(secs(pause)).await;
+            }
+            assert!(world.now() > began + secs(19), "the copy was quick");
+            assert!(group.report().await.expect("a leader").voters.iter().eq(&[2]));
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_new_replica_of_an_abandoned_move_is_dropped() {
+    check(0..1, |world| async move {
+        let group = with_a_slow_copy(&world).await;
+        group.set_voters([2]).await.expect_err("the copy is slow");
+        for learners in [vec![2], vec![]] {
+            world.run_for(secs(45)).await;
+            let report = group.report().await.expect("a leader");
+            assert!(report.learners.iter().eq(&learners) && report.voters.iter().eq(&[1]));
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_voter_that_returns_after_all_were_replaced_searches_only_once() {
+    check(0..1, |world| async move {
+        nodes(&world, 6).await;
+        let mut replicas = Vec::new();
+        for host in 0..6 {
+            replicas.push(start(&world, host, 0, if host < 3 { &VOTERS } else { &[] }).await);
+        }
+        replicas[0].write(put("a", "1")).await.expect("written");
+        world.run_for(secs(1)).await;
+        replicas[2].stop().await;
+        replicas[0].set_voters([4, 5, 6]).await.expect("moved");
+        replicas[0].stop().await;
+        replicas[1].stop().await;
+
+        let returned = start(&world, 2, 0, &VOTERS).await;
+        returned.write(put("a", "2")).await.expect("it finds the new voters");
+        for _ in 0..3 {
+            world.run_for(secs(2)).await;
+            let began = world.now();
+            returned.write(put("a", "3")).await.expect("written");
+            assert!(world.now() < began + millis(50), "it took {:?}", world.now() - began);
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_holds_one_backup_in_memory_at_a_time() {
+    check(0..1, |world| async move {
+        nodes(&world, 1).await;
+        let shards = [start(&world, 0, 0, &[1]).await, start(&world, 0, 1, &[1]).await];
+        for shard in &shards {
+            shard.write(put("a", "1")).await.expect("written");
+        }
+        let part = node(&world, 0).parts().all().remove("raft map shard 0").expect("it runs");
+        let being_sent = part.backup().await.expect("taken");
+        shards[0].stop().await;
+        let refused = shards[1].backup("data/first").await.expect_err("the other never ends");
+        assert!(refused.to_string().contains("another backup"), "{refused}");
+        drop(being_sent);
+        let backups = ["data/first", "data/second"].map(|path| shards[1].backup(path));
+        futures_util::future::try_join_all(backups).await.expect("they take turns");
     });
 }

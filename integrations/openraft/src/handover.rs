@@ -1,4 +1,4 @@
-//! Passes the leadership to another voter before the leader stops, so that writes hardly pause.
+//! Passes the leadership to another voter, so that writes hardly pause.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -22,6 +22,14 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// this member is the leader.
 pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>) {
     let raft = &member.raft;
+    if member.shard.is_some() {
+        // The leadership of a shard may be on its way to this member just now.
+        let election = async {
+            let _metrics_are_current = member.with_state(|_| ()).await;
+            raft.metrics().wait_until(|it| !it.state.is_candidate()).await
+        };
+        let _may_be_undecided = member.node.runtime().timeout(ASK_TIMEOUT, election).await;
+    }
     let before = raft.metrics().borrow_watched().clone();
     let others = successors(&before, member.shard);
     if !before.state.is_leader() || others.is_empty() {
@@ -47,6 +55,40 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>
     let _has_stopped = raft.trigger().transfer_leader(before.id).await;
 }
 
+/// Transfers the leadership to `target`. If no election has begun after an election timeout, this
+/// member steps down and stands again. openraft never ends a transfer, during which the leader
+/// takes no writes and sends no heartbeats.
+#[cfg(feature = "redb")]
+pub(crate) async fn transfer_or_resume<C: RaftGroup<Term = u64>, M: Machine<C>>(
+    member: &Member<C, M>,
+    target: u64,
+) -> Result<(), openraft::errors::RaftError<C>> {
+    let raft = &member.raft;
+    let before = raft.metrics().borrow_watched().clone();
+    if !before.state.is_leader() {
+        return Ok(());
+    }
+    raft.trigger().transfer_leader(target).await?;
+    let timeout = Duration::from_millis(raft.config().election_timeout_min);
+    // Only a greater vote makes a leader step down, so this one takes the target's. That is safe:
+    // the answer goes to no candidate, and a real request has its log checked as usual.
+    let candidate = C::LeaderId::new(before.current_term + 1, target);
+    let mut metrics = raft.server_metrics();
+    loop {
+        let election = metrics.wait_until(|it| it.vote != before.vote);
+        if member.node.runtime().timeout(timeout, election).await.is_ok() {
+            return Ok(());
+        }
+        let vote = C::Vote::from_leader_id(candidate.clone(), false);
+        let last_log_id = raft.data_metrics().borrow_watched().last_log.clone();
+        let request = openraft::raft::VoteRequest { vote, last_log_id, leadership_transfer: true };
+        // The vote is refused if the metrics were behind the log, and is then repeated.
+        if raft.vote(request).await?.vote_granted && member.may_stand() {
+            raft.trigger().elect(true).await?;
+        }
+    }
+}
+
 /// Tells a successor to start an election at once. It is for a leader whose openraft has failed,
 /// and so cannot transfer the leadership itself.
 #[cfg(feature = "redb")]
@@ -60,7 +102,8 @@ pub(crate) async fn abdicate<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>)
             && let Some(client) = member.client(id)
         {
             let transfer = openraft::raft::TransferLeaderRequest::new(last.vote.clone(), id, None);
-            let (client, transfer) = (client.timeout(ASK_TIMEOUT), Cbor::new(transfer));
+            let client = client.timeout(ASK_TIMEOUT);
+            let transfer = Cbor::new(transfer);
             if client.call_method::<crate::methods::Transfer<C>>(&transfer).await.is_ok() {
                 return;
             }

@@ -1,4 +1,5 @@
 //! A seeded program that moves several groups of one state machine between hosts, under faults.
+//! It also draws slow copies, rollouts, and kills during transfers of the leadership.
 //! Each group must be linearizable and hold only its own keys, and all nodes must end ready.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,9 +9,11 @@ use chinwag::protocol::rng::Rng;
 use chinwag::{Node, WeakNode};
 use chinwag_openraft::{LogFault, RedbLog, ReplicaError, Replicated, Settings, StateMachine};
 use chinwag_sim::disk::Disk;
+use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::history::{Completion, History, KeyValue, KeyValueOp};
 use chinwag_sim::{World, check, millis, secs};
 
+use super::leaders::until_called;
 use super::{NO_VOTERS, node};
 use crate::group::{host, id};
 use crate::linearizable::goes_wrong;
@@ -18,6 +21,10 @@ use crate::machine::{Map, put};
 
 const HOSTS: u32 = 5;
 const KEYS: u32 = 2;
+/// The size of the value that makes a copy slow. It has a key of its own.
+const LARGE_LEN: usize = 200_000;
+/// The bytes that the link of a slow copy carries in a second.
+const BANDWIDTH: u32 = 50_000;
 
 /// One group, and the operator's plan for it.
 struct Group {
@@ -80,11 +87,20 @@ fn each_shard_is_linearizable_and_keeps_to_its_keys_while_it_moves() {
             world.run_for(secs(1)).await;
         }
         assert!(has_moved, "no move has succeeded under faults");
-        groups.iter().for_each(|group| group.plan().has_clients = false);
         world.calm().lasts(secs(1)).await;
         for host in 0..HOSTS {
             world.start(host).await;
         }
+        for group in &groups {
+            group.complete_move(&world).await;
+        }
+        if world.choose(2) == 0 {
+            groups[world.choose(4) as usize].move_slowly(&world).await;
+        } else {
+            roll_out(&world).await;
+        }
+        kill_during_a_transfer(&world, &groups[1 + world.choose(3) as usize]).await;
+        groups.iter().for_each(|group| group.plan().has_clients = false);
         for group in &groups {
             group.finish(&world).await;
         }
@@ -96,6 +112,39 @@ fn each_shard_is_linearizable_and_keeps_to_its_keys_while_it_moves() {
             world.run_for(millis(200)).await;
         }
     });
+}
+
+/// Restarts each node after a leave, and waits until it is ready.
+async fn roll_out(world: &World) {
+    world.note("a rollout begins");
+    for host in 0..HOSTS {
+        restart(world, host).await;
+        node(world, host).ready(secs(120)).await.expect("the rollout can go on");
+    }
+}
+
+async fn restart(world: &World, host: u32) {
+    world.now_goes_wrong().leave(host);
+    while world.node(host).is_some() {
+        world.run_for(millis(100)).await;
+    }
+    world.start(host).await;
+    world.run_for(millis(200)).await;
+}
+
+/// Restarts the leader of `group`. At the next transfer that this host hears of, kills it or
+/// another host.
+async fn kill_during_a_transfer(world: &World, group: &Group) {
+    let report = group.client(&node(world, 0)).timeout(secs(120)).report().await;
+    let target = host(report.expect("after the faults").leader);
+    restart(world, target).await;
+    if until_called(world, target, "transfer leader", secs(14)).await {
+        let victim = [target, world.choose(HOSTS)][world.choose(2) as usize];
+        world.note(&format!("host {victim} is killed during a transfer"));
+        world.at(world.now() + millis(world.choose(3).into()) / 4).kill(victim);
+        world.run_for(secs(2)).await;
+        world.start(victim).await;
+    }
 }
 
 fn draw_voters(mut choose: impl FnMut(u32) -> u32) -> BTreeSet<u64> {
@@ -222,16 +271,43 @@ impl Group {
         !self.plan().is_moving
     }
 
-    /// Completes the last move, and checks the history and the keys.
+    async fn complete_move(&self, world: &World) {
+        let client = self.client(&node(world, 0)).timeout(secs(120));
+        let voters = self.plan().voters.clone();
+        client.set_voters(voters).await.expect("after the faults");
+    }
+
+    /// Adds a voter whose copy takes longer than a call of `set_voters`, which is repeated.
+    async fn move_slowly(&self, world: &World) {
+        let mut voters = self.plan().voters.clone();
+        let client = self.client(&node(world, host(self.learner)));
+        let large = put(&self.key(KEYS), &"x".repeat(LARGE_LEN));
+        let _may_have_run = client.write(large).await;
+        let new = (0..HOSTS).map(id).find(|id| !voters.contains(id) && *id != self.learner);
+        let new = new.expect("there are at most three voters");
+        world.note(&format!("{:?} is copied slowly to node {new}", self.shard));
+        let quality = Quality { bandwidth: Some(BANDWIDTH), ..Quality::default() };
+        let from = (0..HOSTS).filter(|from| *from != host(new)).collect();
+        world.now_goes_wrong().fault(Fault::Link { from, to: vec![host(new)], quality });
+        voters.insert(new);
+        self.plan().voters.insert(new);
+        self.plan().placed.insert(new);
+        let deadline = world.now() + secs(120);
+        while let Err(status) = client.timeout(secs(2)).set_voters(voters.clone()).await {
+            assert!(world.now() < deadline, "the move never ends: {status}");
+            world.run_for(secs(world.choose(4).into())).await;
+        }
+        world.calm().lasts(secs(1)).await;
+    }
+
+    /// Checks the history and the keys.
     async fn finish(&self, world: &World) {
         for map in self.states.lock().expect("whole").values().flatten() {
             for key in map.snapshot().keys() {
-                assert!((0..KEYS).any(|it| self.key(it) == *key), "{key} is in {:?}", self.shard);
+                assert!((0..=KEYS).any(|it| self.key(it) == *key), "{key} is in {:?}", self.shard);
             }
         }
-        let (client, voters) =
-            (self.client(&node(world, 0)).timeout(secs(120)), self.plan().voters.clone());
-        client.set_voters(voters).await.expect("after the faults");
+        let client = self.client(&node(world, 0)).timeout(secs(120));
         for key in (0..KEYS).map(|it| self.key(it)) {
             let pending = self.history.begin(KeyValueOp::Get(key.clone()));
             pending.ok(client.read(key).await.expect("after the faults"));

@@ -41,7 +41,8 @@ impl<S: StateMachine> Replica<S> {
         originals: Vec<Bytes>,
     ) -> AppendReply<S> {
         let member = self.member()?;
-        let (runtime, vote) = (member.node.runtime(), request.vote);
+        let runtime = member.node.runtime();
+        let vote = request.vote;
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|it| it.log_id));
         let ids: Vec<LogId> = ids.collect();
         let append = async {
@@ -50,7 +51,8 @@ impl<S: StateMachine> Replica<S> {
             }
             let batch =
                 self.shared.log.originals().register::<Types<S>>(&request.entries, originals);
-            let (batch, member) = (batch.map_err(failed)?, member.clone());
+            let batch = batch.map_err(failed)?;
+            let member = member.clone();
             let mut append = Box::pin(async move {
                 let _registered = batch;
                 member.append(request).await
@@ -99,7 +101,8 @@ impl<S: StateMachine> Replica<S> {
         is_copied: impl FnOnce(&R) -> bool,
     ) -> Result<R, Status> {
         admit(cx)?;
-        let (identity, claim) = (&self.shared.identity, Claim::of(cx));
+        let identity = &self.shared.identity;
+        let claim = Claim::of(cx);
         let _turn = identity.lock_while_unsaved().await;
         let saved_by_leader = if let Some(Claim::Saved(id)) = claim { Some(id) } else { None };
         if !identity.accepts(claim) {
@@ -203,7 +206,8 @@ impl<S: StateMachine> StreamHandler<Install<Types<S>>> for Replica<S> {
         incoming: Incoming<Raw>,
         _: Outgoing<Never>,
     ) -> Result<Cbor<SnapshotResponse<Types<S>>>, Status> {
-        let (member, (vote, meta)) = (self.member()?, owned(request));
+        let member = self.member()?;
+        let (vote, meta) = owned(request);
         let last = meta.last_log_id;
         let snapshot = Snapshot { meta, snapshot: self.collect(cx, incoming).await? };
         let install = member.install(vote, snapshot);
@@ -241,8 +245,12 @@ impl<S: StateMachine> Handler<Transfer<Types<S>>> for Replica<S> {
         if !self.shared.identity.accepts(Claim::of(cx)) {
             return Err(other_group());
         }
+        let member = self.member()?;
+        if *request.to_node_id() == member.node.runtime().id().get() && !member.may_stand() {
+            return Err(failed("it is stopping, or has not caught up"));
+        }
         self.shared.set_handed_over(request.from_leader().leader_id.term);
-        Handler::<Transfer<Types<S>>>::handle(&**self.member()?, cx, request).await
+        Handler::<Transfer<Types<S>>>::handle(&**member, cx, request).await
     }
 }
 

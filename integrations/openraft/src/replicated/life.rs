@@ -21,7 +21,6 @@ use super::TARGET;
 use super::admission::{Admission, Applicant, is_left_out};
 use super::bridge::{Machine, Types};
 use super::error::ReplicaError;
-use super::first_leader::yield_to_preferred;
 use super::identity::first_term;
 use super::machine::StateMachine;
 use super::metrics::GroupMetrics;
@@ -29,8 +28,10 @@ use super::monitor::Monitor;
 use super::non_voters::{ask_silent_leader, drop_gone_learners};
 use super::operator::Operator;
 use super::peers::{Origin, Peers};
+use super::preferred_leader::yield_to_preferred;
 use super::quorum_loss::pause_heartbeats;
 use super::service::{MemberOf, Replica};
+use super::ticks::pause_ticks;
 use super::wire::{Ids, LOADING, Position, Standing};
 use crate::log::Mark;
 use crate::shards::Shards;
@@ -147,7 +148,8 @@ impl<S: StateMachine> Life<S> {
         config: Config,
         series: GroupMetrics,
     ) -> Result<Infallible, ReplicaError> {
-        let (shared, id) = (&self.replica.shared, self.node.runtime().id().get());
+        let shared = &self.replica.shared;
+        let id = self.node.runtime().id().get();
         let mut monitor =
             Monitor::new(shared.clone(), series, self.condition.clone(), self.voters.contains(&id));
         self.claim_log().await?;
@@ -197,7 +199,7 @@ impl<S: StateMachine> Life<S> {
         let probe =
             or(shared.catch_up.track(&member, shared), shared.rivals.search(&member, shared));
         let watch = or(monitor.watch(&member), pause_heartbeats(&member, shared.silence_max));
-        let watch = or(watch, shared.stalls.track(&member));
+        let watch = or(watch, or(shared.stalls.track(&member), pause_ticks(&member)));
         let replica = &self.replica;
         let non_voters =
             or(ask_silent_leader(replica, &member, known), drop_gone_learners(replica, &member));
@@ -212,9 +214,12 @@ impl<S: StateMachine> Life<S> {
         config: Config,
         floor: Option<Position>,
     ) -> io::Result<Arc<MemberOf<S>>> {
-        let (shared, node, log) = (&self.replica.shared, self.node.clone(), self.log.clone());
+        let shared = &self.replica.shared;
+        let node = self.node.clone();
+        let log = self.log.clone();
         shared.identity.load()?;
-        let (machine, floor) = (Machine::of_replica(state, shared.clone()), floor.map(Into::into));
+        let machine = Machine::of_replica(state, shared.clone());
+        let floor = floor.map(Into::into);
         let member = MemberOf::start(node, config, log, machine, floor, Some(shared.clone()));
         let member = member.await.map_err(io::Error::other)?;
         // The handlers read openraft's metrics, which show an empty log until it has answered this.
@@ -261,11 +266,15 @@ impl<S: StateMachine> Life<S> {
     /// Probes the other replicas until their answers admit this one. It adds the voters that they
     /// report to `known`.
     async fn apply_for_admission(&self, monitor: &mut Monitor<S>, known: &mut Ids) -> Admission {
-        let (group, shard) = (S::NAME, self.replica.shared.name.shard);
+        let group = S::NAME;
+        let shard = self.replica.shared.name.shard;
         let peers = Peers::<S>::new(Origin::Node(self.node.clone()), shard);
-        let (runtime, run) = (&peers.runtime, self.replica.standing(|it| it.run));
-        let (id, began) = (runtime.id().get(), runtime.now().mono);
-        let (founders, mut warn_after) = (&self.replica.shared.founders, WARN_EVERY);
+        let runtime = &peers.runtime;
+        let run = self.replica.standing(|it| it.run);
+        let id = runtime.id().get();
+        let began = runtime.now().mono;
+        let founders = &self.replica.shared.founders;
+        let mut warn_after = WARN_EVERY;
         // Any member may hold the group, so only a round that has asked all of them may found one.
         let mut asks_all = false;
         loop {
@@ -296,12 +305,10 @@ impl<S: StateMachine> Life<S> {
             shared.set_outside(is_moved && (decision.is_err() || shared.is_outside()));
             let would_found = matches!(decision, Ok(Admission::Found { .. }));
             let was_founded = answers.values().any(|it| it.founded_with.contains(&run));
+            let is_unasked = |member: &u64| *member != id && !asked.contains(member);
             let missing = match decision {
                 Ok(admission) if !would_found || was_founded => return admission,
-                Ok(_)
-                    if !asks_all
-                        && peers.live().iter().any(|it| *it != id && !asked.contains(it)) =>
-                {
+                Ok(_) if !asks_all && peers.live().iter().any(is_unasked) => {
                     asks_all = true;
                     continue;
                 }
@@ -332,7 +339,10 @@ impl<S: StateMachine> Life<S> {
     async fn enter(&self, admission: Admission) -> io::Result<(Option<Position>, Option<u64>)> {
         if let Admission::Join { .. } = admission {
             // This replica knows of a history now, but cannot report it until openraft runs.
-            self.replica.standing(|it| (it.may_found, it.waits_for) = (false, LOADING.into()));
+            self.replica.standing(|it| {
+                it.may_found = false;
+                it.waits_for = LOADING.into();
+            });
         }
         let mut log = self.log.clone();
         // An earlier run may have died after it wrote entry 0 and before it saved the floor.
@@ -362,7 +372,8 @@ impl<S: StateMachine> Life<S> {
     /// Asks for pre-votes repeatedly while the other founders start, so that the first election
     /// need not wait for an election timeout.
     async fn stand_first(&self, member: &MemberOf<S>, first_term: u64) {
-        let (runtime, metrics) = (self.node.runtime(), member.raft.metrics());
+        let runtime = self.node.runtime();
+        let metrics = member.raft.metrics();
         let mut pause = PAUSE_MIN;
         while pause < 2 * PAUSE_MAX
             && member.may_stand()
@@ -379,7 +390,8 @@ impl<S: StateMachine> Life<S> {
 /// nor said that they run no replica.
 async fn probe_all<S: StateMachine>(peers: &Peers<S>, ids: &Ids) -> (BTreeMap<u64, Standing>, Ids) {
     let results = join_all(ids.iter().map(|&id| peers.probe(id, PROBE_TIMEOUT))).await;
-    let (mut answers, mut silent) = (BTreeMap::new(), Ids::new());
+    let mut answers = BTreeMap::new();
+    let mut silent = Ids::new();
     for (&id, result) in ids.iter().zip(results) {
         match result {
             Ok(standing) => _ = answers.insert(id, standing),

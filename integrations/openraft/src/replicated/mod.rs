@@ -19,7 +19,6 @@ pub mod bridge;
 mod catch_up;
 mod digest;
 mod error;
-mod first_leader;
 mod follower;
 mod founders;
 #[cfg(test)]
@@ -34,6 +33,7 @@ mod name;
 mod non_voters;
 mod operator;
 mod peers;
+mod preferred_leader;
 mod quorum_loss;
 mod recovery;
 mod rivals;
@@ -45,6 +45,7 @@ mod shared;
 mod snapshots;
 mod stale;
 mod stalls;
+mod ticks;
 mod wire;
 
 use std::fmt;
@@ -150,12 +151,14 @@ impl<S: StateMachine> Replicated<S> {
         state: S,
         settings: Settings,
     ) -> Result<Self, ReplicaError> {
-        let (voters, config) = (ids(voters), settings.config(S::NAME)?);
+        let voters = ids(voters);
+        let config = settings.config(S::NAME)?;
         if voters.is_empty() && settings.may_found {
             let why = "a group needs at least one voter; to join one, use `may_found(false)`";
             return Err(ReplicaError::Invalid(why.into()));
         }
-        let (run, may_found) = (node.runtime().seed(), settings.may_found);
+        let run = node.runtime().seed();
+        let may_found = settings.may_found;
         let invalid = |why: MetricError| ReplicaError::Invalid(why.to_string());
         let metrics = Metrics::of(node).map_err(invalid)?;
         let would_found = may_found && voters.contains(&node.id().get());
@@ -247,7 +250,8 @@ impl<S: StateMachine> Replicated<S> {
     }
 
     /// Makes exactly these nodes the voters, while writes go on. Start the replicas of new voters
-    /// first. They copy the state before they count, so allow a [timeout](Self::timeout) for that.
+    /// first. They copy the state before they count, so allow a [timeout](Self::timeout) for that,
+    /// or repeat the call. The copy goes on between calls, and then stays current for a minute.
     ///
     /// # Errors
     /// The voters are unchanged unless [`Status::may_have_run`]. Then the change can be half done,

@@ -56,23 +56,23 @@ impl<S: StateMachine> Monitor<S> {
         let published = Sample { runs: true, lacks_leader: is_named_voter, ..Sample::default() };
         shared.metrics.replace(Sample::default(), published);
         series.set(published);
-        let (leader, lost, runs) = Default::default();
         Self {
             shared,
             is_named_voter,
             published,
             series,
             condition,
-            leader,
-            lost,
+            leader: None,
+            lost: Ids::new(),
             is_disk_hung: false,
-            runs,
+            runs: BTreeMap::new(),
         }
     }
 
     /// Samples the running replica again and again.
     pub(super) async fn watch(&mut self, member: &Arc<MemberOf<S>>) -> Infallible {
-        let (runtime, mut changes) = (member.node.runtime(), member.raft.server_metrics());
+        let runtime = member.node.runtime();
+        let mut changes = member.raft.server_metrics();
         let heartbeat = Duration::from_millis(member.raft.config().heartbeat_interval);
         loop {
             self.sample(member, runtime.now().mono);
@@ -115,14 +115,15 @@ impl<S: StateMachine> Monitor<S> {
             differs: self.shared.snapshots.differs() && !leads && !is_outside,
             entries_behind: behind(&metrics).into_values().max().unwrap_or(0),
         };
-        self.shared.metrics.replace(std::mem::replace(&mut self.published, sample), sample);
+        self.shared.metrics.replace(self.published, sample);
+        self.published = sample;
         self.series.set(sample);
         let missing = if leads { missing_voters(&metrics, &self.shared, now) } else { voters };
         self.series.set_voters(sets, &missing);
 
         if self.is_disk_hung {
             self.condition.set_failed(self.hung_disk());
-        } else if let Some(rival) = self.shared.rivals.leader().filter(|_| has_leader) {
+        } else if has_leader && let Some(rival) = self.shared.rivals.leader() {
             self.condition.set_failed(rivals::complaint(rival));
         } else if sample.lacks_leader
             && member.floor.is_some()
@@ -161,7 +162,8 @@ impl<S: StateMachine> Monitor<S> {
         }
         self.lost.clear();
         let Ballot { term, node: leader } = ballot;
-        let (group, shard) = (S::NAME, self.shared.name.shard);
+        let group = S::NAME;
+        let shard = self.shared.name.shard;
         tracing::info!(target: TARGET, group, shard, leader, term, "the group has a leader");
     }
 
@@ -211,10 +213,10 @@ impl<S: StateMachine> Monitor<S> {
         now: Instant,
         silence_max: Duration,
     ) {
-        let Some((answered, (_, elected))) = metrics.heartbeat.as_ref().zip(self.leader) else {
-            return;
-        };
-        let (group, shard) = (S::NAME, self.shared.name.shard);
+        let Some(answered) = &metrics.heartbeat else { return };
+        let Some((_, elected)) = self.leader else { return };
+        let group = S::NAME;
+        let shard = self.shared.name.shard;
         let stalled = self.shared.stalls.followers(metrics, now);
         for voter in metrics.membership_config.voter_ids().filter(|&id| id != metrics.id) {
             let last = answered.get(&voter).and_then(Option::as_ref);

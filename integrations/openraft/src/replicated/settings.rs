@@ -95,11 +95,9 @@ impl Settings {
     /// A log keeps the number with which it was first used. Clients name it with
     /// [`Replicated::shard`](crate::Replicated::shard).
     ///
-    /// The voters of consecutive new shards take turns as the first leader, if they all start
-    /// within a minute.
-    ///
-    /// Leaders are not balanced again later, so a node that restarts does not regain the leadership
-    /// of its shards.
+    /// Consecutive shards prefer different voters as their leaders. Another leader hands over when
+    /// the preferred voter has been ready for 10 s, or at once in a shard's first minute. The wait
+    /// doubles, up to 640 s, each time that voter loses the leadership again within five minutes.
     #[must_use]
     pub fn shard(self, shard: u64) -> Self {
         Self { shard: Some(shard), ..self }

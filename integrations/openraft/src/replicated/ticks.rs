@@ -1,0 +1,28 @@
+//! Stops openraft's timer while openraft waits for a disk or for the state machine.
+//!
+//! The ticks would fill a queue of 65,536 notifications, by default in 66 minutes. openraft and its
+//! state machine both send to that queue before it is read again, so they would wait for ever.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use super::machine::StateMachine;
+use super::service::MemberOf;
+
+/// The interval and the timeout of a check, in heartbeat intervals. Each has up to nine ticks.
+const CHECK_HEARTBEATS: u64 = 200;
+
+/// Checks again and again that openraft takes requests, and pauses its timer until it does.
+pub(super) async fn pause_ticks<S: StateMachine>(member: &MemberOf<S>) -> Infallible {
+    let runtime = member.node.runtime();
+    let interval = CHECK_HEARTBEATS * member.raft.config().heartbeat_interval;
+    let interval = Duration::from_millis(interval);
+    loop {
+        runtime.sleep(interval).await;
+        if runtime.timeout(interval, member.with_state(|_| ())).await.is_err() {
+            member.raft.runtime_config().tick(false);
+            let _may_have_ended = member.with_state(|_| ()).await;
+            member.raft.runtime_config().tick(true);
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Faults of the pinned openraft that its release 0.10.2 mends. `calls` has the snapshot that ends
+//! inside the log, and `shards::leaders` the transfer that never expires.
+
+use chinwag::{CallInfo, Role};
+use chinwag_openraft::{RedbLog, Replicated, Settings};
+use chinwag_sim::fault::{DiskFault, Fault, Quality};
+use chinwag_sim::{World, check, millis, secs};
+use openraft::RaftLogReader;
+use openraft::entry::RaftEntry;
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use openraft::testing::log_id;
+use openraft::type_config::alias::EntryOf;
+
+use crate::bare::Types;
+use crate::founding::nodes;
+use crate::group::{FILE, Group, Refuse, drop_entries};
+use crate::machine::{Map, put};
+
+async fn start(world: &World, host: u32, voter_count: u64, settings: Settings) -> Replicated<Map> {
+    let node = world.node(host).expect("it runs");
+    let log = RedbLog::open_simulated(&world.disk(host), FILE).expect("it opens");
+    let started = Replicated::start_with(&node, 1..=voter_count, log, Map::default(), settings);
+    started.await.expect("it starts")
+}
+
+/// A follower that restarts forgets the lease, so a read that relied on it could be stale.
+#[test]
+fn a_leader_that_is_cut_off_answers_no_read_by_its_lease() {
+    check(0..1, |world| async move {
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        group.on(leader).write(put("a", "1")).await.expect("written");
+        world.now_goes_wrong().partition([leader], [one, other]);
+        world.run_for(millis(1)).await;
+        group.on(leader).timeout(millis(300)).read("a".into()).await.expect_err("no majority");
+    });
+}
+
+/// Only host 1 has heard that host 0 won. It refuses each pre-vote before the others can grant it.
+#[test]
+#[ignore = "slow"]
+fn one_quick_refusal_does_not_cancel_a_pre_vote() {
+    check(0..1, |world| async move {
+        nodes(&world, 5).await;
+        (2..5).for_each(|host| drop_entries(&world, 0, host));
+        let refuse = Refuse(|call: &CallInfo| call.method().ends_with("vote"));
+        world.node(1).expect("it runs").add_interceptor(Role::Outbound, refuse);
+        let mut replicas = Vec::new();
+        for host in 0..5 {
+            replicas.push(start(&world, host, 5, Settings::default()).await);
+        }
+        world.run_for(millis(500)).await;
+        world.now_goes_wrong().kill(0);
+        let quality = Quality { delay: millis(20), ..Quality::default() };
+        let slow = Fault::Link { from: vec![2, 3, 4], to: vec![2, 3, 4], quality };
+        world.now_goes_wrong().fault(slow);
+        replicas[2].write(put("a", "1")).await.expect("three of five elect a leader");
+    });
+}
+
+/// openraft would send the later entries as if they followed entry 0.
+#[test]
+fn a_read_for_a_follower_that_a_purge_has_overtaken_returns_nothing() {
+    check(0..1, |world| async move {
+        nodes(&world, 1).await;
+        let mut log = RedbLog::open_simulated(&world.disk(0), FILE).expect("it opens");
+        let id = |index| log_id::<Types>(1, 1, index);
+        let entries = (0..5).map(|index| EntryOf::<Types>::new_blank(id(index)));
+        RaftLogStorageExt::<Types>::blocking_append(&mut log, entries).await.expect("appended");
+        RaftLogStorage::<Types>::purge(&mut log, id(2)).await.expect("purged");
+        world.run_for(secs(1)).await;
+        for (start, count) in [(1, 0), (3, 2)] {
+            let read = RaftLogReader::<Types>::limited_get_log_entries(&mut log, start, 5).await;
+            assert_eq!(read.expect("read").len(), count);
+        }
+    });
+}
+
+/// openraft waits for its vote to be saved, and its timer fills a queue of 65,536 meanwhile. With
+/// the default election timeout, that takes 66 minutes.
+#[test]
+#[ignore = "slow"]
+fn a_replica_works_again_after_its_disk_has_hung_for_very_long() {
+    check(0..1, |world| async move {
+        nodes(&world, 2).await;
+        let settings = Settings::default().election_timeout(millis(30));
+        let replicas = [start(&world, 0, 2, settings).await, start(&world, 1, 2, settings).await];
+        let leader = crate::group::host(replicas[0].report().await.expect("a leader").leader);
+        world.run_for(millis(100)).await;
+        let hangs = DiskFault::SlowSyncs(std::time::Duration::MAX);
+        world.now_goes_wrong().lasting(secs(75)).disk(1 - leader, hangs);
+        world.run_for(millis(1)).await;
+        replicas[leader as usize].stop().await;
+        world.run_for(secs(75)).await;
+        start(&world, leader, 2, settings).await.write(put("a", "1")).await.expect("both work");
+    });
+}
