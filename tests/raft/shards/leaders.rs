@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use chinwag::{CallInfo, Node, Role};
 use chinwag_openraft::{RedbLog, Replicated};
+use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 
 use super::{node, start_on};
-use crate::group::{Group, Refuse, VOTERS};
+use crate::group::{Group, Refuse, VOTERS, host};
 use crate::machine::{Map, put};
 use crate::watching::metric;
 
@@ -42,6 +43,11 @@ fn client(world: &World, shard: u64) -> Replicated<Map> {
 
 fn leading(world: &World) -> [u64; 3] {
     [0, 1, 2].map(|host| metric(world, host, "replicas_leading"))
+}
+
+/// Returns the host that neither leads shard 0 nor is preferred for it.
+async fn third_voter(world: &World) -> u32 {
+    3 - host(client(world, 0).report().await.expect("a leader").leader)
 }
 
 /// The errors of clients that write until the test ends.
@@ -180,7 +186,7 @@ fn writes_go_on_when_the_target_of_a_transfer_is_killed() {
     check(0..2, |world| async move {
         cluster(&world, 1).await;
         roll(&world, 0).await;
-        let third = if leading(&world)[1] == 1 { 2 } else { 1 };
+        let third = third_voter(&world).await;
         for host in [0, third] {
             let refuse = Refuse(|call: &CallInfo| call.method().ends_with("vote"));
             node(&world, host).add_interceptor(Role::Outbound, refuse);
@@ -195,18 +201,25 @@ fn writes_go_on_when_the_target_of_a_transfer_is_killed() {
     });
 }
 
+/// The leave begins before the transfer arrives, or in the second seed during the election.
 #[test]
 #[ignore = "slow"]
 fn no_write_fails_when_the_target_of_a_transfer_leaves() {
     check(0..2, |world| async move {
         cluster(&world, 1).await;
         roll(&world, 0).await;
-        assert!(until_called(&world, 0, "transfer leader", secs(15)).await);
+        let quality = Quality { delay: millis(5), ..Quality::default() };
+        world.now_goes_wrong().fault(Fault::Link { from: vec![1, 2], to: vec![0], quality });
+        // The third voter hears of the transfer 5 ms before its target does.
+        let third = third_voter(&world).await;
+        assert!(until_called(&world, third, "transfer leader", secs(15)).await);
         let failures = Failures::default();
-        (0..4).for_each(|pause| failures.add_writer(&world, 0, millis(50 + pause)));
-        world.run_for(Duration::from_micros(100 * world.seed())).await;
+        (0..4).for_each(|pause| failures.add_writer(&world, 0, millis(200 + pause)));
+        world.run_for(millis([3, 7][usize::from(world.seed() % 2 == 1)])).await;
+        let _slow_extension = node(&world, 0).leave_guard("slow").expect("it runs");
         world.now_goes_wrong().leave(0);
         world.run_for(millis(2_100)).await;
+        assert_eq!(leading(&world)[0], 0, "its end would fail the writes that are under way");
         failures.assert_none();
     });
 }

@@ -246,7 +246,9 @@ impl<S: StateMachine> Handler<Transfer<Types<S>>> for Replica<S> {
             return Err(other_group());
         }
         let member = self.member()?;
-        if *request.to_node_id() == member.node.runtime().id().get() && !member.may_stand() {
+        // The preferred voter of a shard may have begun to leave since the leader has asked it.
+        let is_target = *request.to_node_id() == member.node.runtime().id().get();
+        if is_target && member.shard.is_some() && !member.may_stand() {
             return Err(failed("it is stopping, or has not caught up"));
         }
         self.shared.set_handed_over(request.from_leader().leader_id.term);
