@@ -1,0 +1,167 @@
+//! Access to the one file that the journal and redb share.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use redb::StorageBackend;
+use redb::backends::FileBackend;
+
+/// A file to open, and the way to run its checkpoints.
+#[derive(Debug)]
+pub struct Medium {
+    pub(crate) file: Box<dyn StorageBackend>,
+    /// A second opening of the file, on which each write syncs its own bytes and no others. With
+    /// it, a record does not wait for the pages of a checkpoint.
+    pub(crate) synchronous: Option<FileBackend>,
+    pub(crate) has_threads: bool,
+}
+
+impl Medium {
+    /// Opens the existing file at `path`. Its checkpoints run on threads.
+    pub fn file(path: &Path) -> Result<Self, redb::Error> {
+        let file = File::options().read(true).write(true).open(path)?;
+        let synchronous = open_synchronous(path, &file)?.map(FileBackend::new).transpose()?;
+        Ok(Self { synchronous, ..Self::threaded(FileBackend::new(file)?) })
+    }
+
+    /// Each checkpoint of `file` runs on a thread, while commits go on.
+    pub fn threaded(file: impl StorageBackend) -> Self {
+        Self { has_threads: true, ..Self::inline(file) }
+    }
+
+    /// Each checkpoint of `file` runs within the commit that needs its half.
+    pub fn inline(file: impl StorageBackend) -> Self {
+        Self { file: Box::new(file), synchronous: None, has_threads: false }
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn open_synchronous(path: &Path, first: &File) -> io::Result<Option<File>> {
+    use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+    let second = File::options().write(true).custom_flags(libc::O_DSYNC).open(path)?;
+    let identity = |file: &File| file.metadata().map(|it| (it.dev(), it.ino()));
+    if identity(first)? != identity(&second)? {
+        return Err(io::Error::other("the file was replaced while it was being opened"));
+    }
+    Ok(Some(second))
+}
+
+/// On macOS, `O_DSYNC` does not flush the disk's cache. On Windows, redb's lock forbids writes
+/// through a second opening.
+#[cfg(not(target_os = "linux"))]
+fn open_synchronous(_: &Path, _: &File) -> io::Result<Option<File>> {
+    Ok(None)
+}
+
+/// A file that repeats its first error for all later operations.
+#[derive(Debug)]
+pub(crate) struct Device {
+    pub(crate) medium: Medium,
+    failure: OnceLock<io::Error>,
+    /// Held during a sync. The system reports a lost write only once for each opening, so of two
+    /// concurrent syncs the wrong one could succeed.
+    sync: Mutex<()>,
+}
+
+impl Device {
+    pub(crate) fn new(medium: Medium) -> Arc<Self> {
+        Arc::new(Self { medium, failure: OnceLock::new(), sync: Mutex::new(()) })
+    }
+
+    /// Returns the first error, if there was one.
+    pub(crate) fn check(&self) -> io::Result<()> {
+        self.failure.get().map_or(Ok(()), |error| Err(copy(error)))
+    }
+
+    pub(crate) fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.attempt(|| self.medium.file.read(offset, out))
+    }
+
+    pub(crate) fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.attempt(|| self.medium.file.write(offset, data))
+    }
+
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        let _alone = self.sync.lock();
+        self.attempt(|| self.medium.file.sync_data())
+    }
+
+    pub(crate) fn write_and_sync(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        match &self.medium.synchronous {
+            Some(file) => self.attempt(|| file.write(offset, data)),
+            None => self.write(offset, data).and_then(|()| self.sync()),
+        }
+    }
+
+    fn attempt<T>(&self, operation: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        self.check()?;
+        operation().inspect_err(|error| _ = self.failure.set(copy(error)))
+    }
+}
+
+fn copy(error: &io::Error) -> io::Error {
+    match error.raw_os_error() {
+        Some(code) => io::Error::from_raw_os_error(code),
+        None => io::Error::new(error.kind(), error.to_string()),
+    }
+}
+
+/// Implements `close` and the locks of a `StorageBackend` by those of the named field.
+macro_rules! forward_locks {
+    ($($field:ident).+) => {
+        fn close(&self) -> std::io::Result<()> {
+            self.$($field).+.close()
+        }
+
+        forward_locks!($($field).+, try_lock_range -> bool);
+        forward_locks!($($field).+, try_lock_shared_range -> bool);
+        forward_locks!($($field).+, query_lock_range -> bool);
+        forward_locks!($($field).+, lock_range -> ());
+        forward_locks!($($field).+, lock_shared_range -> ());
+        forward_locks!($($field).+, unlock_range -> ());
+    };
+    ($($field:ident).+, $method:ident -> $output:ty) => {
+        fn $method(
+            &self,
+            start: std::ops::Bound<u64>,
+            end: std::ops::Bound<u64>,
+        ) -> Result<$output, redb::BackendError> {
+            self.$($field).+.$method(start, end)
+        }
+    };
+}
+pub(crate) use forward_locks;
+
+/// redb's part of the file, from `start` on. Its locks are not shifted, so they cover the journal
+/// too, and exclude releases that know no journal.
+#[derive(Debug)]
+pub(crate) struct DatabasePart {
+    pub(crate) device: Arc<Device>,
+    pub(crate) start: u64,
+}
+
+impl StorageBackend for DatabasePart {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.device.medium.file.len()?.saturating_sub(self.start))
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.device.read(self.start.saturating_add(offset), out)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.device.attempt(|| self.device.medium.file.set_len(self.start.saturating_add(len)))
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.device.sync()
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.device.write(self.start.saturating_add(offset), data)
+    }
+
+    forward_locks!(device.medium.file);
+}

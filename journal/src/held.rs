@@ -1,0 +1,170 @@
+//! [`Held`]: keeps redb from changing a file until the file is known to be usable.
+//!
+//! redb writes to a file while it checks or recovers it. Opening the file read-only first does not
+//! work: redb then refuses a file that was not closed cleanly, and may panic on a damaged one.
+
+use std::io;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+
+use redb::StorageBackend;
+
+use crate::device::forward_locks;
+
+/// A redb backend that buffers all changes in memory until [`Held::release`], so that a file that
+/// is refused stays unmodified. Reads see the buffered changes.
+#[derive(Clone, Debug)]
+pub(crate) struct Held {
+    below: Arc<dyn StorageBackend>,
+    /// The buffered changes, oldest first. `None` after `release`, when changes go straight to the
+    /// file.
+    changes: Arc<RwLock<Option<Vec<Change>>>>,
+}
+
+#[derive(Debug)]
+enum Change {
+    Write { offset: u64, data: Vec<u8> },
+    SetLen(u64),
+    Sync,
+}
+
+impl Held {
+    pub(crate) fn new(below: impl StorageBackend) -> Self {
+        Self { below: Arc::new(below), changes: Arc::new(RwLock::new(Some(Vec::new()))) }
+    }
+
+    /// Applies the buffered writes, resizes and syncs to the file in order, and stops buffering.
+    pub(crate) fn release(&self) -> io::Result<()> {
+        let mut changes = self.changes.write().unwrap_or_else(PoisonError::into_inner);
+        for change in changes.iter().flatten() {
+            match change {
+                Change::Write { offset, data } => self.below.write(*offset, data)?,
+                Change::SetLen(len) => self.below.set_len(*len)?,
+                Change::Sync => self.below.sync_data()?,
+            }
+        }
+        *changes = None;
+        Ok(())
+    }
+
+    fn changes(&self) -> RwLockReadGuard<'_, Option<Vec<Change>>> {
+        self.changes.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Buffers the change that `change` builds and returns `true`. After `release` it returns
+    /// `false`, and the caller must apply the change to the file itself.
+    fn hold(&self, change: impl FnOnce() -> Change) -> bool {
+        if self.changes().is_none() {
+            return false;
+        }
+        let mut changes = self.changes.write().unwrap_or_else(PoisonError::into_inner);
+        changes.as_mut().map(|changes| changes.push(change())).is_some()
+    }
+}
+
+/// Returns the length of a file of `len` bytes after `changes`.
+fn len_after(len: u64, changes: &[Change]) -> u64 {
+    changes.iter().fold(len, |len, change| match change {
+        Change::Write { offset, data } => len.max(offset + data.len() as u64),
+        Change::SetLen(len) => *len,
+        Change::Sync => len,
+    })
+}
+
+/// Returns how many of the `len` bytes that start at `offset` lie before the position `end`.
+fn before(end: u64, offset: u64, len: usize) -> usize {
+    usize::try_from(end.saturating_sub(offset)).map_or(len, |count| count.min(len))
+}
+
+impl StorageBackend for Held {
+    fn len(&self) -> io::Result<u64> {
+        Ok(len_after(self.below.len()?, self.changes().as_deref().unwrap_or_default()))
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let changes = self.changes();
+        let Some(changes) = &*changes else { return self.below.read(offset, out) };
+        let file_len = self.below.len()?;
+        let len = out.len();
+        if before(len_after(file_len, changes), offset, len) < len {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let (stored, rest) = out.split_at_mut(before(file_len, offset, len));
+        if !stored.is_empty() {
+            self.below.read(offset, stored)?;
+        }
+        rest.fill(0);
+        for change in changes {
+            match change {
+                Change::Write { offset: at, data } => {
+                    let to = &mut out[before(*at, offset, len)..];
+                    let from = &data[before(offset, *at, data.len())..];
+                    let count = to.len().min(from.len());
+                    to[..count].copy_from_slice(&from[..count]);
+                }
+                Change::SetLen(end) => out[before(*end, offset, len)..].fill(0),
+                Change::Sync => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        if self.hold(|| Change::SetLen(len)) { Ok(()) } else { self.below.set_len(len) }
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        if self.hold(|| Change::Sync) { Ok(()) } else { self.below.sync_data() }
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let is_held = self.hold(|| Change::Write { offset, data: data.to_vec() });
+        if is_held { Ok(()) } else { self.below.write(offset, data) }
+    }
+
+    forward_locks!(below);
+}
+
+#[cfg(test)]
+mod tests {
+    use fastrand::Rng;
+    use redb::backends::InMemoryBackend;
+
+    use super::*;
+
+    fn bytes(backend: &dyn StorageBackend, offset: u64, len: u64) -> Vec<u8> {
+        let mut out = vec![0xff; usize::try_from(len).expect("short")];
+        backend.read(offset, &mut out).expect("it is within the file");
+        out
+    }
+
+    #[test]
+    fn it_reads_as_a_file_that_has_the_changes() {
+        for seed in 0..50 {
+            let (file, plain, mut rng) =
+                (InMemoryBackend::new(), InMemoryBackend::new(), Rng::with_seed(seed));
+            for backend in [&file, &plain] {
+                backend.set_len(40).and_then(|()| backend.write(0, &[7; 40])).expect("in memory");
+            }
+            let (held, mut len) = (Held::new(file), 40);
+            for step in 0..20 {
+                if rng.u8(..3) == 0 {
+                    len = 1 + rng.u64(..80);
+                    held.set_len(len).and(plain.set_len(len)).expect("in memory");
+                }
+                let mut part = || {
+                    let offset = rng.u64(..len);
+                    (offset, 1 + rng.u64(..len - offset))
+                };
+                let ((at, count), (from, read)) = (part(), part());
+                let data = vec![100 + step; usize::try_from(count).expect("short")];
+                held.write(at, &data).and(plain.write(at, &data)).expect("in memory");
+                assert_eq!(bytes(&held, from, read), bytes(&plain, from, read), "{seed} {step}");
+                assert_eq!(held.len().ok(), Some(len));
+                held.read(len, &mut [0]).expect_err("past the end");
+            }
+            assert_eq!(bytes(&*held.below, 0, 40), [7; 40]);
+            held.release().expect("in memory");
+            assert_eq!(bytes(&*held.below, 0, len), bytes(&plain, 0, len));
+        }
+    }
+}

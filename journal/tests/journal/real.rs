@@ -1,0 +1,121 @@
+//! Real files, threads and processes.
+
+use std::env;
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::thread;
+
+use chinwag_journal::{Head, Journal, Medium, OpenError};
+use redb::backends::FileBackend;
+
+use crate::disk::Disk;
+use crate::map::{self, Map};
+
+/// Names the file of a child process.
+const CHILD_FILE: &str = "JOURNAL_CHILD_FILE";
+
+fn create(path: &Path) {
+    let file = FileBackend::new(File::create_new(path).expect("a new file")).expect("a backend");
+    map::create(file, Some(Head::random(8 << 10))).expect("created");
+}
+
+fn open(path: &Path) -> Journal<Map> {
+    map::open(Medium::file(path).expect("it exists")).expect("it opens")
+}
+
+/// Checks that the journal holds exactly the commits up to some number, which is at least the
+/// model's. Advances the model to it.
+fn catch_up(model: &mut Map, journal: &Journal<Map>) {
+    let found = Map::read(journal).expect("read");
+    for number in model.number() + 1..=found.number() {
+        model.apply(&Map::any_commit(number));
+    }
+    assert!(found == *model, "the state after commit {} is wrong", found.number());
+}
+
+/// Returns whether a full half awaits the end of its checkpoint.
+fn has_full_half(journal: &Journal<Map>) -> bool {
+    let mut halves = 0;
+    journal.read(|_| halves += 1).expect("read");
+    halves == 2
+}
+
+#[test]
+#[ignore = "slow"]
+fn processes_that_are_killed_in_checkpoints_lose_nothing() {
+    if let Some(path) = env::var_os(CHILD_FILE) {
+        let journal = open(path.as_ref());
+        // Printing panics when the parent has gone.
+        for number in Map::read(&journal).expect("read").number() + 1.. {
+            journal.commit(Map::any_commit(number).body()).expect("committed");
+            println!("\n{number}");
+        }
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("file");
+    create(&path);
+    let mut model = Map::default();
+    let mut in_checkpoints = 0;
+    for kills in 1..10_000 {
+        let mut child = Command::new(env::current_exe().expect("this program"))
+            .args(["killed_in_checkpoints", "--ignored", "--nocapture"])
+            .env(CHILD_FILE, &path)
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("it starts");
+        let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+        let mut numbers = lines.filter_map(|line| line.expect("text").parse::<u64>().ok());
+        let seen = numbers.nth(kills % 23).expect("the child commits");
+        child.kill().and_then(|()| child.wait()).expect("it is killed");
+        let acknowledged = numbers.last().unwrap_or(seen);
+
+        let journal = open(&path);
+        catch_up(&mut model, &journal);
+        assert!(model.number() >= acknowledged, "commit {acknowledged} is lost");
+        in_checkpoints += u32::from(has_full_half(&journal));
+        if in_checkpoints == 200 {
+            return println!("{kills} kills, {} commits", model.number());
+        }
+    }
+    panic!("only {in_checkpoints} kills have hit a checkpoint");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_concurrent_read_sees_whole_commits_and_never_goes_back() {
+    let disk = Disk::new(0);
+    map::create(disk.clone(), Some(Head::SIMULATED)).expect("created");
+    let journal = map::open(Medium::threaded(disk)).expect("it opens");
+    let mut model = Map::default();
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for number in 1..=1_000 {
+                journal.commit(Map::any_commit(number).body()).expect("committed");
+            }
+        });
+        while !writer.is_finished() {
+            catch_up(&mut model, &journal);
+            thread::yield_now();
+        }
+    });
+    catch_up(&mut model, &journal);
+    assert_eq!(model.number(), 1_000);
+}
+
+#[test]
+fn a_file_is_locked_until_it_is_dropped_even_in_a_checkpoint() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("file");
+    create(&path);
+    let journal = open(&path);
+    let second = map::open(Medium::file(&path).expect("it exists"));
+    assert!(matches!(second, Err(OpenError::Database(redb::Error::DatabaseAlreadyOpen))));
+    // The last commit is the first in the second half.
+    for number in 1..=17 {
+        journal.commit(Map::commit(number, 0).body()).expect("committed");
+    }
+    drop(journal);
+    assert!(!has_full_half(&open(&path)));
+}
