@@ -14,7 +14,7 @@ const MAGIC: &[u8; 16] = b"chinwag journal\n";
 /// The bytes of the head's fields, with their checksum.
 const FIELDS_LEN: usize = 36;
 /// The size of the head. The halves are multiples of it, so that redb's pages stay aligned.
-const PAGE_LEN: u32 = 4_096;
+pub(crate) const PAGE_LEN: u32 = 4_096;
 /// Bounds the memory that opening a file takes.
 const HALF_LEN_MAX: u32 = 64 << 20;
 

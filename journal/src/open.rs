@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use redb::{Database, Error, StorageBackend};
 
 use crate::device::{DatabasePart, Device};
+use crate::format::PAGE_LEN;
 use crate::held::Held;
 use crate::recovery::Recovery;
 use crate::state::{self, State};
@@ -43,7 +44,11 @@ pub fn create(
     if let Some(head) = head {
         file.set_len(start)?;
         // With zeros instead of a hole, a record needs no free space, and its sync no metadata.
-        file.write(0, &head.empty_journal())?;
+        // After one large write, Linux would cache them in large units, and each record would
+        // dirty a whole unit.
+        for (index, page) in (0..).zip(head.empty_journal().chunks(PAGE_LEN as usize)) {
+            file.write(index * u64::from(PAGE_LEN), page)?;
+        }
     }
     let part = DatabasePart { device: Device::new(Medium::inline(file)), start };
     Ok(Database::builder().set_cache_size(cache_len).create_with_backend(part)?)

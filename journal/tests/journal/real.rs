@@ -42,6 +42,12 @@ fn has_full_half(journal: &Journal<Map>) -> bool {
     halves == 2
 }
 
+/// Parses a line of the child: the number of a commit, and whether a checkpoint was running.
+fn parse_commit(line: &str) -> Option<(u64, bool)> {
+    let (number, is_full) = line.split_once(' ')?;
+    Some((number.parse().ok()?, is_full.parse().ok()?))
+}
+
 #[test]
 #[ignore = "slow"]
 fn processes_that_are_killed_in_checkpoints_lose_nothing() {
@@ -50,7 +56,7 @@ fn processes_that_are_killed_in_checkpoints_lose_nothing() {
         // Printing panics when the parent has gone.
         for number in Map::read(&journal).expect("read").number() + 1.. {
             journal.commit(Map::any_commit(number).body()).expect("committed");
-            println!("\n{number}");
+            println!("\n{number} {}", has_full_half(&journal));
         }
     }
     let folder = tempfile::tempdir().expect("a folder");
@@ -66,10 +72,11 @@ fn processes_that_are_killed_in_checkpoints_lose_nothing() {
             .spawn()
             .expect("it starts");
         let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
-        let mut numbers = lines.filter_map(|line| line.expect("text").parse::<u64>().ok());
-        let seen = numbers.nth(kills % 23).expect("the child commits");
+        let mut commits = lines.filter_map(|line| parse_commit(&line.expect("text")));
+        let in_checkpoint = commits.by_ref().filter(|(_, is_full)| *is_full).nth(kills % 3);
+        let seen = in_checkpoint.expect("the child commits");
         child.kill().and_then(|()| child.wait()).expect("it is killed");
-        let acknowledged = numbers.last().unwrap_or(seen);
+        let (acknowledged, _) = commits.last().unwrap_or(seen);
 
         let journal = open(&path);
         catch_up(&mut model, &journal);
