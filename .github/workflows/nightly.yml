@@ -50,6 +50,16 @@ jobs:
           -- --include-ignored
       - name: A write-ahead log under power cuts
         run: cargo run --locked --profile whole -p chinwag-sim --example wal
+      - name: The journal under faults of its disk, on more seeds
+        env:
+          JOURNAL_SEEDS: 5000
+        run: cargo test --locked --profile whole -p chinwag-journal crashes -- --include-ignored
+      - name: The store's files under faults, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
+        run: >
+          cargo test --locked --profile whole -p chinwag-tests --test store on_disk::a_file_holds
+          -- --include-ignored
       - name: Raft, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499

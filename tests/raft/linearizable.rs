@@ -4,24 +4,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use chinwag::{Node, NodeRuntime};
-use chinwag_openraft::{LogFault, RedbLog, ReplicaError, Replicated, Settings};
+use chinwag_openraft::{LogFault, ReplicaError, Replicated, Settings};
 use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::{DiskFault, HostFault};
 use chinwag_sim::history::{Completion, History, KeyValue, KeyValueOp};
 use chinwag_sim::{World, check, millis, secs};
 
-use crate::group::{FILE, VOTERS, host};
+use crate::group::{VOTERS, host};
+use crate::log::open_either;
 use crate::machine::{Command, Map};
 
 const HOSTS: u32 = 4;
 const KEYS: u32 = 4;
 
 /// Runs the replica of a node, and starts it again after a failure of the disk.
-async fn run_replica(node: chinwag::WeakNode, disk: Disk, map: Map) {
+async fn run_replica(node: chinwag::WeakNode, disk: Disk, map: Map, has_journal: bool) {
     // The log is so short that a replica which was away needs a snapshot.
     let (runtime, settings) = (node.runtime(), Settings::default().snapshot_every(20));
     loop {
-        let end = match (RedbLog::open_simulated(&disk, FILE), node.upgrade()) {
+        let end = match (open_either(&disk, has_journal), node.upgrade()) {
             (Ok(log), Some(node)) => {
                 map.clear();
                 let started =
@@ -49,7 +50,9 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
     let (own, each) = (world.clone(), workload.clone());
     let boot = move |node: &Node| {
         let map = Map::default();
-        node.spawn(run_replica(node.downgrade(), own.disk_of(node), map.clone()));
+        // In every other seed, one replica has the format of release 0.1.6.
+        let has_journal = own.seed().is_multiple_of(2) || node.id().get() != 1;
+        node.spawn(run_replica(node.downgrade(), own.disk_of(node), map.clone(), has_journal));
         let handle = Replicated::client(node, VOTERS).timeout(secs(1));
         node.spawn(each.clone().run(node.runtime(), handle, map));
         Ok::<(), String>(())

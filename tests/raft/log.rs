@@ -4,7 +4,8 @@ use std::fs;
 
 use chinwag::Node;
 use chinwag_openraft::bridge::{Machine, Proposal};
-use chinwag_openraft::{LogFault, RedbLog};
+use chinwag_openraft::{LogError, LogFault, RedbLog};
+use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
 use openraft::entry::RaftEntry;
@@ -29,6 +30,15 @@ fn entry(term: u64, index: u64, len: usize) -> EntryOf<Types> {
 async fn ids(log: &mut RedbLog) -> Vec<(u64, u64)> {
     let entries = RaftLogReader::<Types>::try_get_log_entries(log, ..).await.expect("read");
     entries.iter().map(|entry| (entry.log_id.leader_id.term, entry.index())).collect()
+}
+
+/// Opens the log on `disk`, and creates it with a journal or in the format of release 0.1.6.
+pub(crate) fn open_either(disk: &Disk, has_journal: bool) -> Result<RedbLog, LogError> {
+    if has_journal {
+        RedbLog::open_simulated(disk, FILE)
+    } else {
+        RedbLog::open_simulated_without_journal(disk, FILE)
+    }
 }
 
 struct InFiles;
@@ -88,7 +98,7 @@ fn entries_that_wait_for_a_slow_disk_share_a_transaction() {
             log.close().await.expect("saved");
         };
         runtime.scope(appends).await;
-        // A hundred transactions would take 2 s for their syncs alone.
+        // A hundred transactions would take 2 s for their records and syncs alone.
         assert!(world.now() - began < secs(1), "{:?}", world.now() - began);
         let mut log = RedbLog::open_simulated(&world.disk(0), FILE).expect("it opens");
         assert_eq!(ids(&mut log).await.len(), 100);
@@ -98,7 +108,7 @@ fn entries_that_wait_for_a_slow_disk_share_a_transaction() {
 /// The faults hit the creation of the file too.
 #[test]
 fn acknowledged_entries_outlive_failed_syncs_and_power_cuts() {
-    check(0..12, |world| async move {
+    check(0..16, |world| async move {
         world.cluster(1, |_: &Node| Ok::<(), String>(())).await;
         let mut acknowledged = 0;
         for round in 0..5 {
@@ -110,10 +120,11 @@ fn acknowledged_entries_outlive_failed_syncs_and_power_cuts() {
                 _ => {}
             }
             world.run_for(millis(1)).await;
-            if let Ok(mut log) = RedbLog::open_simulated(&world.disk(0), FILE) {
+            if let Ok(mut log) = open_either(&world.disk(0), world.seed() % 4 != 3) {
                 let next = ids_len(&mut log).await;
-                for index in next..next + 3 {
-                    let entries = [entry(1, index, 5_000)];
+                for index in next..next + 12 {
+                    let entries =
+                        [entry(1, index, if world.choose(12) == 0 { 5_000 } else { 1_500 })];
                     if RaftLogStorageExt::<Types>::blocking_append(&mut log, entries).await.is_ok()
                     {
                         acknowledged = index + 1;
@@ -168,7 +179,8 @@ async fn a_file_that_cannot_be_used_is_refused_by_name_and_kept() {
         assert!(matches!(fault().await, LogFault::Damaged(_)), "{:?}", fault().await);
     }
 
-    fs::write(&path, whole).expect("written");
+    fs::remove_file(&path).expect("removed");
+    drop(RedbLog::open_without_journal(&path).await.expect("created"));
     let database = redb::Database::open(&path).expect("it is redb's");
     let writes = database.begin_write().expect("begun");
     let head = redb::TableDefinition::<&str, u64>::new("chinwag-raft");

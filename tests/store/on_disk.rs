@@ -21,7 +21,13 @@ type Promises = Arc<Mutex<BTreeMap<(NodeId, u64), Version>>>;
 
 /// Opens the file, and looks into it before the other replicas can mend anything.
 async fn open(world: &World, node: &Node, promises: &Promises) -> Result<RedbStorage, RedbError> {
-    let storage = RedbStorage::open_simulated(&world.disk_of(node), FILE)?;
+    let disk = world.disk_of(node);
+    // In every other seed, one replica has the format of release 0.1.6.
+    let storage = if world.seed() % 2 == 1 && node.id().get() == 1 {
+        RedbStorage::open_simulated_without_journal(&disk, FILE)?
+    } else {
+        RedbStorage::open_simulated(&disk, FILE)?
+    };
     for key in 0..u64::from(KEYS) {
         let found = storage.get("k", &[Key::from(key)]).await?.remove(0).map(|it| it.version);
         let promised = promises.lock().expect("whole").get(&(node.id(), key)).copied();

@@ -5,15 +5,16 @@
 //!                                         then every job is answered
 //!   get, scan, keyspaces, load_mark ----> the pool of `blocking`: a read transaction each
 //!                                              |
-//!                                        redb::Database, one file
+//!                                        one file: a journal of recent changes, and redb
 //! ```
 //!
 //! Disk I/O blocks, and an async runtime's threads must not block. So writes run on a dedicated
 //! thread, and reads on a thread pool. This module is the only one in the crate that does real I/O.
 
 mod error;
-mod held;
 mod layout;
+mod reads;
+mod recent;
 #[cfg(feature = "sim")]
 mod simulated;
 mod writer;
@@ -28,8 +29,9 @@ use async_channel::{Receiver, Sender};
 use blocking::unblock;
 use chinwag::Bytes;
 use chinwag::text::sync_folder_of;
+use chinwag_journal::{Head, Medium};
+use redb::StorageBackend;
 use redb::backends::FileBackend;
-use redb::{Builder, Database, DatabaseError};
 use tokio::sync::Semaphore;
 
 use crate::model::document::{Document, Entry, Version};
@@ -37,14 +39,16 @@ use crate::model::key::Key;
 use crate::storage::Storage;
 
 pub use error::RedbError;
-use held::Held;
-use layout::Reader;
+use recent::Database;
 use writer::{Job, Write};
 
 /// The default size of redb's page cache, in bytes; [`RedbStorage::open_with`] sets another. It
 /// holds the inner tree nodes of a few million keys. redb's own default of 1 GiB is too much for a
 /// library to take.
 pub const CACHE_LEN_DEFAULT: usize = 64 << 20;
+/// The bytes in each half of a new file's journal. The more writes a checkpoint saves, the more of
+/// them share a page of redb.
+const HALF_LEN: u32 = 4 << 20;
 /// The capacity of the writer thread's queue, in writes. Further callers wait for space, so the
 /// memory of pending writes is bounded by the callers' own batches.
 const JOBS_MAX: usize = 256;
@@ -63,10 +67,13 @@ const READS_MAX: usize = 256;
 /// how to do that while the node keeps running.
 ///
 /// Opening reads and checks the whole file, so damage is an error then and not a wrong result
-/// later. That includes the last commit before a crash. For this, each commit has two phases and
-/// two syncs; otherwise redb would treat a damaged commit as unfinished and discard it.
+/// later. That includes the last commit, unless a crash came just after it and took the journal's
+/// note that it was synced.
 ///
-/// Dropping the storage blocks the thread until the open transaction is done and the file is
+/// A new file has a journal of 8 MiB, with which a commit takes one sync. Releases before 0.1.7
+/// refuse such a file. A file that they have created keeps its format, and takes two syncs.
+///
+/// Dropping the storage blocks the thread until the running writes are done and the file is
 /// closed. It needs no runtime.
 pub struct RedbStorage {
     /// The writer thread's queue. `None` in the simulator, where calls run on the caller's thread.
@@ -122,36 +129,42 @@ impl RedbStorage {
     /// # Errors
     /// As [`RedbStorage::open`].
     pub async fn open_with(path: impl Into<PathBuf>, cache_len: usize) -> Result<Self, RedbError> {
-        let path = path.into();
+        Self::open_file(path.into(), cache_len, Some(Head::random(HALF_LEN))).await
+    }
+
+    /// Like [`RedbStorage::open`], but a new file gets the format of release 0.1.6. For tests.
+    #[doc(hidden)]
+    pub async fn open_without_journal(path: impl Into<PathBuf>) -> Result<Self, RedbError> {
+        Self::open_file(path.into(), CACHE_LEN_DEFAULT, None).await
+    }
+
+    async fn open_file(
+        path: PathBuf,
+        cache_len: usize,
+        head: Option<Head>,
+    ) -> Result<Self, RedbError> {
         unblock(move || {
             if path.exists() {
                 // The process that created the file may have died before it synced the directory.
                 sync_folder_of(&path)?;
             } else {
-                create(&path)?;
+                create(&path, head)?;
             }
-            let file = fs::OpenOptions::new().read(true).write(true).open(&path)?;
-            if file.metadata()?.len() == 0 {
-                return Err(RedbError::NotAStore);
-            }
-            let held = Held::new(FileBackend::new(file).map_err(RedbError::at_open)?);
-            let storage = Self::start(builder(cache_len).create_with_backend(held.clone()), path)?;
-            held.release()?;
-            Ok(storage)
+            Self::start(Medium::file(&path)?, cache_len, path)
         })
         .await
     }
 
-    /// Builds the storage from the result of opening the database, and starts its writer thread.
-    /// Fails if opening failed or the file is not a store of this format.
-    fn start(opened: Result<Database, DatabaseError>, path: PathBuf) -> Result<Self, RedbError> {
-        let mut storage = Self::without_threads(opened.map_err(RedbError::at_open)?, path)?;
+    /// Opens the storage, and starts its writer thread.
+    fn start(medium: Medium, cache_len: usize, path: PathBuf) -> Result<Self, RedbError> {
+        let mut storage = Self::without_threads(medium, cache_len, path)?;
         storage.jobs = storage.lease.clone().map(|it| writer::start(it, JOBS_MAX)).transpose()?;
         Ok(storage)
     }
 
-    fn without_threads(database: Database, path: PathBuf) -> Result<Self, RedbError> {
-        layout::prepare(&database)?;
+    fn without_threads(medium: Medium, cache_len: usize, path: PathBuf) -> Result<Self, RedbError> {
+        let database =
+            Database::open(medium, cache_len, layout::prepare).map_err(RedbError::at_open)?;
         let (open, closed) = async_channel::bounded(1);
         let lease = Lease { database: Arc::new(database), _open: open, has_failed: Arc::default() };
         Ok(Self {
@@ -188,7 +201,7 @@ impl RedbStorage {
 
     async fn read<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&Reader) -> Result<T, RedbError> + Send + 'static,
+        read: impl FnOnce(&Database) -> Result<T, RedbError> + Send + 'static,
     ) -> Result<T, RedbError> {
         let permit = self.reads.clone().acquire_owned().await;
         let lease = self.lease.clone().expect("taken by `drop` alone");
@@ -196,7 +209,7 @@ impl RedbStorage {
             let _permit = permit;
             // The read transaction must end before the lease is dropped, because dropping the last
             // lease signals that the file is closed.
-            let read = lease.run(|database| read(&Reader::new(database)?));
+            let read = lease.run(read);
             drop(lease);
             read
         };
@@ -208,7 +221,7 @@ impl Storage for RedbStorage {
     type Error = RedbError;
 
     async fn keyspaces(&self) -> Result<Vec<String>, RedbError> {
-        self.read(Reader::keyspaces).await
+        self.read(reads::keyspaces).await
     }
 
     async fn scan(
@@ -217,13 +230,15 @@ impl Storage for RedbStorage {
         after: Option<&Key>,
         max: usize,
     ) -> Result<Vec<Entry>, RedbError> {
-        let (keyspace, after) = (keyspace.to_owned(), after.cloned());
-        self.read(move |reader| reader.scan(&keyspace, after.as_ref(), max)).await
+        let keyspace = keyspace.to_owned();
+        let after = after.cloned();
+        self.read(move |database| reads::scan(database, &keyspace, after.as_ref(), max)).await
     }
 
     async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, RedbError> {
-        let (keyspace, keys) = (keyspace.to_owned(), keys.to_owned());
-        self.read(move |reader| keys.iter().map(|key| reader.get(&keyspace, key)).collect()).await
+        let keyspace = keyspace.to_owned();
+        let keys = keys.to_owned();
+        self.read(move |database| reads::documents(database, &keyspace, &keys)).await
     }
 
     async fn merge(
@@ -241,7 +256,7 @@ impl Storage for RedbStorage {
 
     async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, RedbError> {
         let name = name.to_owned();
-        self.read(move |reader| reader.mark(&name)).await
+        self.read(move |database| reads::mark(database, &name)).await
     }
 
     async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), RedbError> {
@@ -265,27 +280,24 @@ impl fmt::Debug for RedbStorage {
     }
 }
 
-fn builder(cache_len: usize) -> Builder {
-    let mut builder = Database::builder();
-    // Read and check the whole file on opening. Otherwise damage would show later as a wrong result
-    // or a panic.
-    builder.set_cache_size(cache_len).set_check_integrity_on_open(true);
-    builder
+/// Makes a store in an empty file, with a journal if there is a `head`.
+fn initialize(file: impl StorageBackend, head: Option<Head>) -> Result<(), RedbError> {
+    layout::prepare(&chinwag_journal::create(file, head, CACHE_LEN_DEFAULT)?)
 }
 
 /// Creates an empty store under a temporary name and then moves it to `path`, so that a killed
 /// process leaves no partial file there. If another opener creates `path` first, its file is kept,
 /// provided that the file system has hard links.
-fn create(path: &Path) -> Result<(), RedbError> {
+fn create(path: &Path, head: Option<Head>) -> Result<(), RedbError> {
     /// A counter that makes temporary file names unique within this process.
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let mut new = path.as_os_str().to_owned();
     new.push(format!(".new.{}.{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed)));
     // An earlier process with the same process id may have left a file of this name.
     ignore_missing(fs::remove_file(&new))?;
-    let database = builder(0).create(&new).map_err(RedbError::at_open)?;
-    layout::prepare(&database)?;
-    drop(database);
+    let file = FileBackend::new(fs::File::create_new(&new)?).map_err(redb::Error::from)?;
+    // An incomplete file would keep the last free space of a full disk.
+    initialize(file, head).inspect_err(|_| _ = fs::remove_file(&new))?;
     match fs::hard_link(&new, path) {
         Ok(()) => {}
         // Another opener created the file first. A rename would replace the file that it is using.

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
 
+use chinwag_journal::{FORMAT, OpenError};
+
 /// Why a [`RedbLog`](super::RedbLog) did not open, or has failed.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
@@ -56,6 +58,16 @@ pub enum LogFault {
     /// The log was closed, or its writer has ended.
     #[error("it is closed")]
     Closed,
+}
+
+impl LogFault {
+    pub(super) fn at_open(error: OpenError<Self>) -> Self {
+        match error {
+            OpenError::Format(found) => Self::Format { found: found.into(), known: FORMAT.into() },
+            OpenError::Refused(fault) => fault,
+            OpenError::Database(error) => error.into(),
+        }
+    }
 }
 
 impl From<io::Error> for LogFault {

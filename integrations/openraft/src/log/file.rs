@@ -8,29 +8,30 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use chinwag::text::sync_folder_of;
+use chinwag_journal::{Head, Medium};
+use redb::StorageBackend as _;
 use redb::backends::FileBackend;
-use redb::{Database, StorageBackend as _};
 
 use super::error::LogFault;
 use super::offline::exists;
-use super::tables::{self, Change};
+use super::tables::{self, Change, Database};
 
 /// The number of attempts to lock the file, [`LOCK_PAUSE`] apart. A node or a process that has just
 /// ended may still be closing it.
 const LOCK_ATTEMPTS: u32 = 50;
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
 
-/// Opens the log at `path`, and creates an empty one if there is none. Blocks the calling thread.
-pub(super) fn open(path: &Path) -> Result<Database, LogFault> {
+/// Opens the log at `path`, and creates an empty one with `head` if there is none. Blocks the
+/// calling thread.
+pub(super) fn open(path: &Path, head: Option<Head>) -> Result<Database, LogFault> {
     if !path.try_exists()? {
-        match create(path, &[], None) {
+        match create(path, head, &[], None) {
             // A concurrent process was faster.
             Err(LogFault::Io(error)) if error.kind() == ErrorKind::AlreadyExists => {}
             created => created?,
         }
     }
-    let open_once =
-        || tables::open(FileBackend::new(File::options().read(true).write(true).open(path)?)?);
+    let open_once = || tables::open(Medium::file(path)?);
     let mut database = open_once();
     for _ in 1..LOCK_ATTEMPTS {
         if !matches!(database, Err(LogFault::InUse)) {
@@ -51,6 +52,7 @@ pub(super) fn open(path: &Path) -> Result<Database, LogFault> {
 /// thread.
 pub(super) fn create(
     path: &Path,
+    head: Option<Head>,
     changes: &[Change],
     source: Option<&Path>,
 ) -> Result<(), LogFault> {
@@ -68,7 +70,7 @@ pub(super) fn create(
         _ => File::create_new(&new)?,
     };
     let created = FileBackend::new(file).map_err(LogFault::from);
-    let created = created.and_then(|backend| tables::create(backend, changes)).map(drop);
+    let created = created.and_then(|backend| tables::create(backend, head, changes)).map(drop);
     let named = created.and_then(|()| match fs::hard_link(&new, path) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Err(exists()),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use chinwag::Bytes;
 use redb::StorageBackend;
 
-use super::journal::Executor;
+use super::open_log::Executor;
 use super::tables::{self, Change, Mark, StoredSnapshot};
 use super::{LogError, RedbLog};
 
@@ -21,10 +21,10 @@ impl RedbLog {
         let changes: Vec<Change> = marks.chain(snapshot.parts()).collect();
         let build = move || {
             let memory = Memory::default();
-            drop(tables::create(memory.clone(), &changes)?);
+            drop(tables::create(memory.clone(), None, &changes)?);
             Ok(std::mem::take(&mut *memory.bytes()).into())
         };
-        let built = match self.journal.executor {
+        let built = match self.inner.executor {
             Executor::Pool => blocking::unblock(build).await,
             _ => build(),
         };
@@ -42,7 +42,8 @@ impl Memory {
     }
 
     fn at(&self, offset: u64, len: usize, access: impl FnOnce(&mut [u8])) -> io::Result<()> {
-        let (mut bytes, start) = (self.bytes(), usize::try_from(offset).map_err(io::Error::other)?);
+        let start = usize::try_from(offset).map_err(io::Error::other)?;
+        let mut bytes = self.bytes();
         let range = bytes.get_mut(start..).and_then(|rest| rest.get_mut(..len));
         range.map(access).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }

@@ -1,22 +1,25 @@
 //! [`RedbLog`]: the log, the vote and the latest snapshot of one member, in one file.
 //!
 //! ```text
-//!   openraft --> storage --> journal: recent entries, and a queue of changes
+//!   openraft --> storage --> open_log: recent entries, and a queue of changes
 //!                               |  one writer: all that waits becomes one transaction
-//!                            tables: the layout in redb
+//!                            tables: the layout in redb, behind a journal of `recent` changes
 //! ```
 
 mod error;
 mod file;
 mod image;
-mod journal;
 mod offline;
+mod open_log;
 mod originals;
+mod recent;
 #[cfg(feature = "sim")]
 mod simulated;
 mod storage;
 mod tables;
 mod tail;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 use std::io;
@@ -26,16 +29,21 @@ use std::sync::Arc;
 
 use chinwag::codec::CborCodec;
 use chinwag::{Bytes, Codec};
+use chinwag_journal::Head;
 use redb::backends::InMemoryBackend;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use self::error::{LogError, LogFault};
-use self::journal::{Executor, Journal};
 pub(crate) use self::offline::Files;
+use self::open_log::{Executor, OpenLog};
 use self::originals::Originals;
-use self::tables::Change;
+use self::tables::{Change, Database};
 pub(crate) use self::tables::{Mark, StoredSnapshot};
+
+/// The bytes in each half of a new file's journal. They are few, because each of hundreds of shards
+/// takes them twice on the disk, and up to twice in memory.
+const HALF_LEN: u32 = 256 << 10;
 
 /// A Raft log in one file, by redb, an embedded database: feature `redb`.
 ///
@@ -46,11 +54,14 @@ pub(crate) use self::tables::{Mark, StoredSnapshot};
 /// An entry is acknowledged when it is synced. Entries that arrive while the disk is busy share the
 /// next transaction. The commit index is saved with the next transaction too, and costs no sync.
 ///
+/// A new file has a journal, with which a transaction takes one sync. Releases before 0.1.7 refuse
+/// such a file. A file that they have created keeps its format, and takes two syncs.
+///
 /// Opening reads and checks the whole file. After an error of the disk every call fails, until the
 /// file is opened again.
 #[derive(Clone)]
 pub struct RedbLog {
-    journal: Arc<Journal>,
+    inner: Arc<OpenLog>,
 }
 
 impl RedbLog {
@@ -62,14 +73,23 @@ impl RedbLog {
     /// # Errors
     /// See [`LogFault`]. The contents of a file that is refused are kept.
     pub async fn open(path: impl Into<PathBuf>) -> Result<Self, LogError> {
-        let path = path.into();
-        blocking::unblock(move || Self::new(file::open(&path), path, Executor::Pool)).await
+        Self::open_file(path.into(), Some(Head::random(HALF_LEN))).await
+    }
+
+    /// Like [`RedbLog::open`], but a new file gets the format of release 0.1.6. For tests.
+    #[doc(hidden)]
+    pub async fn open_without_journal(path: impl Into<PathBuf>) -> Result<Self, LogError> {
+        Self::open_file(path.into(), None).await
+    }
+
+    async fn open_file(path: PathBuf, head: Option<Head>) -> Result<Self, LogError> {
+        blocking::unblock(move || Self::new(file::open(&path, head), path, Executor::Pool)).await
     }
 
     /// Returns an empty log that is lost with its last clone. A group on such logs keeps its state
     /// only while a majority runs.
     pub fn in_memory() -> Self {
-        let database = tables::create(InMemoryBackend::new(), &[]);
+        let database = tables::create(InMemoryBackend::new(), None, &[]).map(Database::plain);
         Self::new(database, "memory".into(), Executor::InPlace).expect("memory has no faults")
     }
 
@@ -79,35 +99,35 @@ impl RedbLog {
     /// # Errors
     /// The disk has failed, now or earlier. The file is closed all the same.
     pub async fn close(&self) -> Result<(), LogError> {
-        self.journal.close().await
+        self.inner.close().await
     }
 
     fn new(
-        database: Result<redb::Database, LogFault>,
+        database: Result<Database, LogFault>,
         path: PathBuf,
         executor: Executor,
     ) -> Result<Self, LogError> {
-        let journal = database.and_then(|database| Journal::new(database, path.clone(), executor));
-        Ok(Self { journal: Arc::new(journal.map_err(|fault| LogError { path, fault })?) })
+        let log = database.and_then(|database| OpenLog::new(database, path.clone(), executor));
+        Ok(Self { inner: Arc::new(log.map_err(|fault| LogError { path, fault })?) })
     }
 
     /// Returns the error with which every call fails, if the log has failed or is closed.
     pub(crate) fn failure(&self) -> Option<LogError> {
-        self.journal.mark(Mark::Vote).err()
+        self.inner.mark(Mark::Vote).err()
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.journal.path
+        &self.inner.path
     }
 
     /// Returns the number of transactions that have begun since the file was opened.
     pub(crate) fn transactions(&self) -> u64 {
-        self.journal.transactions().0
+        self.inner.transactions().0
     }
 
     /// Returns the number of the transaction for which changes wait, if there is one.
     pub(crate) fn running_transaction(&self) -> Option<u64> {
-        let (number, is_running) = self.journal.transactions();
+        let (number, is_running) = self.inner.transactions();
         is_running.then_some(number)
     }
 
@@ -115,7 +135,7 @@ impl RedbLog {
         &self,
         mark: Mark,
     ) -> io::Result<Option<T>> {
-        self.journal.mark(mark)?.map(decode).transpose()
+        self.inner.mark(mark)?.map(decode).transpose()
     }
 
     /// Saves `value` as the mark, and waits until it is on the disk.
@@ -124,48 +144,49 @@ impl RedbLog {
         mark: Mark,
         value: T,
     ) -> io::Result<()> {
-        Ok(self.journal.write(Change::Mark(mark, encode(&value)?)).await?)
+        Ok(self.inner.write(Change::Mark(mark, encode(&value)?)).await?)
     }
 
     pub(crate) async fn snapshot(&self) -> io::Result<Option<StoredSnapshot>> {
-        Ok(self.journal.read(|reader| reader.snapshot()).await?)
+        Ok(self.inner.read(0..0, |reader| reader.snapshot()).await?)
     }
 
     /// Replaces the saved snapshot, unless the saved one covers at least as many entries. Returns
     /// whether it was replaced.
     pub(crate) async fn save_snapshot(&self, snapshot: StoredSnapshot) -> io::Result<bool> {
-        Ok(self.journal.save_snapshot(snapshot).await?)
+        Ok(self.inner.save_snapshot(snapshot).await?)
     }
 
     /// Returns the entries with these indices as they are saved, without those that the log lacks.
     pub(crate) async fn saved_entries(&self, indices: Range<u64>) -> io::Result<Vec<Bytes>> {
-        Ok(self.journal.entries(indices, usize::MAX).await?)
+        Ok(self.inner.entries(indices, usize::MAX).await?)
     }
 
     /// Returns the sizes in bytes of the entry at `index` and of some entries after it.
     pub(crate) async fn entry_lens(&self, index: u64) -> io::Result<Vec<usize>> {
-        let entries = self.journal.entries(index..index + 256, 256 << 10).await?;
+        let entries = self.inner.entries(index..index + 256, 256 << 10).await?;
         Ok(entries.iter().map(Bytes::len).collect())
     }
 
     /// Waits until all earlier changes are on the disk.
     pub(crate) async fn flush(&self) -> io::Result<()> {
-        Ok(self.journal.flush(None).await?)
+        Ok(self.inner.flush(None).await?)
     }
 
     /// Waits until the log reaches the entry at `index`, saved or not.
     pub(crate) async fn appended(&self, index: u64) {
-        self.journal.appended(index).await;
+        self.inner.appended(index).await;
     }
 
     /// Returns the greatest index whose entry, together with the later ones up to the index `last`,
     /// has more than `len` bytes. Returns `None` if all entries up to `last` have no more.
     pub(crate) async fn last_outweighing(&self, last: u64, len: usize) -> io::Result<Option<u64>> {
-        Ok(self.journal.read(move |reader| reader.last_outweighing(last, len)).await?)
+        let indices = 0..last.saturating_add(1);
+        Ok(self.inner.read(indices, move |reader| reader.last_outweighing(len)).await?)
     }
 
     pub(crate) fn originals(&self) -> &Originals {
-        &self.journal.originals
+        &self.inner.originals
     }
 
     /// Runs `work` on the log's executor, which for a real file is a thread pool for blocking work.
@@ -173,13 +194,13 @@ impl RedbLog {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        self.journal.executor.run(work).await
+        self.inner.executor.run(work).await
     }
 }
 
 impl fmt::Debug for RedbLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RedbLog").field("path", &self.journal.path).finish_non_exhaustive()
+        f.debug_struct("RedbLog").field("path", &self.inner.path).finish_non_exhaustive()
     }
 }
 

@@ -4,11 +4,12 @@ use std::io;
 use std::path::PathBuf;
 
 use chinwag::Bytes;
+use chinwag_journal::{Head, Medium};
 use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
 
-use super::journal::Executor;
-use super::tables::{self, Change, Mark, StoredSnapshot};
+use super::open_log::Executor;
+use super::tables::{self, Change, Database, Mark, StoredSnapshot};
 use super::{LogError, LogFault, RedbLog, file};
 
 /// A file system.
@@ -22,8 +23,8 @@ pub(crate) enum Files {
 impl Files {
     /// Returns the file system of `log`. For a log in memory it is the real one.
     pub(crate) fn of(log: &RedbLog) -> Self {
-        match &log.journal.executor {
-            Executor::Pool => Self::Real { source: Some(log.journal.path.clone()) },
+        match &log.inner.executor {
+            Executor::Pool => Self::Real { source: Some(log.inner.path.clone()) },
             Executor::InPlace => Self::Real { source: None },
             #[cfg(feature = "sim")]
             Executor::Simulated(disk) => Self::Simulated(disk.clone()),
@@ -31,7 +32,7 @@ impl Files {
     }
 
     /// Writes a log with these marks, this snapshot and no entries. The file appears only when it
-    /// is complete, and replaces no other.
+    /// is complete, and replaces no other. It has no journal, so earlier releases read it too.
     pub(crate) async fn create(
         &self,
         path: PathBuf,
@@ -42,12 +43,14 @@ impl Files {
         let changes: Vec<Change> = marks.chain(snapshot.parts()).collect();
         let created = match self {
             Self::Real { source } => {
-                let (path, source) = (path.clone(), source.clone());
-                blocking::unblock(move || file::create(&path, &changes, source.as_deref())).await
+                let path = path.clone();
+                let source = source.clone();
+                let create = move || file::create(&path, None, &changes, source.as_deref());
+                blocking::unblock(create).await
             }
             #[cfg(feature = "sim")]
             Self::Simulated(disk) => {
-                disk.unblock(|| super::simulated::create(disk, &path, &changes)).await
+                disk.unblock(|| super::simulated::create(disk, &path, None, &changes)).await
             }
         };
         created.map_err(|fault| LogError { path, fault })
@@ -58,11 +61,11 @@ impl Files {
         let database = match self {
             Self::Real { .. } => {
                 let path = path.clone();
-                blocking::unblock(move || open_newest(file::read(&path)?)).await
+                blocking::unblock(move || open_newest(&file::read(&path)?)).await
             }
             #[cfg(feature = "sim")]
             Self::Simulated(disk) => {
-                disk.unblock(|| open_newest(super::simulated::read(disk, &path)?)).await
+                disk.unblock(|| open_newest(&super::simulated::read(disk, &path)?)).await
             }
         };
         RedbLog::new(database, path, Executor::InPlace)
@@ -74,20 +77,29 @@ impl Files {
 /// redb keeps two transactions, and no checksum covers the flag that names the current one. So a
 /// flipped bit could drop the last entries unnoticed. Without its two-phase flag, redb takes the
 /// newer one, but would silently skip a damaged one. So the unchanged bytes must open first.
-fn open_newest(mut bytes: Vec<u8>) -> Result<redb::Database, LogFault> {
+fn open_newest(bytes: &[u8]) -> Result<Database, LogFault> {
     /// The offset of the flags in redb's header, and the flag of a two-phase commit.
-    const FLAGS: usize = 9;
+    const FLAGS: u64 = 9;
     const TWO_PHASE: u8 = 4;
-    drop(open_copy(&bytes)?);
-    bytes[FLAGS] &= !TWO_PHASE;
-    open_copy(&bytes)
+    drop(open_copy(copy_of(bytes)?)?);
+    let copy = copy_of(bytes)?;
+    let head = Head::read(&copy).map_err(LogFault::at_open)?;
+    let offset = head.map_or(0, Head::database_offset) + FLAGS;
+    let mut flags = [0];
+    copy.read(offset, &mut flags)?;
+    copy.write(offset, &[flags[0] & !TWO_PHASE])?;
+    open_copy(copy)
 }
 
-fn open_copy(bytes: &[u8]) -> Result<redb::Database, LogFault> {
-    let backend = InMemoryBackend::new();
-    backend.set_len(bytes.len() as u64)?;
-    backend.write(0, bytes)?;
-    tables::open(backend).map_err(|fault| match fault {
+fn copy_of(bytes: &[u8]) -> io::Result<InMemoryBackend> {
+    let copy = InMemoryBackend::new();
+    copy.set_len(bytes.len() as u64)?;
+    copy.write(0, bytes)?;
+    Ok(copy)
+}
+
+fn open_copy(copy: InMemoryBackend) -> Result<Database, LogFault> {
+    tables::open(Medium::inline(copy)).map_err(|fault| match fault {
         // Memory does not fail, so the contents are the cause.
         LogFault::Io(error) => LogFault::Damaged(error.to_string()),
         fault => fault,

@@ -3,12 +3,13 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use chinwag_journal::{Head, Medium};
 use chinwag_sim::disk::{Disk, File};
-use redb::{Database, StorageBackend};
+use redb::StorageBackend;
 
-use super::journal::Executor;
 use super::offline::exists;
-use super::tables::{self, Change};
+use super::open_log::Executor;
+use super::tables::{self, Change, Database};
 use super::{LogError, LogFault, RedbLog};
 
 impl RedbLog {
@@ -22,29 +23,44 @@ impl RedbLog {
     /// As [`RedbLog::open`].
     pub fn open_simulated(disk: &Disk, path: impl Into<PathBuf>) -> Result<Self, LogError> {
         let path = path.into();
-        Self::new(open(disk, &path), path, Executor::Simulated(disk.clone()))
+        Self::new(open(disk, &path, Some(Head::SIMULATED)), path, Executor::Simulated(disk.clone()))
+    }
+
+    /// Like [`RedbLog::open_simulated`], but a new file gets the format of release 0.1.6.
+    #[doc(hidden)]
+    pub fn open_simulated_without_journal(
+        disk: &Disk,
+        path: impl Into<PathBuf>,
+    ) -> Result<Self, LogError> {
+        let path = path.into();
+        Self::new(open(disk, &path, None), path, Executor::Simulated(disk.clone()))
     }
 }
 
 /// Opens or creates the log on a simulated disk, by the same steps as
 /// [`file::open`](super::file::open).
-fn open(disk: &Disk, path: &Path) -> Result<Database, LogFault> {
+fn open(disk: &Disk, path: &Path, head: Option<Head>) -> Result<Database, LogFault> {
     if !disk.exists(path)? {
-        create(disk, path, &[])?;
+        create(disk, path, head, &[])?;
     }
-    let database = tables::open(Backend::lock(disk.open(path)?)?)?;
+    let database = tables::open(Medium::inline(Backend::lock(disk.open(path)?)?))?;
     disk.sync_dir(directory(path))?;
     Ok(database)
 }
 
 /// [`file::create`](super::file::create) on a simulated disk.
-pub(super) fn create(disk: &Disk, path: &Path, changes: &[Change]) -> Result<(), LogFault> {
+pub(super) fn create(
+    disk: &Disk,
+    path: &Path,
+    head: Option<Head>,
+    changes: &[Change],
+) -> Result<(), LogFault> {
     if disk.exists(path)? {
         return Err(exists());
     }
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
-    drop(tables::create(Backend::lock(disk.create(&new)?)?, changes)?);
+    drop(tables::create(Backend::lock(disk.create(&new)?)?, head, changes)?);
     disk.rename(&new, path)?;
     Ok(disk.sync_dir(directory(path))?)
 }

@@ -21,7 +21,7 @@ impl RedbLog {
         range: Range<u64>,
         len_max: usize,
     ) -> io::Result<Vec<C::Entry>> {
-        self.journal.entries(range, len_max).await?.into_iter().map(decode).collect()
+        self.inner.entries(range, len_max).await?.into_iter().map(decode).collect()
     }
 }
 
@@ -57,7 +57,7 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
 
     async fn get_log_state(&mut self) -> io::Result<LogState<C>> {
         let purged: Option<LogIdOf<C>> = self.mark(Mark::Purged)?;
-        let last = self.journal.last_index().map_or(0..0, |index| index..index + 1);
+        let last = self.inner.last_index().map_or(0..0, |index| index..index + 1);
         let last = self.read::<C>(last, usize::MAX).await?.pop().map(|entry| entry.log_id());
         Ok(LogState { last_log_id: last.or_else(|| purged.clone()), last_purged_log_id: purged })
     }
@@ -71,7 +71,7 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> io::Result<()> {
-        self.journal.set_committed(encode(&committed)?);
+        self.inner.set_committed(encode(&committed)?);
         Ok(())
     }
 
@@ -101,17 +101,17 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
         let entries = entries.collect::<io::Result<_>>()?;
         let done =
             Box::new(|done: Result<(), _>| flushed.io_completed(done.map_err(io::Error::from)));
-        Ok(self.journal.append(entries, done).await?)
+        Ok(self.inner.append(entries, done).await?)
     }
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<C>>) -> io::Result<()> {
-        Ok(self.journal.write(Change::Truncate(last.next_index())).await?)
+        Ok(self.inner.write(Change::Truncate(last.next_index())).await?)
     }
 
     /// Does not wait for the disk, because openraft would send and answer no heartbeat meanwhile.
     /// Changes are saved in order, so a crash can only bring the purged entries back.
     async fn purge(&mut self, last: LogIdOf<C>) -> io::Result<()> {
         let purge = Change::Purge { end: last.index() + 1, mark: encode(&last)? };
-        Ok(self.journal.write_later(purge)?)
+        Ok(self.inner.write_later(purge)?)
     }
 }

@@ -2,19 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use chinwag::Bytes;
+use chinwag_journal::{Changes as _, Head, Journal, Medium};
 use redb::{
-    Builder, Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, StorageBackend,
-    TableDefinition, WriteTransaction,
+    ReadTransaction, ReadableDatabase as _, ReadableTable as _, StorageBackend, TableDefinition,
+    WriteTransaction,
 };
 
 use super::error::LogFault;
+use super::recent::{self, Recent};
+
+/// The open file of a log.
+pub(super) type Database = Journal<Recent>;
 
 /// The version of this layout.
 const FORMAT: u64 = 1;
-/// The bytes of the file that redb caches in memory. Its own default is 1 GiB.
-const CACHE_LEN: usize = 16 << 20;
+/// The bytes of the file that redb caches in memory. Each shard has its own cache, and writes fill
+/// it. It can be small, because recent entries are read from the tail.
+const CACHE_LEN: usize = 256 << 10;
 /// The bytes of a snapshot that one value holds. It is just under 1 MiB, because redb rounds a
 /// value and its header up to a power of two.
 const CHUNK_LEN: usize = (1 << 20) - 4096;
@@ -22,8 +29,8 @@ const CHUNK_LEN: usize = (1 << 20) - 4096;
 /// The table that holds [`FORMAT_KEY`] and [`SNAPSHOT_END_KEY`].
 const HEAD: TableDefinition<'static, &str, u64> = TableDefinition::new("chinwag-raft");
 /// The entries by their index.
-const ENTRIES: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("entries");
-const MARKS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("marks");
+pub(super) const ENTRIES: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("entries");
+pub(super) const MARKS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("marks");
 /// The snapshot: its metadata under key 0, and its data in chunks under the keys from 1.
 const SNAPSHOT: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("snapshot");
 /// The table into which the next snapshot is written, before it trades names with [`SNAPSHOT`]. It
@@ -67,7 +74,7 @@ impl Mark {
         Self::AwaitsFounder,
     ];
 
-    const fn key(self) -> &'static str {
+    pub(super) const fn key(self) -> &'static str {
         match self {
             Self::Vote => "vote",
             Self::Purged => "purged",
@@ -92,7 +99,9 @@ pub(crate) struct StoredSnapshot {
 impl StoredSnapshot {
     /// Returns the changes that save this snapshot, in their order. There is at least one.
     pub(super) fn parts(&self) -> impl Iterator<Item = Change> + use<> {
-        let (end, meta, data) = (self.end, self.meta.clone(), self.data.clone());
+        let end = self.end;
+        let meta = self.meta.clone();
+        let data = self.data.clone();
         let count = data.len().div_ceil(CHUNK_LEN).max(1);
         (1..=count).map(move |number| {
             let chunk = data.slice((number - 1) * CHUNK_LEN..data.len().min(number * CHUNK_LEN));
@@ -124,71 +133,52 @@ pub(super) enum Change {
     SnapshotPart(SnapshotPart),
 }
 
-/// Makes a log in an empty file, and applies `changes` to it.
+/// Makes a log in an empty file, with a journal if there is a `head`, and applies `changes` to it.
 pub(super) fn create(
     backend: impl StorageBackend,
+    head: Option<Head>,
     changes: &[Change],
-) -> Result<Database, LogFault> {
-    let database = builder().create_with_backend(backend)?;
-    let writes = begin_write(&database)?;
+) -> Result<redb::Database, LogFault> {
+    let database = chinwag_journal::create(backend, head, CACHE_LEN)?;
+    let mut writes = database.begin_write()?;
+    writes.set_two_phase_commit(true);
     writes.open_table(HEAD)?.insert(FORMAT_KEY, FORMAT)?;
-    drop((writes.open_table(ENTRIES)?, writes.open_table(MARKS)?, writes.open_table(SNAPSHOT)?));
-    apply(&writes, changes)?;
+    writes.open_table(SNAPSHOT)?;
+    let mut recent = Recent::default();
+    recent.add(recent::encode(changes)?).expect("it was just encoded");
+    recent.save(&writes)?;
+    write_parts(&writes, changes)?;
     writes.commit()?;
     Ok(database)
 }
 
-pub(super) fn open(backend: impl StorageBackend) -> Result<Database, LogFault> {
-    // redb would initialise an empty file as a new database.
-    if backend.len()? == 0 {
-        return Err(LogFault::NotALog);
-    }
-    let database = builder().set_check_integrity_on_open(true).create_with_backend(backend)?;
+pub(super) fn open(medium: Medium) -> Result<Database, LogFault> {
+    Journal::open(medium, CACHE_LEN, check_format).map_err(LogFault::at_open)
+}
+
+fn check_format(database: &redb::Database) -> Result<(), LogFault> {
     let format = database.begin_read()?.open_table(HEAD)?.get(FORMAT_KEY)?.map(|it| it.value());
     match format {
-        Some(FORMAT) => Ok(database),
+        Some(FORMAT) => Ok(()),
         Some(found) => Err(LogFault::Format { found, known: FORMAT }),
         None => Err(LogFault::NotALog),
     }
 }
 
-fn builder() -> Builder {
-    let mut builder = Database::builder();
-    builder.set_cache_size(CACHE_LEN);
-    builder
-}
-
-fn begin_write(database: &Database) -> Result<WriteTransaction, LogFault> {
-    let mut writes = database.begin_write()?;
-    // With one phase, redb silently drops a damaged last commit. After a failed sync it could also
-    // adopt a commit that is only in the page cache.
-    writes.set_two_phase_commit(true);
-    Ok(writes)
-}
-
 /// Makes all changes durable in one transaction.
 pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), LogFault> {
-    let writes = begin_write(database)?;
-    apply(&writes, changes)?;
-    Ok(writes.commit()?)
+    let body = recent::encode(changes)?;
+    if changes.iter().any(|change| matches!(change, Change::SnapshotPart(_))) {
+        Ok(database.commit_with(body, |writes| write_parts(writes, changes))?)
+    } else {
+        Ok(database.commit(body)?)
+    }
 }
 
-fn apply(writes: &WriteTransaction, changes: &[Change]) -> Result<(), LogFault> {
-    let (mut entries, mut marks) = (writes.open_table(ENTRIES)?, writes.open_table(MARKS)?);
+fn write_parts(writes: &WriteTransaction, changes: &[Change]) -> Result<(), redb::Error> {
     for change in changes {
-        match change {
-            Change::Append(appended) => {
-                for (index, entry) in appended {
-                    entries.insert(index, &entry[..])?;
-                }
-            }
-            Change::Truncate(start) => entries.retain_in(*start.., |_, _| false)?,
-            Change::Purge { end, mark } => {
-                entries.retain_in(..*end, |_, _| false)?;
-                marks.insert(Mark::Purged.key(), &mark[..])?;
-            }
-            Change::Mark(mark, value) => drop(marks.insert(mark.key(), &value[..])?),
-            Change::SnapshotPart(part) => write_part(writes, part)?,
+        if let Change::SnapshotPart(part) = change {
+            write_part(writes, part)?;
         }
     }
     Ok(())
@@ -196,7 +186,7 @@ fn apply(writes: &WriteTransaction, changes: &[Change]) -> Result<(), LogFault> 
 
 /// Writes a chunk into the spare table, and makes that table the snapshot after the last chunk. The
 /// old snapshot becomes the spare table, because deleting it would read all its pages at once.
-fn write_part(writes: &WriteTransaction, part: &SnapshotPart) -> Result<(), LogFault> {
+fn write_part(writes: &WriteTransaction, part: &SnapshotPart) -> Result<(), redb::Error> {
     let mut spare = writes.open_table(SPARE)?;
     spare.insert(part.key, &part.chunk[..])?;
     let Some((end, meta)) = &part.completes else { return Ok(()) };
@@ -210,41 +200,47 @@ fn write_part(writes: &WriteTransaction, part: &SnapshotPart) -> Result<(), LogF
     Ok(())
 }
 
-/// A read transaction, which sees the file as it was when the transaction began.
-pub(super) struct Reader(ReadTransaction);
+/// The file as it was at one moment, with only some of its entries.
+pub(super) struct Reader {
+    tables: Arc<ReadTransaction>,
+    recent: Recent,
+}
 
 impl Reader {
-    pub(super) fn new(database: &Database) -> Result<Self, LogFault> {
-        Ok(Self(database.begin_read()?))
+    /// Returns a reader that sees the entries with these `indices`.
+    pub(super) fn new(database: &Database, indices: Range<u64>) -> Result<Self, LogFault> {
+        let mut recent = Recent::keeping(indices);
+        let tables = database.read(|earlier| recent.add_earlier(earlier))?;
+        Ok(Self { tables, recent })
     }
 
     pub(super) fn marks(&self) -> Result<BTreeMap<Mark, Bytes>, LogFault> {
-        let (table, mut marks) = (self.0.open_table(MARKS)?, BTreeMap::new());
+        let table = self.tables.open_table(MARKS)?;
+        let mut marks = BTreeMap::new();
         for mark in Mark::ALL {
-            marks.extend(
-                table.get(mark.key())?.map(|it| (mark, Bytes::copy_from_slice(it.value()))),
-            );
+            if let Some(value) = self.recent.marks.get(mark.key()) {
+                marks.insert(mark, value.clone());
+            } else if let Some(value) = table.get(mark.key())? {
+                marks.insert(mark, Bytes::copy_from_slice(value.value()));
+            }
         }
         Ok(marks)
     }
 
-    /// Returns the indices of all entries.
+    /// Returns the indices of the entries.
     pub(super) fn indices(&self) -> Result<Range<u64>, LogFault> {
-        let table = self.0.open_table(ENTRIES)?;
-        let ends = table.first()?.zip(table.last()?);
-        Ok(ends.map_or(0..0, |(first, last)| first.0.value()..last.0.value() + 1))
+        let mut indices = self.map_entries(|index, _| index)?;
+        let Some(first) = indices.next().transpose()? else { return Ok(0..0) };
+        let last = indices.next_back().transpose()?.unwrap_or(first);
+        Ok(first..last + 1)
     }
 
-    /// Returns the encoded entries in `range`. Stops after the entry with which they reach
-    /// `len_max` bytes.
-    pub(super) fn entries(
-        &self,
-        range: Range<u64>,
-        len_max: usize,
-    ) -> Result<Vec<Bytes>, LogFault> {
-        let (table, mut entries, mut len) = (self.0.open_table(ENTRIES)?, Vec::new(), 0);
-        for found in table.range(range)? {
-            let entry = Bytes::copy_from_slice(found?.1.value());
+    /// Returns the encoded entries. Stops after the entry with which they reach `len_max` bytes.
+    pub(super) fn entries(&self, len_max: usize) -> Result<Vec<Bytes>, LogFault> {
+        let mut entries = Vec::new();
+        let mut len = 0;
+        for entry in self.map_entries(|_, entry| Bytes::copy_from_slice(entry))? {
+            let entry = entry?;
             len += entry.len();
             entries.push(entry);
             if len >= len_max {
@@ -255,25 +251,39 @@ impl Reader {
     }
 
     /// See [`RedbLog::last_outweighing`](super::RedbLog::last_outweighing).
-    pub(super) fn last_outweighing(&self, last: u64, len: usize) -> Result<Option<u64>, LogFault> {
-        let (table, mut total) = (self.0.open_table(ENTRIES)?, 0);
-        for found in table.range(..=last)?.rev() {
-            let (index, entry) = found?;
-            total += entry.value().len();
+    pub(super) fn last_outweighing(&self, len: usize) -> Result<Option<u64>, LogFault> {
+        let mut total = 0;
+        for found in self.map_entries(|index, entry| (index, entry.len()))?.rev() {
+            let (index, entry_len) = found?;
+            total += entry_len;
             if total > len {
-                return Ok(Some(index.value()));
+                return Ok(Some(index));
             }
         }
         Ok(None)
     }
 
+    /// Returns the results of `map` for the index and the bytes of each entry, in order.
+    fn map_entries<T>(
+        &self,
+        map: fn(u64, &[u8]) -> T,
+    ) -> Result<impl DoubleEndedIterator<Item = redb::Result<T>>, LogFault> {
+        let older = self.tables.open_table(ENTRIES)?.range(self.recent.kept.clone())?;
+        let older =
+            older.map(move |row| row.map(|(index, entry)| map(index.value(), entry.value())));
+        let newer = self.recent.entries.iter().map(move |(index, entry)| Ok(map(*index, entry)));
+        Ok(older.chain(newer))
+    }
+
     pub(super) fn snapshot_end(&self) -> Result<Option<u64>, LogFault> {
-        Ok(self.0.open_table(HEAD)?.get(SNAPSHOT_END_KEY)?.map(|it| it.value()))
+        Ok(self.tables.open_table(HEAD)?.get(SNAPSHOT_END_KEY)?.map(|it| it.value()))
     }
 
     pub(super) fn snapshot(&self) -> Result<Option<StoredSnapshot>, LogFault> {
         let Some(end) = self.snapshot_end()? else { return Ok(None) };
-        let (table, mut meta, mut data) = (self.0.open_table(SNAPSHOT)?, Vec::new(), Vec::new());
+        let table = self.tables.open_table(SNAPSHOT)?;
+        let mut meta = Vec::new();
+        let mut data = Vec::new();
         for found in table.iter()? {
             let (key, part) = found?;
             if key.value() == 0 { &mut meta } else { &mut data }.extend_from_slice(part.value());

@@ -4,6 +4,8 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
+use chinwag_journal::{FORMAT, OpenError};
+
 /// The error from opening or calling a [`RedbStorage`](super::RedbStorage).
 ///
 /// It is cheap to clone, because all writes of a failed transaction get the same error.
@@ -43,11 +45,17 @@ pub enum RedbError {
 impl RedbError {
     /// Converts an error from opening the database. A file that is not a redb database gives
     /// `NotAStore`.
-    pub(super) fn at_open(error: redb::DatabaseError) -> Self {
-        match redb::Error::from(error) {
+    pub(super) fn at_open(error: OpenError<Self>) -> Self {
+        match error {
+            OpenError::Format(found) => Self::Format { found: found.into(), known: FORMAT.into() },
+            OpenError::Refused(error) => error,
             // redb reports a missing magic number as `InvalidData`.
-            redb::Error::Io(error) if error.kind() == io::ErrorKind::InvalidData => Self::NotAStore,
-            error => error.into(),
+            OpenError::Database(redb::Error::Io(error))
+                if error.kind() == io::ErrorKind::InvalidData =>
+            {
+                Self::NotAStore
+            }
+            OpenError::Database(error) => error.into(),
         }
     }
 }

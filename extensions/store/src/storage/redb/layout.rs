@@ -7,7 +7,7 @@ use std::ops::Bound;
 
 use chinwag::{Bytes, NodeId, Timestamp};
 use redb::{
-    Database, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, Table, TableDefinition,
+    Database, ReadOnlyTable, ReadTransaction, ReadableDatabase as _, Table, TableDefinition,
     TableHandle as _, WriteTransaction,
 };
 
@@ -54,21 +54,15 @@ pub(super) fn prepare(database: &Database) -> Result<(), RedbError> {
     Ok(writes.commit()?)
 }
 
-/// A read-only snapshot of the store's tables, from one read transaction.
+/// A read-only snapshot of the documents in redb, from one read transaction.
 pub(super) struct Reader {
     versions: ReadOnlyTable<Place, StoredVersion>,
     values: ReadOnlyTable<Place, &'static [u8]>,
-    marks: ReadOnlyTable<&'static str, &'static [u8]>,
 }
 
 impl Reader {
-    pub(super) fn new(database: &Database) -> Result<Self, RedbError> {
-        let reads = database.begin_read()?;
-        Ok(Self {
-            versions: reads.open_table(VERSIONS)?,
-            values: reads.open_table(VALUES)?,
-            marks: reads.open_table(MARKS)?,
-        })
+    pub(super) fn new(reads: &ReadTransaction) -> Result<Self, RedbError> {
+        Ok(Self { versions: reads.open_table(VERSIONS)?, values: reads.open_table(VALUES)? })
     }
 
     /// Returns the sorted names of the keyspaces. It seeks past each keyspace, so it reads one row
@@ -86,27 +80,31 @@ impl Reader {
         Ok(names)
     }
 
+    /// Returns the first `max` entries after the key `after` whose keys are wanted.
     pub(super) fn scan(
         &self,
         keyspace: &str,
         after: Option<&Key>,
         max: usize,
+        is_wanted: impl Fn(&Key) -> bool,
     ) -> Result<Vec<Entry>, RedbError> {
         let from = match after {
             Some(key) => Bound::Excluded((keyspace, key.as_bytes())),
             None => Bound::Included((keyspace, &[][..])),
         };
         let mut entries = Vec::new();
-        for found in self.versions.range::<(&str, &[u8])>((from, Bound::Unbounded))?.take(max) {
+        for found in self.versions.range::<(&str, &[u8])>((from, Bound::Unbounded))? {
             let (place, held) = found?;
             let (of, key) = place.value();
-            if of != keyspace {
+            if of != keyspace || entries.len() == max {
                 break;
             }
             let key =
                 Key::try_from(key).map_err(|error| RedbError::Corrupt(error.to_string().into()))?;
             let (version, is_tombstone) = version(held.value());
-            entries.push(Entry { key, version, is_tombstone });
+            if is_wanted(&key) {
+                entries.push(Entry { key, version, is_tombstone });
+            }
         }
         Ok(entries)
     }
@@ -124,9 +122,13 @@ impl Reader {
         Ok(Some(Document { version, value: Some(Bytes::copy_from_slice(value.value())) }))
     }
 
-    pub(super) fn mark(&self, name: &str) -> Result<Option<Bytes>, RedbError> {
-        Ok(self.marks.get(name)?.map(|mark| Bytes::copy_from_slice(mark.value())))
+    pub(super) fn version(&self, keyspace: &str, key: &Key) -> Result<Option<Version>, RedbError> {
+        Ok(self.versions.get((keyspace, key.as_bytes()))?.map(|held| version(held.value()).0))
     }
+}
+
+pub(super) fn mark(reads: &ReadTransaction, name: &str) -> Result<Option<Bytes>, RedbError> {
+    Ok(reads.open_table(MARKS)?.get(name)?.map(|mark| Bytes::copy_from_slice(mark.value())))
 }
 
 /// The store's tables, opened in one write transaction.
@@ -137,7 +139,7 @@ pub(super) struct Tables<'a> {
 }
 
 impl<'a> Tables<'a> {
-    pub(super) fn open(writes: &'a WriteTransaction) -> Result<Self, RedbError> {
+    pub(super) fn open(writes: &'a WriteTransaction) -> Result<Self, redb::Error> {
         Ok(Self {
             versions: writes.open_table(VERSIONS)?,
             values: writes.open_table(VALUES)?,
@@ -145,48 +147,31 @@ impl<'a> Tables<'a> {
         })
     }
 
-    pub(super) fn merge(
+    /// Stores `document` under `key`, or else removes the key.
+    pub(super) fn set(
         &mut self,
         keyspace: &str,
-        documents: &[(Key, Document)],
-    ) -> Result<(), RedbError> {
-        for (key, document) in documents {
-            let place = (keyspace, key.as_bytes());
-            if self.version(place)?.is_some_and(|stored| stored >= document.version) {
-                continue;
+        key: &Key,
+        document: Option<&Document>,
+    ) -> Result<(), redb::Error> {
+        let place = (keyspace, key.as_bytes());
+        match document {
+            Some(document) => {
+                let Version { stamp, node } = document.version;
+                self.versions.insert(place, (stamp.get(), node.get(), document.is_tombstone()))?;
             }
-            let Version { stamp, node } = document.version;
-            self.versions.insert(place, (stamp.get(), node.get(), document.is_tombstone()))?;
-            match &document.value {
-                Some(value) => drop(self.values.insert(place, &value[..])?),
-                None => drop(self.values.remove(place)?),
-            }
+            None => drop(self.versions.remove(place)?),
+        }
+        match document.and_then(|document| document.value.as_deref()) {
+            Some(value) => drop(self.values.insert(place, value)?),
+            None => drop(self.values.remove(place)?),
         }
         Ok(())
     }
 
-    pub(super) fn purge(
-        &mut self,
-        keyspace: &str,
-        entries: &[(Key, Version)],
-    ) -> Result<(), RedbError> {
-        for (key, version) in entries {
-            let place = (keyspace, key.as_bytes());
-            if self.version(place)? == Some(*version) {
-                self.versions.remove(place)?;
-                self.values.remove(place)?;
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) fn save_mark(&mut self, name: &str, mark: &[u8]) -> Result<(), RedbError> {
+    pub(super) fn set_mark(&mut self, name: &str, mark: &[u8]) -> Result<(), redb::Error> {
         self.marks.insert(name, mark)?;
         Ok(())
-    }
-
-    fn version(&self, place: (&str, &[u8])) -> Result<Option<Version>, RedbError> {
-        Ok(self.versions.get(place)?.map(|held| version(held.value()).0))
     }
 }
 

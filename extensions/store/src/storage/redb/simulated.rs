@@ -3,11 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use chinwag_journal::{Head, Medium};
 use chinwag_sim::disk::{Disk, File};
-use redb::{Database, StorageBackend};
+use redb::StorageBackend;
 
-use super::held::Held;
-use super::{CACHE_LEN_DEFAULT, RedbError, RedbStorage, builder, layout};
+use super::{CACHE_LEN_DEFAULT, RedbError, RedbStorage, initialize};
 
 impl RedbStorage {
     /// Opens the file like [`RedbStorage::open`], but on a simulated disk. Requires the feature
@@ -20,34 +20,38 @@ impl RedbStorage {
     /// # Errors
     /// As [`RedbStorage::open`].
     pub fn open_simulated(disk: &Disk, path: impl Into<PathBuf>) -> Result<Self, RedbError> {
-        let path = path.into();
+        Self::open_on(disk, path.into(), Some(Head::SIMULATED))
+    }
+
+    /// Like [`RedbStorage::open_simulated`], but a new file gets the format of release 0.1.6.
+    #[doc(hidden)]
+    pub fn open_simulated_without_journal(
+        disk: &Disk,
+        path: impl Into<PathBuf>,
+    ) -> Result<Self, RedbError> {
+        Self::open_on(disk, path.into(), None)
+    }
+
+    fn open_on(disk: &Disk, path: PathBuf, head: Option<Head>) -> Result<Self, RedbError> {
         if !disk.exists(&path)? {
-            create(disk, &path)?;
+            create(disk, &path, head)?;
         }
         // Sync at every start: the process that created the file may have died before syncing it.
         disk.sync_dir(path.parent().unwrap_or(Path::new("")))?;
-        let held = Held::new(Backend::new(disk.open(&path)?)?);
-        if held.len()? == 0 {
-            return Err(RedbError::NotAStore);
-        }
-        let mut storage = Self::without_threads(open(held.clone())?, path)?;
+        let medium = Medium::inline(Backend::new(disk.open(&path)?)?);
+        let mut storage = Self::without_threads(medium, CACHE_LEN_DEFAULT, path)?;
         storage.disk = Some(disk.clone());
-        held.release()?;
         Ok(storage)
     }
 }
 
 /// Creates an empty store under a temporary name and then renames it to `path`, so that a crash
 /// leaves no partial file there.
-fn create(disk: &Disk, path: &Path) -> Result<(), RedbError> {
+fn create(disk: &Disk, path: &Path, head: Option<Head>) -> Result<(), RedbError> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
-    layout::prepare(&open(Backend::new(disk.create(&new)?)?)?)?;
+    initialize(Backend::new(disk.create(&new)?)?, head)?;
     Ok(disk.rename(&new, path)?)
-}
-
-fn open(backend: impl StorageBackend) -> Result<Database, RedbError> {
-    builder(CACHE_LEN_DEFAULT).create_with_backend(backend).map_err(RedbError::at_open)
 }
 
 /// A redb backend on a simulated file, which this process has locked.

@@ -7,7 +7,7 @@ use std::task::Poll;
 
 use futures_lite::future::{block_on, poll_fn, poll_once};
 use redb::backends::InMemoryBackend;
-use redb::{StorageBackend, TableDefinition};
+use redb::{Database, StorageBackend, TableDefinition};
 use tempfile::TempDir;
 
 use super::*;
@@ -15,20 +15,23 @@ use crate::storage::suite;
 
 const CACHE: usize = 1 << 20;
 
-struct Files(TempDir);
+/// Files with this head.
+struct Files(TempDir, Option<Head>);
 
 impl suite::Factory for Files {
     type Storage = RedbStorage;
 
     async fn open(&mut self, name: &str) -> RedbStorage {
-        RedbStorage::open(self.0.path().join(name)).await.expect("it opens")
+        RedbStorage::open_file(self.0.path().join(name), CACHE, self.1).await.expect("it opens")
     }
 }
 
 #[test]
 #[ignore = "slow"]
 fn it_passes_the_suite() {
-    block_on(suite::run(&mut Files(directory())));
+    for head in [Some(Head::random(HALF_LEN)), Some(Head::SIMULATED), None] {
+        block_on(suite::run(&mut Files(directory(), head)));
+    }
 }
 
 #[test]
@@ -89,7 +92,7 @@ fn what_is_no_store_is_refused_and_left_alone() {
 fn a_later_format_is_refused_by_its_number() {
     let directory = directory();
     let path = directory.path().join("file");
-    drop(block_on(RedbStorage::open(&path)).expect("a new file"));
+    drop(block_on(RedbStorage::open_without_journal(&path)).expect("a new file"));
     let database = Database::open(&path).expect("a database");
     let writes = database.begin_write().expect("begun");
     let head: TableDefinition<'_, &str, u64> = TableDefinition::new("chinwag-store");
@@ -105,7 +108,7 @@ fn a_later_format_is_refused_by_its_number() {
 fn another_format_of_redb_is_refused_as_that() {
     let directory = directory();
     let path = directory.path().join("file");
-    drop(block_on(RedbStorage::open(&path)).expect("a new file"));
+    drop(block_on(RedbStorage::open_without_journal(&path)).expect("a new file"));
     let mut bytes = fs::read(&path).expect("read");
     for format in [2, 4] {
         // The first byte of each of the two commit slots.
@@ -118,9 +121,13 @@ fn another_format_of_redb_is_refused_as_that() {
 
 #[test]
 fn a_damaged_last_commit_is_an_error_after_a_crash() {
+    [Some(Head::SIMULATED), None].into_iter().for_each(damage_last_commit);
+}
+
+fn damage_last_commit(head: Option<Head>) {
     let directory = directory();
     let (path, crashed) = (directory.path().join("file"), directory.path().join("crashed"));
-    let storage = block_on(RedbStorage::open(&path)).expect("a new file");
+    let storage = block_on(RedbStorage::open_file(path.clone(), CACHE, head)).expect("a new file");
     let last = b"the last acknowledged value";
     for (key, value) in [(1, &b"an earlier value"[..]), (2, last)] {
         block_on(storage.merge("k", vec![(Key::from(key), document(1, value))])).expect("merged");
@@ -142,9 +149,13 @@ fn a_damaged_last_commit_is_an_error_after_a_crash() {
 #[test]
 #[ignore = "slow"]
 fn a_damaged_file_is_an_error_and_never_a_panic_or_another_answer() {
+    [Some(Head::SIMULATED), None].into_iter().for_each(damage_anywhere);
+}
+
+fn damage_anywhere(head: Option<Head>) {
     let directory = directory();
     let path = directory.path().join("file");
-    let storage = block_on(RedbStorage::open(&path)).expect("a new file");
+    let storage = block_on(RedbStorage::open_file(path.clone(), CACHE, head)).expect("a new file");
     let all: Vec<_> = (0..60_u64)
         .map(|key| (Key::from(key), document(key + 1, &key.to_le_bytes().repeat(90))))
         .collect();
@@ -216,7 +227,10 @@ impl Disk {
     }
 
     fn open(&self) -> Result<RedbStorage, RedbError> {
-        RedbStorage::start(builder(CACHE).create_with_backend(self.clone()), PathBuf::new())
+        if self.len()? == 0 {
+            initialize(self.clone(), Some(Head::random(64 << 10)))?;
+        }
+        RedbStorage::start(Medium::threaded(self.clone()), CACHE, PathBuf::new())
     }
 
     fn change(&self) -> io::Result<()> {
@@ -383,6 +397,93 @@ fn many_writers_share_syncs() {
     let together = disk.0.syncs.load(Ordering::SeqCst) - before;
     assert!(together <= 3 * alone, "{together} syncs for 200 writes, {alone} for one");
     assert_eq!(block_on(storage.scan("k", None, 1_000)).expect("read").len(), 201);
+}
+
+/// The keys lie in both halves of the journal and in redb, and are changed in each of them.
+#[test]
+#[ignore = "slow"]
+fn it_reads_as_a_storage_in_memory_across_checkpoints_and_starts() {
+    async fn step(storage: &impl Storage, seed: u64) -> String {
+        let mut rng = chinwag::protocol::rng::Rng::new(seed);
+        let name = ["a", "b"][rng.index(2)];
+        let keys = Vec::from_iter((0..rng.index(6)).map(|_| Key::from(rng.below_u64(12))));
+        let found = storage.scan(name, keys.first(), rng.index(14)).await.expect("read");
+        let written = match rng.index(5) {
+            0 => storage.save_mark(name, seed.to_string().into()).await,
+            1 => {
+                let entries = Vec::from_iter(found.iter().map(|it| (it.key.clone(), it.version)));
+                storage.purge(name, &entries).await
+            }
+            _ => {
+                let documents = keys.iter().map(|key| {
+                    let mut document = document(seed + rng.below_u64(30), &vec![7; rng.index(400)]);
+                    if rng.index(4) == 0 {
+                        document.value = None;
+                    }
+                    (key.clone(), document)
+                });
+                storage.merge(name, documents.collect()).await
+            }
+        };
+        written.expect("written");
+        let documents = storage.get(name, &keys).await.expect("read");
+        let names = storage.keyspaces().await.expect("read");
+        let mark = storage.load_mark(name).await.expect("read");
+        format!("{found:?} {documents:?} {names:?} {mark:?}")
+    }
+
+    let disk = Disk::new();
+    initialize(disk.clone(), Some(Head::random(4 << 10))).expect("created");
+    let model = crate::MemoryStorage::new();
+    for first in (0..1_500).step_by(50) {
+        let medium = Medium::inline(disk.clone());
+        let storage = RedbStorage::without_threads(medium, CACHE, PathBuf::new()).expect("opened");
+        for seed in first..first + 50 {
+            assert_eq!(block_on(step(&storage, seed)), block_on(step(&model, seed)), "{seed}");
+        }
+    }
+}
+
+/// The file has documents in redb and in both halves, and a record of each kind.
+#[test]
+fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
+    let disk = Disk::new();
+    initialize(disk.clone(), Some(Head::SIMULATED)).expect("created");
+    let medium = Medium::inline(disk.clone());
+    let storage = RedbStorage::without_threads(medium, CACHE, PathBuf::new()).expect("opened");
+    let keys = Vec::from_iter((0..13).map(Key::from));
+    let mut documents = Vec::from_iter((0..13).map(|n| document(u64::from(n) + 5, &[n; 1_000])));
+    documents[12].value = None;
+    for pair in keys.iter().cloned().zip(documents.clone()) {
+        block_on(storage.merge("k", vec![pair])).expect("merged");
+    }
+    block_on(storage.purge("k", &[(keys[0].clone(), documents.remove(0).version)]))
+        .expect("purged");
+    block_on(storage.save_mark("name", "value".into())).expect("saved");
+    drop(storage);
+
+    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/journal/store.redb");
+    let golden = fs::read(golden).expect("golden");
+    let mut journal = vec![0; Head::SIMULATED.database_offset().try_into().expect("it is short")];
+    disk.read(0, &mut journal).expect("read");
+    assert!(golden.starts_with(&journal));
+    disk.set_len(golden.len() as u64).and_then(|()| disk.write(0, &golden)).expect("written");
+    let storage = disk.open().expect("it opens");
+    assert!(block_on(storage.get("k", &keys)).expect("read").into_iter().flatten().eq(documents));
+    assert_eq!(block_on(storage.load_mark("name")).expect("read"), Some("value".into()));
+}
+
+#[test]
+fn a_new_file_has_a_journal_and_an_existing_one_keeps_its_format() {
+    let directory = directory();
+    let path = |name| directory.path().join(name);
+    drop(block_on(RedbStorage::open_without_journal(path("old"))).expect("a new file"));
+    for (name, magic) in [("old", "redb"), ("new", "chinwag journal\n")] {
+        let storage = block_on(RedbStorage::open(path(name))).expect("it opens");
+        block_on(storage.save_mark("name", "value".into())).expect("saved");
+        drop(storage);
+        assert!(fs::read(path(name)).expect("read").starts_with(magic.as_bytes()), "{name}");
+    }
 }
 
 /// As many futures at once.

@@ -1,14 +1,14 @@
 //! The writer thread, which commits the queued writes together in one transaction.
 
+use std::collections::BTreeMap;
 use std::thread;
 
 use async_channel::{Receiver, Sender};
 use chinwag::Bytes;
-use redb::Database;
 
-use super::Lease;
 use super::error::RedbError;
-use super::layout::Tables;
+use super::recent::{self, Database};
+use super::{Lease, reads};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 
@@ -43,12 +43,48 @@ impl Write {
         }
     }
 
-    fn apply(&self, tables: &mut Tables<'_>) -> Result<(), RedbError> {
+    /// Returns the keys that this write may change, each with its keyspace.
+    fn places(&self) -> Vec<(&str, &Key)> {
         match self {
-            Self::Merge { keyspace, documents } => tables.merge(keyspace, documents),
-            Self::Purge { keyspace, entries } => tables.purge(keyspace, entries),
-            Self::Mark { name, mark } => tables.save_mark(name, mark),
+            Self::Merge { keyspace, documents } => {
+                documents.iter().map(|(key, _)| (keyspace.as_str(), key)).collect()
+            }
+            Self::Purge { keyspace, entries } => {
+                entries.iter().map(|(key, _)| (keyspace.as_str(), key)).collect()
+            }
+            Self::Mark { .. } => Vec::new(),
         }
+    }
+
+    /// Appends the changes that this write makes to `body`. `versions` has the current versions of
+    /// its places, and is updated.
+    fn encode<'a>(
+        &'a self,
+        versions: &mut BTreeMap<(&'a str, &'a Key), Option<Version>>,
+        body: &mut Vec<u8>,
+    ) -> Result<(), RedbError> {
+        match self {
+            Self::Merge { keyspace, documents } => {
+                for (key, document) in documents {
+                    let current = versions.entry((keyspace, key)).or_default();
+                    if *current < Some(document.version) {
+                        *current = Some(document.version);
+                        recent::put_document(body, keyspace, key, Some(document))?;
+                    }
+                }
+            }
+            Self::Purge { keyspace, entries } => {
+                for (key, version) in entries {
+                    let current = versions.entry((keyspace, key)).or_default();
+                    if *current == Some(*version) {
+                        *current = None;
+                        recent::put_document(body, keyspace, key, None)?;
+                    }
+                }
+            }
+            Self::Mark { name, mark } => recent::put_mark(body, name, mark)?,
+        }
+        Ok(())
     }
 }
 
@@ -89,19 +125,18 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
 }
 
 /// Commits all jobs of `group` in one transaction. If one job fails, none is committed: the cause
-/// is the disk, so the others would fail too.
+/// is the disk, so the others would fail too. Only one call may run at a time, because it compares
+/// versions before it commits.
 pub(super) fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
     if group.is_empty() {
         return Ok(());
     }
-    let mut writes = database.begin_write()?;
-    // After a crash, redb would silently roll back a damaged one-phase commit.
-    writes.set_two_phase_commit(true);
-    {
-        let mut tables = Tables::open(&writes)?;
-        for job in group {
-            job.write.apply(&mut tables)?;
-        }
+    let places = Vec::from_iter(group.iter().flat_map(|job| job.write.places()));
+    let stored = reads::versions(database, &places)?;
+    let mut versions = places.into_iter().zip(stored).collect();
+    let mut body = Vec::new();
+    for job in group {
+        job.write.encode(&mut versions, &mut body)?;
     }
-    Ok(writes.commit()?)
+    Ok(database.commit(body.into())?)
 }

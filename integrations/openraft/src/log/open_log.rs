@@ -1,4 +1,4 @@
-//! [`Journal`]: makes each change readable at once, and saves the changes in order, several per
+//! [`OpenLog`]: makes each change readable at once, and saves the changes in order, several per
 //! transaction.
 
 use std::collections::BTreeMap;
@@ -8,12 +8,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chinwag::Bytes;
-use redb::Database;
 use tokio::sync::{Notify, oneshot};
 
 use super::error::{LogError, LogFault};
 use super::originals::Originals;
-use super::tables::{self, Change, Mark, Reader, StoredSnapshot};
+use super::tables::{self, Change, Database, Mark, Reader, StoredSnapshot};
 use super::tail::Tail;
 
 /// The bytes of entries that may be queued for the disk before `append` waits.
@@ -48,7 +47,7 @@ impl Executor {
 }
 
 /// An open log file, with its recent entries and the queue of changes that are not saved yet.
-pub(super) struct Journal {
+pub(super) struct OpenLog {
     pub(super) path: PathBuf,
     pub(super) executor: Executor,
     pub(super) originals: Originals,
@@ -83,13 +82,13 @@ struct Group {
     waiters: Vec<Done>,
 }
 
-impl Journal {
+impl OpenLog {
     pub(super) fn new(
         database: Database,
         path: PathBuf,
         executor: Executor,
     ) -> Result<Self, LogFault> {
-        let reader = Reader::new(&database)?;
+        let reader = Reader::new(&database, 0..u64::MAX)?;
         let state = State {
             marks: reader.marks()?,
             tail: Tail::new(reader.indices()?),
@@ -98,9 +97,14 @@ impl Journal {
             committed: None,
             has_writer: false,
         };
-        let (state, snapshot_end) = (Mutex::new(state), reader.snapshot_end()?.into());
-        let (originals, has_grown) = Default::default();
-        Ok(Self { path, executor, originals, state, has_grown, snapshot_end })
+        Ok(Self {
+            path,
+            executor,
+            originals: Originals::default(),
+            state: Mutex::new(state),
+            has_grown: Notify::new(),
+            snapshot_end: reader.snapshot_end()?.into(),
+        })
     }
 
     pub(super) fn mark(&self, mark: Mark) -> Result<Option<Bytes>, LogError> {
@@ -139,8 +143,8 @@ impl Journal {
             let (older, recent) = state.tail.read(&range);
             // Begin the read transaction under the lock, so that the file and the tail are read at
             // the same moment.
-            let reader = (!older.is_empty()).then(|| self.reader(&state)).transpose()?;
-            (reader.map(|reader| move || reader.entries(older, len_max)), recent)
+            let reader = (!older.is_empty()).then(|| self.reader(&state, older)).transpose()?;
+            (reader.map(|reader| move || reader.entries(len_max)), recent)
         };
         let saved = match saved {
             Some(read) => self.executor.run(read).await.map_err(|fault| self.error(fault))?,
@@ -155,12 +159,14 @@ impl Journal {
         Ok(saved.into_iter().chain(recent).take_while(fits).collect())
     }
 
-    /// Runs `work` on the executor, with the file as it is now. It does not see queued changes.
+    /// Runs `work` on the executor, with the file as it is now. It sees only the entries with
+    /// these `indices`, and no queued changes.
     pub(super) async fn read<T: Send + 'static>(
         &self,
+        indices: Range<u64>,
         work: impl FnOnce(Reader) -> Result<T, LogFault> + Send + 'static,
     ) -> Result<T, LogError> {
-        let reader = self.reader(&self.state())?;
+        let reader = self.reader(&self.state(), indices)?;
         self.executor.run(move || work(reader)).await.map_err(|fault| self.error(fault))
     }
 
@@ -235,7 +241,7 @@ impl Journal {
         let needs_writer = !std::mem::replace(&mut state.has_writer, true);
         drop(state);
         if needs_writer {
-            Writer { journal: self.clone(), is_done: false }.start();
+            Writer { log: self.clone(), is_done: false }.start();
         }
         Ok(())
     }
@@ -252,9 +258,11 @@ impl Journal {
         database.ok()
     }
 
-    fn reader(&self, state: &State) -> Result<Reader, LogError> {
+    fn reader(&self, state: &State, indices: Range<u64>) -> Result<Reader, LogError> {
         let database = state.database.as_ref().map_err(LogFault::clone);
-        database.and_then(|database| Reader::new(database)).map_err(|fault| self.error(fault))
+        database
+            .and_then(|database| Reader::new(database, indices))
+            .map_err(|fault| self.error(fault))
     }
 
     fn open_state(&self) -> Result<MutexGuard<'_, State>, LogError> {
@@ -293,15 +301,15 @@ impl State {
     }
 }
 
-/// The job that saves queued changes until there are none. A journal has at most one writer.
+/// The job that saves queued changes until there are none. A log has at most one writer.
 struct Writer {
-    journal: Arc<Journal>,
+    log: Arc<OpenLog>,
     is_done: bool,
 }
 
 impl Writer {
     fn start(self) {
-        match &self.journal.executor {
+        match &self.log.executor {
             Executor::Pool => blocking::unblock(|| self.run()).detach(),
             Executor::InPlace => self.run(),
             #[cfg(feature = "sim")]
@@ -321,18 +329,21 @@ impl Writer {
     #[cfg(feature = "sim")]
     async fn run_as_task(mut self) {
         while let Some((group, commit)) = self.next_group() {
-            self.finish(group, self.journal.executor.run(commit).await);
+            self.finish(group, self.log.executor.run(commit).await);
         }
     }
 
     /// Takes all queued changes. Returns their group and a closure that commits them, or `None` if
     /// nothing is queued or the log has failed.
     fn next_group(&mut self) -> Option<(Group, impl FnOnce() -> Result<(), LogFault> + use<>)> {
-        let mut state = self.journal.state();
-        let database = state.database.as_ref().ok().filter(|_| !state.queued.waiters.is_empty());
-        let Some(database) = database.cloned() else {
-            (state.has_writer, self.is_done) = (false, true);
-            return None;
+        let mut state = self.log.state();
+        let database = match &state.database {
+            Ok(database) if !state.queued.waiters.is_empty() => database.clone(),
+            _ => {
+                state.has_writer = false;
+                self.is_done = true;
+                return None;
+            }
         };
         let mut group = take(&mut state.queued);
         state.queued.number = group.number + 1;
@@ -346,20 +357,20 @@ impl Writer {
 
     fn finish(&self, group: Group, result: Result<(), LogFault>) {
         match &result {
-            Ok(()) => self.journal.state().tail.saved(group.number),
-            Err(fault) => drop(self.journal.fail(fault)),
+            Ok(()) => self.log.state().tail.saved(group.number),
+            Err(fault) => drop(self.log.fail(fault)),
         }
-        let result = result.map_err(|fault| self.journal.error(fault));
+        let result = result.map_err(|fault| self.log.error(fault));
         group.waiters.into_iter().for_each(|done| done(result.clone()));
     }
 }
 
-/// Fails the journal if the writer has panicked or its node has ended, so that no caller waits
+/// Fails the log if the writer has panicked or its node has ended, so that no caller waits
 /// forever.
 impl Drop for Writer {
     fn drop(&mut self) {
         if !self.is_done {
-            self.journal.fail(&LogFault::Closed);
+            self.log.fail(&LogFault::Closed);
         }
     }
 }

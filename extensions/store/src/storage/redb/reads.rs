@@ -1,0 +1,113 @@
+//! Reads of a store's file. Each asks the journal's changes first, and then redb's tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+
+use chinwag::Bytes;
+
+use super::error::RedbError;
+use super::layout::{self, Reader};
+use super::recent::Database;
+use crate::model::document::{Document, Entry, Version};
+use crate::model::key::Key;
+
+/// Returns the sorted names of the keyspaces that have a key.
+pub(super) fn keyspaces(database: &Database) -> Result<Vec<String>, RedbError> {
+    let mut candidates = BTreeSet::new();
+    let reads = database.read(|recent| candidates.extend(recent.keyspaces.keys().cloned()))?;
+    candidates.extend(Reader::new(&reads)?.keyspaces()?);
+    let mut names = Vec::new();
+    for name in candidates {
+        if !scan(database, &name, None, 1)?.is_empty() {
+            names.push(name);
+        }
+    }
+    Ok(names)
+}
+
+/// Returns the first `max` entries after the key `after`, in order.
+pub(super) fn scan(
+    database: &Database,
+    keyspace: &str,
+    after: Option<&Key>,
+    max: usize,
+) -> Result<Vec<Entry>, RedbError> {
+    let mut changed = BTreeMap::new();
+    let reads = database.read(|recent| {
+        let Some(documents) = recent.keyspaces.get(keyspace) else { return };
+        // The result ends at the latest with the last of `max` keys that are known to exist.
+        let mut existing = 0;
+        for (key, document) in
+            documents.range::<Key, _>((after.map_or(Unbounded, Excluded), Unbounded))
+        {
+            if existing == max {
+                break;
+            }
+            let found = document.as_ref().map(|it| (it.version, it.is_tombstone()));
+            existing += usize::from(changed.entry(key.clone()).or_insert(found).is_some());
+        }
+    })?;
+    let is_unchanged = |key: &Key| !changed.contains_key(key);
+    let mut entries = Reader::new(&reads)?.scan(keyspace, after, max, is_unchanged)?;
+    entries.extend(changed.into_iter().filter_map(|(key, found)| {
+        found.map(|(version, is_tombstone)| Entry { key, version, is_tombstone })
+    }));
+    // This sort merges two sorted runs in linear time.
+    entries.sort_by(|a, b| a.key.cmp(&b.key));
+    entries.truncate(max);
+    Ok(entries)
+}
+
+pub(super) fn documents(
+    database: &Database,
+    keyspace: &str,
+    keys: &[Key],
+) -> Result<Vec<Option<Document>>, RedbError> {
+    let places = Vec::from_iter(keys.iter().map(|key| (keyspace, key)));
+    // A value is copied, so that a caller who keeps it does not keep its whole record.
+    let copy = |document: &Document| Document {
+        version: document.version,
+        value: document.value.as_deref().map(Bytes::copy_from_slice),
+    };
+    look_up(database, &places, copy, Reader::get)
+}
+
+/// Returns the version of each key, which is given with its keyspace.
+pub(super) fn versions(
+    database: &Database,
+    places: &[(&str, &Key)],
+) -> Result<Vec<Option<Version>>, RedbError> {
+    look_up(database, places, |document| document.version, Reader::version)
+}
+
+pub(super) fn mark(database: &Database, name: &str) -> Result<Option<Bytes>, RedbError> {
+    let mut mark = None;
+    let reads = database.read(|recent| {
+        if mark.is_none() {
+            mark = recent.marks.get(name).cloned();
+        }
+    })?;
+    if mark.is_some() { Ok(mark) } else { layout::mark(&reads, name) }
+}
+
+fn look_up<T>(
+    database: &Database,
+    places: &[(&str, &Key)],
+    from_journal: impl Fn(&Document) -> T,
+    from_tables: impl Fn(&Reader, &str, &Key) -> Result<Option<T>, RedbError>,
+) -> Result<Vec<Option<T>>, RedbError> {
+    let mut changes = vec![None; places.len()];
+    let reads = database.read(|recent| {
+        for (change, &(keyspace, key)) in changes.iter_mut().zip(places) {
+            if change.is_none() {
+                *change = recent.keyspaces.get(keyspace).and_then(|it| it.get(key)).cloned();
+            }
+        }
+    })?;
+    let reader = Reader::new(&reads)?;
+    let found = changes.iter().zip(places).map(|(change, (keyspace, key))| match change {
+        Some(document) => Ok(document.as_ref().map(&from_journal)),
+        None => from_tables(&reader, keyspace, key),
+    });
+    found.collect()
+}

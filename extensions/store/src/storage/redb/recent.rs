@@ -1,0 +1,105 @@
+//! [`Recent`]: the changes of a store that are in the journal, and not yet in redb's tables.
+//!
+//! The body of a record is a sequence of changes, each of which begins with a tag of one byte. A
+//! version is a timestamp and a node id of 8 bytes each, little-endian. The other parts are
+//! [`field`]s. Versions are compared before a record is written, so each change applies.
+//!
+//! | tag | parts | effect |
+//! |---|---|---|
+//! | 1 | keyspace, key, version, value | stores a value |
+//! | 2 | keyspace, key, version | stores a tombstone |
+//! | 3 | keyspace, key | removes the key |
+//! | 4 | name, value | sets a mark |
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, BufMut, Bytes};
+use chinwag::{NodeId, Timestamp};
+use chinwag_journal::{Changes, Journal, field};
+use redb::{Error, WriteTransaction};
+
+use super::layout::Tables;
+use crate::model::document::{Document, Version};
+use crate::model::key::Key;
+
+const VALUE: u8 = 1;
+const TOMBSTONE: u8 = 2;
+const REMOVAL: u8 = 3;
+const MARK: u8 = 4;
+
+/// The open file of a store.
+pub(super) type Database = Journal<Recent>;
+
+/// The combined effect of consecutive writes.
+#[derive(Default)]
+pub(super) struct Recent {
+    /// The changed keys of each keyspace. A key that was removed has `None`.
+    pub(super) keyspaces: BTreeMap<String, BTreeMap<Key, Option<Document>>>,
+    pub(super) marks: BTreeMap<String, Bytes>,
+}
+
+impl Changes for Recent {
+    fn add(&mut self, mut body: Bytes) -> Option<()> {
+        while let Ok(tag) = body.try_get_u8() {
+            let name = field::take_text(&mut body)?;
+            if tag == MARK {
+                self.marks.insert(name, field::take(&mut body)?);
+                continue;
+            }
+            let key = Key::try_from(&field::take(&mut body)?[..]).ok()?;
+            let document = match tag {
+                VALUE => {
+                    let version = take_version(&mut body)?;
+                    Some(Document { version, value: Some(field::take(&mut body)?) })
+                }
+                TOMBSTONE => Some(Document { version: take_version(&mut body)?, value: None }),
+                REMOVAL => None,
+                _ => return None,
+            };
+            self.keyspaces.entry(name).or_default().insert(key, document);
+        }
+        Some(())
+    }
+
+    fn save(&self, writes: &WriteTransaction) -> Result<(), Error> {
+        let mut tables = Tables::open(writes)?;
+        for (keyspace, documents) in &self.keyspaces {
+            for (key, document) in documents {
+                tables.set(keyspace, key, document.as_ref())?;
+            }
+        }
+        self.marks.iter().try_for_each(|(name, mark)| tables.set_mark(name, mark))
+    }
+}
+
+fn take_version(body: &mut Bytes) -> Option<Version> {
+    let stamp = Timestamp::from_raw(body.try_get_u64_le().ok()?);
+    Some(Version { stamp, node: NodeId::new(body.try_get_u64_le().ok()?) })
+}
+
+/// Appends the change that stores `document` under `key`, or else removes the key.
+pub(super) fn put_document(
+    body: &mut Vec<u8>,
+    keyspace: &str,
+    key: &Key,
+    document: Option<&Document>,
+) -> Result<(), Error> {
+    body.put_u8(match document {
+        Some(Document { value: Some(_), .. }) => VALUE,
+        Some(_) => TOMBSTONE,
+        None => REMOVAL,
+    });
+    field::put(body, keyspace.as_bytes())?;
+    field::put(body, key.as_bytes())?;
+    let Some(Document { version, value }) = document else { return Ok(()) };
+    body.put_u64_le(version.stamp.get());
+    body.put_u64_le(version.node.get());
+    value.as_ref().map_or(Ok(()), |value| field::put(body, value))
+}
+
+/// Appends the change that sets a mark.
+pub(super) fn put_mark(body: &mut Vec<u8>, name: &str, mark: &[u8]) -> Result<(), Error> {
+    body.put_u8(MARK);
+    field::put(body, name.as_bytes())?;
+    field::put(body, mark)
+}

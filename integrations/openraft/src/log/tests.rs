@@ -1,0 +1,138 @@
+//! The file of a log against a model, with entries in both halves of the journal and in redb.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::Path;
+
+use chinwag::Bytes;
+use chinwag::protocol::rng::Rng;
+use chinwag_journal::{Head, Medium};
+use redb::backends::FileBackend;
+
+use super::tables::{self, Change, Database, Mark, Reader};
+use super::{Files, RedbLog, StoredSnapshot, file};
+
+#[derive(Default)]
+struct Model {
+    indices: Range<u64>,
+    entries: BTreeMap<u64, Bytes>,
+    marks: BTreeMap<Mark, Bytes>,
+}
+
+impl Model {
+    /// Makes a random change, and returns it.
+    fn change(&mut self, rng: &mut Rng) -> Change {
+        let value = Bytes::from(rng.below_u64(1_000).to_string().repeat(rng.index(40)));
+        let Range { start, end } = self.indices;
+        let within = start + rng.below_u64(end - start + 1);
+        let change = match rng.index(60) {
+            0..2 => {
+                self.indices.end = within;
+                Change::Truncate(within)
+            }
+            2..4 => {
+                // It can reach beyond the last entry.
+                self.indices = within + 3..end.max(within + 3);
+                self.marks.insert(Mark::Purged, value.clone());
+                Change::Purge { end: self.indices.start, mark: value }
+            }
+            4..10 => {
+                self.marks.insert(Mark::Vote, value.clone());
+                Change::Mark(Mark::Vote, value)
+            }
+            10 => {
+                let snapshot = StoredSnapshot { end, meta: Bytes::new(), data: value };
+                snapshot.parts().next().expect("there is one")
+            }
+            _ => {
+                self.indices.end += 1;
+                self.entries.insert(end, value.clone());
+                Change::Append(vec![(end, value)])
+            }
+        };
+        self.entries.retain(|index, _| self.indices.contains(index));
+        change
+    }
+
+    fn check(&self, database: &Database, indices: Range<u64>) {
+        let reader = Reader::new(database, indices.clone()).expect("read");
+        let expected = self.entries.range(indices);
+        assert!(reader.indices().expect("read").eq(expected.clone().map(|it| *it.0)));
+        assert!(reader.entries(usize::MAX).expect("read").iter().eq(expected.map(|it| it.1)));
+        assert_eq!(reader.marks().expect("read"), self.marks);
+    }
+}
+
+fn open_inline(path: &Path) -> Database {
+    let file = std::fs::File::options().read(true).write(true).open(path).expect("it exists");
+    tables::open(Medium::inline(FileBackend::new(file).expect("a backend"))).expect("it opens")
+}
+
+#[test]
+#[ignore = "slow"]
+fn it_reads_as_its_model_across_checkpoints_and_starts() {
+    for (head, starts) in [(Some(Head::random(4 << 10)), 20), (None, 3)] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("log");
+        file::create(&path, head, &[], None).expect("created");
+        let mut model = Model::default();
+        let mut rng = Rng::new(0);
+        for _ in 0..starts {
+            let database = open_inline(&path);
+            for _ in 0..50 {
+                let changes = [model.change(&mut rng), model.change(&mut rng)];
+                tables::commit(&database, &changes).expect("committed");
+                model.check(&database, 0..u64::MAX);
+                let start = model.indices.start + rng.below_u64(20);
+                model.check(&database, start..start + rng.below_u64(20));
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_a_new_log_has_a_journal_and_recovery_reads_both_formats() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = |name| folder.path().join(name);
+    let files = Files::Real { source: None };
+    let snapshot = StoredSnapshot { end: 1, meta: Bytes::new(), data: Bytes::new() };
+    files.create(path("recovered"), Vec::new(), snapshot).await.expect("created");
+    for (name, magic) in [("recovered", "redb"), ("new", "chinwag journal\n")] {
+        let log = RedbLog::open(path(name)).await.expect("it opens");
+        log.save_mark(Mark::Floor, 7).await.expect("saved");
+        log.close().await.expect("closed");
+        assert!(std::fs::read(path(name)).expect("read").starts_with(magic.as_bytes()), "{name}");
+        let copy = files.load(path(name)).await.expect("loaded");
+        assert_eq!(copy.mark(Mark::Floor).expect("read"), Some(7));
+    }
+}
+
+/// The file has entries in redb and in both halves, and a record of each kind.
+#[test]
+fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
+    let entry = |index: u64| Bytes::from(index.to_string().repeat(500));
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("log");
+    file::create(&path, Some(Head::SIMULATED), &[], None).expect("created");
+    let database = open_inline(&path);
+    let appends = (10..22).map(|index| Change::Append(vec![(index, entry(index))]));
+    let purge = Change::Purge { end: 12, mark: "purged".into() };
+    for change in
+        appends.chain([Change::Truncate(21), purge, Change::Mark(Mark::Vote, "me".into())])
+    {
+        tables::commit(&database, &[change]).expect("committed");
+    }
+    drop(database);
+
+    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/journal/raft.redb");
+    let golden = std::fs::read(golden).expect("golden");
+    let journal_len = Head::SIMULATED.database_offset().try_into().expect("it is short");
+    assert!(std::fs::read(&path).expect("read").starts_with(&golden[..journal_len]));
+    std::fs::write(&path, golden).expect("written");
+    let model = Model {
+        indices: 12..21,
+        entries: (12..21).map(|index| (index, entry(index))).collect(),
+        marks: [(Mark::Purged, "purged".into()), (Mark::Vote, "me".into())].into(),
+    };
+    model.check(&file::open(&path, None).expect("it opens"), 0..u64::MAX);
+}
