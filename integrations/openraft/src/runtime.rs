@@ -1,6 +1,7 @@
 //! [`OnNode`]: openraft's runtime, on the node whose handler or task is running.
 
 pub mod channels;
+pub(crate) mod grid;
 mod home;
 mod instant;
 pub mod watch;
@@ -56,7 +57,7 @@ impl AsyncRuntime for OnNode {
 
     fn sleep_until(deadline: Instant) -> Sleep {
         let runtime = home::runtime();
-        runtime.sleep_until(deadline.on(&runtime))
+        grid::sleep_until(&runtime, deadline.on(&runtime))
     }
 
     fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Timeout<F> {

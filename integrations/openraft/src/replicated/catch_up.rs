@@ -19,6 +19,7 @@ use super::peers::Peers;
 use super::service::MemberOf;
 use super::shared::Shared;
 use super::wire::Position;
+use crate::runtime::grid;
 
 /// The interval at which a replica asks.
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -69,7 +70,7 @@ impl CatchUp {
             let round = async {
                 let asked = runtime.now().mono;
                 if !shared.hears_leader(asked) {
-                    return runtime.sleep(ASK_EVERY).await;
+                    return grid::sleep(&runtime, ASK_EVERY).await;
                 }
                 let mut pause = RETRY_EVERY;
                 if let Some(last) = last_of_leader(member, shared).await {
@@ -79,7 +80,7 @@ impl CatchUp {
                     self.has_advanced.notify_one();
                     pause = ASK_EVERY;
                 }
-                runtime.sleep_until(asked + pause).await;
+                grid::sleep_until(&runtime, asked + pause).await;
             };
             or(self.has_leader.notified(), round).await;
         }

@@ -21,6 +21,7 @@ use super::service::MemberOf;
 use super::shared::Shared;
 use super::wire::{Ballot, Ids};
 use super::{TARGET, rivals};
+use crate::runtime::grid;
 
 /// The longest time between two samples. They are taken at the heartbeat interval if that is
 /// shorter, and at every change of the leader or the voters.
@@ -82,7 +83,7 @@ impl<S: StateMachine> Monitor<S> {
                 }
             };
             let changed = or(changed, self.shared.catch_up.advanced());
-            or(changed, runtime.sleep(heartbeat.min(SAMPLE_INTERVAL_MAX))).await;
+            or(changed, grid::sleep(&runtime, heartbeat.min(SAMPLE_INTERVAL_MAX))).await;
         }
     }
 

@@ -18,6 +18,7 @@ use super::machine::StateMachine;
 use super::peers::Peers;
 use super::service::{MemberOf, Replica};
 use super::wire::{AddLearner, Ids, Standing};
+use crate::runtime::grid;
 
 /// Returns whether `sets` are a change of the voters that removes `id`. The log of a removed voter
 /// usually ends there, because the leader does not send it the entry that completes the change.
@@ -56,7 +57,7 @@ pub(super) async fn ask_silent_leader<S: StateMachine>(
             }
         }
         pause = if asks { (pause + pause / 4).min(2 * shared.silence_max) } else { pause_min };
-        runtime.sleep(pause).await;
+        grid::sleep(runtime, pause).await;
     }
 }
 
@@ -109,7 +110,7 @@ pub(super) async fn drop_gone_learners<S: StateMachine>(
         }
     };
     loop {
-        peers.runtime.sleep(silence_max).await;
+        grid::sleep(&peers.runtime, silence_max).await;
         let Some(leader) = Leader::of(member) else { continue };
         let gone = those(&leader.learners(), is_gone).await;
         if let Ok(_no_change_of_voters) = replica.change.try_lock() {

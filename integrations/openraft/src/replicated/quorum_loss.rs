@@ -14,6 +14,7 @@ use openraft::async_runtime::WatchReceiver;
 use super::leader::unheard_for;
 use super::machine::StateMachine;
 use super::service::MemberOf;
+use crate::runtime::grid;
 
 /// Whenever `member` leads and no majority has answered for `silence_max`, alternates between
 /// pausing and sending heartbeats, each for twice that time.
@@ -27,7 +28,7 @@ pub(super) async fn pause_heartbeats<S: StateMachine>(
         let leads = |now: &RaftMetrics<_>| now.state.is_leader() && now.vote == elected.vote;
         let mut patience = silence_max;
         loop {
-            runtime.sleep(patience.max(silence_max / 20)).await;
+            grid::sleep(&runtime, patience.max(silence_max / 20)).await;
             if !leads(&metrics.borrow_watched()) {
                 break;
             }

@@ -25,6 +25,7 @@ use super::peers::Peers;
 use super::service::MemberOf;
 use super::shared::Shared;
 use super::wire::Ids;
+use crate::runtime::grid;
 
 /// The number of members that a leader probes at once, and the pause after each such round.
 const ROUND_LEN_MAX: usize = 16;
@@ -135,7 +136,7 @@ impl Rivals {
                 let shard = member.shard;
                 tracing::error!(target: TARGET, group = S::NAME, shard, "{}", complaint(leader));
             }
-            peers.runtime.sleep(ROUND_PAUSE).await;
+            grid::sleep(&peers.runtime, ROUND_PAUSE).await;
         }
     }
 

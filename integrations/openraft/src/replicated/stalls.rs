@@ -19,6 +19,7 @@ use super::peers::Peers;
 use super::service::MemberOf;
 use super::wire::{Activity, Ids, LogId, Standing};
 use crate::RedbLog;
+use crate::runtime::grid;
 
 /// The number of times that a leader looks at its followers within `stall_max`.
 const LOOKS: u32 = 5;
@@ -86,7 +87,7 @@ impl Stalls {
                     }
                 };
                 join_all(has_not_confirmed.into_iter().map(probe)).await;
-                peers.runtime.sleep_until(now + interval).await;
+                grid::sleep_until(&peers.runtime, now + interval).await;
                 let current = role.borrow_watched();
                 if !current.state.is_leader() || current.vote != elected.vote {
                     break;
