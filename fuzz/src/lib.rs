@@ -15,6 +15,7 @@
 //!   store_merge         one history of writes and purges, in any order, on replicas of the store
 //!                       and on a naive model
 //!   store_lies          honest replicas of the store, and one whose messages come from the input
+//!   journal_open        a store's file with damaged or forged records
 //!   leases              voters and holders under late messages, restarts and wrong clocks
 //!   view                any bytes as an archive
 //!   hlc                 both hybrid clocks against a reference in 128-bit integers
@@ -38,6 +39,7 @@ pub mod endpoint;
 pub mod forge;
 pub mod hlc;
 pub mod input;
+pub mod journal_open;
 pub mod kept;
 pub mod leases;
 pub mod membership_ops;
@@ -65,7 +67,7 @@ static ALLOCATED: PeakAlloc = PeakAlloc;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// The list of all fuzz targets.
-pub const TARGETS: [Target; 16] = [
+pub const TARGETS: [Target; 17] = [
     ("channel", |data| _ = channel::run(data)),
     ("connection_bytes", |data| connection_bytes::run(data, allocated)),
     ("connection_ops", connection_ops::run),
@@ -73,6 +75,7 @@ pub const TARGETS: [Target; 16] = [
     ("drain", drain::run),
     ("endpoint", |data| _ = endpoint::run(data)),
     ("hlc", hlc::run),
+    ("journal_open", journal_open::run),
     ("leases", |data| _ = leases::run(data)),
     ("membership_ops", |data| _ = membership_ops::run(data)),
     ("schedule", |data| _ = schedule::run(data)),

@@ -40,6 +40,7 @@ tests! {
     drain: 10_000,
     endpoint: 100,
     hlc: 10_000,
+    journal_open: 100,
     leases: 1_000,
     membership_ops: 1_000,
     schedule: 100,
