@@ -28,7 +28,13 @@ const KEYSPACE: &str = "keepers";
 async fn run() -> Outcome {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [id, port, folder, seeds @ ..] = &args[..] else { return Err("ID PORT FOLDER".into()) };
-    let storage = RedbStorage::open(Path::new(folder).join(format!("{id}.redb"))).await?;
+    let file = Path::new(folder).join(format!("{id}.redb"));
+    // The release will open this file too.
+    #[cfg(feature = "journal")]
+    if !file.exists() {
+        RedbStorage::open_without_journal(&file).await?;
+    }
+    let storage = RedbStorage::open(file).await?;
     println!("opened {}", storage.scan(KEYSPACE, None, 1_000).await?.len());
     let node = Node::builder(id.parse::<u64>()?, format!("127.0.0.1:{port}").parse()?)
         .config(Config { pause_forgiven: Duration::from_secs(20), ..Config::local() })
