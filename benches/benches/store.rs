@@ -16,26 +16,38 @@ struct Args {
     /// Rounds of all cells [default: 5; --quick: 1]
     #[arg(long)]
     rounds: Option<usize>,
-    /// The numbers of keys of the bootstrap [default: 100000,1000000; --quick: 10000]
+    /// The numbers of keys of bootstrap and `durable` [default: 100000,1000000; --quick: 10000]
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..))]
     keys: Option<Vec<u64>>,
+    /// Runs only this measurement
+    #[arg(long)]
+    only: Option<Part>,
     #[command(flatten)]
     common: Common,
 }
 
+#[derive(Clone, clap::ValueEnum)]
+enum Part {
+    /// Reads and writes on three processes
+    Single,
+    /// The same on disk for longer, with and without a journal; not run by default
+    Durable,
+}
+
 fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     processes::serve_if_replica()?;
-    let Args { rounds, keys, common } = Args::parse();
+    let Args { rounds, keys, only, common } = Args::parse();
     let is_quick = common.quick || common.test;
     let rounds = rounds.unwrap_or(if is_quick { 1 } else { 5 }).max(1);
     let keys =
         keys.unwrap_or_else(|| if is_quick { vec![10_000] } else { vec![100_000, 1_000_000] });
     let plan = Plan { rounds, is_quick };
-    common.report(vec![
-        processes::run(&plan)?,
-        run(&plan)?,
-        watches::run(&plan)?,
-        bootstrap::run(&keys)?,
-    ]);
+    common.report(match only {
+        Some(Part::Single) => vec![processes::run(&plan)?],
+        Some(Part::Durable) => processes::durable::run(&plan, &keys)?,
+        None => {
+            vec![processes::run(&plan)?, run(&plan)?, watches::run(&plan)?, bootstrap::run(&keys)?]
+        }
+    });
     Ok(())
 }

@@ -1,9 +1,11 @@
 //! Single reads and writes on three processes, beside Valkey with two replicas.
 
 mod chinwag;
+pub mod durable;
 mod valkey;
 
 use std::process::Child;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use chinwag_core::rng::Rng;
@@ -29,6 +31,8 @@ const NO_VALKEY: &str = "Valkey was not measured: there is no `valkey-server` on
 enum Medium {
     Memory,
     Disk,
+    /// chinwag's file without a journal.
+    OldFile,
 }
 
 #[derive(Clone, Copy)]
@@ -106,15 +110,16 @@ async fn measure(plan: &Plan) -> Result<Table, Fault> {
         for (column, operation, tasks) in COLUMNS.repeat(plan.rounds) {
             table
                 .cell(role, &name, column)
-                .push(rate(ours.clients(tasks), operation, keys, time).await?);
+                .push(load(ours.clients(tasks), operation, keys, time).await?.rate);
             if let Some((theirs, name)) = &theirs {
-                let rate = rate(theirs.clients(tasks).await?, operation, keys, time).await?;
+                let rate = load(theirs.clients(tasks).await?, operation, keys, time).await?.rate;
                 table.cell(Role::Peer, name, column).push(rate);
             }
         }
         ours.contend()?;
         for _ in 0..plan.rounds {
-            let rate = rate(ours.clients(TASKS_MAX), Operation::Put, CONTENDED_KEYS, time).await?;
+            let rate =
+                load(ours.clients(TASKS_MAX), Operation::Put, CONTENDED_KEYS, time).await?.rate;
             table.cell(role, &name, "contended puts").push(rate);
         }
         ours.stop().await;
@@ -122,26 +127,43 @@ async fn measure(plan: &Plan) -> Result<Table, Fault> {
     Ok(table)
 }
 
-/// Runs a task for each client for `time`, and returns their operations a second.
-async fn rate(
+/// The result of one measurement.
+struct Load {
+    /// Operations a second.
+    rate: f64,
+    slowest: Duration,
+}
+
+/// Runs a task for each client for `time`.
+async fn load(
     clients: Vec<impl Client>,
     operation: Operation,
     keys: u64,
     time: Duration,
-) -> Result<f64, Fault> {
-    let (begun, mut tasks) = (Instant::now(), JoinSet::new());
-    for (mut client, seed) in clients.into_iter().zip(0..) {
+) -> Result<Load, Fault> {
+    /// Each task has new keys. Otherwise reads would find theirs among the latest writes.
+    static SEED: AtomicU64 = AtomicU64::new(0);
+    let begun = Instant::now();
+    let mut tasks = JoinSet::<Result<_, Fault>>::new();
+    for mut client in clients {
+        let mut rng = Rng::new(SEED.fetch_add(1, Ordering::Relaxed));
         tasks.spawn(async move {
-            let (mut rng, mut count) = (Rng::new(seed), 0);
-            while count == 0 || begun.elapsed() < time {
+            let mut count = 0_u64;
+            let mut slowest = Duration::ZERO;
+            let mut elapsed = begun.elapsed();
+            while count == 0 || elapsed < time {
                 client.run(operation, &key(rng.below_u64(keys))).await?;
+                let before = std::mem::replace(&mut elapsed, begun.elapsed());
+                slowest = slowest.max(elapsed - before);
                 count += 1;
             }
-            Ok(count)
+            Ok((count, slowest))
         });
     }
-    let count = tasks.join_all().await.into_iter().sum::<Result<u64, Fault>>()?;
-    Ok(count as f64 / begun.elapsed().as_secs_f64())
+    let results = tasks.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let count: u64 = results.iter().map(|(count, _)| count).sum();
+    let slowest = results.iter().map(|(_, slowest)| *slowest).max().unwrap_or_default();
+    Ok(Load { rate: count as f64 / begun.elapsed().as_secs_f64(), slowest })
 }
 
 fn key(number: u64) -> String {

@@ -76,7 +76,7 @@ pub(crate) async fn throughput(folder: &Path, time: Duration, rounds: u16) -> Re
     Ok(())
 }
 
-/// Commits one value of 100 bytes after the other, in two phases as the log does.
+/// Commits one value of 100 bytes after the other, in two phases as a log without a journal does.
 fn commits_per_second(database: &redb::Database, time: Duration) -> Result<f64> {
     let (began, mut count) = (Instant::now(), 0_u32);
     while began.elapsed() < time {

@@ -14,7 +14,7 @@ use chinwag_tokio::{Config, Node};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use super::{CONTENDED_KEYS, Client, Medium, Operation, Process, TASKS_MAX, VALUE, key, rate};
+use super::{CONTENDED_KEYS, Client, Medium, Operation, Process, TASKS_MAX, VALUE, key, load};
 use crate::store::{Fault, LOOK_EVERY, PATIENCE};
 
 /// The first argument of a child. Its id, its seed and optionally its file follow.
@@ -30,7 +30,12 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) async fn start(medium: Medium, keys: u64) -> Result<Self, Fault> {
         let files = tempfile::tempdir()?;
-        let file = |id: &str| (medium == Medium::Disk).then(|| files.path().join(id));
+        let file = |id: &str| (medium != Medium::Memory).then(|| files.path().join(id));
+        if medium == Medium::OldFile {
+            for id in ["1", "2", "3"] {
+                RedbStorage::open_without_journal(files.path().join(id)).await?;
+            }
+        }
         let (node, store) = open(1, None, file("1")).await?;
         let mut others = Vec::new();
         for id in ["2", "3"] {
@@ -89,7 +94,7 @@ pub fn serve_if_replica() -> Result<(), Fault> {
     let (_node, store) = runtime.block_on(open(id, args.next(), args.next().map(PathBuf::from)))?;
     for _ in io::stdin().lines().map_while(Result::ok) {
         let clients = vec![store.keyspace("bench")?; TASKS_MAX];
-        runtime.spawn(rate(clients, Operation::Put, CONTENDED_KEYS, Duration::MAX));
+        runtime.spawn(load(clients, Operation::Put, CONTENDED_KEYS, Duration::MAX));
     }
     std::process::exit(0)
 }

@@ -75,7 +75,7 @@ fn free_port() -> Result<u16, Fault> {
 fn serve(port: u16, medium: Medium, more: &[&str]) -> Result<(Process, TempDir), Fault> {
     let (mut command, files) = (Command::new(PROGRAM), tempfile::tempdir()?);
     command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]).args(more);
-    if medium == Medium::Disk {
+    if medium != Medium::Memory {
         command.args(["--appendonly", "yes", "--appendfsync", "always"]);
     }
     Ok((Process(command.current_dir(&files).stdout(Stdio::null()).spawn()?), files))
@@ -125,7 +125,7 @@ impl Client for Connection {
             (Operation::Get, _) => self.ask(&[&["GET", key]], &[&["$100"], &[value]]).await,
             (Operation::Put, Medium::Memory) => self.ask(&[set, wait], &[&["+OK"], copies]).await,
             // Without `WAIT` before it, `WAITAOF` stalls for up to a second.
-            (Operation::Put, Medium::Disk) => {
+            (Operation::Put, _) => {
                 let synced = &["WAITAOF", "1", "1", WAIT_MAX];
                 self.ask(&[set, wait, synced], &[&["+OK"], copies, &["*2"], &[":1"], copies]).await
             }

@@ -42,6 +42,10 @@ impl Scaling {
             let mut cluster = Cluster::start(count, folder.path()).await?;
             cluster.idle(Duration::from_secs(self.idle)).await?;
             cluster.write(Duration::from_secs(self.seconds)).await?;
+            println!(
+                "  then {} MiB on disk for each process",
+                disk_space(folder.path())? / VOTERS.len() as u64
+            );
             cluster.kill(folder.path()).await?;
             cluster.leave().await?;
             cluster.client.guest.shutdown().await;
@@ -172,6 +176,16 @@ impl Cluster {
         }
         Ok(sum / self.replicas.len() as f64)
     }
+}
+
+/// Returns the MiB that the files below `folder` take, without their holes.
+fn disk_space(folder: &Path) -> Result<u64> {
+    let output = std::process::Command::new("du").arg("-sm").arg(folder).output()?;
+    Ok(str::from_utf8(&output.stdout)?
+        .split_whitespace()
+        .next()
+        .ok_or("`du` has failed")?
+        .parse()?)
 }
 
 fn elections(before: &[Report], after: &[Report]) -> u64 {
