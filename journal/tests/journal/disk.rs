@@ -168,8 +168,10 @@ impl StorageBackend for Disk {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // Let a commit and a checkpoint interleave.
-        std::thread::yield_now();
+        // Let commits run within a checkpoint.
+        if std::thread::current().name() == Some("chinwag-journal") {
+            std::thread::yield_now();
+        }
         let mut state = self.state();
         state.syncs += 1;
         match state.step()? {
