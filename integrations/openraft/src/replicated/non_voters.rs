@@ -20,6 +20,7 @@ use super::machine::StateMachine;
 use super::peers::Peers;
 use super::service::{MemberOf, Replica};
 use super::wire::{AddLearner, Ids, Standing};
+use crate::runtime::grid;
 
 /// The time for which a new voter's finished copy is kept current, for `set_voters` to be repeated.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
@@ -63,7 +64,7 @@ pub(super) async fn ask_silent_leader<S: StateMachine>(
             }
         }
         pause = if asks { (pause + pause / 4).min(2 * shared.silence_max) } else { pause_min };
-        runtime.sleep(pause).await;
+        grid::sleep(runtime, pause).await;
     }
 }
 
@@ -114,7 +115,7 @@ pub(super) async fn drop_gone_learners<S: StateMachine>(
     // For each new voter, the time since which it has had its copy.
     let mut copied_at = BTreeMap::new();
     loop {
-        peers.runtime.sleep(silence_max).await;
+        grid::sleep(&peers.runtime, silence_max).await;
         let earlier = std::mem::take(&mut copied_at);
         let Some(leader) = Leader::of(member) else { continue };
         let learners = leader.learners();

@@ -14,6 +14,7 @@ use super::machine::StateMachine;
 use super::peers::Peers;
 use super::service::{MemberOf, Replica};
 use crate::handover::{ASK_TIMEOUT, transfer_or_resume};
+use crate::runtime::grid;
 use crate::shards::preferred;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -41,7 +42,7 @@ pub(super) async fn yield_to_preferred<S: StateMachine>(
     let has_founded = replica.standing(|it| !it.founded_with.is_empty());
     let mut record = Record::new(has_founded.then(|| runtime.now().mono));
     loop {
-        runtime.sleep(CHECK_EVERY).await;
+        grid::sleep(&runtime, CHECK_EVERY).await;
         if voter != preferred_voter() {
             voter = preferred_voter();
             record = Record::new(None);

@@ -1,18 +1,19 @@
-//! [`Held`]: keeps redb from changing a file until the file is known to be a store.
+//! [`Held`]: keeps redb from changing a file until the file is known to be usable.
 //!
 //! redb writes to a file while it checks or recovers it. Opening the file read-only first does not
 //! work: redb then refuses a file that was not closed cleanly, and may panic on a damaged one.
 
 use std::io;
-use std::ops::Bound;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
-use redb::{BackendError, StorageBackend};
+use redb::StorageBackend;
+
+use crate::device::forward_locks;
 
 /// A redb backend that buffers all changes in memory until [`Held::release`], so that a file that
-/// turns out not to be a store stays unmodified. Reads see the buffered changes.
+/// is refused stays unmodified. Reads see the buffered changes.
 #[derive(Clone, Debug)]
-pub(super) struct Held {
+pub(crate) struct Held {
     below: Arc<dyn StorageBackend>,
     /// The buffered changes, oldest first. `None` after `release`, when changes go straight to the
     /// file.
@@ -27,12 +28,12 @@ enum Change {
 }
 
 impl Held {
-    pub(super) fn new(below: impl StorageBackend) -> Self {
+    pub(crate) fn new(below: impl StorageBackend) -> Self {
         Self { below: Arc::new(below), changes: Arc::new(RwLock::new(Some(Vec::new()))) }
     }
 
     /// Applies the buffered writes, resizes and syncs to the file in order, and stops buffering.
-    pub(super) fn release(&self) -> io::Result<()> {
+    pub(crate) fn release(&self) -> io::Result<()> {
         let mut changes = self.changes.write().unwrap_or_else(PoisonError::into_inner);
         for change in changes.iter().flatten() {
             match change {
@@ -82,7 +83,8 @@ impl StorageBackend for Held {
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let changes = self.changes();
         let Some(changes) = &*changes else { return self.below.read(offset, out) };
-        let (file_len, len) = (self.below.len()?, out.len());
+        let file_len = self.below.len()?;
+        let len = out.len();
         if before(len_after(file_len, changes), offset, len) < len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -119,42 +121,12 @@ impl StorageBackend for Held {
         if is_held { Ok(()) } else { self.below.write(offset, data) }
     }
 
-    fn close(&self) -> io::Result<()> {
-        self.below.close()
-    }
-
-    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.below.try_lock_range(start, end)
-    }
-
-    fn try_lock_shared_range(
-        &self,
-        start: Bound<u64>,
-        end: Bound<u64>,
-    ) -> Result<bool, BackendError> {
-        self.below.try_lock_shared_range(start, end)
-    }
-
-    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.below.lock_range(start, end)
-    }
-
-    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.below.lock_shared_range(start, end)
-    }
-
-    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.below.unlock_range(start, end)
-    }
-
-    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.below.query_lock_range(start, end)
-    }
+    forward_locks!(below);
 }
 
 #[cfg(test)]
 mod tests {
-    use chinwag::protocol::rng::Rng;
+    use fastrand::Rng;
     use redb::backends::InMemoryBackend;
 
     use super::*;
@@ -169,19 +141,19 @@ mod tests {
     fn it_reads_as_a_file_that_has_the_changes() {
         for seed in 0..50 {
             let (file, plain, mut rng) =
-                (InMemoryBackend::new(), InMemoryBackend::new(), Rng::new(seed));
+                (InMemoryBackend::new(), InMemoryBackend::new(), Rng::with_seed(seed));
             for backend in [&file, &plain] {
                 backend.set_len(40).and_then(|()| backend.write(0, &[7; 40])).expect("in memory");
             }
             let (held, mut len) = (Held::new(file), 40);
             for step in 0..20 {
-                if rng.index(3) == 0 {
-                    len = 1 + rng.below_u64(80);
+                if rng.u8(..3) == 0 {
+                    len = 1 + rng.u64(..80);
                     held.set_len(len).and(plain.set_len(len)).expect("in memory");
                 }
                 let mut part = || {
-                    let offset = rng.below_u64(len);
-                    (offset, 1 + rng.below_u64(len - offset))
+                    let offset = rng.u64(..len);
+                    (offset, 1 + rng.u64(..len - offset))
                 };
                 let ((at, count), (from, read)) = (part(), part());
                 let data = vec![100 + step; usize::try_from(count).expect("short")];
