@@ -457,7 +457,7 @@ impl World {
 
     pub(super) fn warn(&self, mistake: Mistake, fault: impl Display, at: u64) {
         self.orders(|orders| {
-            orders.warnings.push((Concern::Fault(mistake), mistake.warning(fault, at)))
+            orders.warnings.push((Concern::Fault(mistake), mistake.warning(fault, at)));
         });
     }
 

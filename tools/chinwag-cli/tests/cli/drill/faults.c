@@ -7,6 +7,7 @@
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -45,6 +46,12 @@ static ssize_t total_len(const struct iovec *parts, size_t count) {
 int fdatasync(int file) {
     while (has_fault("disk")) usleep(50000);
     return REAL(fdatasync)(file);
+}
+
+// The journal writes its records with O_DSYNC, so each of these writes is a sync.
+ssize_t pwrite64(int file, const void *bytes, size_t len, off64_t offset) {
+    while ((fcntl(file, F_GETFL) & O_DSYNC) && has_fault("disk")) usleep(50000);
+    return REAL(pwrite64)(file, bytes, len, offset);
 }
 
 ssize_t sendto(int socket, const void *bytes, size_t len, int flags, const struct sockaddr *to,
