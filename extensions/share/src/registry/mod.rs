@@ -286,6 +286,9 @@ impl Protocol for Entries {
     /// node's stream when they hear of the leave.
     async fn prepare_leave(mesh: &Mesh<Self>, timeout: Duration) {
         let version = mesh.with(|state, _| state.sessions.source.version());
+        if version == 0 {
+            return;
+        }
         let behind = |state: &State<Self>, view: &Snapshot| {
             let journal = &state.sessions.source;
             let runs = view.members().iter().map(Run::of);
