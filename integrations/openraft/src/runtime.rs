@@ -23,6 +23,8 @@ pub use self::instant::Instant;
 ///
 /// Metrics can be printed, serialised and waited for in any task.
 ///
+/// `sleep_until` can be late by half of its wait, up to 17 ms, so that many groups wake together.
+///
 /// # Panics
 /// openraft asks for timers and tasks without a handle. So make its other calls in a handler or a
 /// task of the node, or within `node.runtime().scope(..)`. Elsewhere they may panic, as

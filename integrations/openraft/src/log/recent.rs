@@ -94,7 +94,10 @@ impl Changes for Recent {
 
     fn save(&self, writes: &WriteTransaction) -> Result<(), Error> {
         let mut entries = writes.open_table(ENTRIES)?;
-        entries.retain_in(..self.kept.start, |_, _| false)?;
+        // Even an empty range would read the first entry, which may be large.
+        if self.kept.start > 0 {
+            entries.retain_in(..self.kept.start, |_, _| false)?;
+        }
         entries.retain_in(self.kept.end.., |_, _| false)?;
         for (index, entry) in &self.entries {
             entries.insert(index, &entry[..])?;

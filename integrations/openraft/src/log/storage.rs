@@ -80,7 +80,8 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
     /// that it never truncates one, so the result covers those entries too.
     async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<C>>> {
         let mut committed = self.mark::<Option<LogIdOf<C>>>(Mark::Committed)?.flatten();
-        let (mut next, mut last_change) = (committed.next_index(), None);
+        let mut next = committed.next_index();
+        let mut last_change = None;
         loop {
             let entries = self.read::<C>(next..u64::MAX, READ_LEN_MAX).await?;
             let Some(last) = entries.last() else { return Ok(committed) };
