@@ -31,7 +31,7 @@ pub(super) fn open(path: &Path, head: Option<Head>) -> Result<Database, LogFault
             created => created?,
         }
     }
-    let open_once = || tables::open(Medium::file(path)?);
+    let open_once = || tables::open(Medium::file(path)?, tables::CACHE_LEN);
     let mut database = open_once();
     for _ in 1..LOCK_ATTEMPTS {
         if !matches!(database, Err(LogFault::InUse)) {

@@ -99,7 +99,7 @@ fn copy_of(bytes: &[u8]) -> io::Result<InMemoryBackend> {
 }
 
 fn open_copy(copy: InMemoryBackend) -> Result<Database, LogFault> {
-    tables::open(Medium::inline(copy)).map_err(|fault| match fault {
+    tables::open(Medium::inline(copy), tables::CACHE_LEN).map_err(|fault| match fault {
         // Memory does not fail, so the contents are the cause.
         LogFault::Io(error) => LogFault::Damaged(error.to_string()),
         fault => fault,

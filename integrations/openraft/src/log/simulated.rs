@@ -12,6 +12,10 @@ use super::open_log::Executor;
 use super::tables::{self, Change, Database};
 use super::{LogError, LogFault, RedbLog};
 
+/// The bytes that redb caches. They stand in for the system's page cache too, because a slow
+/// simulated disk delays every read.
+const CACHE_LEN: usize = 16 << 20;
+
 impl RedbLog {
     /// [`RedbLog::open`] on a disk of the simulator: feature `sim`. A slow disk delays the log, and
     /// does not block the process.
@@ -43,7 +47,7 @@ fn open(disk: &Disk, path: &Path, head: Option<Head>) -> Result<Database, LogFau
     if !disk.exists(path)? {
         create(disk, path, head, &[])?;
     }
-    let database = tables::open(Medium::inline(Backend::lock(disk.open(path)?)?))?;
+    let database = tables::open(Medium::inline(Backend::lock(disk.open(path)?)?), CACHE_LEN)?;
     disk.sync_dir(directory(path))?;
     Ok(database)
 }

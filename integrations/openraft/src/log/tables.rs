@@ -20,8 +20,9 @@ pub(super) type Database = Journal<Recent>;
 /// The version of this layout.
 const FORMAT: u64 = 1;
 /// The bytes of the file that redb caches in memory. Each shard has its own cache, and writes fill
-/// it. It can be small, because recent entries are read from the tail.
-const CACHE_LEN: usize = 256 << 10;
+/// it. It can be small, because recent entries are read from the tail, and the system caches the
+/// file too.
+pub(super) const CACHE_LEN: usize = 256 << 10;
 /// The bytes of a snapshot that one value holds. It is just under 1 MiB, because redb rounds a
 /// value and its header up to a power of two.
 const CHUNK_LEN: usize = (1 << 20) - 4096;
@@ -152,8 +153,8 @@ pub(super) fn create(
     Ok(database)
 }
 
-pub(super) fn open(medium: Medium) -> Result<Database, LogFault> {
-    Journal::open(medium, CACHE_LEN, check_format).map_err(LogFault::at_open)
+pub(super) fn open(medium: Medium, cache_len: usize) -> Result<Database, LogFault> {
+    Journal::open(medium, cache_len, check_format).map_err(LogFault::at_open)
 }
 
 fn check_format(database: &redb::Database) -> Result<(), LogFault> {

@@ -65,7 +65,8 @@ impl Model {
 
 fn open_inline(path: &Path) -> Database {
     let file = std::fs::File::options().read(true).write(true).open(path).expect("it exists");
-    tables::open(Medium::inline(FileBackend::new(file).expect("a backend"))).expect("it opens")
+    let medium = Medium::inline(FileBackend::new(file).expect("a backend"));
+    tables::open(medium, tables::CACHE_LEN).expect("it opens")
 }
 
 #[test]
