@@ -13,7 +13,8 @@ use crate::node::{Program, Startup};
 impl World {
     /// Runs `program` on `count` hosts, and returns the values that it has returned on each. It
     /// gets the host's index, and runs at every start of a process, also after a crash. This call
-    /// takes the place of [`World::cluster`], but does not wait until the nodes see each other.
+    /// takes the place of [`World::cluster`], also for the methods that must come before or after
+    /// that one. It does not wait until the nodes see each other.
     ///
     /// In a program and its tasks, `Node::builder(..).start()` and `Guest::builder(..).connect()`
     /// of any adapter run on the simulated host. So the program chooses its node's id, settings and
@@ -26,7 +27,7 @@ impl World {
     /// - A process has at most one member at a time, and all members have one cluster name. A
     ///   program without a node, such as a mock database, suffers the same faults.
     /// - A process ends by a crash, [`At::leave`](super::At::leave), [`World::shut_down`] or a
-    ///   restart. It outlives a node that it ends itself.
+    ///   restart. It outlives a node that it ends itself, until [`World::start`] replaces it.
     ///
     /// # Limits
     /// - Hosts share statics, the environment and the global log subscriber.
@@ -62,7 +63,9 @@ impl World {
                 pending().await
             })
         });
-        let startup = Startup::Program(process);
+        let returned = handles.clone();
+        let has_returned = Arc::new(move |host| returned.has(host));
+        let startup = Startup::Program { program: process, has_returned };
         self.create_hosts(ClusterOrder { count, config: Config::lan(), startup }).await;
         for host in (0..).take(count) {
             handles.wait_for(host).await;

@@ -300,8 +300,8 @@ impl<'a> StoryRun<'a> {
         self.obey()?;
         if !self.cluster.step(until)? && !self.cluster.engine.is_anybody_woken() {
             return Err(self.stuck(
-                "the test waits for something that does not happen within a virtual hour; split a \
-                 longer sleep into steps",
+                "the test waits for something that does not happen within a virtual hour (split a \
+                 longer sleep into steps)",
             ));
         }
         self.show_nodes();

@@ -502,8 +502,9 @@ pub struct Calm {
 }
 
 impl Calm {
-    /// Waits until every healthy node has a correct view of all others. The test fails if that
-    /// takes longer than `time`.
+    /// Waits until every healthy node has a correct view of all others, and every running
+    /// [program](World::programs) has returned from its start. The test fails if that takes longer
+    /// than `time`.
     pub async fn converges_within(self, time: Duration) {
         // Let the simulator take one step, in which it ends the faults.
         self.world.run_for(Duration::from_nanos(1)).await;

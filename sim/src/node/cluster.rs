@@ -58,11 +58,12 @@ pub(crate) type Program = Arc<dyn Fn(u32) -> BoxFuture<String> + Send + Sync>;
 #[derive(Clone)]
 pub(crate) enum Startup {
     /// The cluster builds a node, whose id is its host plus one.
-    Node {
-        configure: Configure,
-        boot: Boot,
+    Node { configure: Configure, boot: Boot },
+    Program {
+        program: Program,
+        /// Tells whether the running program of a host has completed its start.
+        has_returned: Arc<dyn Fn(u32) -> bool + Send + Sync>,
     },
-    Program(Program),
 }
 
 /// The parameters of a simulated cluster.
@@ -334,7 +335,7 @@ impl Cluster {
         self.ledger.leaves(host, None);
         let floor = if site.keeps_clock { site.persisted } else { Timestamp::default() };
         self.record(|| format!("node {host} starts"));
-        if let Startup::Program(program) = &self.setup.startup {
+        if let Startup::Program { program, .. } = &self.setup.startup {
             return self.start_program(host, program.clone());
         }
         let builder = self.builder(host, id(host)).clock_floor(floor);
@@ -585,6 +586,9 @@ impl Cluster {
     /// Describes how the views of the healthy nodes differ from the real membership. Returns `None`
     /// if they match.
     pub(crate) fn unconverged(&self) -> Option<String> {
+        if let Some(host) = self.find_starting_program() {
+            return Some(format!("the program on host {host} has not returned from its start"));
+        }
         let reason = self.oracles.unconverged(self.engine.now(), &self.well_views())?;
         Some(self.describe_twins().unwrap_or(reason))
     }

@@ -9,12 +9,19 @@ use crate::checker::{Check, ensure};
 
 impl Cluster {
     pub(crate) fn runs_programs(&self) -> bool {
-        matches!(self.setup.startup, Startup::Program(_))
+        matches!(self.setup.startup, Startup::Program { .. })
     }
 
     /// Returns whether a node or a program runs on `host`.
     pub(super) fn has_process(&self, host: u32) -> bool {
         self.node(host).is_some() || (self.runs_programs() && self.is_started_process(host))
+    }
+
+    /// Returns a host whose program runs, and has not completed its start.
+    pub(super) fn find_starting_program(&self) -> Option<u32> {
+        let Startup::Program { has_returned, .. } = &self.setup.startup else { return None };
+        let runs = |host| self.is_started_process(host) && !self.sites[host as usize].exits;
+        (0..self.hosts()).find(|&host| runs(host) && !has_returned(host))
     }
 
     pub(super) fn start_program(&self, host: u32, program: Program) {

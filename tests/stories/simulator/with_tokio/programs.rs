@@ -79,6 +79,17 @@ fn an_id_returns_on_another_host() {
 }
 
 #[test]
+fn convergence_waits_for_a_program_that_the_calm_restarts() {
+    check(0..1, |world| async move {
+        let shops = shops(&world, u64::from).await;
+        world.now_goes_wrong().lasting(secs(99)).kill(1);
+        world.run_for(secs(2)).await;
+        world.calm().converges_within(secs(10)).await;
+        assert_eq!(shops.get(1).expect("it runs").members().live(), 3);
+    });
+}
+
+#[test]
 fn a_host_returns_with_a_new_id() {
     check(0..2, |world| async move {
         let next_id = AtomicU64::new(100);
