@@ -1,9 +1,9 @@
 //! Access to the one file that the journal and redb share.
 
 use std::fs::File;
-use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
+use std::{fmt, io};
 
 use redb::StorageBackend;
 use redb::backends::FileBackend;
@@ -16,6 +16,19 @@ pub struct Medium {
     /// it, a record does not wait for the pages of a checkpoint.
     pub(crate) synchronous: Option<FileBackend>,
     pub(crate) has_threads: bool,
+    pub(crate) scope: CheckpointScope,
+}
+
+/// A function that runs the work which it is given.
+type Scope = dyn Fn(&mut dyn FnMut()) + Send + Sync;
+
+/// The context of each checkpoint that runs within a commit.
+pub(crate) struct CheckpointScope(pub(crate) Box<Scope>);
+
+impl fmt::Debug for CheckpointScope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("CheckpointScope")
+    }
 }
 
 impl Medium {
@@ -33,7 +46,17 @@ impl Medium {
 
     /// Each checkpoint of `file` runs within the commit that needs its half.
     pub fn inline(file: impl StorageBackend) -> Self {
-        Self { file: Box::new(file), synchronous: None, has_threads: false }
+        Self::scoped(file, |checkpoint| checkpoint())
+    }
+
+    /// Like [`Medium::inline`], but `scope` gets each checkpoint, and must run it at once. A
+    /// simulation can thus keep the checkpoint's syncs from delaying the commit, as a thread would.
+    pub fn scoped(
+        file: impl StorageBackend,
+        scope: impl Fn(&mut dyn FnMut()) + Send + Sync + 'static,
+    ) -> Self {
+        let scope = CheckpointScope(Box::new(scope));
+        Self { file: Box::new(file), synchronous: None, has_threads: false, scope }
     }
 }
 

@@ -81,7 +81,8 @@ impl<C: Changes> Journal<C> {
         let database = Database::builder()
             .set_cache_size(cache_len)
             .set_check_integrity_on_open(true)
-            .create_with_backend(held.clone())?;
+            .create_with_backend(held.clone())
+            .map_err(|error| if head.is_some() { as_damage(error.into()) } else { error.into() })?;
         check(&database).map_err(OpenError::Refused)?;
         let Some(head) = head else {
             held.release()?;
@@ -98,5 +99,18 @@ impl<C: Changes> Journal<C> {
         let writer = Writer::new(head, cursor, device.clone(), state.clone());
         writer.seal()?;
         Ok(Self { halves: Some(Halves { writer: Mutex::new(writer), device }), state })
+    }
+}
+
+/// Converts redb's errors for a foreign or short file. Behind an intact head, both are damage.
+fn as_damage(error: Error) -> Error {
+    match error {
+        Error::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => {
+            Error::Corrupted("the header of its database is unreadable".into())
+        }
+        Error::Io(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => {
+            Error::Corrupted("the file is cut short".into())
+        }
+        error => error,
     }
 }

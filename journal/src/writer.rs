@@ -85,7 +85,9 @@ impl<C: Changes> Writer<C> {
     fn switch_halves(&mut self) -> Result<(), Error> {
         self.join_checkpoint()?;
         // This has nothing to do if a thread has succeeded.
-        self.state.checkpoint()?;
+        let mut saved = Ok(());
+        (self.device.medium.scope.0)(&mut || saved = self.state.checkpoint());
+        saved?;
         self.state.end_half(self.cursor.number)?;
         self.cursor.half = self.cursor.half.other();
         self.cursor.used = 0;

@@ -111,7 +111,8 @@ fn a_damaged_head_a_short_file_and_a_later_format_are_refused() {
     for at in 16..36 {
         assert_damaged(&whole, |bytes| bytes[at] ^= 1);
     }
-    for len in [36, HALVES[0], HALVES[1], DATABASE, DATABASE + 1] {
+    assert_damaged(&whole, |bytes| bytes[DATABASE..DATABASE + SECTOR].fill(0));
+    for len in [36, HALVES[0], HALVES[1], DATABASE, DATABASE + 1, DATABASE + 4_096] {
         assert_damaged(&whole, |bytes| bytes.truncate(len));
     }
     let set_field = |bytes: &mut Vec<u8>, at: usize, value: u32| {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use chinwag_journal::{Head, Medium};
 use chinwag_sim::disk::{Disk, File};
+use futures_util::FutureExt as _;
 use redb::StorageBackend;
 
 use super::offline::exists;
@@ -47,9 +48,15 @@ fn open(disk: &Disk, path: &Path, head: Option<Head>) -> Result<Database, LogFau
     if !disk.exists(path)? {
         create(disk, path, head, &[])?;
     }
-    let database = tables::open(Medium::inline(Backend::lock(disk.open(path)?)?), CACHE_LEN)?;
+    let database = tables::open(medium(disk.clone(), Backend::lock(disk.open(path)?)?), CACHE_LEN)?;
     disk.sync_dir(directory(path))?;
     Ok(database)
+}
+
+/// Returns the medium of `backend`. No commit waits for the syncs of a checkpoint, because a real
+/// one has its own thread.
+fn medium(disk: Disk, backend: Backend) -> Medium {
+    Medium::scoped(backend, move |checkpoint| _ = disk.unblock(checkpoint).now_or_never())
 }
 
 /// [`file::create`](super::file::create) on a simulated disk.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use chinwag_journal::{Head, Medium};
 use chinwag_sim::disk::{Disk, File};
+use futures_util::FutureExt as _;
 use redb::StorageBackend;
 
 use super::{CACHE_LEN_DEFAULT, RedbError, RedbStorage, initialize};
@@ -38,11 +39,17 @@ impl RedbStorage {
         }
         // Sync at every start: the process that created the file may have died before syncing it.
         disk.sync_dir(path.parent().unwrap_or(Path::new("")))?;
-        let medium = Medium::inline(Backend::new(disk.open(&path)?)?);
+        let medium = medium(disk.clone(), Backend::new(disk.open(&path)?)?);
         let mut storage = Self::without_threads(medium, CACHE_LEN_DEFAULT, path)?;
         storage.disk = Some(disk.clone());
         Ok(storage)
     }
+}
+
+/// Returns the medium of `backend`. No commit waits for the syncs of a checkpoint, because a real
+/// one has its own thread.
+fn medium(disk: Disk, backend: Backend) -> Medium {
+    Medium::scoped(backend, move |checkpoint| _ = disk.unblock(checkpoint).now_or_never())
 }
 
 /// Creates an empty store under a temporary name and then renames it to `path`, so that a crash
