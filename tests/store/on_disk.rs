@@ -117,7 +117,10 @@ fn a_file_holds_what_its_replica_has_acknowledged_whatever_befalls_its_host() {
         world.calm().lasts(secs(1)).await;
         // A storage whose disk has failed has to be opened again. That checks each file, too.
         for host in 0..HOSTS {
-            world.restart(host).await;
+            let node = world.restart(host).await;
+            // The swarm may have moved every node away from the port that the seeds name.
+            let first = world.node(0).expect("it has restarted").advertised_addr();
+            node.add_seed(first.to_string()).expect("it runs");
         }
         world.calm().converges_within(secs(200)).await;
         world.run_for(secs(40)).await;

@@ -141,9 +141,10 @@ impl Store {
     /// otherwise after the [`timeout`](crate::StoreExtension::timeout). Set
     /// [`replicas_at_least`](crate::StoreExtension::replicas_at_least) to make it wait for others.
     ///
-    /// A replica takes writes before it is ready. If such a write reaches no ready voter, the other
-    /// replicas may not list its writer in [`pending_hand_overs`](Self::pending_hand_overs). If it
-    /// arrives more than `purge_after` late, it can replace a newer delete.
+    /// A new replica takes writes before it is ready, once a voter knows of it. It also takes them
+    /// while it has met no other replica. The others may not list the writer of such a write in
+    /// [`pending_hand_overs`](Self::pending_hand_overs). If the write arrives more than
+    /// `purge_after` late, it can replace a newer delete.
     ///
     /// # Errors
     /// [`ReadError::Closed`] if the store was closed or its node ended first.

@@ -6,7 +6,6 @@ use std::time::Duration;
 use chinwag::Node;
 
 use super::Replica;
-use super::stall::STALL_MAX;
 use crate::model::lock;
 use crate::roster::join;
 use crate::storage::any::StorageError;
@@ -16,6 +15,10 @@ const NAME: &str = "store";
 
 /// The time between two writes that find out whether a storage that has failed works again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest time that a working storage takes for a write. A transaction has up to three syncs,
+/// so this forgives syncs of 1.5 s.
+const STALL_MAX: Duration = Duration::from_secs(5);
 
 /// The way in which a replica has ended while its node goes on.
 #[derive(Clone, Copy)]

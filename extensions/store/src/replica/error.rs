@@ -197,7 +197,8 @@ fn too_few(error: &SelectError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         "not enough replicas: {required} needed besides this node, {live} there; start those that \
          `Store::missing` names, or remove one that is gone for good with `Store::forget` or \
          `chinwag store forget`; if none is missing, add replicas or lower `replicas_at_least`; \
-         `EachQuorum` can also wait for `Store::pending_hand_overs`"
+         `EachQuorum` can also wait for `Store::pending_hand_overs`; if this replica is new, \
+         forget none, and wait for `Store::ready`"
     )
 }
 

@@ -11,10 +11,6 @@ use super::Replica;
 use crate::model::lock;
 use crate::storage::any::StorageError;
 
-/// The longest time that a working storage takes for a write. A transaction has up to three syncs,
-/// so this forgives syncs of 1.5 s.
-pub(super) const STALL_MAX: Duration = Duration::from_secs(5);
-
 /// The writes that wait for the storage.
 #[derive(Default)]
 pub(super) struct Writes {
@@ -63,9 +59,9 @@ impl Replica {
         let mut writes = lock(&self.writes);
         writes.stuck_since = Some(now);
         // Under load a write takes twice as long, because it waits for the running transaction.
-        if took < STALL_MAX / 2 {
+        if took < self.config.timeout / 2 {
             writes.are_slow = false;
-        } else if took >= STALL_MAX && !writes.are_slow {
+        } else if took >= self.config.timeout && !writes.are_slow {
             writes.are_slow = true;
             drop(writes);
             let local = self.me;
