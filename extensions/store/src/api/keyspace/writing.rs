@@ -178,9 +178,15 @@ impl Keyspace {
         let shared = &self.shared;
         let replica = &self.shared.replica;
         let keyspace = self.clone();
-        let kept = |documents: &[_]| Rest::new(keyspace, documents);
         let until = node.now().mono + shared.config.timeout;
-        let (origin, documents, rest) = replica.write(&self.name, values, until, kept).await?;
+        let kept = move |documents: &[_]| {
+            let time_left = until.since(keyspace.shared.replica.runtime().now().mono);
+            (Rest::new(keyspace, documents), time_left)
+        };
+        let (origin, documents, (rest, time_left)) =
+            replica.write(&self.name, values, until, kept).await?;
+        // Nothing is sent until the caller polls again, so that delay does not count.
+        let until = node.now().mono + time_left;
         Ok((Stored { node, until, origin, documents }, rest))
     }
 }
