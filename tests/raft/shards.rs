@@ -309,6 +309,24 @@ fn a_slow_copy_goes_on_between_calls_and_the_move_ends() {
     }
 }
 
+/// Each seed restarts the leader at another step of the change.
+#[test]
+#[ignore = "slow"]
+fn a_leader_that_completes_its_interrupted_removal_steps_down() {
+    check(0..12, |world| async move {
+        nodes(&world, 2).await;
+        let old = start(&world, 0, 0, &[1]).await;
+        let new = start(&world, 1, 0, &[]).await;
+        world.run_for(secs(2)).await;
+        node(&world, 0).spawn(async move { _ = old.set_voters([2]).await });
+        world.run_for(millis(world.seed() % 12) / 4).await;
+        world.restart(0).await;
+        start(&world, 0, 0, &[]).await;
+        let _may_lose_its_leader = new.set_voters([2]).await;
+        new.write(put("a", "1")).await.expect("the group has a leader");
+    });
+}
+
 #[test]
 #[ignore = "slow"]
 fn the_new_replica_of_an_abandoned_move_is_dropped() {

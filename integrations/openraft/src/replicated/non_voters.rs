@@ -13,6 +13,8 @@ use chinwag::{Cbor, Code};
 use futures_lite::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use openraft::ChangeMembers;
+use openraft::async_runtime::WatchReceiver;
 
 use super::admission::is_left_out;
 use super::leader::Leader;
@@ -116,6 +118,7 @@ pub(super) async fn drop_gone_learners<S: StateMachine>(
     let mut copied_at = BTreeMap::new();
     loop {
         grid::sleep(&peers.runtime, silence_max).await;
+        remove_demoted_leader(member).await;
         let earlier = std::mem::take(&mut copied_at);
         let Some(leader) = Leader::of(member) else { continue };
         let learners = leader.learners();
@@ -139,5 +142,18 @@ pub(super) async fn drop_gone_learners<S: StateMachine>(
         if let Ok(_no_change_of_voters) = replica.change.try_lock() {
             leader.remove_learners(&gone).await;
         }
+    }
+}
+
+/// Removes `member` from the group if it leads as a learner, which makes it step down.
+///
+/// Adding a learner also completes an interrupted change of the voters, and keeps the outgoing ones
+/// as learners. Such a leader serves no request, and its heartbeats prevent an election.
+async fn remove_demoted_leader<S: StateMachine>(member: &MemberOf<S>) {
+    let own = member.raft.server_metrics().borrow_watched().clone();
+    let is_learner = own.membership_config.membership().learner_ids().any(|id| id == own.id);
+    if own.state.is_leader() && is_learner {
+        let removal = ChangeMembers::RemoveNodes([own.id].into());
+        let _is_repeated = member.raft.change_membership(removal, false).await;
     }
 }
