@@ -11,7 +11,7 @@ use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
 
 use crate::founding::nodes;
-use crate::group::{VOTERS, is_ready, throttle};
+use crate::group::{Refuse, VOTERS, is_ready, throttle};
 use crate::machine::{Command, Map, put};
 
 pub(crate) const NO_VOTERS: [u64; 0] = [];
@@ -320,7 +320,15 @@ fn a_leader_that_completes_its_interrupted_removal_steps_down() {
         world.run_for(secs(2)).await;
         node(&world, 0).spawn(async move { _ = old.set_voters([2]).await });
         world.run_for(millis(world.seed() % 12) / 4).await;
-        world.restart(0).await;
+        // For a while the new voter cannot stand, so that the old leader is elected again.
+        let runtime = node(&world, 1).runtime();
+        let until = runtime.now().mono + secs(5);
+        let refuse = Refuse(move |call: &chinwag::CallInfo| {
+            call.method().ends_with("vote") && runtime.now().mono < until
+        });
+        node(&world, 1).add_interceptor(chinwag::Role::Outbound, refuse);
+        world.now_goes_wrong().kill(0);
+        world.start(0).await;
         start(&world, 0, 0, &[]).await;
         let _may_lose_its_leader = new.set_voters([2]).await;
         new.write(put("a", "1")).await.expect("the group has a leader");
