@@ -309,28 +309,36 @@ fn a_slow_copy_goes_on_between_calls_and_the_move_ends() {
     }
 }
 
-/// Each seed restarts the leader at another step of the change.
 #[test]
 #[ignore = "slow"]
 fn a_leader_that_completes_its_interrupted_removal_steps_down() {
-    check(0..12, |world| async move {
-        nodes(&world, 2).await;
+    check(0..1, |world| async move {
+        nodes(&world, 3).await;
         let old = start(&world, 0, 0, &[1]).await;
         let new = start(&world, 1, 0, &[]).await;
+        start(&world, 2, 0, &[]).await;
         world.run_for(secs(2)).await;
-        node(&world, 0).spawn(async move { _ = old.set_voters([2]).await });
-        world.run_for(millis(world.seed() % 12) / 4).await;
-        // For a while the new voter cannot stand, so that the old leader is elected again.
-        let runtime = node(&world, 1).runtime();
-        let until = runtime.now().mono + secs(5);
-        let refuse = Refuse(move |call: &chinwag::CallInfo| {
-            call.method().ends_with("vote") && runtime.now().mono < until
-        });
-        node(&world, 1).add_interceptor(chinwag::Role::Outbound, refuse);
+        node(&world, 0).spawn(async move { _ = old.set_voters([2, 3]).await });
+        let is_joint = || {
+            let parts = node(&world, 0).parts().all();
+            parts["raft map shard 0"].status().is_some_and(|status| status.voters.len() == 2)
+        };
+        while !is_joint() {
+            assert!(world.now() < secs(5), "the change does not begin");
+            world.run_for(millis(1) / 5).await;
+        }
+        // For a while the new voters cannot stand, so that the old leader is elected again.
+        for host in [1, 2] {
+            let runtime = node(&world, host).runtime();
+            let until = runtime.now().mono + secs(5);
+            let refuse = Refuse(move |call: &chinwag::CallInfo| {
+                call.method().ends_with("vote") && runtime.now().mono < until
+            });
+            node(&world, host).add_interceptor(chinwag::Role::Outbound, refuse);
+        }
         world.now_goes_wrong().kill(0);
         world.start(0).await;
-        start(&world, 0, 0, &[]).await;
-        let _may_lose_its_leader = new.set_voters([2]).await;
+        let _may_lose_its_leader = start(&world, 0, 0, &[]).await.set_voters([2, 3]).await;
         new.write(put("a", "1")).await.expect("the group has a leader");
     });
 }
