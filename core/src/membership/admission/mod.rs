@@ -140,7 +140,8 @@ impl AddressChecks {
         if self.open.len() < CHECKS_MAX / 2
             && let Some(check) = self.ask(cx, wait, own)
         {
-            (check.is_admitted, check.asker) = (true, Some(asker));
+            check.is_admitted = true;
+            check.asker = Some(asker);
         }
     }
 
@@ -152,21 +153,24 @@ impl AddressChecks {
         wait: Duration,
         member: &Member,
     ) {
-        let (table, run) = (cx.table, Run { id: member.id, epoch: member.epoch });
+        let table = cx.table;
+        let run = Run { id: member.id, epoch: member.epoch };
         // Behind a proxy or NAT, several nodes can share one address.
         let is_own_host = table.local().versions & REFUSAL_COUNTS != 0;
         if !is_own_host
             || !member.state.is_live()
             || table.has_left()
+            || self.open.len() >= CHECKS_MAX / 2
             // The rate limit keeps two hosts that share one address from checking each other again
             // and again.
-            || self.open.len() >= CHECKS_MAX / 2
             || !self.reports.is_news(cx.now, run, member.addr, true)
         {
             return;
         }
-        let held = table.find(run.id).and_then(|slot| cx.claims.update_of(slot, cx.now, true));
-        if let Some(check) = held.and_then(|held| self.ask(cx, wait, &held)) {
+        if let Some(slot) = table.find(run.id)
+            && let Some(held) = cx.claims.update_of(slot, cx.now, true)
+            && let Some(check) = self.ask(cx, wait, &held)
+        {
             check.is_admitted = true;
         }
     }
@@ -180,28 +184,25 @@ impl AddressChecks {
         wait: Duration,
         update: &Update<'_>,
     ) -> Option<&mut Check> {
-        let (table, claim) = (cx.table, Claim::of(update, update.details.as_ref()?));
-        let claimed = Some((claim.run, claim.addr)).filter(|_| update.state.is_live());
-        let held = table.find(update.id).filter(|&slot| slot != LOCAL);
-        let held = held.map(|slot| (table.run(slot), table.addr(slot)));
-        let held = held.filter(|&(_, addr)| addr != claim.addr);
-        let [claimed, mut held] = [claimed, held].map(|asked| {
-            asked.map(|(run, addr)| Asked {
-                seq: cx.expect_ack(run, Purpose::Check, Instant::FAR_FUTURE),
-                run,
-                addr,
-                answer: Answer::Open,
-                refused_until: None,
-            })
-        });
-        if let Some(held) = held.as_mut().filter(|held| held.addr == table.addr(LOCAL)) {
+        let table = cx.table;
+        let claim = Claim::of(update, update.details.as_ref()?);
+        let claimed = update.state.is_live().then(|| Asked::new(cx, claim.run, claim.addr));
+        let mut held = table
+            .find(update.id)
+            .filter(|&slot| slot != LOCAL && table.addr(slot) != claim.addr)
+            .map(|slot| Asked::new(cx, table.run(slot), table.addr(slot)));
+        if let Some(held) = &mut held
+            && held.addr == table.addr(LOCAL)
+        {
             // The local node now has the held run's address, which counts as a refusal.
             held.refused_until = Some(cx.now + wait);
         }
         claimed.iter().chain(&held).for_each(|asked| asked.ping(Plane::Datagram, cx.out));
         // Dial the held run at once, because a refused connection is evidence. Dial the claimed run
         // only if it does not answer by datagram, or every member would connect on each restart.
-        held.iter().for_each(|asked| asked.ping(Plane::Stream, cx.out));
+        if let Some(held) = &held {
+            held.ping(Plane::Stream, cx.out);
+        }
         self.open.push(Check {
             // The node never dials its own address.
             is_dialled: claim.addr == table.addr(LOCAL),
@@ -228,7 +229,9 @@ impl AddressChecks {
         if check.via != Via::MemberTransfer {
             check.via = Via::FirstHand;
         }
-        if let Some(held) = check.held.as_ref().filter(|_| check.is_waiting) {
+        if check.is_waiting
+            && let Some(held) = &check.held
+        {
             let body = Body::Conflict { rival: held.run, addr: held.addr, is_awaited: true };
             out.answer(asker.to, Plane::Stream, body);
         }
@@ -297,12 +300,7 @@ impl AddressChecks {
             // Counted from now, not from the due time: a late timer must not send all pings at
             // once.
             check.next_at = now + wait / CHECK_TRIES;
-            let is_dialled = core::mem::replace(&mut check.is_dialled, true);
-            check.asked().for_each(|asked| asked.ping(Plane::Datagram, out));
-            let undialled = check.claimed.iter().filter(|_| !is_dialled);
-            // Dial the held run again: the first ping may have gone into a connection that closed
-            // when that run ended.
-            undialled.chain(&check.held).for_each(|asked| asked.ping(Plane::Stream, out));
+            check.ping_again(out);
         }
         self.refresh();
         None
@@ -318,7 +316,8 @@ impl AddressChecks {
                 self.refresh();
                 return None;
             }
-            let (check, is_alive) = (self.remove(at, cx.pings), answer == Answer::Alive);
+            let check = self.remove(at, cx.pings);
+            let is_alive = answer == Answer::Alive;
             return match check.is_admitted {
                 true => self.end_admission(cx, &check, is_alive),
                 false => self.end_rivalry(cx, &check.claim, is_alive),
@@ -336,16 +335,9 @@ impl AddressChecks {
             return None;
         }
         if decision == Decision::Wait {
-            let is_new = !core::mem::replace(&mut check.is_waiting, true);
-            check.deadline = cx.now + cx.config.probe_interval;
-            if let Some(held) = check.held.as_ref().filter(|_| !is_new) {
-                // Ping again, because another node may have taken the address meanwhile.
-                cx.out.ping_at(held.addr, held.run, held.seq, Plane::Stream);
-            }
-            let (held, asker) = (check.held.as_ref().filter(|_| is_new), check.asker);
-            let held = held.map(|held| (held.run, held.addr));
+            let settled = check.wait_for_held(cx);
             self.refresh();
-            return held.map(|(held, addr)| Settled::Suspect { held, addr, asker });
+            return settled;
         }
         let check = self.remove(at, cx.pings);
         match decision {
@@ -356,7 +348,7 @@ impl AddressChecks {
             Decision::HeldMovesPast => {
                 if let Some(held) = &check.held {
                     let to = Destination::new(held.addr, Some(held.run.id));
-                    let (run, incarnation) = (check.claim.run, check.claim.incarnation);
+                    let Claim { run, incarnation, .. } = check.claim;
                     let plane = cx.out.certified.plane();
                     cx.out.answer(to, plane, Body::Over { run, incarnation });
                 }
@@ -377,17 +369,18 @@ impl AddressChecks {
         check: &Check,
         is_alive: bool,
     ) -> Option<Settled> {
-        let (&Claim { run, addr, .. }, table) = (&check.claim, cx.table);
-        if let Some(asker) = check.asker.filter(|_| !is_alive) {
+        if is_alive {
+            return None;
+        }
+        let Claim { run, addr, .. } = check.claim;
+        if let Some(asker) = check.asker {
             cx.out.answer(asker.to, Plane::Stream, Body::Unreached { addr });
+            return None;
         }
         // The run has ended if only the local node answers at its address. But if a waiting claim
         // puts the run elsewhere, that claim's check decides.
-        let is_here = |slot| table.addr(slot) == table.addr(LOCAL);
-        let is_over = !is_alive
-            && check.asker.is_none()
-            && self.about(run).is_none()
-            && table.find_live(run).is_some_and(is_here);
+        let is_here = |slot| cx.table.addr(slot) == cx.table.addr(LOCAL);
+        let is_over = self.about(run).is_none() && cx.table.find_live(run).is_some_and(is_here);
         is_over.then_some(Settled::Ended(run))
     }
 
@@ -400,20 +393,24 @@ impl AddressChecks {
         claim: &Claim,
         is_alive: bool,
     ) -> Option<Settled> {
+        if !is_alive {
+            return Some(Settled::Pass(claim.run.epoch));
+        }
         let own_addr = cx.table.addr(LOCAL);
-        if is_alive && self.reports.conflict(cx, claim.run, own_addr, claim.addr) {
+        if self.reports.conflict(cx, claim.run, own_addr, claim.addr) {
             let rival = cx.table.run(LOCAL);
             let body = Body::Conflict { rival, addr: own_addr, is_awaited: false };
             cx.out.answer(Destination::new(claim.addr, None), Plane::Datagram, body);
         }
-        (!is_alive).then_some(Settled::Pass(claim.run.epoch))
+        None
     }
 
     /// Reports that two live processes have one node id: emits the event, and sends each a Conflict
     /// message that names the other (§4.9.2). Repeats are suppressed, except to a claimant that
     /// requested the table.
     fn notify_both(&mut self, cx: &mut Context<'_>, check: &Check) {
-        let (claimed, Some(held)) = (&check.claim, &check.held) else { return };
+        let Some(held) = &check.held else { return };
+        let claimed = &check.claim;
         let is_news = self.reports.conflict(cx, claimed.run, held.addr, claimed.addr);
         let to_claimant = Body::Conflict { rival: held.run, addr: held.addr, is_awaited: false };
         if let Some(asker) = check.asker {
@@ -424,8 +421,7 @@ impl AddressChecks {
         }
         if is_news {
             let to = Destination::new(held.addr, Some(held.run.id));
-            let (rival, addr) = (claimed.run, claimed.addr);
-            let body = Body::Conflict { rival, addr, is_awaited: false };
+            let body = Body::Conflict { rival: claimed.run, addr: claimed.addr, is_awaited: false };
             cx.out.answer(to, Plane::Datagram, body);
         }
     }
@@ -521,6 +517,13 @@ pub(crate) struct Asked {
 }
 
 impl Asked {
+    /// Reserves a sequence number for the pings to `run` at `addr`. Sends nothing yet.
+    fn new(cx: &mut Context<'_>, run: Run, addr: SocketAddr) -> Self {
+        // The ping never expires, because the check has its own deadline.
+        let seq = cx.expect_ack(run, Purpose::Check, Instant::FAR_FUTURE);
+        Self { seq, run, addr, answer: Answer::Open, refused_until: None }
+    }
+
     /// Records evidence, such as a refused connection, that the pinged process is not at this
     /// address. The result becomes `Refused` at `until`, unless the process answers first.
     pub(crate) fn refuse(&mut self, until: Instant) {
@@ -572,12 +575,44 @@ impl Check {
         self.claimed.iter_mut().chain(&mut self.held)
     }
 
+    /// Repeats the pings that have no result yet.
+    fn ping_again(&mut self, out: &mut Outbox) {
+        self.asked().for_each(|asked| asked.ping(Plane::Datagram, out));
+        // Datagrams to the claimed address may be blocked, so try a connection once.
+        if !self.is_dialled
+            && let Some(claimed) = &self.claimed
+        {
+            claimed.ping(Plane::Stream, out);
+        }
+        self.is_dialled = true;
+        // Dial the held run again: the first ping may have gone into a connection that closed when
+        // that run ended.
+        if let Some(held) = &self.held {
+            held.ping(Plane::Stream, out);
+        }
+    }
+
+    /// Postpones the decision by one probe interval, so that the silent process in the member table
+    /// can refute or be declared dead. The first call returns the action that suspects it.
+    fn wait_for_held(&mut self, cx: &mut Context<'_>) -> Option<Settled> {
+        let was_waiting = core::mem::replace(&mut self.is_waiting, true);
+        self.deadline = cx.now + cx.config.probe_interval;
+        let held = self.held.as_ref()?;
+        if was_waiting {
+            // Ping again, because another node may have taken the address meanwhile.
+            cx.out.ping_at(held.addr, held.run, held.seq, Plane::Stream);
+            return None;
+        }
+        Some(Settled::Suspect { held: held.run, addr: held.addr, asker: self.asker })
+    }
+
     /// Discounts an ack from the member's recorded address if it came from the process that made
     /// the claim: `run` is the claimed one, and its `incarnation` is no older than the claimed
     /// address. That process has moved and is still reachable at its old address, so it is no rival
     /// (§4.9.7).
     pub(crate) fn notice_move(&mut self, run: Run, incarnation: Incarnation) {
-        if let Some(held) = self.held.as_mut().filter(|held| held.answer == Answer::Alive)
+        if let Some(held) = &mut self.held
+            && held.answer == Answer::Alive
             && held.run == run
             && self.claim.run == run
             && incarnation >= self.claim.details
@@ -600,7 +635,8 @@ impl Check {
         let table = claims.table();
         let record = table.find(self.claim.run.id).map(|slot| table.get(slot));
         if self.is_waiting
-            && let (Some(held), Some(record)) = (&mut self.held, record)
+            && let Some(held) = &mut self.held
+            && let Some(record) = record
             && record.epoch == held.run.epoch
             && record.state == State::Alive
         {
