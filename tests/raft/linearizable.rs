@@ -63,8 +63,13 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
         Some((Replicated::<Map>::client(&node, VOTERS), node))
     };
     let leader = async || {
-        let report = handle()?.0.timeout(secs(5)).report().await;
-        report.ok().map(|report| host(report.leader))
+        let ask = async { handle()?.0.timeout(secs(5)).report().await.ok() };
+        // The handle's timeout does not expire while its process is paused, which may be for good.
+        let give_up = async {
+            world.run_for(secs(10)).await;
+            None
+        };
+        futures_lite::future::or(ask, give_up).await.map(|report| host(report.leader))
     };
 
     let first = leader().await.expect("the group forms");
