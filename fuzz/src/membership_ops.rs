@@ -213,7 +213,7 @@ impl Story {
             format!("{} {origin:?} {claim:?}\n  {outcome:?} {:?}", self.mono.as_nanos(), known())
         });
         beliefs::agree_on_outcome(&self.machine, &before, &claim, outcome);
-        self.settle(&claim, outcome);
+        self.settle(head.sender.id, &claim, outcome);
     }
 
     /// Gives a claim to the model. The model has no wall clock, so §4.9.10 is applied here.
@@ -314,7 +314,7 @@ impl Story {
             ModelOutcome::Nothing
         };
         log(|| format!("{} asks {claim:?}\n  {outcome:?}", self.mono.as_nanos()));
-        self.settle(&claim, outcome);
+        self.settle(head.sender.id, &claim, outcome);
     }
 
     /// Acknowledges one of the machine's recent pings.

@@ -42,6 +42,8 @@ pub(super) struct Check {
     next_at: Instant,
     /// The held run's record at the last decision, while the claim waits for that silent run.
     pub(super) waits_on: Option<Record>,
+    /// Whether a node with another id has reported the claimed run.
+    is_reported: bool,
 }
 
 impl Check {
@@ -156,8 +158,14 @@ impl Story {
         // wait is taken if its epoch is later. Otherwise the table stays as it is, and the claimant
         // moves past the held run (§4.9.2).
         let refusing = check.held.filter(|held| held.addr == self.model.own().address);
+        // §4.9.2: a later run that another member reports may skip the wait. That also depends on
+        // verified addresses and answered probes, which the model lacks, so it follows the machine.
+        let is_later = check.held.is_some_and(|held| run.1 > held.run.epoch);
+        let in_machine = self.machine.get(run.0.into()).map(|member| member.epoch.get());
+        let skips_wait = check.is_reported && is_later && in_machine == Some(run.1);
         let verdict = match (self.model.verdict(run, claimed, held), refusing) {
-            (Verdict::Waits, Some(held)) if run.1 > held.run.epoch => Verdict::Taken,
+            (Verdict::Waits, _) if skips_wait => Verdict::Taken,
+            (Verdict::Waits, Some(_)) if is_later => Verdict::Taken,
             (Verdict::Waits, Some(_)) => Verdict::Dropped,
             (verdict, _) => verdict,
         };
@@ -166,9 +174,9 @@ impl Story {
             Verdict::Open => {}
             Verdict::Waits => {
                 let is_new = self.checks.0[at].waits_on.is_none();
-                if let Some(record) = record.filter(|_| is_new) {
-                    let (epoch, incarnation) = (record.epoch, record.incarnation);
-                    self.model.accuse(self.nanos(), (run.0, epoch, incarnation));
+                if is_new && let Some(record) = record {
+                    self.model.accuse(self.nanos(), (run.0, record.epoch, record.incarnation));
+                    self.model.shorten(run.0);
                 }
                 self.checks.0[at].ends = self.mono + self.machine.config().probe_interval;
                 self.checks.0[at].waits_on = self.model.records().get(&run.0).cloned();
@@ -192,7 +200,7 @@ impl Story {
 
     /// Follows up on a claim that machine and model have got: opens its address check if it needs
     /// one, and copies the open outcomes.
-    pub(super) fn settle(&mut self, claim: &Claim, outcome: ModelOutcome) {
+    pub(super) fn settle(&mut self, sender: u64, claim: &Claim, outcome: ModelOutcome) {
         let sent = self.drain();
         let run = (claim.about.id, claim.about.epoch);
         let address = claim.details.as_ref().map(|details| details.addr);
@@ -201,6 +209,9 @@ impl Story {
             (outcome, self.checks.about(run), address)
         {
             self.begin(run, address, &sent);
+        }
+        if let Some(at) = self.checks.about(run) {
+            self.checks.0[at].is_reported |= sender != claim.about.id;
         }
         self.look_up();
     }
@@ -231,7 +242,15 @@ impl Story {
         );
         let wait = self.check_span();
         let (ends, next_at) = (self.mono + wait, self.mono + wait / CHECK_TRIES);
-        self.checks.0.push(Check { run, claimed, held, ends, next_at, waits_on: None });
+        self.checks.0.push(Check {
+            run,
+            claimed,
+            held,
+            ends,
+            next_at,
+            waits_on: None,
+            is_reported: false,
+        });
     }
 
     /// Decides the checks that were due by `until`, and before the first suspicion ran out.

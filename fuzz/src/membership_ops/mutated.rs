@@ -85,7 +85,7 @@ impl Story {
         };
         let outcome = self.hear(&claim, origin);
         log(|| format!("{} again, {origin:?} {claim:?}\n  {outcome:?}", self.mono.as_nanos()));
-        self.settle(&claim, outcome);
+        self.settle(speaker, &claim, outcome);
     }
 
     fn said(&self, heard: &ClaimPayload, packet: &Packet) -> PayloadMeaning {

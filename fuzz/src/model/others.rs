@@ -38,6 +38,16 @@ impl Model {
         }
     }
 
+    /// Cuts the suspicion of `id` to its minimum length, because another run waits for the id
+    /// (§4.9.2).
+    pub fn shorten(&mut self, id: u64) {
+        if let Some(record) = self.records.get_mut(&id)
+            && let Some(suspicion) = &mut record.suspicion
+        {
+            suspicion.shorten(&self.config);
+        }
+    }
+
     /// Cuts every suspicion to its minimum length, because this node still hears no member
     /// (§4.18.5).
     pub fn shorten_all(&mut self) {

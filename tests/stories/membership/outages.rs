@@ -1,8 +1,9 @@
 //! Several whole nodes die at once, or only seem to (`docs/protocol.md` §4.15.10, §4.18.5).
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use chinwag::{Event, Health, Node, Watch};
+use chinwag::{Event, Health, Member, Node, Watch};
 use chinwag_sim::check::{World, check, millis, secs};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_tests::keys::secret;
@@ -139,5 +140,57 @@ fn a_stall_of_the_whole_network_empties_every_view_unless_it_is_short() {
                 assert_eq!(deaths(watch).len(), died, "after a stall of {time:?}");
             }
         }
+    });
+}
+
+/// Returns whether each of `nodes` lists exactly the others, at their present addresses.
+fn list_each_other(nodes: &[Node]) -> bool {
+    let is_running = |member: &Member| nodes.iter().any(|it| it.advertised_addr() == member.addr);
+    let mut views = nodes.iter().map(Node::view);
+    views.all(|view| view.live() == nodes.len() && view.members().iter().all(is_running))
+}
+
+/// Host `count + n` is the spare host for the node of host `n`.
+#[test]
+#[ignore = "slow"]
+fn replacements_at_new_addresses_are_in_every_view_within_twelve_seconds() {
+    check(seeds!(quick: 5, whole: 100), |world| async move {
+        let count = size_for(&world);
+        world.spare_hosts(count as usize);
+        world.regions(&[("eu", &Vec::from_iter(0..2 * count))], &[]);
+        world.name("seeds", 0..count);
+        let hosts = world.clone();
+        let start = move |host: u32| {
+            let id = u64::from(host % count + 1);
+            let builder = Node::builder(id, SocketAddr::from(([0, 0, 0, 0], 7000)));
+            builder.cluster("shop").seeds(["seeds:7000"]).start_on(hosts.runtime(host))
+        };
+        let programs = world.programs(count as usize, start).await;
+        let age = world.choose(2) * 40_000 + world.choose(5_000);
+        world.run_for(secs(1) + millis(age.into())).await;
+
+        let (survivors, lost) = draw(&world, 1 + world.choose(count - 1), count);
+        for &host in &lost {
+            match world.choose(4) {
+                0 => world.now_goes_wrong().kill(host),
+                _ => world.now_goes_wrong().power_off(host),
+            }
+        }
+        let deadline = world.now() + secs(12);
+        let spares = lost.iter().map(|host| count + host);
+        let running = Vec::from_iter(survivors.iter().copied().chain(spares.clone()));
+        match world.choose(3) {
+            0 => world.name("seeds", survivors),
+            1 => world.name("seeds", running.clone()),
+            _ => world.name("seeds", 0..2 * count),
+        };
+        let gap_max = 1 + world.choose(2) * 1_000;
+        for spare in spares {
+            world.run_for(millis(world.choose(gap_max).into())).await;
+            programs.start(spare).await;
+        }
+        world.run_for(deadline - world.now()).await;
+        let nodes = Vec::from_iter(running.iter().map(|&host| programs.get(host).expect("runs")));
+        assert!(list_each_other(&nodes), "after losing {lost:?} of {count}");
     });
 }

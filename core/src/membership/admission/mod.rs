@@ -31,7 +31,7 @@ use crate::membership::shared::outbox::{Body, Destination, Outbox, Plane};
 use crate::membership::shared::pings::{Pings, Purpose};
 use crate::membership::shared::speaker::{Speaker, Via};
 use crate::membership::sync::Asker;
-use crate::membership::table::LOCAL;
+use crate::membership::table::{LOCAL, Table};
 use crate::membership::{CHECK_TRIES, CHECKS_MAX, Member, State};
 use crate::time::Instant;
 use crate::wire::REFUSAL_COUNTS;
@@ -212,6 +212,7 @@ impl AddressChecks {
             held,
             asker: None,
             is_admitted: false,
+            is_admitted_elsewhere: false,
             next_at: cx.now + wait / CHECK_TRIES,
             deadline: cx.now + wait,
             is_waiting: false,
@@ -236,6 +237,13 @@ impl AddressChecks {
             out.answer(asker.to, Plane::Stream, body);
         }
         true
+    }
+
+    /// Records that another member has admitted `run`, if a claim about that run is set aside.
+    pub(crate) fn handle_admitted_elsewhere(&mut self, run: Run) {
+        if let Some(check) = self.about(run) {
+            check.is_admitted_elsewhere = true;
+        }
     }
 
     /// Records that `subject` has acknowledged the ping `seq`. Returns the index of the check that
@@ -557,6 +565,8 @@ pub(crate) struct Check {
     /// an `asker` (a requester of the table) it is a joiner, which is notified if the address is
     /// silent (§4.8.5). Without one it had the local node's address before (§4.9.11).
     pub(crate) is_admitted: bool,
+    /// Whether another member has reported the claimed run as alive, and so has it in its table.
+    is_admitted_elsewhere: bool,
     /// The time at which unanswered pings are next repeated.
     pub(crate) next_at: Instant,
     /// The time at which unanswered pings expire. While `is_waiting`, the time of the next attempt
@@ -658,8 +668,19 @@ impl Check {
             _ if !is_asked => Decision::Merge,
             // §4.9.4: the member may have had a forgotten tombstone, but it has answered.
             (None, _) => Decision::Take,
-            (Some(_), _) => decide(case, self.answers()),
+            (Some(_), _) => match decide(case, self.answers()) {
+                Decision::Wait if case.order.is_gt() && self.needs_no_wait(table) => Decision::Take,
+                decision => decision,
+            },
         }
+    }
+
+    /// Returns whether the claimed run may replace the silent one in `table` at once (§4.9.2). A
+    /// node that joins during an outage copies dead runs from a member. When the others have waited
+    /// for such a run and replaced it, this node need not wait again.
+    fn needs_no_wait(&self, table: &Table) -> bool {
+        let has_answered_probe = |slot| table.member(slot).rtt.is_some();
+        self.is_admitted_elsewhere && !table.find(self.claim.run.id).is_some_and(has_answered_probe)
     }
 
     pub(crate) fn due(&self) -> Instant {

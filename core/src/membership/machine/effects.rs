@@ -9,6 +9,7 @@ use crate::membership::admission::{Check, Settled};
 use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
 use crate::membership::crash::Finding;
 use crate::membership::gossip::rumors::Broadcast;
+use crate::membership::probe::roll_call;
 use crate::membership::quarantine::{FitnessInputs, judges_itself};
 use crate::membership::shared::context::context;
 use crate::membership::shared::outbox::{Body, Plane};
@@ -75,7 +76,11 @@ impl Membership {
     /// Accuses the member in `slot` in the name of the local node and `witnesses`, whose pings went
     /// unanswered. Starts or confirms a suspicion.
     pub(super) fn accuse(&mut self, now: Now, slot: Slot, witnesses: &[NodeId]) {
+        let was_confirmed = roll_call::is_confirmed(&context!(self, now), slot);
         self.change_claims(now, |claims, inputs| claims.accuse(inputs, slot, witnesses));
+        if !was_confirmed && !witnesses.is_empty() {
+            self.send_to_small_cluster(now, slot);
+        }
     }
 
     /// Runs `change` on the member table and its suspicions, then emits the event and performs the
@@ -203,6 +208,10 @@ impl Membership {
             Some(Settled::Suspect { held, addr, asker }) => {
                 if let Some(slot) = self.claims.table().find(held.id) {
                     self.accuse(now, slot, &[]);
+                    // The claimant counts as the witness. The other members may be replacements
+                    // too, which never knew the held run and cannot ping it.
+                    self.claims.shorten_suspicion(slot);
+                    self.roll_call.reminders.accused(&context!(self, now), slot);
                 }
                 if let Some(asker) = asker {
                     let body = Body::Conflict { rival: held, addr, is_awaited: true };

@@ -211,6 +211,9 @@ impl Membership {
         let is_admitted =
             !is_refused || self.crashes.admits_claim(now.mono, table, speaker.run.id, update);
         self.apply(now, update, if is_admitted { via } else { Via::Gossip });
+        if hearsay.is_none() && update.state == State::Alive && update.id != speaker.run.id {
+            self.checks.handle_admitted_elsewhere(Run { id: update.id, epoch: update.epoch });
+        }
     }
 
     fn on_message(&mut self, now: Now, speaker: &Speaker, message: &Message<'_>) {

@@ -7,6 +7,7 @@ use crate::membership::Membership;
 use crate::membership::probe::roll_call;
 use crate::membership::probe::silence::{self, SilenceStep};
 use crate::membership::shared::context::context;
+use crate::membership::shared::outbox::Body;
 use crate::membership::table::LOCAL;
 use crate::membership::table::ring::Slot;
 use crate::time::Now;
@@ -20,6 +21,18 @@ impl Membership {
                 self.accuse(now, slot, &witnesses);
                 self.roll_call.reminders.accused(&context!(self, now), slot);
             }
+        }
+    }
+
+    /// Sends the record of `suspect` to every member, if the cluster is small. Gossip goes to a few
+    /// random members, which may all be dead (§4.18.4).
+    pub(super) fn send_to_small_cluster(&mut self, now: Now, suspect: Slot) {
+        if self.live_count() > silence::MEMBERS_MAX {
+            return;
+        }
+        let id = self.claims.table().get(suspect).id;
+        for slot in self.live_slots() {
+            context!(self, now).send_alone(slot, Body::Claim(id));
         }
     }
 

@@ -21,7 +21,7 @@ use core::time::Duration;
 
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::probe::reminders::Reminders;
-use crate::membership::probe::{Witnesses, whole_millis};
+use crate::membership::probe::{Witnesses, silence, whole_millis};
 use crate::membership::shared::context::Context;
 use crate::membership::shared::outbox::{Body, Intent, Plane};
 use crate::membership::table::ring::Slot;
@@ -54,8 +54,8 @@ const PINGS_WITH_LOSS: u8 = 8;
 /// The maximum number of times that a roll call (a probe of all members) asks others to ping one
 /// silent member.
 const REQUESTS_MAX: u8 = 8;
-/// The maximum number of open requests that other members ping a silent one. One member may get
-/// them all, so this stays below its limit on relayed pings.
+/// The maximum number of open requests for indirect pings. One member may get them all, so this
+/// stays below that member's limit on relayed pings.
 const REQUESTS_OPEN_MAX: usize = RELAYS_MAX * 3 / 4;
 /// The maximum number of silent members that are also pinged over a connection, in case only
 /// datagrams fail. Without a limit, each lost member would cost a connection attempt.
@@ -167,7 +167,7 @@ fn find_live(table: &Table, id: NodeId) -> Option<Slot> {
 
 /// Returns whether the member in `slot` has a suspicion that is already at its minimum length, so
 /// that it needs no further accuser.
-fn is_confirmed(cx: &Context<'_>, slot: Slot) -> bool {
+pub(crate) fn is_confirmed(cx: &Context<'_>, slot: Slot) -> bool {
     cx.claims.suspicions().get(slot).is_some_and(|suspicion| suspicion.is_shortest())
 }
 
@@ -340,8 +340,10 @@ impl Roll {
     fn call_more(&mut self, cx: &mut Context<'_>) -> Vec<Slot> {
         let (least, most) = CALLS_PER_STEP;
         let mut wanted = match self.scope {
-            Scope::Sample { .. } if self.calls.is_empty() && self.present.is_empty() => SAMPLE,
-            Scope::Sample { .. } => 0,
+            Scope::Sample { .. } if !self.calls.is_empty() || !self.present.is_empty() => 0,
+            // A member outside the sample is accused later, so a small cluster leaves none out.
+            Scope::Sample { .. } if cx.table.live_count() <= silence::MEMBERS_MAX => usize::MAX,
+            Scope::Sample { .. } => SAMPLE,
             Scope::Everybody => (cx.table.live_count() / CALLING_STEPS).clamp(least, most),
         };
         let mut confirmed = Vec::new();
@@ -425,8 +427,8 @@ impl Roll {
         }
     }
 
-    /// Returns whether the probe of all members is finished: each has been pinged, and either none
-    /// is undecided, or all have timed out and none has answered that could confirm a silence.
+    /// Returns whether the roll call is finished: every member was pinged, and has answered or been
+    /// accused. If no member answers, there can be no witness, so it ends when the pings time out.
     fn is_over(&self, cx: &Context<'_>) -> bool {
         let is_silent = |call: &Call| cx.now >= call.began + cx.config.verdict_after();
         self.uncalled.is_empty()

@@ -13,6 +13,10 @@
 //! member probes every other. This needs no messages, because all nodes know the members and the
 //! time. While views differ, a few members are probed twice in a turn or not at all.
 //!
+//! If the distance and the circle's length had a common factor, some members would probe only each
+//! other in that turn, and miss the death of all the rest. So the circle of a small cluster is
+//! padded with empty places to a prime length. A node that reaches one goes the distance again.
+//!
 //! Rejected alternatives:
 //!
 //! - A random permutation per node. A member's wait for its next probe is then random, and
@@ -28,6 +32,10 @@ use crate::rng::mix;
 /// 2^64 divided by the golden ratio. Any number of its consecutive multiples, modulo 2^64, are
 /// spread evenly, so they pick the member to probe in each interval.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The lengths to which the circle of a small cluster is padded. A larger one keeps its length: its
+/// survivors are very unlikely to be evenly spaced.
+const PRIMES: [usize; 7] = [2, 3, 5, 7, 11, 13, 17];
 
 /// The other live members, sorted by a hash of their ids into the circle that schedules probes.
 #[derive(Debug, Default)]
@@ -69,10 +77,17 @@ impl Order {
         if self.sorted < self.slots.len() {
             self.sort(own, id_of);
         }
-        let count = self.slots.len();
-        let share = (u128::from(turn.wrapping_mul(GOLDEN)) * count as u128) >> 64;
-        let distance = usize::try_from(share).expect("below the number of members");
-        self.slots.get((self.after + distance) % count.max(1)).copied()
+        let members = self.slots.len() + 1;
+        let places = PRIMES.into_iter().find(|&prime| prime >= members).unwrap_or(members);
+        let share = (u128::from(turn.wrapping_mul(GOLDEN)) * (places - 1) as u128) >> 64;
+        let distance = 1 + usize::try_from(share).expect("below the number of places");
+        let mut target = (self.after + distance) % places;
+        while target >= members {
+            target = (target + distance) % places;
+        }
+        // The local node has the place `after` in the circle, but no entry in `slots`.
+        let index = if target > self.after { target - 1 } else { target };
+        self.slots.get(index).copied()
     }
 
     fn sort(&mut self, own: NodeId, id_of: impl Fn(Slot) -> NodeId) {

@@ -58,6 +58,27 @@ fn a_live_incumbent_keeps_its_id() {
     assert!(net.run_until(secs(40), |net| know_2_at(net, &[0, 1, 3], addr(44))));
 }
 
+/// Pauses node 2 for 7.5 s in a cluster of the given `age`, and starts a twin of it as host 4. Host
+/// `reporter` tells host 0 that the twin is alive. Returns whether host 0 gives the twin the id.
+fn twin_displaces_paused(age: u64, reporter: usize) -> bool {
+    let mut net = Net::converged(15, Config::lan(), 4);
+    net.run_for(secs(age) + millis(1));
+    assert_eq!(net.hosts[0].machine.get(id(2)).unwrap().rtt.is_some(), age > 0);
+    net.stall(2, millis(7_500));
+    let epoch = now(&net);
+    start_twin(&mut net, 4, epoch, &[0]);
+    let bytes = Forge::of(&net, reporter).alive(id(2), epoch, Incarnation::ZERO, addr(44));
+    net.inject(0, net.hosts[reporter].addr, &bytes);
+    net.run_until(secs(20), |net| home_of_2(net, 0) == addr(44))
+}
+
+#[test]
+fn s4_9_2_only_a_members_report_ends_the_wait_for_a_run_that_never_answered() {
+    assert!(twin_displaces_paused(0, 1));
+    assert!(!twin_displaces_paused(0, 4), "the twin's own report does not count");
+    assert!(!twin_displaces_paused(15, 1), "node 2 has answered a probe");
+}
+
 /// §4.9: a claimant's gossip about itself is checked like any other claim.
 #[test]
 fn gossip_of_a_claimant_displaces_nobody() {

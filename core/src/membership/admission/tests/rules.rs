@@ -199,6 +199,7 @@ fn questions_stay_open_for_as_long_as_the_node_slept() {
         held: None,
         asker: None,
         is_admitted: false,
+        is_admitted_elsewhere: false,
         next_at: at(2),
         deadline: at(4),
         is_waiting: false,

@@ -74,3 +74,15 @@ fn s4_18_1_one_silent_member_costs_no_roll_call() {
     }
     assert!(net.is_converged());
 }
+
+#[test]
+#[ignore = "slow"]
+fn s4_18_4_the_few_survivors_of_a_small_cluster_learn_of_each_death_together() {
+    for seed in 0..20 {
+        let mut net = split(seed, Config::lan(), 17, 2);
+        let knows_all = |net: &Net, host: usize| net.hosts[host].machine.live_count() == 1;
+        assert!(net.run_until(secs(11), |net| knows_all(net, 0) || knows_all(net, 1)));
+        net.run_for(millis(50));
+        assert!(knows_all(&net, 0) && knows_all(&net, 1), "seed {seed}");
+    }
+}

@@ -37,14 +37,26 @@ fn each_turn_every_member_is_probed_once() {
                 .collect();
             assert_eq!(probed.len(), members.len(), "turn {turn} of {count}");
             let [this, next] = [turn, turn + 1].map(|turn| orders[0].probed(id_of(1), turn, id_of));
-            assert!(count < 4 || this != next, "the same one after turn {turn} of {count}");
+            assert!(count < 5 || this != next, "the same one after turn {turn} of {count}");
+        }
+    }
+}
+
+#[test]
+fn no_part_of_a_small_cluster_probes_only_itself() {
+    for count in 2..=17 {
+        let members: Vec<Slot> = (1..=count).collect();
+        for turn in 0..50 {
+            let target_of = |&own: &Slot| order(own, &members).probed(id_of(own), turn, id_of);
+            let chain = core::iter::successors(Some(1), target_of).take(members.len());
+            assert_eq!(BTreeSet::from_iter(chain).len(), members.len(), "turn {turn} of {count}");
         }
     }
 }
 
 #[test]
 fn every_member_is_visited_in_three_turns_a_member() {
-    for count in [2, 3, 10, 64, 1_000] {
+    for count in (2..=18).chain([64, 1_000]) {
         let members: Vec<Slot> = (1..=count).collect();
         let mut order = order(1, &members);
         for start in [0, 5_000, 1_700_000_000_u64] {
