@@ -266,6 +266,7 @@ impl Membership {
     /// Starts probes and table exchanges if the member that was just added is the only other live
     /// one.
     pub(super) fn end_solitude(&mut self, now: Now) {
+        self.call_roll_with_new_witness(now);
         self.silence.restart(now.mono, &self.config);
         if self.live_count() == 1 {
             self.join.found();

@@ -61,6 +61,15 @@ impl Membership {
         }
     }
 
+    /// Calls the roll if a member has joined a small cluster while others are silent. The joiner may
+    /// be the first witness that this node has (§4.18.6).
+    pub(super) fn call_roll_with_new_witness(&mut self, now: Now) {
+        let misses_answers = self.roll_call.is_running() || self.claims.suspicions().len() > 0;
+        if misses_answers && self.live_count() <= silence::MEMBERS_MAX && self.may_call_roll(now) {
+            self.roll_call.call_everybody(&mut context!(self, now));
+        }
+    }
+
     /// Returns whether the node may accuse many members now. It may not while it has reason to
     /// blame its own link (§4.16.3) or its lack of CPU (§4.4.2).
     fn may_call_roll(&self, now: Now) -> bool {

@@ -201,6 +201,10 @@ impl RollCall {
         roll.due = cx.now;
     }
 
+    pub(crate) const fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
     /// Returns whether all members are being probed at once, and not just a sample.
     pub(super) fn calls_everybody(&self) -> bool {
         self.running.as_ref().is_some_and(|roll| roll.scope == Scope::Everybody)

@@ -103,3 +103,15 @@ fn s4_18_5_a_node_that_hears_nothing_gossips_only_the_accusations_of_its_probes(
     let is_gossiped = |&host: &usize| net.emitted(1, host).contains(&"suspected");
     assert!((2..12).filter(is_gossiped).count() as u64 <= deaf.stats().probes_failed);
 }
+
+#[test]
+fn s4_18_6_a_joiner_is_the_witness_that_the_last_survivor_lacked() {
+    for seed in 0..6 {
+        let mut net = settled(seed, 7);
+        (1..7).for_each(|host| vanish(&mut net, host));
+        net.run_for(secs(2 + seed));
+        net.start(7, &[0]);
+        net.run_for(secs(9 - seed));
+        assert_eq!(net.hosts[0].machine.live_count(), 1, "seed {seed}");
+    }
+}
