@@ -4,6 +4,9 @@
 //! machine decides when each wait is over. Telling the members is the job of
 //! [`Membership::leave`](crate::membership::Membership::leave).
 
+#[doc(hidden)]
+pub mod subscription;
+
 use core::time::Duration;
 
 use crate::rpc::Config;
@@ -110,7 +113,8 @@ pub struct OpenWork {
 /// use chinwag_core::drain::{Drain, OpenWork, Phase};
 /// use chinwag_core::{rpc::Config, time::Instant};
 ///
-/// let (mut drain, now) = (Drain::new(&Config::default()), Instant::ZERO);
+/// let mut drain = Drain::new(&Config::default());
+/// let now = Instant::ZERO;
 /// let mut work = OpenWork::default();
 /// work.has_handlers = true;
 /// drain.leave(now);
@@ -158,7 +162,8 @@ impl Drain {
     /// Enters [`Phase::Begun`], unless a leave has begun.
     pub fn leave(&mut self, now: Instant) {
         if self.phase == Phase::Serving {
-            (self.phase, self.begun_at) = (Phase::Begun, now);
+            self.phase = Phase::Begun;
+            self.begun_at = now;
         }
     }
 
@@ -186,8 +191,11 @@ impl Drain {
         self.phase_ends_at = None;
         let deadline = self.deadline()?;
         let (next, wait) = self.next_phase(work, deadline)?;
-        let wait = wait.filter(|_| !self.is_evicted || next > Phase::WorkEnded);
-        self.phase_ends_at = wait.map(|until| until.min(deadline)).filter(|until| now < *until);
+        // An evicted node does not wait for its work, only for its connections to close.
+        let may_wait = !self.is_evicted || next > Phase::WorkEnded;
+        if may_wait {
+            self.phase_ends_at = wait.map(|until| until.min(deadline)).filter(|until| now < *until);
+        }
         if self.phase_ends_at.is_some() {
             return None;
         }
@@ -244,7 +252,7 @@ impl Drain {
             Connections::Finished => None,
         };
         let round_trips = work.round_trip_max.saturating_mul(HELLO_ROUND_TRIPS);
-        let silent_since = work.awaits_hello_since.filter(|_| !work.is_cut_off);
+        let silent_since = if work.is_cut_off { None } else { work.awaits_hello_since };
         connections.max(silent_since.map(|at| at + HELLO_WAIT_MIN + round_trips))
     }
 

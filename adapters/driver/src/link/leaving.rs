@@ -1,13 +1,13 @@
 //! The state of a node's connections that matters in a leave, at the leaver and at its peers
 //! (`docs/protocol.md` §5.9.5).
 //!
-//! A *subscription* here is an outbound call without a deadline that only reads chunks. It may
-//! never end, but it may also be a download. So a leave waits for it only until it is idle.
+//! A *subscription* here is an outbound call without a deadline that only reads chunks. The core's
+//! [`Subscription`] decides how long a leave waits for one.
 
 use std::task::Waker;
-use std::time::Duration;
 
 use chinwag_core::drain::Connections;
+use chinwag_core::drain::subscription::Subscription;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{Code, Status};
@@ -16,12 +16,6 @@ use chinwag_core::time::{Instant, Now};
 use super::handle::Link;
 use super::state::State;
 use super::table::Links;
-
-/// The time without progress after which a subscription is idle.
-const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// The unread bytes from which a subscription is not idle, because its sender may be waiting for a
-/// slow reader.
-const BACKLOG_LEN_MIN: usize = 32 * 1024;
 
 impl Links {
     /// Starts a graceful close of every established connection.
@@ -89,15 +83,19 @@ impl Links {
 
 impl Link {
     fn cancel_idle_subscriptions(&self, now: Now) -> Option<Instant> {
-        let (mut state, mut wakers) = (self.state.lock(), Vec::new());
-        // A chunk may be on its way over a slow or stalled connection.
-        if state.has_partial_message || awaits_go_away(&state) {
-            return None;
-        }
-        let (idle, active): (Vec<_>, Vec<_>) = (state.ports.subscriptions())
-            .filter(|(_, port)| port.incoming.unread_len() < BACKLOG_LEN_MIN)
-            .filter_map(|(stream, port)| Some((*stream, port.read_at()? + IDLE_AFTER)))
-            .partition(|(_, idle_at)| *idle_at <= now.mono);
+        let mut state = self.state.lock();
+        let mut wakers = Vec::new();
+        let idle_times = state.ports.subscriptions().filter_map(|(stream, port)| {
+            let subscription = Subscription {
+                unread_len: port.incoming.unread_len(),
+                read_at: port.read_at()?,
+                has_partial_message: state.has_partial_message,
+                awaits_go_away: awaits_go_away(&state),
+            };
+            Some((*stream, subscription.idle_at()?))
+        });
+        let (idle, active): (Vec<_>, Vec<_>) =
+            idle_times.partition(|(_, idle_at)| *idle_at <= now.mono);
         for &(stream, _) in &idle {
             let why = "this node is leaving, and the stream has no deadline and is idle";
             state.cancel_stream(now, stream, Status::new(Code::Cancelled, why), &mut wakers);
