@@ -27,6 +27,8 @@
 //! ```
 
 mod leaver;
+#[doc(hidden)]
+pub mod sources;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -143,7 +145,8 @@ fn decode(record: &[u8]) -> Option<Record<Member>> {
         3 => State::Left,
         _ => return None,
     };
-    let (id, epoch) = (NodeId::new(reader.u64()?), decode_epoch(&mut reader)?);
+    let id = NodeId::new(reader.u64()?);
+    let epoch = decode_epoch(&mut reader)?;
     let incarnation = Incarnation::new(reader.varint()?);
     let addr = reader.addr()?;
     let metadata = Metadata::decode(reader.slice()?)?;
@@ -153,7 +156,8 @@ fn decode(record: &[u8]) -> Option<Record<Member>> {
 }
 
 fn decode_death(reader: &mut Reader<'_>) -> Option<Death> {
-    let (cause, count) = (Cause::from_code(reader.u8()?), reader.u8()?);
+    let cause = Cause::from_code(reader.u8()?);
+    let count = reader.u8()?;
     let observers: Option<Vec<_>> = (0..count).map(|_| reader.u64().map(NodeId::new)).collect();
     // An unknown cause, from a later version, still means that the member is dead.
     Some(Death::new(cause.unwrap_or(Cause::Silence), observers?))
@@ -188,7 +192,8 @@ impl View {
     /// Creates an empty view for the guest `local`, which is never listed among the members.
     pub fn new(local: Member) -> Self {
         let local = Member { state: State::Left, ..local };
-        let (members, gone) = (BTreeMap::new(), Vec::new());
+        let members = BTreeMap::new();
+        let gone = Vec::new();
         Self { version: 0, local, members, gone, source: None, coming: Vec::new() }
     }
 
@@ -250,7 +255,9 @@ impl View {
         let mut events = Vec::new();
         for (now, age) in changed {
             self.gone.retain(|gone| gone.member.id != now.id);
-            if let Some(at) = at.filter(|_| !now.state.is_live()) {
+            if let Some(at) = at
+                && !now.state.is_live()
+            {
                 let age = Duration::from_secs(age.unwrap_or(0).into());
                 self.remember(GoneMember::new(now.clone(), at, age));
             }

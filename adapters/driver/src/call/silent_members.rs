@@ -1,22 +1,11 @@
 //! The dead members that a guest may still reach, because only the source of its view has lost them
 //! (`docs/protocol.md` §5.15.8).
 
-use chinwag_core::membership::{Cause, Death, Destination, Member, Snapshot};
+use chinwag_core::guest::sources::silent_members;
+use chinwag_core::membership::{Destination, Snapshot};
 use chinwag_core::time::Now;
 
 use super::target::Target;
-
-/// Returns the members that others have declared dead because they did not answer. A member in
-/// quarantine is its own observer, and is left out.
-pub(crate) fn silent_members(view: &Snapshot) -> impl Iterator<Item = &Member> {
-    view.gone().iter().map(|it| &it.member).filter(|member| {
-        let is_by_silence = |death: &Death| {
-            matches!(death.cause, Cause::Silence | Cause::OneWay)
-                && !death.observers.contains(&member.id)
-        };
-        member.death.as_deref().is_some_and(is_by_silence)
-    })
-}
 
 impl Target {
     /// Lets a guest dial its peer in the background, if that has died by silence. The dial names no

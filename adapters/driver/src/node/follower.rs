@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_core::endpoint::{Reach, Table};
+use chinwag_core::guest::sources::{Rank, SilentMajority};
 use chinwag_core::guest::{View, is_isolated};
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
@@ -19,7 +20,7 @@ use crate::base::limits::{
 use crate::base::runtime::Alarm;
 use crate::base::sync::first_of;
 use crate::call::stream_call::StreamCall;
-use crate::node::sources::{self, MEMBERS_TRIED_MAX, Offer, Rank, within};
+use crate::node::sources::{self, MEMBERS_TRIED_MAX, Offer, SourceError, within};
 use crate::node::start_error::StartError;
 use crate::serve::guests::Follow;
 use crate::serve::shared::Shared;
@@ -76,15 +77,21 @@ impl Follower {
     /// §5.15.6, §5.15.8).
     async fn read(&mut self, stream: &mut StreamCall<Follow>) -> Option<NodeId> {
         let shared = self.shared.clone();
-        let silent_majority = || sources::silent_majority(&shared.view.members());
+        let silent_majority = || SilentMajority::of(&shared.view.members());
         loop {
-            let (is_isolated, silent) = (self.is_source_isolated, silent_majority());
-            let (source, rng) = (self.view.source(), Rng::new(self.rng.next_u64()));
+            let is_isolated = self.is_source_isolated;
+            let silent = silent_majority();
+            let source = self.view.source();
+            let rng = Rng::new(self.rng.next_u64());
             let search = async {
-                Ok(Some(match is_isolated {
-                    true => sources::find_fit(&shared, source, rng).await,
-                    false => sources::find_larger_side(&shared, &silent).await,
-                }))
+                let better = if is_isolated {
+                    sources::find_fit(&shared, source, rng).await
+                } else if let Some(silent) = &silent {
+                    sources::find_larger_side(&shared, silent).await
+                } else {
+                    std::future::pending().await
+                };
+                Ok(Some(better))
             };
             let listen = async {
                 while self.is_source_isolated == is_isolated
@@ -92,7 +99,7 @@ impl Follower {
                 {
                     self.hear(stream).await?;
                 }
-                Ok::<_, String>(None)
+                Ok::<_, SourceError>(None)
             };
             if let Some(fit) = first_of(listen, search).await.ok()? {
                 return Some(fit);
@@ -103,14 +110,16 @@ impl Follower {
     /// Retries [`Follower::begin`] with exponential backoff until a member answers, and returns
     /// that member's stream. Logs the failures at doubling intervals.
     async fn begin_again(&mut self) -> StreamCall<Follow> {
-        let (mut pause, mut distance) = (BACKOFF_MIN, SEED_WARNING_MIN);
+        let mut pause = BACKOFF_MIN;
+        let mut distance = SEED_WARNING_MIN;
         let mut warn_at = self.shared.node.runtime.now().mono;
         loop {
             let error = match self.begin().await {
                 Ok(stream) => return stream,
                 Err(error) => error,
             };
-            let (local, now) = (self.shared.node.id, self.shared.node.runtime.now().mono);
+            let local = self.shared.node.id;
+            let now = self.shared.node.runtime.now().mono;
             if now >= warn_at {
                 tracing::warn!(target: "chinwag::guest", %local, "{error}");
                 warn_at = now + distance;
@@ -152,19 +161,24 @@ impl Follower {
         &mut self,
         tried: &mut Vec<(String, String)>,
     ) -> Option<StreamCall<Follow>> {
-        let (shared, mut best) = (self.shared.clone(), None::<Offer>);
+        let shared = self.shared.clone();
+        let mut best = None::<Offer>;
         let runtime = &*shared.node.runtime;
         let mut search_until = None;
         'seeds: for (seed, source) in sources::seeds(&shared, &mut self.rng) {
             let addrs = sources::look_up(runtime, (&seed, &source), &mut self.rng).await;
-            for addr in addrs.map_err(|why| tried.push((seed, why))).unwrap_or_default() {
+            for addr in addrs.map_err(|why| tried.push((seed, why.to_string()))).unwrap_or_default()
+            {
                 let timeout = if best.is_some() { BETTER_SEED_TIMEOUT } else { FOLLOW_TIMEOUT };
                 match within(runtime, timeout, Offer::at(&shared, addr)).await {
-                    Ok(offer) => best = best.into_iter().chain([offer]).min_by_key(|it| it.rank),
-                    Err(why) => tried.push((addr.to_string(), why)),
+                    Ok(offer) => {
+                        best = best.into_iter().chain([offer]).min_by_key(|it| it.candidate.rank());
+                    }
+                    Err(why) => tried.push((addr.to_string(), why.to_string())),
                 }
-                let (Some(best), now) = (&best, runtime.now().mono) else { continue };
-                if best.rank == Rank::Joined
+                let now = runtime.now().mono;
+                let Some(best) = &best else { continue };
+                if best.candidate.rank() == Rank::Joined
                     || *search_until.get_or_insert(now + FOLLOW_TIMEOUT) <= now
                 {
                     break 'seeds;
@@ -193,7 +207,7 @@ impl Follower {
         for &member in members.iter().take(MEMBERS_TRIED_MAX) {
             match within(&*runtime, FOLLOW_TIMEOUT, Offer::of(&self.shared, member)).await {
                 Ok(offer) => return Some(self.accept(offer)),
-                Err(why) => tried.push((format!("node {member}"), why)),
+                Err(why) => tried.push((format!("node {member}"), why.to_string())),
             }
         }
         None
@@ -211,14 +225,14 @@ impl Follower {
 
     /// Reads one chunk of member list updates from `stream`, applies it, and publishes the changes.
     /// Fails if the stream has ended or failed, or the chunk is malformed.
-    async fn hear(&mut self, stream: &mut StreamCall<Follow>) -> Result<(), String> {
+    async fn hear(&mut self, stream: &mut StreamCall<Follow>) -> Result<(), SourceError> {
         self.apply(&sources::next_chunk(stream).await?)
     }
 
-    fn apply(&mut self, chunk: &[u8]) -> Result<(), String> {
+    fn apply(&mut self, chunk: &[u8]) -> Result<(), SourceError> {
         self.is_source_isolated = is_isolated(chunk);
         let now = self.shared.node.runtime.now();
-        let events = self.view.handle_chunk_at(now, chunk).map_err(|error| error.to_string())?;
+        let events = self.view.handle_chunk_at(now, chunk)?;
         if !events.is_empty() {
             self.shared.publish_followed(self.view.snapshot(), &events);
         }

@@ -9,18 +9,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag_core::drain::Phase;
-use chinwag_core::endpoint::Table;
-use chinwag_core::guest::{View, is_isolated};
+use chinwag_core::endpoint::{NoConnection, Table};
+use chinwag_core::guest::sources::{Candidate, SilentMajority, alternatives};
+use chinwag_core::guest::{Malformed, View, is_isolated};
 use chinwag_core::id::NodeId;
-use chinwag_core::membership::{Destination, Snapshot, State};
+use chinwag_core::membership::Destination;
 use chinwag_core::rng::Rng;
+use chinwag_core::rpc::Status;
 
 use crate::base::limits::{BACKOFF_MAX, BACKOFF_MIN, FOLLOW_TIMEOUT, LOOKUP_TIMEOUT};
 use crate::base::runtime::{Alarm, Runtime};
 use crate::base::seeds::Source;
 use crate::base::sync::lock;
 use crate::call::client::Client;
-use crate::call::silent_members::silent_members;
 use crate::call::stream_call::StreamCall;
 use crate::call::target::Target;
 use crate::serve::guests::{Follow, Guests};
@@ -32,87 +33,92 @@ pub(super) const MEMBERS_TRIED_MAX: usize = 3;
 /// The most chunks of one whole view. They hold a million members.
 const VIEW_CHUNKS_MAX: usize = 1 << 14;
 
-/// The longest pause in the search for the larger side of a partition. Its members may be dead.
-const LARGER_SIDE_PAUSE_MAX: Duration = Duration::from_secs(60);
-
-/// How good a member is as a source, the best first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rank {
-    Joined,
-    /// It knows no other member, and looks for none.
-    Alone,
-    /// It is joining or cut off.
+/// The reason why a seed or a member does not serve as a source. Its text is shown after the name
+/// of that seed or member.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SourceError {
+    #[error(transparent)]
+    Lookup(std::io::Error),
+    #[error("there is no connection: {0:?}")]
+    NoConnection(NoConnection),
+    /// The dial has failed, with this report from the connection's task.
+    #[error("{0}")]
+    Dial(String),
+    #[error(transparent)]
+    Call(Status),
+    #[error(transparent)]
+    Malformed(#[from] Malformed),
+    #[error("its member list does not end")]
+    EndlessView,
+    #[error("its stream has ended")]
+    Ended,
+    #[error("it is joining or cut off")]
     Isolated,
+    #[error("no answer in {0:?}")]
+    Timeout(Duration),
 }
 
 /// The whole view of a member, which a guest has received and not yet applied.
 pub(super) struct Offer {
     pub(super) member: NodeId,
-    pub(super) rank: Rank,
-    live: usize,
+    pub(super) candidate: Candidate,
     pub(super) chunks: Vec<Bytes>,
     pub(super) stream: StreamCall<Follow>,
 }
 
 impl Offer {
-    pub(super) async fn at(shared: &Arc<Shared>, addr: SocketAddr) -> Result<Self, String> {
+    pub(super) async fn at(shared: &Arc<Shared>, addr: SocketAddr) -> Result<Self, SourceError> {
         Self::of(shared, meet(shared, addr).await?).await
     }
 
-    pub(super) async fn of(shared: &Arc<Shared>, member: NodeId) -> Result<Self, String> {
-        let (mut stream, mut chunks) = (open(shared, member).await?, Vec::new());
+    pub(super) async fn of(shared: &Arc<Shared>, member: NodeId) -> Result<Self, SourceError> {
+        let mut stream = open(shared, member).await?;
+        let mut chunks = Vec::new();
         let mut view = View::new(shared.view.members().local().clone());
         while view.source().is_none() {
             if chunks.len() == VIEW_CHUNKS_MAX {
-                return Err("its member list does not end".into());
+                return Err(SourceError::EndlessView);
             }
             let chunk = next_chunk(&mut stream).await?;
-            view.handle_chunk(&chunk).map_err(|error| error.to_string())?;
+            view.handle_chunk(&chunk)?;
             chunks.push(chunk);
         }
-        let snapshot = view.snapshot();
-        let rank = match snapshot.members() {
-            _ if chunks.iter().any(|chunk| is_isolated(chunk)) => Rank::Isolated,
-            [] | [_] => Rank::Alone,
-            _ => Rank::Joined,
-        };
-        Ok(Self { member, rank, live: snapshot.live(), chunks, stream })
+        let is_isolated = chunks.iter().any(|chunk| is_isolated(chunk));
+        let candidate = Candidate::new(&view.snapshot(), is_isolated);
+        Ok(Self { member, candidate, chunks, stream })
     }
 }
 
 /// Asks `member` for its view.
-async fn open(shared: &Arc<Shared>, member: NodeId) -> Result<StreamCall<Follow>, String> {
+async fn open(shared: &Arc<Shared>, member: NodeId) -> Result<StreamCall<Follow>, SourceError> {
     let mut target = Target::new(shared.clone(), member, shared.next_caller());
     // A drained node still needs its view, and holds back all calls that are not nested.
     target.depth = shared.node.life.leave.has_reached(Phase::Drained).into();
     let client = Client::<Guests>::new(target).without_timeout();
-    client.open_with::<Follow>(&Vec::new().into(), &[]).await.map_err(|status| status.to_string())
+    client.open_with::<Follow>(&Vec::new().into(), &[]).await.map_err(SourceError::Call)
 }
 
-pub(super) async fn next_chunk(stream: &mut StreamCall<Follow>) -> Result<Bytes, String> {
-    stream.next().await.ok_or("its stream has ended")?.map_err(|status| status.to_string())
+pub(super) async fn next_chunk(stream: &mut StreamCall<Follow>) -> Result<Bytes, SourceError> {
+    stream.next().await.ok_or(SourceError::Ended)?.map_err(SourceError::Call)
 }
 
 /// Returns the stream of `member` with its first chunk, unless the member is joining or cut off.
 pub(super) async fn open_fit(
     shared: &Arc<Shared>,
     member: NodeId,
-) -> Result<(StreamCall<Follow>, Bytes), String> {
+) -> Result<(StreamCall<Follow>, Bytes), SourceError> {
     let opened = async {
         let mut stream = open(shared, member).await?;
         let chunk = next_chunk(&mut stream).await?;
-        if is_isolated(&chunk) {
-            Err("it is joining or cut off".into())
-        } else {
-            Ok((stream, chunk))
-        }
+        if is_isolated(&chunk) { Err(SourceError::Isolated) } else { Ok((stream, chunk)) }
     };
     within(&*shared.node.runtime, FOLLOW_TIMEOUT, opened).await
 }
 
 /// Searches until it finds another member than `source` that is neither joining nor cut off.
 pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut rng: Rng) -> NodeId {
-    let (runtime, mut pause) = (&*shared.node.runtime, BACKOFF_MIN);
+    let runtime = &*shared.node.runtime;
+    let mut pause = BACKOFF_MIN;
     let is_fit = async |member| Some(member) != source && open_fit(shared, member).await.is_ok();
     let fit_at = async |addr| {
         let member = within(runtime, FOLLOW_TIMEOUT, meet(shared, addr)).await.ok()?;
@@ -121,11 +127,7 @@ pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut r
     loop {
         // The runs that the source names may have been replaced.
         shared.links.table(Table::forget_runs);
-        // A source that is cut off takes the others for dead, sooner or later.
-        let view = shared.view.members();
-        let dead = view.gone().iter().map(|it| &it.member).filter(|it| it.state == State::Dead);
-        let others = view.members().iter().chain(dead).filter(|it| Some(it.id) != source);
-        let mut addrs = Vec::from_iter(others.map(|member| member.addr));
+        let mut addrs = alternatives(&shared.view.members(), source);
         rotate(&mut rng, &mut addrs);
         for addr in addrs.into_iter().take(MEMBERS_TRIED_MAX) {
             if let Some(member) = fit_at(addr).await {
@@ -144,25 +146,17 @@ pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut r
     }
 }
 
-/// Returns the addresses of the members that have died by silence, if they outnumber the live ones.
-/// They may be the larger side of a partition (`docs/protocol.md` §5.15.8).
-pub(super) fn silent_majority(view: &Snapshot) -> Vec<SocketAddr> {
-    let addrs = Vec::from_iter(silent_members(view).map(|member| member.addr));
-    if addrs.len() > view.live() { addrs } else { Vec::new() }
-}
-
-/// Asks the members at `addrs`, the last first, until one sees more live members than the guest.
-pub(super) async fn find_larger_side(shared: &Arc<Shared>, addrs: &[SocketAddr]) -> NodeId {
-    let (runtime, mut pause) = (&*shared.node.runtime, BACKOFF_MIN);
-    for &addr in addrs.iter().rev().cycle() {
+/// Asks the `silent` members until one of them is on the larger side of a partition
+/// (`docs/protocol.md` §5.15.8).
+pub(super) async fn find_larger_side(shared: &Arc<Shared>, silent: &SilentMajority) -> NodeId {
+    let runtime = &*shared.node.runtime;
+    for (addr, pause) in silent.attempts() {
         if let Ok(offer) = within(runtime, FOLLOW_TIMEOUT, Offer::at(shared, addr)).await
-            && offer.rank == Rank::Joined
-            && offer.live > shared.view.members().live()
+            && offer.candidate.is_on_larger_side(&shared.view.members())
         {
             return offer.member;
         }
         Alarm::new(runtime).sleep(runtime.now().mono + pause).await;
-        pause = LARGER_SIDE_PAUSE_MAX.min(2 * pause);
     }
     std::future::pending().await
 }
@@ -179,19 +173,18 @@ pub(super) async fn look_up(
     runtime: &dyn Runtime,
     (seed, source): (&str, &Source),
     rng: &mut Rng,
-) -> Result<Vec<SocketAddr>, String> {
-    let addrs = async { source.addresses(runtime, seed).await.map_err(|error| error.to_string()) };
+) -> Result<Vec<SocketAddr>, SourceError> {
+    let addrs = async { source.addresses(runtime, seed).await.map_err(SourceError::Lookup) };
     let mut addrs = within(runtime, LOOKUP_TIMEOUT, addrs).await?;
     rotate(rng, &mut addrs);
     Ok(addrs)
 }
 
 /// Connects a guest to whichever member is at `addr`.
-async fn meet(shared: &Shared, addr: SocketAddr) -> Result<NodeId, String> {
+async fn meet(shared: &Shared, addr: SocketAddr) -> Result<NodeId, SourceError> {
     let Shared { node, links, .. } = shared;
     let to = Destination::new(addr, None);
-    let link = links.find_or_dial(node.runtime.now(), to);
-    let link = link.map_err(|error| format!("there is no connection: {error:?}"))?;
+    let link = links.find_or_dial(node.runtime.now(), to).map_err(SourceError::NoConnection)?;
     poll_fn(|cx| {
         node.inbox.task_waker.begin(cx.waker());
         let member = link.peer().map(|peer| peer.id);
@@ -200,7 +193,7 @@ async fn meet(shared: &Shared, addr: SocketAddr) -> Result<NodeId, String> {
         }
         let mut failures = node.inbox.take().dial_failures.into_iter();
         let failure = failures.find(|failure| failure.addr == addr);
-        failure.map_or(Poll::Pending, |failure| Poll::Ready(Err(failure.why)))
+        failure.map_or(Poll::Pending, |failure| Poll::Ready(Err(SourceError::Dial(failure.why))))
     })
     .await
 }
@@ -216,9 +209,9 @@ pub(super) fn rotate<T>(rng: &mut Rng, places: &mut [T]) {
 pub(super) async fn within<T>(
     runtime: &dyn Runtime,
     time: Duration,
-    future: impl Future<Output = Result<T, String>>,
-) -> Result<T, String> {
+    future: impl Future<Output = Result<T, SourceError>>,
+) -> Result<T, SourceError> {
     let until = runtime.now().mono + time;
     let done = Alarm::new(runtime).race(until, future).await;
-    done.unwrap_or_else(|| Err(format!("no answer in {time:?}")))
+    done.unwrap_or(Err(SourceError::Timeout(time)))
 }
