@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use chinwag_core::time::Now;
 
 use super::writing::write;
-use super::{Io, LinkTask};
+use super::{Io, LinkTask, SendHalf};
 use crate::base::limits::TURNS_MAX;
 
 /// The size in bytes of the buffer into which input is read and discarded while closing.
@@ -49,11 +49,11 @@ impl LinkTask {
         if !self.out.is_empty() {
             written = moved(write(&mut **stream, cx, &self.out)?)?;
             self.out.advance(written);
-        } else if !self.is_half_closed
+        } else if self.send_half != SendHalf::Closed
             && stream.poll_flush(cx)?.is_ready()
             && stream.poll_close(cx)?.is_ready()
         {
-            self.is_half_closed = true;
+            self.send_half = SendHalf::Closed;
             self.link.state.lock().is_gossip_unflushed = false;
         }
         Ok(written + moved(stream.poll_read(cx, &mut [0; DISCARDED_LEN])?)? > 0)
@@ -64,7 +64,7 @@ impl LinkTask {
     /// (`docs/protocol.md` §5.1.5). Does nothing if the node ends abruptly, or the sending half is
     /// already closed.
     pub(super) fn farewell(&mut self, cx: &mut Context<'_>, now: Now) {
-        if self.node.life.ends_abruptly() || self.is_half_closed {
+        if self.node.life.ends_abruptly() || self.send_half == SendHalf::Closed {
             return;
         }
         if self.ended.is_none() {

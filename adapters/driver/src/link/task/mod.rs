@@ -58,10 +58,9 @@ pub(crate) struct LinkTask {
     /// The output taken from the state machine and not yet written to the socket.
     out: Transmit,
     turn: FlushTurn,
-    /// Whether the socket has been flushed since the last write.
-    is_flushed: bool,
+    send_half: SendHalf,
     /// Whether the state machine must be polled for events even if no bytes arrive.
-    is_due: bool,
+    may_have_events: bool,
     /// The number of callers woken during the current poll.
     woken: usize,
     /// The node-wide sequence number of this link's last large batch of answers.
@@ -79,14 +78,9 @@ pub(crate) struct LinkTask {
     ended: Option<CloseReason>,
     /// The text of the first error that occurred before the peer's hello.
     dial_error: Option<String>,
-    is_refused: bool,
     /// How the socket ended, if it did so after the hello, while neither side was going away.
     broken: Option<Break>,
-    /// Whether the link had unfinished work at its last poll during a leave.
-    was_busy: bool,
-    /// Whether the sending half of the socket is closed.
-    is_half_closed: bool,
-    has_finished: bool,
+    activity: Activity,
     _alive: Alive,
 }
 
@@ -96,6 +90,27 @@ enum Io {
     Waiting(Instant),
     Dialing(BoxFuture<std::io::Result<Box<dyn Stream>>>),
     Open(Box<dyn Stream>),
+}
+
+/// The state of the socket's sending half.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SendHalf {
+    Flushed,
+    /// Bytes were written since the last flush.
+    Unflushed,
+    /// A graceful close has sent everything, and waits for the peer to close too.
+    Closed,
+}
+
+/// The state of the link's work. A leaving node waits for that work, and is woken by each change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Activity {
+    /// The link may have unfinished work. This is assumed until the node announces its leave.
+    Busy,
+    /// The link had no unfinished work at its last poll.
+    Quiet,
+    /// [`LinkTask::finish`] has run.
+    Finished,
 }
 
 /// The way in which a socket has ended unexpectedly (`docs/protocol.md` §4.15.10).
@@ -148,8 +163,8 @@ impl LinkTask {
             receiver,
             out: Transmit::new(),
             turn: FlushTurn::Idle,
-            is_flushed: true,
-            is_due: true,
+            send_half: SendHalf::Flushed,
+            may_have_events: true,
             woken: 0,
             batch: u64::MAX,
             alarm: Alarm::new(&*node.runtime),
@@ -159,11 +174,8 @@ impl LinkTask {
             wakers: Vec::new(),
             ended: None,
             dial_error: None,
-            is_refused: false,
             broken: None,
-            was_busy: true,
-            is_half_closed: false,
-            has_finished: false,
+            activity: Activity::Busy,
             _alive: Alive::new(&node.life),
         };
         node.tasks.spawn_driver(task);
@@ -193,8 +205,8 @@ impl LinkTask {
                     true
                 }
                 Poll::Ready(Err(error)) => {
-                    self.is_refused = error.kind() == std::io::ErrorKind::ConnectionRefused;
-                    self.link.state.lock().was_refused = self.is_refused;
+                    let is_refused = error.kind() == std::io::ErrorKind::ConnectionRefused;
+                    self.link.state.lock().was_refused = is_refused;
                     self.fail(now, &error);
                     true
                 }
@@ -235,7 +247,7 @@ impl LinkTask {
     }
 
     fn disconnect(&mut self, now: Now) {
-        self.is_due = true;
+        self.may_have_events = true;
         self.io = Io::Waiting(Instant::FAR_FUTURE);
         self.link.state.lock().machine.handle_closed(now);
     }
@@ -270,29 +282,27 @@ impl LinkTask {
     /// with no lock held, wakes callers and dispatches the peer's calls. Returns whether there were
     /// any bytes, events or wakers.
     fn handle(&mut self, now: Now, received: usize) -> bool {
-        if !take(&mut self.is_due) && received == 0 {
+        if !take(&mut self.may_have_events) && received == 0 {
             return false;
         }
-        let (is_moving, is_dispatching);
-        let (has_channel_news, has_any) = {
-            let mut state = self.link.state.lock();
-            if received > 0 {
-                state.machine.handle_received(now, &mut self.receiver, received);
-                state.silence.handle_received();
-                state.has_partial_message = self.receiver.has_partial_message();
-            }
-            let has_events = state.take_events(now, &mut self.events, &mut self.wakers);
-            is_dispatching = has_events && self.node.life.leave.has_reached(Phase::Announced);
-            state.is_dispatching = is_dispatching;
-            let is_used = has_events || !self.wakers.is_empty();
-            if is_used {
-                state.used_at = now.mono;
-            }
-            self.link.gate.set(state.machine.are_answers_behind());
-            // The calls of a failed dial move later, in `finish`, when the backoff is known.
-            is_moving = state.machine.has_unsent() && state.machine.was_established();
-            (state.poll_channel_news(now, self.link.is_usable()), is_used || received > 0)
-        };
+        let mut state = self.link.state.lock();
+        if received > 0 {
+            state.machine.handle_received(now, &mut self.receiver, received);
+            state.silence.handle_received();
+            state.has_partial_message = self.receiver.has_partial_message();
+        }
+        let has_events = state.take_events(now, &mut self.events, &mut self.wakers);
+        let is_dispatching = has_events && self.node.life.leave.has_reached(Phase::Announced);
+        state.is_dispatching = is_dispatching;
+        let is_used = has_events || !self.wakers.is_empty();
+        if is_used {
+            state.used_at = now.mono;
+        }
+        self.link.gate.set(state.machine.are_answers_behind());
+        // The calls of a failed dial move later, in `finish`, when the backoff is known.
+        let is_moving = state.machine.has_unsent() && state.machine.was_established();
+        let has_channel_news = state.poll_channel_news(now, self.link.is_usable());
+        drop(state);
         self.link.gate.admit(&self.link.task_waker);
         self.wake_group();
         let mut events = take(&mut self.events);
@@ -320,7 +330,7 @@ impl LinkTask {
         events.shrink_to(BATCH_KEPT_MAX);
         self.wakers.shrink_to(BATCH_KEPT_MAX);
         self.events = events;
-        has_any
+        is_used || received > 0
     }
 
     /// Stops new calls on this link, and moves its unsent calls to the next link to the same peer,
@@ -372,7 +382,12 @@ impl LinkTask {
     }
 
     fn connected(&mut self, now: Now, mut hello: PeerHello) {
-        hello.addr = self.remote.filter(|_| hello.is_guest).unwrap_or(hello.addr);
+        // A guest does not listen, so its hello has no address.
+        if hello.is_guest
+            && let Some(remote) = self.remote
+        {
+            hello.addr = remote;
+        }
         tracing::debug!(
             target: "chinwag::link",
             link = self.link.key, peer = %hello.id, epoch = %hello.epoch, addr = %hello.addr,
@@ -431,8 +446,8 @@ impl LinkTask {
     /// without counting as progress.
     #[cold]
     fn notify_leave(&mut self, has_changed: bool) {
-        let is_busy = self.link.is_busy(false);
-        if std::mem::replace(&mut self.was_busy, is_busy) != is_busy || has_changed {
+        let activity = if self.link.is_busy(false) { Activity::Busy } else { Activity::Quiet };
+        if std::mem::replace(&mut self.activity, activity) != activity || has_changed {
             self.node.life.leave.notice_work();
         }
     }
@@ -450,7 +465,7 @@ impl LinkTask {
         if self.alarm.poll_at(cx, now.mono, Some(deadline)).is_pending() {
             return false;
         }
-        self.is_due = true;
+        self.may_have_events = true;
         self.check_silence(now);
         let is_kept = self.links.is_lifeline(&self.link);
         let is_idle = {
@@ -490,9 +505,10 @@ impl LinkTask {
     /// handlers, and reports failures to the node. With `may_move`, unsent calls move to another
     /// link. It is `false` when the runtime drops the task, since no task can be spawned then.
     fn finish(&mut self, may_move: bool) {
-        if std::mem::replace(&mut self.has_finished, true) {
+        if self.activity == Activity::Finished {
             return;
         }
+        self.activity = Activity::Finished;
         let now = self.node.runtime.now();
         self.link.stop_calls();
         let is_gossip_lost = {
@@ -513,11 +529,13 @@ impl LinkTask {
             // During shutdown, the node task waits for the last link to end.
             self.node.inbox.task_waker.wake();
         }
-        if let Some(target) = self.link.target.filter(|_| self.link.peer().is_none()) {
+        if let Some(target) = self.link.target
+            && self.link.peer().is_none()
+        {
             let reason = self.ended.as_ref().map(ToString::to_string).unwrap_or_default();
             let why = self.dial_error.take().unwrap_or(reason);
-            let (addr, is_refused) = (target.addr, self.is_refused);
-            self.node.inbox.post_dial_failure(DialFailure { addr, why, is_refused });
+            let is_refused = self.link.state.lock().was_refused;
+            self.node.inbox.post_dial_failure(DialFailure { addr: target.addr, why, is_refused });
         }
         if let Some(broken) = self.broken
             && let Some(peer) = self.link.peer().filter(|peer| !peer.is_guest)
@@ -554,7 +572,8 @@ impl Future for LinkTask {
         if this.turn == FlushTurn::Asked {
             this.turn = FlushTurn::Done;
         }
-        (this.woken, this.is_due) = (0, true);
+        this.woken = 0;
+        this.may_have_events = true;
         let mut now = this.node.runtime.now();
         let is_stale = std::mem::replace(&mut this.stale_at, now.mono + STALE_AFTER) <= now.mono;
         if is_stale && let Io::Open(stream) = &mut this.io {
@@ -568,7 +587,9 @@ impl Future for LinkTask {
             }
             let mut has_progressed = this.establish(cx, now);
             let received = this.read(cx, now);
-            if let (Some(trust), Io::Open(stream)) = (&mut this.trust, &this.io) {
+            if let Some(trust) = &mut this.trust
+                && let Io::Open(stream) = &this.io
+            {
                 trust.run(now, &this.link, &**stream, received);
             }
             has_progressed |= this.handle(now, received);

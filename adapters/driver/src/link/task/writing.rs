@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use chinwag_core::rpc::{Flush, SLICES_MAX, Transmit};
 use chinwag_core::time::Now;
 
-use super::{FlushTurn, Io, LinkTask};
+use super::{FlushTurn, Io, LinkTask, SendHalf};
 use crate::base::runtime::Stream;
 
 /// The result of asking the state machine for output to write.
@@ -44,7 +44,7 @@ impl LinkTask {
                         return false;
                     }
                     Fill::Left => {
-                        self.is_due = true;
+                        self.may_have_events = true;
                         return true;
                     }
                     Fill::Some => {}
@@ -52,7 +52,7 @@ impl LinkTask {
             }
             let is_much = self.out.len() >= WRITE_LEN_MUCH;
             if !self.write_once(cx, now) {
-                return self.is_due;
+                return self.may_have_events;
             }
             if is_much || !self.out.is_empty() {
                 break;
@@ -65,13 +65,13 @@ impl LinkTask {
     /// has failed, which disconnects.
     fn flush(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         let Io::Open(stream) = &mut self.io else { return false };
-        if self.is_flushed {
+        if self.send_half != SendHalf::Unflushed {
             return false;
         }
         match stream.poll_flush(cx) {
             Poll::Pending => false,
             Poll::Ready(Ok(())) => {
-                self.is_flushed = true;
+                self.send_half = SendHalf::Flushed;
                 false
             }
             Poll::Ready(Err(error)) => {
@@ -113,7 +113,7 @@ impl LinkTask {
             state.has_unwritten = true;
             // Taking output frees queue capacity. Blocked senders must learn of that even if the
             // socket accepts nothing.
-            self.is_due |= state.machine.has_events()
+            self.may_have_events |= state.machine.has_events()
                 || state.machine.has_blocked_channels()
                 || self.link.gate.is_closed();
         }
@@ -126,7 +126,7 @@ impl LinkTask {
             Poll::Pending => false,
             Poll::Ready(Ok(len)) if len > 0 => {
                 self.out.advance(len);
-                self.is_flushed = false;
+                self.send_half = SendHalf::Unflushed;
                 true
             }
             Poll::Ready(Ok(_)) => {
