@@ -44,28 +44,35 @@ pub(crate) struct Balancer {
     turns: u64,
 }
 
+/// The recent calls of one method to one member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
+    /// The number of calls that have not ended.
     open: u32,
-    /// The numbers of the latest call, and of the latest that has got a reply.
+    /// The sequence number of the latest call.
     begun: u64,
+    /// The highest sequence number of a call that has got a reply.
     answered: u64,
+    /// The start of the latest call.
     begun_at: Instant,
-    /// The last eight calls that failed or were unanswered, with the latest in the lowest bit.
+    /// One bit for each of the last eight calls, set if it failed or was unanswered. The latest
+    /// call has the lowest bit.
     failures: u8,
-    /// The same for errors of any kind.
+    /// Like `failures`, but a bit is set for an error of any kind, also of the application.
     errors: u8,
     /// Whether the last call was refused, as by a member without the service.
     has_refused: bool,
-    /// The times of the latest reply and of the longest recent one. They are zero before the first.
+    /// The time that the latest reply has taken, or zero before the first.
     latest: Duration,
+    /// The time that the slowest recent reply has taken, or zero before the first.
     longest: Duration,
     /// The start of the first call since the member last answered or was idle.
     awaited_since: Option<Instant>,
     /// The value of `Balancer::turns` at the member's last turn.
     turn: u64,
-    /// The end of the first of the latest calls that have all ended with an error of the member.
+    /// The time since which every call has ended with [`Outcome::Failure`].
     failing_since: Option<Instant>,
+    /// Whether the member's ejection has been logged and counted.
     is_reported: bool,
     /// The time from which the member is worth a call, however its last ones have ended.
     trial_at: Option<Instant>,
@@ -116,8 +123,12 @@ impl Balancer {
         if record.open == 0 && record.trial_at.is_some_and(|at| at + 3 * TRIAL_WAIT_MAX <= now) {
             *record = Record { longest: record.longest, turn: record.turn, ..Record::default() };
         }
-        record.awaited_since = record.awaited_since.filter(|_| record.open > 0).or(Some(now));
-        (record.open, record.begun, record.begun_at) = (record.open + 1, record.begun + 1, now);
+        if record.open == 0 || record.awaited_since.is_none() {
+            record.awaited_since = Some(now);
+        }
+        record.open += 1;
+        record.begun += 1;
+        record.begun_at = now;
         record.trial_at = Some(now + TRIAL_WAIT_MAX);
         (member, record.begun)
     }
@@ -125,12 +136,10 @@ impl Balancer {
     /// Records the end of a call that `took` this long.
     pub(crate) fn end(&mut self, now: Instant, call: Call, took: Duration, outcome: Outcome) {
         use Outcome::{Abandoned, Failure, OpaqueReply, Refusal, Success, Unanswered};
-        let Some(record) = self.members.get_mut(&call.0) else { return };
+        let (member, number) = call;
+        let Some(record) = self.members.get_mut(&member) else { return };
         record.open -= 1;
-        // The wait doubles with each failed trial. An unanswered one may be an idle long poll.
-        record.failing_since = record.failing_since.or(Some(now)).filter(|_| outcome == Failure);
-        let wait = now.since(record.failing_since.unwrap_or(now));
-        record.trial_at = Some(now + wait.clamp(TRIAL_WAIT_MIN, TRIAL_WAIT_MAX));
+        record.schedule_trial(now, outcome);
         // A dropped call counts only if its reply was overdue, unlike a hedged call that has lost.
         if outcome == Abandoned && self.latest.is_none_or(|latest| took <= latest + latest / 2) {
             record.awaited_since = None;
@@ -141,13 +150,19 @@ impl Balancer {
         record.failures = record.failures << 1 | u8::from(has_failed);
         record.errors = record.errors << 1 | u8::from(!is_reply);
         record.has_refused = outcome == Refusal;
-        record.awaited_since.take_if(|_| !has_failed);
+        if !has_failed {
+            record.awaited_since = None;
+        }
         // A member that fails on and off is not reported each time.
-        record.is_reported &= record.failures != 0;
+        if record.failures == 0 {
+            record.is_reported = false;
+        }
         if is_reply {
-            (self.latest, self.may_hide_errors) = (Some(took), outcome == OpaqueReply);
+            self.latest = Some(took);
+            self.may_hide_errors = outcome == OpaqueReply;
             self.quickest = Some(took.min(self.quickest.unwrap_or(took)));
-            (record.latest, record.answered) = (took, record.answered.max(call.1));
+            record.latest = took;
+            record.answered = record.answered.max(number);
             record.longest = took.max(record.longest - record.longest / LONGEST_DECAY);
         }
     }
@@ -156,31 +171,42 @@ impl Balancer {
     /// member is ejected only while another can be expected to succeed.
     pub(crate) fn judge(&mut self, now: Instant, member: NodeId, among: &Topology) -> Verdict {
         let record = self.record(member);
-        let fit = || among.iter().map(|id| self.record(id)).filter(|it| it.may_succeed(now));
-        let is_quicker = |it: &Record| it.latest.max(it.silence(now)) < record.silence(now) / 2;
-        // The few members that still answer may be those whose errors are hidden.
-        let serving = || among.iter().filter(|id| !self.record(*id).has_refused).count();
-        let too_few = || if self.may_hide_errors { serving() / 2 } else { 0 };
-        let has_stand_in = |symptom| match symptom {
-            Symptom::Failing => fit().next().is_some(),
-            Symptom::Silent => fit().filter(is_quicker).nth(too_few()).is_some(),
-        };
-        let symptom =
-            record.symptom(now).filter(|it| !record.is_trial_due(now) && has_stand_in(*it));
-        match (symptom, record.is_reported) {
-            (None, _) => Verdict::Admit,
-            (Some(_), true) => Verdict::StillEjected,
-            (Some(symptom), false) => {
-                self.members.insert(member, Record { is_reported: true, ..record });
-                Verdict::Eject(symptom)
-            }
+        let Some(symptom) = record.symptom(now) else { return Verdict::Admit };
+        // Only a call can show that the member has recovered.
+        if record.is_trial_due(now) {
+            return Verdict::Admit;
         }
+        let has_substitute = match symptom {
+            Symptom::Failing => self.records(among).any(|other| other.may_succeed(now)),
+            Symptom::Silent => self.are_others_quicker(now, record.silence(now), among),
+        };
+        // If no member does better, an ejection would only move the load.
+        if !has_substitute {
+            return Verdict::Admit;
+        }
+        if record.is_reported {
+            return Verdict::StillEjected;
+        }
+        self.members.insert(member, Record { is_reported: true, ..record });
+        Verdict::Eject(symptom)
+    }
+
+    /// Returns whether enough healthy members of `among` reply within half of `silence` to eject a
+    /// member that has been silent for that long.
+    fn are_others_quicker(&self, now: Instant, silence: Duration, among: &Topology) -> bool {
+        let needed = if self.may_hide_errors {
+            // A few quick members may be replying with errors, so it takes a majority.
+            let serving = self.records(among).filter(|other| !other.has_refused).count();
+            serving / 2 + 1
+        } else {
+            1
+        };
+        let healthy = self.records(among).filter(|other| other.may_succeed(now));
+        let quicker = healthy.filter(|other| other.latest.max(other.silence(now)) < silence / 2);
+        quicker.take(needed).count() == needed
     }
 
     /// Returns `member`, or one of `others` that has a smaller backlog.
-    ///
-    /// A member that fails fast has no open calls, so it does not count. If errors may be hidden,
-    /// the median member gets the call in place of the least busy.
     pub(crate) fn less_busy(
         &self,
         now: Instant,
@@ -193,12 +219,19 @@ impl Balancer {
         if own.backlog() == 0 || is_due || own.symptom(now).is_some() {
             return member;
         }
-        let all = others.chain([member]).map(|id| (id, self.record(id)));
-        let fit = all.filter(|(_, it)| it.symptom(now).is_none());
-        let fit = fit.filter(|(_, it)| it.errors.count_ones() <= own.errors.count_ones());
-        let mut ranking = Vec::from_iter(fit.map(|(id, it)| (it.backlog(), it.latest, id)));
+        let mut ranking = Vec::new();
+        for id in others.chain([member]) {
+            let record = self.record(id);
+            // A member that fails fast has no open calls, and must not attract more.
+            let has_more_errors = record.errors.count_ones() > own.errors.count_ones();
+            if record.symptom(now).is_none() && !has_more_errors {
+                ranking.push((record.backlog(), record.latest, id));
+            }
+        }
         ranking.sort_unstable();
-        let (backlog, _, id) = ranking[if self.may_hide_errors { ranking.len() / 2 } else { 0 }];
+        // If errors may be hidden, the least busy member may be failing, so take the median.
+        let place = if self.may_hide_errors { ranking.len() / 2 } else { 0 };
+        let (backlog, _, id) = ranking[place];
         if backlog < own.backlog() { id } else { member }
     }
 
@@ -211,13 +244,24 @@ impl Balancer {
         member: NodeId,
         others: &[NodeId],
     ) -> NodeId {
-        let (own, all) = (self.record(member), others.iter().copied().chain([member]));
-        let may_fail = (own.errors != 0 || self.may_hide_errors) && own.symptom(now).is_none();
-        let next = all.clone().filter(|_| may_fail).min_by_key(|id| self.record(*id).turn);
-        let next = next.unwrap_or(member);
+        let own = self.record(member);
+        let may_fail_fast = own.errors != 0 || self.may_hide_errors;
+        // A sick member is selected only for a trial or as the last resort, so it keeps the call.
+        if !may_fail_fast || own.symptom(now).is_some() {
+            self.note_turn(member);
+            return member;
+        }
+        let all = others.iter().copied().chain([member]);
+        let next = all.clone().min_by_key(|id| self.record(*id).turn).unwrap_or(member);
+        self.note_turn(next);
+        self.less_busy(now, next, all.filter(|id| *id != next))
+    }
+
+    fn note_turn(&mut self, member: NodeId) {
         self.turns += 1;
-        self.members.entry(next).and_modify(|record| record.turn = self.turns);
-        self.less_busy(now, next, all.filter(|id| may_fail && *id != next))
+        if let Some(record) = self.members.get_mut(&member) {
+            record.turn = self.turns;
+        }
     }
 
     /// Returns whether `other` would count as silent if it took as long as `member` last has.
@@ -228,9 +272,27 @@ impl Balancer {
     fn record(&self, member: NodeId) -> Record {
         self.members.get(&member).copied().unwrap_or_default()
     }
+
+    fn records(&self, among: &Topology) -> impl Iterator<Item = Record> {
+        among.iter().map(|id| self.record(id))
+    }
 }
 
 impl Record {
+    /// Sets the time of the next trial call, after a call has ended with `outcome`.
+    fn schedule_trial(&mut self, now: Instant, outcome: Outcome) {
+        let wait = if outcome == Outcome::Failure {
+            // Waiting for as long as the failures have lasted doubles the wait with each trial.
+            let since = *self.failing_since.get_or_insert(now);
+            now.since(since).clamp(TRIAL_WAIT_MIN, TRIAL_WAIT_MAX)
+        } else {
+            // Even an unanswered call resets the wait, because it may be an idle long poll.
+            self.failing_since = None;
+            TRIAL_WAIT_MIN
+        };
+        self.trial_at = Some(now + wait);
+    }
+
     fn symptom(&self, now: Instant) -> Option<Symptom> {
         if self.failures.trailing_ones() >= BAD_CALLS {
             return Some(Symptom::Failing);

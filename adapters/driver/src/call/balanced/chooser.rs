@@ -68,11 +68,13 @@ impl<'a> Chooser<'a> {
     /// Records that an attempt at `member` begins now. Calls that are bound to their member, as by
     /// a key, may differ from those of other members, and so are not recorded.
     pub(super) fn observe(&self, member: NodeId) -> Option<Observation<'_>> {
-        self.with_selector(|selector| selector.allows_ejection()).then(|| {
-            let (since, view) = (self.now(), self.shared.view.topology());
-            let call = lock(&self.meter.balancer).begin(since, member, &view);
-            Observation { chooser: self, call, since, outcome: Outcome::Abandoned }
-        })
+        if !self.with_selector(|selector| selector.allows_ejection()) {
+            return None;
+        }
+        let since = self.now();
+        let view = self.shared.view.topology();
+        let call = lock(&self.meter.balancer).begin(since, member, &view);
+        Some(Observation { chooser: self, call, since, outcome: Outcome::Abandoned })
     }
 
     /// Returns a member for the next attempt that is not in `tried`, preferably a reachable one. If
@@ -106,31 +108,34 @@ impl<'a> Chooser<'a> {
     fn balance(&self, selected: NodeId, tried: &[NodeId]) -> NodeId {
         let preference = self.with_selector(|it| it.allows_ejection().then(|| it.preference()));
         let Some(preference) = preference else { return selected };
-        let (now, on) = (self.now(), self.topology());
-        let usable = |others: &mut dyn Iterator<Item = NodeId>| {
-            let is_usable = |id: &NodeId| !tried.contains(id) && self.is_connected(*id);
-            let mut usable = Picks::new();
-            usable.extend(others.take(COMPARED_MAX).filter(is_usable));
-            usable
-        };
+        let now = self.now();
+        let on = self.topology();
         let selected = match preference {
             Preference::DataCenter => selected,
             Preference::LowLoad => {
                 let next = on.after(selected).take(COMPARED_MAX);
-                let others = usable(&mut next.filter(|id| !self.is_ejected(*id, &on)));
+                let others = self.usable(next.filter(|id| !self.is_ejected(*id, &on)), tried);
                 lock(&self.meter.balancer).limit_to_turn(now, selected, &others)
             }
             // The order may matter to the user, so it holds unless its member is clearly slow.
             _ => {
-                let (others, balancer) =
-                    (usable(&mut on.after(selected)), lock(&self.meter.balancer));
+                let others = self.usable(on.after(selected), tried);
+                let balancer = lock(&self.meter.balancer);
                 let quicker =
                     others.into_iter().filter(|other| balancer.is_far_slower(selected, *other));
                 return balancer.less_busy(now, selected, quicker);
             }
         };
-        let equals = usable(&mut on.after_in_data_center(selected));
+        let equals = self.usable(on.after_in_data_center(selected), tried);
         lock(&self.meter.balancer).less_busy(now, selected, equals.into_iter())
+    }
+
+    /// Returns those of the first `COMPARED_MAX` of `members` that are connected and not `tried`.
+    fn usable(&self, members: impl Iterator<Item = NodeId>, tried: &[NodeId]) -> Picks {
+        let is_usable = |id: &NodeId| !tried.contains(id) && self.is_connected(*id);
+        let mut usable = Picks::new();
+        usable.extend(members.take(COMPARED_MAX).filter(is_usable));
+        usable
     }
 
     /// Returns the members that may be called. Each method rotates through them by itself, or two
@@ -166,8 +171,10 @@ impl<'a> Chooser<'a> {
         deadline: Option<Instant>,
     ) -> NodeId {
         let shared = self.shared;
-        let (links, runtime) = (&shared.links, &shared.node.runtime);
+        let links = &shared.links;
+        let runtime = &shared.node.runtime;
         let begun = runtime.now().mono;
+        // Leave at least half of the remaining time for the call itself.
         let half = deadline.map_or(Duration::MAX, |deadline| deadline.since(begun) / 2);
         let until = begun + BALANCED_DIAL_WAIT.min(half);
         let mut passed = tried.clone();
@@ -196,6 +203,7 @@ impl<'a> Chooser<'a> {
                 links.dial_if_due(now, to);
                 reach == Reach::Connected || reach == Reach::Untried && now.mono < until
             };
+            // This member's dial may yet succeed, so it competes for `best` too.
             is_worth_trying(member);
             next = self.choose(&passed, is_worth_trying);
         }
@@ -208,7 +216,8 @@ impl<'a> Chooser<'a> {
     /// Runs after one dial was slow. Others may be slow too, as for a guest (a caller that is not a
     /// member) behind a load balancer, and each would delay another call.
     fn dial_others(&self, now: Now) {
-        let (links, on) = (&self.shared.links, self.topology());
+        let links = &self.shared.links;
+        let on = self.topology();
         let all = on.iter().filter_map(|member| self.destination(member));
         for to in all.filter(|to| links.reach(now, *to) == Reach::Untried).take(DIALS_AHEAD_MAX) {
             links.dial_if_due(now, to);
@@ -234,31 +243,37 @@ impl<'a> Chooser<'a> {
     /// round-robin selection stays even. Then asks for two, three and all members, because a
     /// selector with a fixed order always returns the same single member.
     fn search(&self, passed: &[NodeId], mut accepts: impl FnMut(NodeId) -> bool) -> Option<Choice> {
-        let (shared, on) = (self.shared, &*self.topology());
+        let shared = self.shared;
+        let on = &*self.topology();
         let of_node = shared.selector.load();
         let selector = self.selector.unwrap_or_else(|| {
             self.warn_of_default_selector(on);
             &***of_node
         });
         let mut sick = None;
-        let (mut picks, mut seen) = (Picks::new(), Picks::new());
+        let mut picks = Picks::new();
+        let mut seen = Picks::new();
         for level in [Consistency::One, Consistency::Two, Consistency::Three, Consistency::All] {
             // `All` has a fixed order, in which one member would stand in for all sick ones.
             let picks_from_rest = level == Consistency::All && sick.is_some();
-            let turns = if level == Consistency::One { TURNS_MAX } else { 1 };
-            for _ in 0..if picks_from_rest { on.len() } else { turns } {
+            let turns = match level {
+                Consistency::One => TURNS_MAX,
+                _ if picks_from_rest => on.len(),
+                _ => 1,
+            };
+            for _ in 0..turns {
                 let selected = if picks_from_rest {
                     let rest = on.part(None, |id| !seen.contains(&id));
-                    selector.select(
-                        &rest.seeded(shared.node.runtime.seed()),
-                        Consistency::One,
-                        &mut picks,
-                    )
+                    let rest = rest.seeded(shared.node.runtime.seed());
+                    selector.select(&rest, Consistency::One, &mut picks)
                 } else {
                     selector.select(on, level, &mut picks)
                 };
+                if selected.is_err() {
+                    break;
+                }
                 let seen_before = seen.len();
-                for &pick in picks.iter().filter(|_| selected.is_ok()) {
+                for &pick in picks.iter() {
                     if seen.contains(&pick) {
                         continue;
                     }
