@@ -7,12 +7,13 @@
 //!                      no credit: parked -  |   - no lane: queued
 //! ```
 //!
-//! A flow is the ordered queue of one call or mailbox. Flows are served round-robin. In one turn, a
-//! flow sends one fragment, or as many whole messages as fit into a fragment's length. If only very
-//! long messages are queued, a turn fills the write, so that the peer reads less often.
+//! A [`Flow`] is the send queue of one call or mailbox. Flows are served round-robin. In one
+//! *turn*, a flow sends one fragment, or as many whole messages as fit into a fragment's length. If
+//! only very long messages are queued, a turn fills the write, so that the peer reads less often.
 //!
-//! A fragmented message occupies one of a few lanes until it is complete. Without that limit, many
-//! half-received messages would fill the peer's memory.
+//! A *lane* is one of a few numbered slots for messages that are sent in fragments. A message keeps
+//! its lane until it is complete. Without that limit, many half-received messages would fill the
+//! peer's memory.
 
 mod late;
 mod message;
@@ -37,8 +38,8 @@ pub(crate) use message::Owner;
 use message::{Queue, QueuedBytes, hash};
 pub(crate) use outgoing::Outgoing;
 
-/// The largest message, in bytes, that may take the last free lane (one of a few slots for messages
-/// sent in fragments). That lane is kept for messages that finish quickly (§5.10.5).
+/// The largest message, in bytes, that may take the last free lane. That lane is kept for messages
+/// that finish quickly (§5.10.5).
 const LAST_LANE_LEN_MAX: usize = 256 * 1024;
 
 /// The queued messages of one call or mailbox, which are sent in order (`docs/protocol.md`
@@ -49,9 +50,8 @@ struct Flow {
     /// A serial number that distinguishes this flow from earlier ones at the same table index.
     serial: u32,
     queue: Queue,
-    /// The lane (fragment slot) and the remaining bytes of the first message, while it is being
-    /// sent in fragments.
-    under_way: Option<(u8, usize)>,
+    /// The progress of the first message, while it is being sent in fragments.
+    under_way: Option<UnderWay>,
     /// Whether the first message is a response that waits for credit.
     is_parked: bool,
     /// The time at which the flow was created, if it began with a request or a response. It is
@@ -61,6 +61,14 @@ struct Flow {
     has_gone_last: bool,
 }
 
+/// A message that is partly sent.
+#[derive(Clone, Copy, Debug)]
+struct UnderWay {
+    lane: u8,
+    unsent_len: usize,
+}
+
+/// A reference to a flow: its index in the table, and its serial number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Key {
     at: u32,
@@ -78,28 +86,28 @@ pub(crate) struct FlowStep {
 #[derive(Debug, Default)]
 pub(crate) struct SendScheduler {
     flows: Slots<Flow>,
-    /// Indexes into `flows`, to find the send queue of a call or mailbox by its hash.
+    /// Indexes into `flows`, to find the flow of a call or mailbox by its hash.
     index: HashTable<u32>,
-    /// The round-robin order of the flows (send queues of calls and mailboxes) that are ready to
-    /// send. Keys of removed flows are skipped.
+    /// The round-robin order of the flows that are ready to send. Keys of removed flows are
+    /// skipped.
     ring: VecDeque<Key>,
-    /// Flows (send queues) whose first message must be fragmented, and waits because too many
-    /// others are partly sent.
+    /// Flows whose first message must be fragmented, and waits because too many others are partly
+    /// sent.
     laneless: VecDeque<Key>,
-    /// Flows (send queues) whose first message is a response that waits for the peer's credit.
+    /// Flows whose first message is a response that waits for the peer's credit.
     parked: VecDeque<Key>,
     late: LateFlows,
-    /// A bit mask of the lanes (slots for messages sent in fragments) in use. `aborts` marks the
-    /// lanes whose message has to be aborted.
+    /// A bit mask of the lanes in use.
     lanes: u8,
+    /// A bit mask of the lanes whose message has to be aborted.
     aborts: u8,
     lanes_max: u8,
     turn_len: usize,
     outbound_len_max: usize,
     queued_bytes: QueuedBytes,
     serial: u32,
-    /// The offset in the outgoing byte stream at which a flow (send queue) last sent, or became
-    /// ready while no other was. It shows how long small messages have delayed the flows.
+    /// The offset in the outgoing byte stream at which a flow last sent, or became ready while no
+    /// other was. It shows how long small messages have delayed the flows.
     turned_at: u64,
     /// The credit that the peer has granted for large responses.
     answers: Outflow,
@@ -120,8 +128,8 @@ impl SendScheduler {
         self.queued_bytes.all
     }
 
-    /// Returns whether another large message might have to wait for a lane (a slot for sending in
-    /// fragments), because there are at least as many send queues as lanes.
+    /// Returns whether another large message might have to wait for a lane, because there are at
+    /// least as many flows as lanes.
     pub(crate) fn are_lanes_wanted(&self) -> bool {
         self.flows.count() >= u32::from(self.lanes_max)
     }
@@ -142,8 +150,7 @@ impl SendScheduler {
         self.inbound_count
     }
 
-    /// Returns the number of flows (send queues) that are ready to send. It may include removed
-    /// ones.
+    /// Returns the number of flows that are ready to send. It may include removed ones.
     pub(crate) fn ready_count(&self) -> u32 {
         u32::try_from(self.ring.len()).unwrap_or(u32::MAX)
     }
@@ -182,8 +189,8 @@ impl SendScheduler {
         self.is_ready() && position - self.turned_at >= 3 * self.turn_len as u64
     }
 
-    /// Appends `message` to the send queue of `owner`, creating the queue if needed. `position` is
-    /// the frame buffer's current offset.
+    /// Appends `message` to the flow of `owner`, creating it if needed. `position` is the frame
+    /// buffer's current offset.
     fn push(&mut self, now: Instant, owner: Owner, message: Message, position: u64) {
         if !self.is_ready() {
             self.turned_at = position;
@@ -196,9 +203,16 @@ impl SendScheduler {
         }
         self.serial = self.serial.wrapping_add(1);
         let since = matches!(message.header.kind, Kind::Request | Kind::Response).then_some(now);
-        let (serial, queue) = (self.serial, Queue::new(message));
-        let (under_way, is_parked, has_gone_last) = Default::default();
-        let flow = Flow { owner, serial, queue, under_way, is_parked, since, has_gone_last };
+        let serial = self.serial;
+        let flow = Flow {
+            owner,
+            serial,
+            queue: Queue::new(message),
+            under_way: None,
+            is_parked: false,
+            since,
+            has_gone_last: false,
+        };
         let at = self.flows.insert(flow);
         self.ring.push_back(Key { at, serial });
         self.inbound_count += u32::from(matches!(owner, Owner::Inbound(_)));
@@ -234,8 +248,8 @@ impl SendScheduler {
         self.flows.get_mut(at as usize).expect("a flow that was found")
     }
 
-    /// Moves data of the next ready flow (the send queue of one call or mailbox) to `frame_buffer`:
-    /// at most `len_max` bytes of bodies, plus their headers. Returns `None` if no flow can send.
+    /// Moves data of the next ready flow to `frame_buffer`: at most `len_max` bytes of bodies, plus
+    /// their headers. Returns `None` if no flow can send.
     pub(crate) fn turn(
         &mut self,
         now: Instant,
@@ -244,6 +258,7 @@ impl SendScheduler {
     ) -> Option<FlowStep> {
         self.send_aborts(frame_buffer);
         if self.late.is_refuted(now, |key| key.flow(&self.flows).is_some()) {
+            // Callers wait longer than estimated, so the postponed flows go first again.
             self.late.reset().rev().for_each(|key| self.ring.push_front(key));
         }
         while let Some(key) = self.next() {
@@ -253,15 +268,7 @@ impl SendScheduler {
             if self.put_last_if_late(now, key) {
                 continue;
             }
-            let turn_len = if self.ring.is_empty() {
-                usize::MAX
-            } else if self.ring.iter().chain([&key]).all(|&key| self.is_very_long(key)) {
-                // No message would be complete after a shorter turn.
-                LAST_LANE_LEN_MAX.max(self.turn_len)
-            } else {
-                self.turn_len
-            };
-            let len_max = len_max.clamp(16, turn_len);
+            let len_max = len_max.clamp(16, self.turn_len_of(key));
             let Some(turn) = self.turn_of(key, now, frame_buffer, len_max) else {
                 continue;
             };
@@ -271,14 +278,27 @@ impl SendScheduler {
         None
     }
 
-    /// Puts the send queue `key` behind all others if its request or response has not begun and
-    /// would arrive too late. Returns whether it did.
+    /// Returns the most bytes that the flow `key` may send before the next flow has its turn.
+    fn turn_len_of(&self, key: Key) -> usize {
+        if self.ring.is_empty() {
+            // No other flow is ready.
+            usize::MAX
+        } else if self.ring.iter().chain([&key]).all(|&key| self.is_very_long(key)) {
+            // No message would be complete after a shorter turn.
+            LAST_LANE_LEN_MAX.max(self.turn_len)
+        } else {
+            self.turn_len
+        }
+    }
+
+    /// Puts the flow `key` behind all others if its request or response has not begun and would
+    /// arrive too late. Returns whether it did.
     fn put_last_if_late(&mut self, now: Instant, key: Key) -> bool {
         let flow = self.flow(key.at);
-        let since = flow.since.filter(|_| flow.under_way.is_none() && !flow.has_gone_last);
-        let Some(since) = since.filter(|&it| self.late.is_late(now.since(it))) else {
+        let Some(since) = flow.since else { return false };
+        if flow.under_way.is_some() || flow.has_gone_last || !self.late.is_late(now.since(since)) {
             return false;
-        };
+        }
         self.flow_mut(key.at).has_gone_last = true;
         self.late.flows.push_back((key, since));
         true
@@ -291,17 +311,17 @@ impl SendScheduler {
         }
     }
 
-    /// Returns whether the first message of the send queue `key` has more than
-    /// [`LAST_LANE_LEN_MAX`] bytes (256 KiB) left to send.
+    /// Returns whether the first message of the flow `key` has more than [`LAST_LANE_LEN_MAX`]
+    /// bytes (256 KiB) left to send.
     fn is_very_long(&self, key: Key) -> bool {
-        let len =
-            |flow: &Flow| Some(flow.under_way.map_or(flow.queue.front()?.content.len(), |it| it.1));
-        key.flow(&self.flows).and_then(len).is_some_and(|len| len > LAST_LANE_LEN_MAX)
+        let Some(flow) = key.flow(&self.flows) else { return false };
+        let Some(first) = flow.queue.front() else { return false };
+        flow.under_way.map_or(first.content.len(), |it| it.unsent_len) > LAST_LANE_LEN_MAX
     }
 
-    /// Moves about `len_max` bytes of the send queue `key` to `frame_buffer`, then reschedules the
-    /// queue or removes it if empty. Returns `None` if it sent nothing, because it waits for credit
-    /// or for a lane (a slot for sending in fragments).
+    /// Moves about `len_max` bytes of the flow `key` to `frame_buffer`, then reschedules the flow
+    /// or removes it if empty. Returns `None` if it sent nothing, because it waits for credit or
+    /// for a lane.
     fn turn_of(
         &mut self,
         key: Key,
@@ -310,11 +330,14 @@ impl SendScheduler {
         len_max: usize,
     ) -> Option<FlowStep> {
         let whole_len_max = self.whole_len_max();
-        let (mut left, mut turn, mut has_sent) = (len_max, FlowStep { began: None }, false);
+        let mut left = len_max;
+        let mut turn = FlowStep { began: None };
+        let mut has_sent = false;
         loop {
             if self.flow(key.at).under_way.is_some() {
                 let piece = self.continue_first(key.at, frame_buffer, left);
-                (left, has_sent) = (left - piece.min(left), has_sent || piece > 0);
+                left = left.saturating_sub(piece);
+                has_sent |= piece > 0;
                 if self.flow(key.at).under_way.is_some() {
                     self.ring.push_back(key);
                     break;
@@ -325,12 +348,14 @@ impl SendScheduler {
                 break;
             };
             let len = message.content.len();
-            let (is_long, need) = (len > whole_len_max, padded(len) + FrameHeader::LEN);
+            let is_long = len > whole_len_max;
+            let need = padded(len) + FrameHeader::LEN;
             if has_sent && (is_long || need > left) {
                 self.ring.push_back(key);
                 break;
             }
-            let (kind, is_answer) = (message.header.kind, message.takes_credit());
+            let kind = message.header.kind;
+            let is_answer = message.takes_credit();
             if is_long && !self.has_lane(len) {
                 self.laneless.push_back(key);
                 break;
@@ -343,16 +368,22 @@ impl SendScheduler {
             if is_answer {
                 self.answers.begin(charge_of(len));
             }
-            if let (Kind::Request, Owner::Call(call)) = (kind, self.flow(key.at).owner) {
+            if kind == Kind::Request
+                && let Owner::Call(call) = self.flow(key.at).owner
+            {
                 turn.began = Some((call, frame_buffer.position()));
             }
             self.begin_first(key.at, now, frame_buffer, is_long);
-            (left, has_sent) = (left.saturating_sub(if is_long { 0 } else { need }), true);
+            has_sent = true;
+            // A long message is counted by its fragments, at the top of the loop.
+            if !is_long {
+                left = left.saturating_sub(need);
+            }
         }
         has_sent.then_some(turn)
     }
 
-    /// Suspends the send queue `key` until the peer grants credit for the response at its front.
+    /// Suspends the flow `key` until the peer grants credit for the response at its front.
     fn park(&mut self, key: Key) {
         let flow = self.flow_mut(key.at);
         flow.is_parked = true;
@@ -367,8 +398,8 @@ impl SendScheduler {
         self.turn_len + self.turn_len / 4
     }
 
-    /// Moves the first message of the send queue `at` to `frame_buffer`. If `is_long`, only takes a
-    /// lane (fragment slot) and writes the opening frame; the fragments follow later.
+    /// Moves the first message of the flow `at` to `frame_buffer`. If `is_long`, only takes a lane
+    /// and writes the opening frame; the fragments follow later.
     fn begin_first(
         &mut self,
         at: u32,
@@ -386,7 +417,7 @@ impl SendScheduler {
             self.lanes |= 1 << lane;
             message.header.flags |= FLAG_MORE | lane_flags(lane);
             frame_buffer.head(now, message);
-            flow.under_way = Some((lane, len));
+            flow.under_way = Some(UnderWay { lane, unsent_len: len });
             self.queued_bytes.sub(message, FrameHeader::LEN);
         } else {
             self.queued_bytes.sub(message, message.len());
@@ -396,22 +427,23 @@ impl SendScheduler {
         }
     }
 
-    /// Moves the next fragment of the first message in the send queue `at` to `frame_buffer`, and
-    /// returns its length: at most `len_max` bytes.
+    /// Moves the next fragment of the first message in the flow `at` to `frame_buffer`, and returns
+    /// its length: at most `len_max` bytes.
     fn continue_first(&mut self, at: u32, frame_buffer: &mut FrameBuffer, len_max: usize) -> usize {
         let flow = self.flows.get_mut(at as usize).expect("a flow that was found");
-        let (Some((lane, rest)), Some(message)) = (flow.under_way, flow.queue.front_mut()) else {
-            return 0;
-        };
-        let piece = rest.min(len_max & !15);
+        let Some(UnderWay { lane, unsent_len }) = flow.under_way else { return 0 };
+        let Some(message) = flow.queue.front_mut() else { return 0 };
+        // The length of every fragment but the last is a multiple of 16.
+        let piece = unsent_len.min(len_max & !15);
         if piece == 0 {
             return 0;
         }
         frame_buffer.fragment(lane, piece, &mut message.content);
         self.queued_bytes.sub(message, piece);
-        flow.under_way = Some((lane, rest - piece));
-        if piece == rest {
-            (flow.under_way, flow.since) = (None, None);
+        flow.under_way = Some(UnderWay { lane, unsent_len: unsent_len - piece });
+        if piece == unsent_len {
+            flow.under_way = None;
+            flow.since = None;
             flow.queue.pop_front();
             self.lanes &= !(1 << lane);
         }
@@ -425,7 +457,7 @@ impl SendScheduler {
         let Some(at) = self.find(owner) else { return false };
         let flow = self.flow(at);
         let has_request = flow.has_request();
-        if let Some((lane, _)) = flow.under_way {
+        if let Some(UnderWay { lane, .. }) = flow.under_way {
             self.aborts |= 1 << lane;
         }
         self.remove(at, trash);
@@ -453,9 +485,8 @@ impl SendScheduler {
         }
     }
 
-    /// Returns whether a lane (a slot for sending in fragments) is free for a message of `len`
-    /// bytes. The last lane is kept for messages of at most 256 KiB, which finish quickly
-    /// (§5.10.5).
+    /// Returns whether a lane is free for a message of `len` bytes. The last lane is kept for
+    /// messages of at most 256 KiB, which finish quickly (§5.10.5).
     fn has_lane(&self, len: usize) -> bool {
         let max = match self.lanes_max {
             max @ 2.. if len > LAST_LANE_LEN_MAX => max - 1,
@@ -464,8 +495,7 @@ impl SendScheduler {
         self.lanes.count_ones() < u32::from(max)
     }
 
-    /// Returns whether any large message that waits for a lane (a slot for sending in fragments)
-    /// can get one now.
+    /// Returns whether any large message that waits for a lane can get one now.
     #[inline]
     fn has_lane_for_waiting(&self) -> bool {
         !self.laneless.is_empty() && self.laneless.iter().any(|&key| self.fits_lane(key))
@@ -476,8 +506,8 @@ impl SendScheduler {
         first.is_none_or(|first| self.has_lane(first.content.len()))
     }
 
-    /// Dequeues the flow (send queue) that sends next. A flow that waited for a lane (a slot for
-    /// sending in fragments) and can now get one goes first.
+    /// Dequeues the flow that sends next. A flow that waited for a lane and can now get one goes
+    /// first.
     fn next(&mut self) -> Option<Key> {
         if let Some(at) = self.laneless.iter().position(|&key| self.fits_lane(key)) {
             return self.laneless.remove(at);
@@ -492,8 +522,8 @@ impl SendScheduler {
         self.index.find(hash(owner), |&at| self.flow(at).owner == owner).copied()
     }
 
-    /// Removes the send queue at index `at`. Its remaining buffers go to `trash`, to be dropped
-    /// outside locks.
+    /// Removes the flow at index `at`. Its remaining buffers go to `trash`, to be dropped outside
+    /// locks.
     fn remove(&mut self, at: u32, trash: &mut Trash) {
         let owner = self.flow(at).owner;
         if let Ok(entry) = self.index.find_entry(hash(owner), |&other| other == at) {
@@ -502,12 +532,14 @@ impl SendScheduler {
         let Some(flow) = self.flows.remove_if(at, |_| true) else { return };
         self.inbound_count -= u32::from(matches!(owner, Owner::Inbound(_)));
         for (nth, message) in flow.queue.into_messages().enumerate() {
-            let left = match flow.under_way.filter(|_| nth == 0) {
-                Some((_, rest)) => rest,
-                None => message.len(),
+            let left = match flow.under_way {
+                Some(under_way) if nth == 0 => under_way.unsent_len,
+                _ => message.len(),
             };
             self.queued_bytes.sub(&message, left);
-            self.queued_bytes.parked -= if flow.is_parked && nth == 0 { left } else { 0 };
+            if flow.is_parked && nth == 0 {
+                self.queued_bytes.parked -= left;
+            }
             message.content.discard(trash);
         }
         if self.index.is_empty() {
@@ -516,9 +548,9 @@ impl SendScheduler {
         self.sweep();
     }
 
-    /// Purges the keys of removed flows (send queues) from the scheduling lists, once they far
-    /// outnumber the live ones. Otherwise calls that are cancelled while the socket is blocked
-    /// could fill memory with keys.
+    /// Purges the keys of removed flows from the scheduling lists, once they far outnumber the live
+    /// ones. Otherwise calls that are cancelled while the socket is blocked could fill memory with
+    /// keys.
     fn sweep(&mut self) {
         let live = self.flows.count() as usize;
         let keys =
@@ -535,7 +567,7 @@ impl SendScheduler {
 }
 
 impl Key {
-    /// Returns the flow (send queue) that this key refers to, or `None` if it was removed.
+    /// Returns the flow that this key refers to, or `None` if it was removed.
     fn flow(self, flows: &Slots<Flow>) -> Option<&Flow> {
         flows.get(self.at as usize).filter(|flow| flow.serial == self.serial)
     }
