@@ -132,6 +132,11 @@ impl<'a> Census<'a> {
         }
     }
 
+    /// Returns whether `peer` has last reported the local roster and list of keepers.
+    pub(super) fn agrees(&self, peer: &Peer<'_>) -> bool {
+        peer.heard.is_some_and(|heard| self.state.agrees(&heard.badge))
+    }
+
     /// Returns the other live voters that are not joining.
     pub(crate) fn voting_peers(&self) -> impl Iterator<Item = &Peer<'a>> {
         self.peers.iter().filter(|peer| self.votes(peer))
@@ -294,10 +299,12 @@ impl<'a> Census<'a> {
             state.note_away(id, wall).is_old_leaver |= leavers.contains(&(id, true));
         }
         self.review_keepers(&mut state, wall);
-        let outside = self.absent_members().into_iter();
-        outside
-            .filter(|id| !roster.voters().contains_key(id))
-            .for_each(|id| state.ledger.remove(id));
+        // Releases 0.1.1 and 0.1.2 count by the ledger, so it must follow the roster.
+        for id in self.absent_members() {
+            if !roster.voters().contains_key(&id) {
+                state.ledger.remove(id);
+            }
+        }
         if let Some(id) = self.predecessor() {
             state.ledger.note_lost(id);
         }
@@ -313,6 +320,8 @@ impl<'a> Census<'a> {
         }
         let mut others =
             self.roster().voters_in(self.data_center).filter(|id| *id != self.state.me);
-        others.next().filter(|id| !self.is_live(*id) && others.next().is_none())
+        let other = others.next()?;
+        let is_only_other = others.next().is_none();
+        (is_only_other && !self.is_live(other)).then_some(other)
     }
 }

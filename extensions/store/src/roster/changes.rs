@@ -30,15 +30,18 @@ impl Census<'_> {
     /// under an earlier release may be missing too.
     fn suffice(&self, ids: &BTreeSet<NodeId>, is_excused: impl Fn(NodeId) -> bool) -> bool {
         let voters = self.roster().voters();
-        let away = &self.state.agreement.away;
-        let is_old_leaver =
-            |id: &NodeId| self.has_left(*id) && away.get(id).is_some_and(|it| it.is_old_leaver);
-        let old_leaver = voters.keys().copied().find(is_old_leaver);
+        if 2 * voters.keys().filter(|id| ids.contains(id)).count() > voters.len() {
+            return true;
+        }
+        let old_leaver = voters.keys().copied().find(|id| self.is_old_leaver(*id));
         let is_there = |id: &NodeId| ids.contains(id) || is_excused(*id);
-        let is_accounted =
-            |id: &NodeId| is_there(id) || self.is_gone(*id) || old_leaver == Some(*id);
-        2 * voters.keys().filter(|id| ids.contains(id)).count() > voters.len()
-            || voters.keys().any(is_there) && voters.keys().all(is_accounted)
+        let may_be_missing = |id: &NodeId| self.is_gone(*id) || old_leaver == Some(*id);
+        voters.keys().any(is_there) && voters.keys().all(|id| is_there(id) || may_be_missing(id))
+    }
+
+    /// Returns whether `id` has left under an earlier release, and so could not remove itself.
+    fn is_old_leaver(&self, id: NodeId) -> bool {
+        self.has_left(id) && self.state.agreement.away.get(&id).is_some_and(|it| it.is_old_leaver)
     }
 
     /// Returns whether promises or acceptances from the voters `ids` are enough to win a Paxos
@@ -99,8 +102,7 @@ impl Census<'_> {
         if self.state.own_record().admission.term > 0 {
             return true;
         }
-        let agrees = |it: &&Peer<'_>| it.heard.is_some_and(|it| self.state.agrees(&it.badge));
-        let holders = self.peers.iter().filter(agrees).map(|peer| peer.id);
+        let holders = self.peers.iter().filter(|peer| self.agrees(peer)).map(|peer| peer.id);
         let holders = holders.filter(|id| !self.is_gone(*id)).collect();
         !self.state.is_new()
             && self.suffice(&self.with_me(&holders), |id| {
@@ -125,8 +127,8 @@ impl Census<'_> {
     pub(crate) fn proposal(&self, change: Change, drawn: Origin) -> Roster {
         let roster = self.roster();
         let gone = self.gone().len();
-        roster
-            .next(change, if 2 * gone > roster.voters().len() { drawn } else { roster.id().origin })
+        let origin = if 2 * gone > roster.voters().len() { drawn } else { roster.id().origin };
+        roster.next(change, origin)
     }
 
     /// Returns the roster change that the local replica should propose now, if any. `has_copied`
@@ -166,22 +168,27 @@ impl Census<'_> {
 
     /// Returns the next roster change for a joining replica that has copied the data. First it
     /// removes voters that are gone, have left, or are absent from its data centre. Then it adds
-    /// itself, unless the roster is full. A data centre's last voter stays unless it is gone, so
-    /// that the data centre counts all the time.
+    /// itself, unless the roster is full.
     fn join(&self) -> Option<Change> {
         let voters = self.roster().voters();
-        let is_near =
-            |it: &Voter| it.data_center.as_deref().is_none_or(|it| it == self.data_center);
-        let gone = voters.keys().find(|id| self.is_gone(**id));
-        let is_replaced = |id: NodeId, it: &Voter| {
-            (self.has_left(id) || !self.is_live(id) && is_near(it)) && !self.is_last_of_site(id)
-        };
-        let absent = || voters.iter().find(|(id, it)| is_replaced(**id, it));
-        match gone.or_else(|| absent().map(|(id, _)| id)) {
-            Some(id) => Some(Change::Remove(*id)),
-            None if voters.len() < ROSTER_MAX => Some(Change::Add(self.state.me, self.own_voter())),
-            None => None,
+        if let Some(id) = voters.keys().find(|id| self.is_gone(**id)) {
+            return Some(Change::Remove(*id));
         }
+        // Adding a voter beside an absent one would raise the quorum.
+        if let Some((id, _)) = voters.iter().find(|(id, voter)| self.replaces(**id, voter)) {
+            return Some(Change::Remove(*id));
+        }
+        (voters.len() < ROSTER_MAX).then(|| Change::Add(self.state.me, self.own_voter()))
+    }
+
+    /// Returns whether the local joining replica takes the place of the voter `id`.
+    fn replaces(&self, id: NodeId, voter: &Voter) -> bool {
+        // A data centre's last voter stays, so that the data centre counts all the time.
+        if self.is_live(id) || self.is_last_of_site(id) {
+            return false;
+        }
+        let may_be_local = voter.data_center.as_deref().is_none_or(|name| name == self.data_center);
+        self.has_left(id) || may_be_local
     }
 
     pub(super) fn own_voter(&self) -> Voter {
@@ -200,40 +207,55 @@ impl Census<'_> {
     /// requires a report from every live replica, no existing voter that could still vote, and a
     /// majority of the configured minimum. The origin (the id of the chain of rosters) is `drawn`.
     /// A store that an earlier release created gets the result of `upgrade` instead.
-    ///
-    /// The replica must have the lowest id among those that may found, unless it has forgotten a
-    /// voter. That mark is local, so the replica with the lowest id may still wait for the voter.
     pub(crate) fn founding(&self, drawn: Origin) -> Option<Roster> {
-        let (me, roster) = (self.state.me, self.roster());
-        let new_peers = || self.peers.iter().filter(|peer| !peer.is_old);
-        let is_heard = |peer: &Peer<'_>| {
-            peer.statement().is_some() && peer.heard.is_some_and(|it| self.state.agrees(&it.badge))
-        };
-        let has_forgotten = || self.gone().into_iter().any(|id| !self.is_live(id));
-        let is_begun = !self.state.join.is_joining
-            || self.peers.iter().any(Peer::has_store)
-            || !self.absent_members().is_empty();
-        // `may_found` does not keep the holders of a store's documents from going on with it.
-        let is_continued = match roster.exists() {
-            true => self.gone().len() < roster.voters().len(),
-            false => is_begun,
-        };
-        let is_first = (is_continued || self.config.may_found)
-            && !new_peers().any(|peer| peer.id < me && (is_continued || peer.may_found()));
-        if !(is_first || has_forgotten()) || !self.peers.iter().all(is_heard) {
+        let roster = self.roster();
+        // A replica that has not reported yet may hold a newer roster.
+        let is_heard = |peer: &Peer<'_>| peer.statement().is_some() && self.agrees(peer);
+        if !self.is_founder() || !self.peers.iter().all(is_heard) {
             return None;
         }
-        if !roster.exists() && is_begun {
+        if !roster.exists() && self.knows_of_store() {
             return self.upgrade();
         }
-        let can_vote = |id: &NodeId| !self.is_live(*id) && !self.is_gone(*id);
-        if !self.voting().is_empty() || roster.voters().keys().any(can_vote) {
+        // While any voter votes or may return, only a ballot changes the roster.
+        let may_return = |id: &NodeId| !self.is_live(*id) && !self.is_gone(*id);
+        if !self.voting().is_empty() || roster.voters().keys().any(may_return) {
             return None;
         }
-        let peers = new_peers().map(|peer| (peer.id, peer.voter()));
+        let peers =
+            self.peers.iter().filter(|peer| !peer.is_old).map(|peer| (peer.id, peer.voter()));
         let voters: BTreeMap<_, _> =
-            peers.chain([(me, self.own_voter())]).take(ROSTER_MAX).collect();
+            peers.chain([(self.state.me, self.own_voter())]).take(ROSTER_MAX).collect();
         let number = roster.id().number + voters.len() as u64;
         (2 * voters.len() > self.config.counted_min()).then(|| Roster::new(number, drawn, voters))
+    }
+
+    /// Returns whether the local replica is the one to create a roster, should one be needed.
+    fn is_founder(&self) -> bool {
+        let gone = self.gone();
+        // Only this replica knows that it was told to forget a voter. The replica with the lowest
+        // id may still wait for that voter.
+        if gone.iter().any(|id| !self.is_live(*id)) {
+            return true;
+        }
+        let continues_store = if self.roster().exists() {
+            gone.len() < self.roster().voters().len()
+        } else {
+            self.knows_of_store()
+        };
+        let mut lower_peers = self.peers.iter().filter(|it| !it.is_old && it.id < self.state.me);
+        if continues_store {
+            // `may_found` does not keep the holders of a store's documents from going on with it.
+            lower_peers.next().is_none()
+        } else {
+            self.config.may_found && !lower_peers.any(Peer::may_found)
+        }
+    }
+
+    /// Returns whether this replica, or any that it knows, already belongs to a store.
+    fn knows_of_store(&self) -> bool {
+        !self.state.join.is_joining
+            || self.peers.iter().any(Peer::has_store)
+            || !self.absent_members().is_empty()
     }
 }

@@ -47,7 +47,8 @@ impl Census<'_> {
     pub(crate) fn groups(&self, level: Consistency) -> Vec<Group> {
         let any =
             |needed| vec![Group { needed, live: self.peers.iter().map(|it| it.id).collect() }];
-        let (voters, least) = (self.roster().voters(), self.config.counted_min());
+        let voters = self.roster().voters();
+        let least = self.config.counted_min();
         match level {
             Consistency::None => Vec::new(),
             Consistency::One => any(1),
@@ -88,16 +89,22 @@ impl Census<'_> {
     /// lacks count as local. Voters with an unknown data centre count as local too, but form a
     /// group of their own if `with_others`.
     fn by_data_center(&self, with_others: bool) -> Vec<Group> {
-        let (voters, local) = (self.roster().voters(), Some(self.data_center));
+        let voters = self.roster().voters();
+        let local = Some(self.data_center);
         let site = |id: NodeId| {
             let site = voters.get(&id)?.data_center.as_deref();
             if with_others { site } else { site.or(local) }
         };
         let mut sizes = BTreeMap::new();
-        voters.keys().for_each(|id| *sizes.entry(site(*id)).or_insert(0) += 1);
+        for id in voters.keys() {
+            *sizes.entry(site(*id)).or_insert(0) += 1;
+        }
         let configured = self.config.counted_min().saturating_sub(voters.len());
         let here = (local, sizes.remove(&local).unwrap_or(0) + configured);
-        let sites = [here].into_iter().chain(sizes.into_iter().filter(|_| with_others));
+        if !with_others {
+            sizes.clear();
+        }
+        let sites = [here].into_iter().chain(sizes);
         sites.map(|(name, size)| self.majority(size, |id| site(id) == name)).collect()
     }
 
@@ -112,19 +119,28 @@ impl Census<'_> {
     /// Returns whether the roster is about to be created or changed, so that an operation with too
     /// few replicas should wait instead of failing.
     pub(crate) fn is_in_flux(&self) -> bool {
-        let (voters, least) = (self.roster().voters().len(), self.config.counted_min());
+        let voters = self.roster().voters().len();
+        let least = self.config.counted_min();
         let live = self.peers.len() + 1;
         if !self.roster().exists() {
             return 2 * live > least.max(live + self.missing().len());
         }
+        // No roster would give so few replicas a quorum.
+        if 2 * live <= least {
+            return false;
+        }
+        // The live replicas will be a majority once all of them vote.
         let is_joining = !self.state.is_voting() || !self.peers.iter().all(|it| self.votes(it));
-        let is_shrinking = || 2 * self.voting().len() <= voters && self.may_change();
-        let is_moving = |peer: &Peer<'_>| self.has_moved(peer.id, peer.data_center);
-        2 * live > least
-            && (is_joining && 2 * live > voters
-                || is_shrinking()
-                || self.has_moved(self.state.me, self.data_center)
-                || self.peers.iter().any(is_moving))
+        if is_joining && 2 * live > voters {
+            return true;
+        }
+        // The live voters are no majority, but are allowed to remove the others.
+        if 2 * self.voting().len() <= voters && self.may_change() {
+            return true;
+        }
+        // A voter's data centre is about to be corrected.
+        self.has_moved(self.state.me, self.data_center)
+            || self.peers.iter().any(|peer| self.has_moved(peer.id, peer.data_center))
     }
 
     /// Returns whether the replica has just taken the roster of another store, and gossip may yet

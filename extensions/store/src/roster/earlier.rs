@@ -46,13 +46,15 @@ impl Census<'_> {
     /// whether so. They can remove it and purge, and no list would tell of that.
     pub(super) fn release_among_earlier_voters(&self, state: &mut State) -> bool {
         let is_unprotected = self.is_current() && self.has_only_earlier_voters();
-        state.keeping.keepers.release(|keeper, _| is_unprotected && keeper.id == self.state.me);
+        if is_unprotected {
+            state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
+        }
         is_unprotected
     }
 
     /// Returns whether other voters are live, and all of them run 0.1.4 or earlier.
     fn has_only_earlier_voters(&self) -> bool {
-        let is_earlier = |it: &Peer<'_>| it.heard.is_some_and(|it| it.badge.suffix.is_none());
+        let is_earlier = |peer: &Peer<'_>| peer.heard.is_some_and(|it| it.badge.suffix.is_none());
         self.voting_peers().next().is_some() && self.voting_peers().all(is_earlier)
     }
 
@@ -68,10 +70,14 @@ impl Census<'_> {
     /// Returns the purges that the local replica has missed, as the median of the other live
     /// voters' reports (PROTOCOL.md §6.9.5).
     pub(crate) fn own_absence(&self) -> Absence {
-        let (roster, me) = (self.roster(), self.state.me);
+        let roster = self.roster();
+        let me = self.state.me;
         let stated = |peer: &Peer<'_>| {
             let is_current = peer.heard.is_some_and(|heard| heard.badge.holds(roster.id()));
-            peer.statement().filter(|_| is_current).map(|it| it.absence(me)).unwrap_or_default()
+            match peer.statement() {
+                Some(statement) if is_current => statement.absence(me),
+                _ => Absence::default(),
+            }
         };
         let mut absences: Vec<Absence> = self.voting_peers().map(stated).collect();
         absences.sort_by_key(|absence| std::cmp::Reverse(absence.generation));
@@ -82,8 +88,8 @@ impl Census<'_> {
     /// joining and has cleaned up after every purge that it missed.
     fn is_cleansed(&self, peer: &Peer<'_>) -> bool {
         let generation = self.state.ledger.standing(peer.id).absence.generation;
-        let statement = peer.statement().filter(|_| !peer.is_joining());
-        statement.is_some_and(|it| it.is_cleansed && it.cleansed >= generation)
+        let Some(statement) = peer.statement() else { return false };
+        !peer.is_joining() && statement.is_cleansed && statement.cleansed >= generation
     }
 
     /// Returns the first roster for a store that was created by an earlier release, or `None` until

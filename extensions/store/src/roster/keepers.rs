@@ -257,7 +257,8 @@ impl ArchivedRecordClaim {
                 site: Site(self.site.to_native()),
             },
         };
-        let (id, storage) = (NodeId::new(self.id.to_native()), StorageId(self.storage.to_native()));
+        let id = NodeId::new(self.id.to_native());
+        let storage = StorageId(self.storage.to_native());
         Ok((KeeperId { id, storage }, record))
     }
 }

@@ -74,7 +74,8 @@ impl State {
     /// Makes the replica a keeper of its writes from `since` on (PROTOCOL.md §6.10.1).
     pub(crate) fn begin_term(&mut self, since: Timestamp) {
         let own = self.own_record();
-        let (number, terms) = (own.term.max(own.settled()) + 1, &mut self.keeping.terms);
+        let number = own.term.max(own.settled()) + 1;
+        let terms = &mut self.keeping.terms;
         if number > GENERATION_MAX {
             return;
         }
@@ -102,8 +103,10 @@ impl State {
     /// Once the own record's unsettled term is handed over or released, names the next one.
     fn advance_unsettled(&mut self) {
         let own = self.own_record();
-        let next = self.keeping.terms.iter().find(|it| it.number > own.settled());
-        if let Some(&unsettled) = next.filter(|_| own.unsettled.number <= own.settled()) {
+        if own.unsettled.number > own.settled() {
+            return;
+        }
+        if let Some(&unsettled) = self.keeping.terms.iter().find(|it| it.number > own.settled()) {
             self.note_own(Record { unsettled, ..own });
         }
     }
@@ -111,13 +114,15 @@ impl State {
     /// Records that the replica votes, and has missed no purge. That ends the records of the ids
     /// under which its disk has run before.
     pub(super) fn note_admission(&mut self) {
-        let (me, own) = (self.own_id(), self.own_record());
+        let me = self.own_id();
+        let own = self.own_record();
         self.note_own(Record { admission: self.admission(self.me, own.term), ..own });
         self.keeping.keepers.release(|keeper, _| keeper != me && keeper.shares_disk(me));
     }
 
     pub(super) fn admission(&self, id: NodeId, term: u64) -> Admission {
-        let (roster, voter) = (self.roster().id(), self.roster().voters().get(&id));
+        let roster = self.roster().id();
+        let voter = self.roster().voters().get(&id);
         let site = voter.map_or(Site::UNKNOWN, Voter::site);
         Admission { term, roster: roster.number, origin: roster.origin, site }
     }
@@ -132,8 +137,8 @@ impl State {
 
     /// Returns whether the sender `id` wrote `version` itself, and still has to hand it over.
     pub(crate) fn is_unsettled_at(&self, id: NodeId, badge: &Badge, version: Version) -> bool {
-        let sender = badge.keeper(id).filter(|_| self.shares_keepers(badge));
-        sender.is_some_and(|(keeper, _)| self.keepers().is_unsettled(keeper, version))
+        let Some((sender, _)) = badge.keeper(id) else { return false };
+        self.shares_keepers(badge) && self.keepers().is_unsettled(sender, version)
     }
 
     /// Merges records from another replica.
@@ -154,11 +159,14 @@ impl State {
         if self.is_voting() || self.is_intact() {
             self.keeping.handed_over_at = now;
         }
-        let (me, is_seated) = (self.own_id(), self.is_seated());
+        let me = self.own_id();
         let own = self.keepers().open().filter(|(keeper, _)| keeper.shares_disk(me));
         let ended = own.map(|(keeper, it)| (keeper, Record { handed_over: it.term, ..it }));
         self.keeping.keepers.merge(ended.collect());
-        self.keeping.keepers.release(|keeper, _| keeper.shares_disk(me) && !is_seated);
+        // Purges keep waiting for a replica that the roster lists, because it may vote again.
+        if !self.is_seated() {
+            self.keeping.keepers.release(|keeper, _| keeper.shares_disk(me));
+        }
     }
 }
 

@@ -227,15 +227,17 @@ impl Ledger {
     /// removed flags.
     pub(crate) fn meet(&mut self, node: NodeId) {
         let standing = self.entry(node);
-        (standing.has_left, standing.is_lost) = (false, false);
+        standing.has_left = false;
+        standing.is_lost = false;
     }
 
     /// Marks `node` as having left, if the ledger has an entry for it. A node that was only lost
     /// must have returned in order to leave, so it does not become removed.
     pub(crate) fn note_left(&mut self, node: NodeId) {
-        self.members
-            .entry(node)
-            .and_modify(|it| (it.has_left, it.is_lost) = (true, it.is_removed()));
+        if let Some(standing) = self.members.get_mut(&node) {
+            standing.is_lost = standing.is_removed();
+            standing.has_left = true;
+        }
     }
 
     /// Marks the absent `node` as no longer waited for, unless it has left.
@@ -247,7 +249,8 @@ impl Ledger {
     /// Marks `node` as removed from the roster or forgotten. Its entry stays in the ledger.
     pub(crate) fn remove(&mut self, node: NodeId) {
         let standing = self.entry(node);
-        (standing.has_left, standing.is_lost) = (true, true);
+        standing.has_left = true;
+        standing.is_lost = true;
     }
 
     /// Returns whether this replica has cleaned up after every purge that it is known to have

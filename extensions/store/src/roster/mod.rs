@@ -161,7 +161,8 @@ impl Roster {
         let voter = |(id, voter): (&NodeId, &Voter)| {
             (id.get(), voter.storage.0, voter.data_center.as_deref().map(str::to_owned))
         };
-        let (number, origin) = (self.id.number.into(), self.id.origin.0);
+        let number = self.id.number.into();
+        let origin = self.id.origin.0;
         RosterClaim { number, origin, voters: self.voters.iter().map(voter).collect() }
     }
 }

@@ -30,7 +30,8 @@ impl Census<'_> {
         for (keeper, _) in self.state.unseated_keepers().filter(|(it, _)| !self.is_live(it.id)) {
             state.note_away(keeper.id, wall);
         }
-        let (voters, keepers) = (self.roster().voters(), &state.keeping.keepers);
+        let voters = self.roster().voters();
+        let keepers = &state.keeping.keepers;
         state.agreement.away.retain(|id, _| voters.contains_key(id) || keepers.contains(*id));
     }
 
@@ -46,9 +47,8 @@ impl Census<'_> {
 
     /// Returns whether a majority of the voters holds the local roster and list of keepers.
     pub(super) fn is_current(&self) -> bool {
-        let agrees = |it: &&Peer<'_>| it.heard.is_some_and(|it| self.state.agrees(&it.badge));
-        let count =
-            self.voting_peers().filter(agrees).count() + usize::from(self.state.is_voting());
+        let peers = self.voting_peers().filter(|peer| self.agrees(peer)).count();
+        let count = peers + usize::from(self.state.is_voting());
         2 * count > self.roster().voters().len()
     }
 
@@ -59,14 +59,15 @@ impl Census<'_> {
         !own.is_intact() || (own.admission.origin, own.admission.site) != (due.origin, due.site)
     }
 
-    /// Returns whether the keeper's id runs with another storage. A peer's badge with another list
-    /// may be older than the keeper.
+    /// Returns whether the keeper's id runs with another storage.
     fn is_emptied(&self, keeper: KeeperId) -> bool {
-        let own = (keeper.id == self.state.me).then_some(self.state.agreement.storage);
-        let heard =
-            || self.peer(keeper.id)?.heard.filter(|it| self.state.shares_keepers(&it.badge));
-        let storage = own.or_else(|| Some(heard()?.badge.holder?.storage));
-        storage.is_some_and(|storage| storage != keeper.storage)
+        if keeper.id == self.state.me {
+            return keeper.storage != self.state.agreement.storage;
+        }
+        let Some(heard) = self.peer(keeper.id).and_then(|peer| peer.heard) else { return false };
+        // A badge with another list of keepers may be older than this keeper.
+        self.state.shares_keepers(&heard.badge)
+            && heard.badge.holder.is_some_and(|holder| holder.storage != keeper.storage)
     }
 
     fn has_voter_in(&self, site: Site) -> bool {
@@ -82,8 +83,10 @@ impl Census<'_> {
     /// Returns whether `id` is a keeper, or a voter that is not gone, and has not handed over.
     pub(crate) fn owes_hand_over(&self, id: NodeId) -> bool {
         let keepers = self.state.keepers();
-        let voter = self.roster().voters().get(&id).filter(|_| !self.is_gone(id));
-        let as_voter = voter.map(|it| KeeperId { id, storage: it.storage });
+        let as_voter = match self.roster().voters().get(&id) {
+            Some(voter) if !self.is_gone(id) => Some(KeeperId { id, storage: voter.storage }),
+            _ => None,
+        };
         let as_keeper = keepers.open().map(|(keeper, _)| keeper).filter(|keeper| keeper.id == id);
         let mut ids = as_keeper.chain(as_voter);
         ids.any(|keeper| !keepers.record(keeper).has_handed_over() && !self.is_mounted(keeper))
@@ -108,7 +111,8 @@ impl Census<'_> {
     /// Returns whether purges are known to wait for the local replica: it has voted, or a voter
     /// holds its record.
     pub(crate) fn is_announced(&self) -> bool {
-        let knows = |it: &Peer<'_>| it.heard.is_some_and(|it| self.state.shares_keepers(&it.badge));
+        let knows =
+            |peer: &Peer<'_>| peer.heard.is_some_and(|it| self.state.shares_keepers(&it.badge));
         !self.state.join.is_joining
             || self.state.own_record().admission.term > 0
             || !self.state.is_new() && self.voting_peers().any(knows)

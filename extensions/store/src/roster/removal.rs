@@ -36,14 +36,16 @@ impl Census<'_> {
 
     /// Returns whether the voter `id` has begun no term, and so has never voted.
     fn is_new(&self, id: NodeId) -> bool {
-        let keeper = self.roster().voters().get(&id).map(|it| KeeperId { id, storage: it.storage });
-        keeper.is_some_and(|it| self.state.keepers().record(it) == Record::of_new_replica())
+        let Some(voter) = self.roster().voters().get(&id) else { return false };
+        let keeper = KeeperId { id, storage: voter.storage };
+        self.state.keepers().record(keeper) == Record::of_new_replica()
     }
 
     /// Returns the absent voter that the local one should remove before it departs, because its
     /// departure would otherwise end the majority. That voter may be a kept leaver.
     pub(super) fn to_remove_first(&self, intent: Intent, wall: WallTime) -> Option<NodeId> {
-        let (voters, others) = (self.roster().voters(), self.present_peers().len());
+        let voters = self.roster().voters();
+        let others = self.present_peers().len();
         let size_after = match intent {
             Intent::Stay | Intent::HandOver => return None,
             // No roster would let the others reach `Quorum`, so the leavers keep their votes.
@@ -85,7 +87,9 @@ impl Census<'_> {
     pub(crate) fn may_change_soon(&self) -> bool {
         let mut acceptors = self.present_peers();
         acceptors.retain(|id| self.peer(*id).is_some_and(|peer| !peer.is_old));
-        acceptors.extend(self.state.is_seated().then_some(self.state.me));
+        if self.state.is_seated() {
+            acceptors.insert(self.state.me);
+        }
         // A joining voter needs another voter to catch up with.
         !self.voting().is_empty() && self.decide(&acceptors)
     }
@@ -112,8 +116,8 @@ impl Census<'_> {
     }
 
     pub(super) fn is_away_for(&self, id: NodeId, time: Duration, wall: WallTime) -> bool {
-        let away = self.state.agreement.away.get(&id).filter(|_| !self.is_live(id));
-        away.is_some_and(|it| wall.as_nanos().saturating_sub(it.since.as_nanos()) >= nanos(time))
+        let Some(away) = self.state.agreement.away.get(&id) else { return false };
+        !self.is_live(id) && wall.as_nanos().saturating_sub(away.since.as_nanos()) >= nanos(time)
     }
 
     /// Returns how many other voters must receive a departing replica's documents, so that a

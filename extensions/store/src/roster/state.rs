@@ -92,7 +92,8 @@ impl State {
             (false, true) => Phase::Ready,
         };
         let holder = Holder { storage: self.agreement.storage, roster: self.roster().id() };
-        let (keepers, is_intact) = (self.keepers().digest(), self.is_intact());
+        let keepers = self.keepers().digest();
+        let is_intact = self.is_intact();
         let term = self.own_record().term;
         let suffix = Suffix { keepers, term, is_intact, may_found: config.may_found };
         Badge { phase, holder: Some(holder), suffix: Some(suffix) }
@@ -121,7 +122,8 @@ impl State {
         if self.is_intact_peer(badge) {
             return None;
         }
-        let (roster, absence) = (self.roster(), self.ledger.standing(id).absence);
+        let roster = self.roster();
+        let absence = self.ledger.standing(id).absence;
         if roster.exists() && !badge.counts_in(roster, id) {
             return Some(self.ledger.floor);
         }
@@ -142,7 +144,8 @@ impl State {
             }
         }
         let before = std::mem::replace(&mut self.agreement.roster, roster.clone());
-        (self.agreement.promised, self.agreement.accepted) = (0, None);
+        self.agreement.promised = 0;
+        self.agreement.accepted = None;
         self.welcome(&before);
         let upgraded = (!self.join.is_joining).then_some(Origin::UPGRADED);
         let former = if before.exists() { Some(before.id().origin) } else { upgraded };
@@ -176,7 +179,8 @@ impl State {
 
     pub(crate) const fn start_joining(&mut self) {
         if !self.join.is_joining {
-            (self.join.is_joining, self.agreement.keeps_all) = (true, false);
+            self.join.is_joining = true;
+            self.agreement.keeps_all = false;
         }
     }
 
@@ -203,7 +207,8 @@ impl State {
         let is_next = next.id().number == under.number + 1;
         let is_granted = self.votes_under(under) && is_next && ballot >= self.agreement.promised;
         if is_granted {
-            (self.agreement.promised, self.agreement.accepted) = (ballot, Some((ballot, next)));
+            self.agreement.promised = ballot;
+            self.agreement.accepted = Some((ballot, next));
         }
         is_granted
     }

@@ -53,8 +53,16 @@ pub(crate) struct Proposer {
 
 impl Proposer {
     pub(crate) fn new(shared: Arc<Shared>, rng: Rng) -> Self {
-        let (under, due, request) = Default::default();
-        Self { shared, rng, under, due, request, ballot: 0, failures: 0, founds_since: None }
+        Self {
+            shared,
+            rng,
+            under: RosterId::default(),
+            due: None,
+            request: RequestId::default(),
+            ballot: 0,
+            failures: 0,
+            founds_since: None,
+        }
     }
 
     /// Creates the roster and proposes changes to it as they become due, until the store is closed.
@@ -78,7 +86,8 @@ impl Proposer {
     /// wait for a state change before the next step, or `None` to continue at once.
     async fn step(&mut self) -> Result<Option<Instant>, Failure> {
         let shared = self.shared.clone();
-        let (replica, intent) = (&shared.replica, shared.intent());
+        let replica = &shared.replica;
+        let intent = shared.intent();
         let now = replica.node()?.now();
         let idle = Some(now.mono + UPKEEP_EVERY);
         // The node cannot tell which voters are absent before it has found the cluster.
@@ -94,15 +103,19 @@ impl Proposer {
         })?;
         let due = proposal.as_ref().map(|(change, _)| (change.clone(), shared.commands()));
         if due != self.due {
-            (self.due, self.request) = (due, RequestId(self.rng.next_u64()));
+            // A new request id makes the voters catch up again before they accept.
+            self.due = due;
+            self.request = RequestId(self.rng.next_u64());
         }
         if may_found && intent == Intent::Stay {
             return self.found(drawn).await;
         }
         let Some((change, next)) = proposal else { return Ok(idle) };
         let removes = if let Change::Remove(id) = change { Some(id) } else { None };
-        if std::mem::replace(&mut self.under, under) != under {
-            (self.ballot, self.failures) = (0, 0);
+        if self.under != under {
+            self.under = under;
+            self.ballot = 0;
+            self.failures = 0;
         }
         let is_joining = removes.is_none() && replica.is_joining();
         let must_wait = is_joining && !self.do_local_voters_answer().await?;
@@ -130,16 +143,19 @@ impl Proposer {
     /// Creates and adopts a new roster without a ballot, with the random origin `drawn`. Returns
     /// `None` on success, or the time at which to try again if it must wait.
     async fn found(&mut self, drawn: Origin) -> Result<Option<Instant>, Failure> {
-        let (replica, survey) = (&self.shared.replica, &self.shared.survey);
+        let replica = &self.shared.replica;
+        let survey = &self.shared.survey;
         survey.ask().await?;
-        let (now, has_seeds) = replica.node().map(|it| (it.now().mono, !it.seeds().is_empty()))?;
+        let (now, has_seeds) =
+            replica.node().map(|node| (node.now().mono, !node.seeds().is_empty()))?;
         let (roster, is_alone) = replica.census(|it| (it.founding(drawn), it.is_alone()))?;
+        let Some(roster) = roster else { return Ok(Some(now + UPKEEP_EVERY)) };
         // A lone, unused replica creates no roster: it may be an emptied one that finds the others
         // late.
         let is_unused = is_alone && replica.is_empty() && !self.shared.is_roster_wanted();
-        let Some(roster) = roster.filter(|_| !is_unused || !replica.is_joining()) else {
+        if is_unused && replica.is_joining() {
             return Ok(Some(now + UPKEEP_EVERY));
-        };
+        }
         if has_seeds && !is_alone && roster.id().origin != Origin::UPGRADED {
             let wait = FOUNDING_WAIT_MAX.min(self.shared.config.timeout / 4);
             let until = *self.founds_since.get_or_insert(now) + wait;
@@ -148,7 +164,8 @@ impl Proposer {
             }
         }
         // Founders vote at once, so they must first be keepers and hold each other's records.
-        let (state, new) = (replica.state(), replica.census(|it| it.new_peers_in(&roster))?);
+        let state = replica.state();
+        let new = replica.census(|it| it.new_peers_in(&roster))?;
         if state.is_new() || !new.is_empty() {
             replica.become_keeper().await?;
             let motion = (&Motion::Prepare { ballot: 1, removes: None }, self.request);
@@ -174,6 +191,7 @@ impl Proposer {
         let Some(promises) = self.poll(Motion::Prepare { ballot, removes }).await? else {
             return Ok(None);
         };
+        // A proposal that a voter has accepted may already be chosen, so it takes precedence.
         let accepted = promises.into_iter().filter_map(|vote| vote.accepted);
         let next = accepted.max_by_key(|(ballot, _)| *ballot).map_or(next, |(_, next)| next);
         let gone = self.shared.replica.census(|census| census.gone())?;
@@ -184,8 +202,12 @@ impl Proposer {
     /// Sends `motion` to the live voters, and returns the granted votes as soon as they are enough.
     /// Returns `None` if too few grant it, a competing ballot is seen, or the roster changes.
     async fn poll(&mut self, motion: Motion) -> Result<Option<Vec<Vote>>, Failure> {
-        let (shared, state, motion) = (&*self.shared, self.shared.replica.state(), &motion);
-        let (replica, roster, request) = (&shared.replica, state.roster(), self.request);
+        let shared = &*self.shared;
+        let state = self.shared.replica.state();
+        let motion = &motion;
+        let replica = &shared.replica;
+        let roster = state.roster();
+        let request = self.request;
         if roster.id() != self.under {
             return Ok(None);
         }
@@ -202,12 +224,16 @@ impl Proposer {
         };
         let acceptors = replica.census(|census| census.acceptors())?;
         let mut asking: FuturesUnordered<_> = acceptors.into_iter().map(ask).collect();
-        let (mut granted, mut votes) = (BTreeSet::new(), Vec::new());
+        let mut granted = BTreeSet::new();
+        let mut votes = Vec::new();
         loop {
-            match replica.census(|it| (it.roster().id() == self.under, it.decide(&granted)))? {
-                (false, _) => return Ok(None),
-                (true, true) => return Ok(Some(votes)),
-                (true, false) => {}
+            let (current, is_decided) =
+                replica.census(|census| (census.roster().id(), census.decide(&granted)))?;
+            if current != self.under {
+                return Ok(None);
+            }
+            if is_decided {
+                return Ok(Some(votes));
             }
             match asking.next().await {
                 Some(Ok((id, vote))) if vote.is_granted => {
@@ -215,6 +241,7 @@ impl Proposer {
                     votes.push(vote);
                 }
                 Some(Ok((_, vote))) if vote.promised >= self.ballot => {
+                    // Another proposer is ahead, and the next ballot must exceed its number.
                     self.ballot = vote.promised;
                     return Ok(None);
                 }
