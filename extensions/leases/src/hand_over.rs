@@ -1,4 +1,7 @@
 //! [`Passing`]: the hand-over of a lease to the next holder.
+//!
+//! The slot and its state are offered to one competing node after another. Each of those nodes is
+//! called an *heir*.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
@@ -26,7 +29,8 @@ const STAY_FACTOR: u32 = 20;
 /// The rate in kB/s below which the move of a state to one heir is abandoned.
 const RATE_MIN: u64 = 100;
 
-/// The same for a leaver's first heir, if there is a second. A leaver has little time.
+/// The rate that replaces [`RATE_MIN`] for a leaving node's first heir, if there is a second. A
+/// leaving node has little time.
 const RATE_MIN_HURRIED: u64 = 500;
 
 /// A lease that is being handed over. It is no longer held, and is released when this value is
@@ -65,11 +69,21 @@ impl Passing {
             }
             (signal, is_held && mem::take(&mut state.leads), now.mono)
         });
-        signal.inspect(|signal| signal.raise(None));
+        if let Some(signal) = signal {
+            signal.raise(None);
+        }
         let transfer = Transfer { name: set.name.clone(), count: set.count, ticket, inheritance };
         let deadline = now + set.shared.term.ending_max();
-        let (first, failure, reported_failure, stay) = (None, None, None, Duration::ZERO);
-        Self { set, transfer, deadline, first, resigns, stay, failure, reported_failure }
+        Self {
+            set,
+            transfer,
+            deadline,
+            first: None,
+            resigns,
+            stay: Duration::ZERO,
+            failure: None,
+            reported_failure: None,
+        }
     }
 
     /// Hands the slot over in a background task. Without state, the slot is only released unless
@@ -77,7 +91,8 @@ impl Passing {
     ///
     /// `first` is the next holder that `Lease::ending` has reported to the application, if any.
     pub(crate) fn finish(mut self, first: Option<NodeId>) {
-        let (set, slot) = (self.set.clone(), self.transfer.ticket.slot);
+        let set = self.set.clone();
+        let slot = self.transfer.ticket.slot;
         self.first = first;
         if self.state_len().is_some() {
             set.shared.runtime.spawn(async move {
@@ -104,7 +119,8 @@ impl Passing {
         if let Some(end) = self.offer_until_deadline().await {
             return report(&self.set, self.transfer.ticket, end);
         }
-        let (set, ticket) = (self.set.clone(), self.transfer.ticket);
+        let set = self.set.clone();
+        let ticket = self.transfer.ticket;
         set.update(|state, _| state.holder.unreserve(ticket));
         if set.shared.is_leaving() {
             return self.offer_to_the_end().await;
@@ -145,8 +161,11 @@ impl Passing {
         if set.is_closed() {
             return Some(Err(HandOverError::Lapsed));
         }
-        let (local, named, mut has_heir) = (set.shared.runtime.id(), self.first.take(), false);
-        let (mut queue, mut tried) = (VecDeque::from_iter(named), BTreeSet::new());
+        let local = set.shared.runtime.id();
+        let named = self.first.take();
+        let mut may_succeed_later = false;
+        let mut queue = VecDeque::from_iter(named);
+        let mut tried = BTreeSet::new();
         loop {
             if queue.is_empty() {
                 // Further nodes may have begun to compete during the last offers.
@@ -168,27 +187,33 @@ impl Passing {
             match outcome {
                 Ok(Some(Outcome::Taken)) => return Some(Ok(heir)),
                 Ok(Some(Outcome::Superseded)) => return Some(self.fail(HandOverError::Lapsed)),
-                Ok(Some(Outcome::Declined)) => continue,
-                Ok(None) => {}
+                Ok(Some(Outcome::Declined)) => {}
+                Ok(None) => may_succeed_later = true,
+                // The same offer would be too large again.
                 Err(status) if status.code == Code::TooLarge => {
                     self.stay += self.reply_time() * STAY_FACTOR;
-                    self.failure = Some(self.reported_failure.insert((heir, status)).clone());
-                    continue;
+                    self.reported_failure = Some((heir, status.clone()));
+                    self.failure = Some((heir, status));
                 }
-                Err(status) => self.failure = Some((heir, status)),
+                Err(status) => {
+                    self.failure = Some((heir, status));
+                    may_succeed_later = true;
+                }
             }
-            has_heir = true;
         }
-        let is_last = !has_heir && set.state().placement.is_none();
-        is_last.then(|| self.fail(HandOverError::NoSuccessor))
+        // While this node competes, it can still take the slot back itself.
+        if may_succeed_later || set.state().placement.is_some() {
+            return None;
+        }
+        Some(self.fail(HandOverError::NoSuccessor))
     }
 
     /// Ends the hand-over with `error`, unless the failure of an offer says more.
     fn fail(&mut self, error: HandOverError) -> End {
-        Err(self
-            .reported_failure
-            .take()
-            .map_or(error, |(heir, why)| HandOverError::Failed(heir, why)))
+        match self.reported_failure.take() {
+            Some((heir, why)) => Err(HandOverError::Failed(heir, why)),
+            None => Err(error),
+        }
     }
 
     /// Returns the nodes that may take the slot and are not in `tried`, the highest-ranked first.
@@ -214,11 +239,14 @@ impl Passing {
 
     /// Offers the slot to this node, where it then stays for a while if a move has failed.
     async fn take_back(&self) -> Result<Outcome, Status> {
-        let (Transfer { name, ticket, inheritance, .. }, set) = (&self.transfer, &self.set);
+        let Transfer { name, ticket, inheritance, .. } = &self.transfer;
+        let set = &self.set;
         let outcome = set.inherit(*ticket, inheritance.clone()).await?;
-        let (local, slot, time) = (set.shared.runtime.id(), ticket.slot, self.stay);
+        let local = set.shared.runtime.id();
+        let slot = ticket.slot;
+        let time = self.stay;
         let stays = outcome == Outcome::Taken && time > set.shared.term.0;
-        if let Some((heir, status)) = self.failure.as_ref().filter(|_| stays) {
+        if stays && let Some((heir, status)) = &self.failure {
             set.update(|state, now| state.holder.keep(slot, now.mono + time));
             let why = format!("its state has not reached node {heir}: {status}");
             warn!(target: LOG, %local, name, slot, "a slot stays here for {time:.0?}: {why}");
@@ -245,8 +273,21 @@ impl Passing {
             Candidacy::New if !may_be_new && set.state().is_candidate() => return Ok(None),
             Candidacy::CutOff | Candidacy::New | Candidacy::Stable => {}
         }
+        self.queue_and_send(heir, is_legacy).await
+    }
+
+    /// Waits until few enough bytes are on their way to `heir`, and sends the offer with a timeout
+    /// that grows with those bytes. Returns `None` if `heir` has stopped competing meanwhile.
+    async fn queue_and_send(
+        &mut self,
+        heir: NodeId,
+        is_legacy: bool,
+    ) -> Result<Option<Outcome>, Status> {
+        let set = self.set.clone();
+        let shared = &set.shared;
         let queued_at = shared.runtime.now().mono;
-        let (lane, len) = (shared.lane(heir), self.state_len().unwrap_or(0));
+        let lane = shared.lane(heir);
+        let len = self.state_len().unwrap_or(0);
         let permits = u32::try_from(len).unwrap_or(u32::MAX).min(OFFERS_LEN_MAX);
         let permit = lane.acquire_many(permits).await;
         let waited = shared.runtime.now().mono.since(queued_at);
@@ -266,11 +307,15 @@ impl Passing {
             lane.close(); // the waiting offers go to other heirs
             Err(late().having_run())
         };
-        or(self.send(heir, is_legacy), timeout).await.map(Some).inspect_err(|status| {
-            if status.code != Code::AppError && status.may_have_run() {
-                self.reported_failure = Some((heir, status.clone()));
-            }
-        })
+        let outcome = or(self.send(heir, is_legacy), timeout).await;
+        if let Err(status) = &outcome
+            && status.code != Code::AppError
+            && status.may_have_run()
+        {
+            // The heir may have the state, so it must not be reported as certainly lost.
+            self.reported_failure = Some((heir, status.clone()));
+        }
+        outcome.map(Some)
     }
 
     /// Returns the time limit of an offer without state. An heir tries for two windows.
@@ -284,7 +329,8 @@ impl Passing {
             return Ok(client.call(&self.transfer).await?.into_owned()?);
         }
         let Transfer { name, ticket, inheritance, .. } = &self.transfer;
-        let (mark, cargo) = (self.set.marks.competes.clone(), inheritance.cargo.clone());
+        let mark = self.set.marks.competes.clone();
+        let cargo = inheritance.cargo.clone();
         let is_taken =
             client.call(&Offer { name: name.clone(), mark, ticket: *ticket, cargo }).await?;
         Ok(if *is_taken { Outcome::Taken } else { Outcome::Declined })
@@ -307,22 +353,29 @@ impl Drop for Passing {
 
 /// Counts the `end` of the hand-over of the state of `ticket`, and logs a loss. Returns `end`.
 pub(crate) fn report(set: &Set, ticket: Ticket, end: End) -> End {
-    end.inspect(|_| set.shared.handed_over.add(1)).inspect_err(|error| {
-        set.shared.hand_overs_failed.add(1);
-        if !matches!(error, HandOverError::NoSuccessor) {
+    match &end {
+        Ok(_) => set.shared.handed_over.add(1),
+        Err(HandOverError::NoSuccessor) => set.shared.hand_overs_failed.add(1),
+        Err(error) => {
+            set.shared.hand_overs_failed.add(1);
             log_loss(set, ticket.slot, error);
         }
-    })
+    }
+    end
 }
 
 /// Logs that the state of `slot` is lost. A node often loses all of its slots at once, so only the
 /// first loss of each kind in a term is a warning.
 fn log_loss(set: &Set, slot: u32, error: &HandOverError) {
-    let (local, name, kind) = (set.shared.runtime.id(), &set.name, mem::discriminant(error));
+    let local = set.shared.runtime.id();
+    let name = &set.name;
+    let kind = mem::discriminant(error);
     let is_first = set.read(|State { loss_warnings, .. }, now| {
         loss_warnings.retain(|(_, at)| now.mono.since(*at) < set.shared.term.0);
         let is_first = loss_warnings.iter().all(|(other, _)| *other != kind);
-        loss_warnings.extend(is_first.then_some((kind, now.mono)));
+        if is_first {
+            loss_warnings.push((kind, now.mono));
+        }
         is_first
     });
     if is_first {

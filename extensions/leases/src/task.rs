@@ -22,7 +22,7 @@ use crate::shared::{LOG, lock};
 struct Task {
     set: Arc<Set>,
     /// A description of each voter's latest reply, for use in log warnings.
-    news: Arc<Mutex<BTreeMap<NodeId, String>>>,
+    replies: Arc<Mutex<BTreeMap<NodeId, String>>>,
     /// This node's role at the end of the last step.
     role: Option<Role>,
     /// The number of held leases that this task has added to the node-wide `held` gauge.
@@ -53,8 +53,15 @@ struct Effects {
 /// Returns the background task that acquires and renews the leases of `set`. It ends when the set
 /// has no handle and no lease left, or when the node ends.
 pub(crate) fn run(set: Arc<Set>, mut watch: Watch) -> impl Future<Output = ()> {
-    let (role, news, asking_since) = (set.state().role(), Arc::default(), None);
-    let mut task = Task { set: set.clone(), news, role, held: 0, asking_since, was_unused: false };
+    let role = set.state().role();
+    let mut task = Task {
+        set: set.clone(),
+        replies: Arc::default(),
+        role,
+        held: 0,
+        asking_since: None,
+        was_unused: false,
+    };
     async move {
         let mut alarm = set.shared.runtime.sleep_until(Instant::FAR_FUTURE);
         loop {
@@ -69,13 +76,19 @@ pub(crate) fn run(set: Arc<Set>, mut watch: Watch) -> impl Future<Output = ()> {
             let view = async {
                 let is_alive = watch.next().await.is_some();
                 while watch.try_next().is_some() {}
-                is_alive && set.shared.node.upgrade().map(|node| set.follow(&node)).is_some()
+                if !is_alive {
+                    return false;
+                }
+                let Some(node) = set.shared.node.upgrade() else { return false };
+                set.follow(&node);
+                true
             };
             let work = async {
                 or(set.task_waker.notified(), &mut alarm).await;
                 true
             };
-            if !or(view, work).await {
+            let is_node_alive = or(view, work).await;
+            if !is_node_alive {
                 return;
             }
         }
@@ -86,19 +99,24 @@ impl Task {
     /// Advances the `Holder`, handles its events, and sends its requests to the voters. Returns the
     /// time at which the next step is due.
     fn step(&mut self) -> Option<Instant> {
-        let (set, mut effects) = (self.set.clone(), Effects::default());
-        let (shared, is_leaving) = (&set.shared, set.shared.is_leaving());
+        let set = self.set.clone();
+        let mut effects = Effects::default();
+        let shared = &set.shared;
+        let is_leaving = set.shared.is_leaving();
         let mut state = set.state();
-        let (now, was_stalled) = (shared.runtime.now(), state.holder.is_stalled());
+        let now = shared.runtime.now();
+        let was_stalled = state.holder.is_stalled();
         if is_leaving {
             // A program that has seen its lease ending may prepare a hand-over without a guard.
             let State { holder, signals, .. } = &mut *state;
-            let is_seen = |ticket| signals.get(&ticket).is_some_and(|it| it.is_seen.load(Relaxed));
-            holder.extend(now.mono, |it| !shared.is_drained.load(Relaxed) || is_seen(it));
+            let is_seen =
+                |ticket| signals.get(&ticket).is_some_and(|signal| signal.is_seen.load(Relaxed));
+            holder.extend(now.mono, |ticket| !shared.is_drained.load(Relaxed) || is_seen(ticket));
         }
         state.update_activity(now.mono, shared.term);
         let is_unused = state.active_until.is_none() && !state.untaken.is_empty();
-        effects.has_unused_lease = !mem::replace(&mut self.was_unused, is_unused) && is_unused;
+        effects.has_unused_lease = is_unused && !self.was_unused;
+        self.was_unused = is_unused;
 
         let quorum = lock(&shared.quorum);
         state.holder.handle_timeout(now, &quorum);
@@ -107,7 +125,9 @@ impl Task {
         effects.has_stalled = state.holder.is_stalled() && !was_stalled;
         state.leads = state.placement == Some(Placement::Election)
             && state.holder.held(now, 0).is_some_and(|it| !state.holder.is_ending(now, it));
-        effects.has_new_role = mem::replace(&mut self.role, state.role()) != self.role;
+        let role = state.role();
+        effects.has_new_role = role != self.role;
+        self.role = role;
         if effects.has_new_role {
             set.rank(&mut state);
         }
@@ -115,11 +135,13 @@ impl Task {
         while let Some(event) = state.holder.poll_event() {
             self.apply(&mut state, event, &mut effects);
         }
-        let misplaced = state.holder.misplaced(now.mono).into_iter();
-        effects
-            .misplaced
-            .extend(misplaced.filter_map(|it| Some((it, set.next_owner(&state, it)?))));
-        let (deadline, (held, asking)) = (state.holder.poll_timeout(), state.holder.counts());
+        for slot in state.holder.misplaced(now.mono) {
+            if let Some(owner) = set.next_owner(&state, slot) {
+                effects.misplaced.push((slot, owner));
+            }
+        }
+        let deadline = state.holder.poll_timeout();
+        let (held, asking) = state.holder.counts();
         // Each step makes a waiting `Slots::next` renew `active_until`.
         let renewal = state.active_until.map(|at| at.min(now.mono + shared.term.0 / 2));
         drop(state);
@@ -132,39 +154,26 @@ impl Task {
 
     fn apply(&mut self, state: &mut State, event: Event, effects: &mut Effects) {
         match event {
-            Event::Won(ticket) | Event::Inherited(ticket) => {
-                let is_heir = matches!(event, Event::Inherited(_));
-                let offer = is_heir.then(|| state.offers.remove(&ticket.slot)).flatten();
-                let (inheritance, outcome) = offer.unzip();
-                state.untaken.insert(ticket, inheritance.unwrap_or(Inheritance::NONE));
-                state.has_held = true;
-                outcome.map(|outcome| outcome.send(Outcome::Taken));
-                self.set.shared.won.add(1);
-                self.asking_since = None;
-            }
+            Event::Won(ticket) => self.queue_lease(state, ticket, Inheritance::NONE),
+            Event::Inherited(ticket) => match state.offers.remove(&ticket.slot) {
+                Some((inheritance, outcome)) => {
+                    self.queue_lease(state, ticket, inheritance);
+                    _ = outcome.send(Outcome::Taken);
+                }
+                None => self.queue_lease(state, ticket, Inheritance::NONE),
+            },
             Event::NotInherited(slot) => _ = state.offers.remove(&slot),
             Event::Superseded(slot) => {
-                state.offers.remove(&slot).map(|(_, outcome)| outcome.send(Outcome::Superseded));
-            }
-            Event::Ending(ticket) => {
-                let next = self.set.next_owner(state, ticket.slot);
-                effects.signals.extend(state.signals.get(&ticket).map(|it| (it.clone(), next)));
-                let is_last = next.is_none() && state.placement.is_none() && state.users > 0;
-                let stays_queued = |it: &Inheritance| match it.cargo {
-                    Cargo::Nothing => false,
-                    // The state is with the application, which must get the lease for it.
-                    Cargo::Pushed => !state.is_idle(),
-                    // No node is left to take the state, but the application may want to save it.
-                    Cargo::State { .. } => is_last,
-                };
-                if !state.untaken.get(&ticket).is_some_and(stays_queued) {
-                    effects.unused.extend(state.untaken.remove(&ticket).map(|it| (ticket, it)));
+                if let Some((_, outcome)) = state.offers.remove(&slot) {
+                    _ = outcome.send(Outcome::Superseded);
                 }
             }
+            Event::Ending(ticket) => self.handle_ending(state, ticket, effects),
             Event::Lapsed(ticket) => {
                 effects.lapsed.push(ticket.slot);
-                let queued = state.untaken.remove(&ticket);
-                effects.unused.extend(queued.map(|_| (ticket, Inheritance::NONE)));
+                if state.untaken.remove(&ticket).is_some() {
+                    effects.unused.push((ticket, Inheritance::NONE));
+                }
             }
             Event::Overdue(ticket) => {
                 effects.overdue.push(ticket.slot);
@@ -173,9 +182,39 @@ impl Task {
         }
     }
 
+    /// Queues a newly acquired lease until the application takes it with `Slots::next`.
+    fn queue_lease(&mut self, state: &mut State, ticket: Ticket, inheritance: Inheritance) {
+        state.untaken.insert(ticket, inheritance);
+        state.has_held = true;
+        self.set.shared.won.add(1);
+        self.asking_since = None;
+    }
+
+    /// Signals to the application that a lease is ending. A lease that it has not taken yet is
+    /// passed on instead, unless the application needs it for the slot's state.
+    fn handle_ending(&self, state: &mut State, ticket: Ticket, effects: &mut Effects) {
+        let next = self.set.next_owner(state, ticket.slot);
+        if let Some(signal) = state.signals.get(&ticket) {
+            effects.signals.push((signal.clone(), next));
+        }
+        let Some(inheritance) = state.untaken.get(&ticket) else { return };
+        let stays_queued = match inheritance.cargo {
+            Cargo::Nothing => false,
+            // The state is with the application, which must get the lease for it.
+            Cargo::Pushed => !state.is_idle(),
+            // If no node is left to take the state, the application may want to save it.
+            Cargo::State { .. } => next.is_none() && state.placement.is_none() && state.users > 0,
+        };
+        if !stays_queued && let Some(inheritance) = state.untaken.remove(&ticket) {
+            effects.unused.push((ticket, inheritance));
+        }
+    }
+
     fn perform(&self, effects: Effects) {
         let Set { shared, arrivals, task_waker, .. } = &*self.set;
-        if let Some(node) = shared.node.upgrade().filter(|_| effects.has_new_role) {
+        if effects.has_new_role
+            && let Some(node) = shared.node.upgrade()
+        {
             _ = shared.announce(&node, &lock(&shared.sets), None); // the entry keeps its length
             shared.recheck.notify_one();
             task_waker.notify_one(); // the slots that this node should request have changed
@@ -186,10 +225,11 @@ impl Task {
             Passing::new(self.set.clone(), ticket, inheritance).finish(None);
         }
         for (voter, request) in effects.requests {
-            let (set, news) = (self.set.clone(), self.news.clone());
+            let set = self.set.clone();
+            let replies = self.replies.clone();
             shared.runtime.spawn(async move {
                 let answer = vote(&set.shared, voter, (&set.name, set.count), request).await;
-                lock(&news).insert(voter, news_of(&answer));
+                lock(&replies).insert(voter, describe_reply(&answer));
                 set.update(|state, now| {
                     let quorum = &mut lock(&set.shared.quorum);
                     state.holder.handle_answer(now, quorum, voter, answer.as_ref().ok());
@@ -197,6 +237,7 @@ impl Task {
             });
         }
         for (slot, owner) in effects.misplaced {
+            // The view alone moves no slot: the new owner may be unreachable, or may crash again.
             let answer = peers::poll(&self.set, owner).and_then(Result::ok);
             if answer.is_some_and(|peer| peer.candidacy == Candidacy::Stable) {
                 self.set.update(|state, now| state.holder.vacate(now.mono, slot));
@@ -206,7 +247,8 @@ impl Task {
 
     fn set_held(&mut self, held: usize) {
         let gauge = lock(&self.set.shared.held);
-        gauge.set(gauge.get() + held as u64 - mem::replace(&mut self.held, held) as u64);
+        gauge.set(gauge.get() + held as u64 - self.held as u64);
+        self.held = held;
     }
 
     /// Counts and logs the problems among `effects`.
@@ -220,12 +262,13 @@ impl Task {
                 "they were ending, and were neither dropped nor handed over in time",
             ),
         ] {
-            let (Some(first), count) = (slots.first(), slots.len()) else { continue };
+            let Some(first) = slots.first() else { continue };
+            let count = slots.len();
             shared.lost.add(count as u64);
             warn!(target: LOG, %local, name, count, first, "leases are lost: {how}");
         }
         if effects.has_stalled {
-            let why = self.news();
+            let why = self.describe_replies();
             warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
         }
         if effects.has_unused_lease {
@@ -237,17 +280,23 @@ impl Task {
     /// fifteen terms. `count` is the number of slots being requested.
     fn warn_of_vacancies(&mut self, now: Instant, count: usize) {
         let Set { shared, name, .. } = &*self.set;
-        self.asking_since = self.asking_since.or(Some(now)).filter(|_| count > 0);
-        if self.asking_since.is_some_and(|since| now.since(since) >= shared.term.0 * 3) {
+        if count == 0 {
+            self.asking_since = None;
+            return;
+        }
+        let since = *self.asking_since.get_or_insert(now);
+        if now.since(since) >= shared.term.0 * 3 {
             self.asking_since = Some(now + shared.term.0 * 12);
             let local = shared.runtime.id();
-            warn!(target: LOG, %local, name, count, "no lease is granted: {}", self.news());
+            let why = self.describe_replies();
+            warn!(target: LOG, %local, name, count, "no lease is granted: {why}");
         }
     }
 
-    fn news(&self) -> String {
-        let (quorum, news) = (lock(&self.set.shared.quorum), lock(&self.news));
-        let said = |id| news.get(&id).map_or("has not answered", String::as_str);
+    fn describe_replies(&self) -> String {
+        let quorum = lock(&self.set.shared.quorum);
+        let replies = lock(&self.replies);
+        let said = |id| replies.get(&id).map_or("has not answered", String::as_str);
         quorum.voters().map(|id| format!("voter {id} {}", said(id))).collect::<Vec<_>>().join("; ")
     }
 }
@@ -258,7 +307,8 @@ impl Drop for Task {
     fn drop(&mut self) {
         lock(&self.set.shared.sets).retain(|_, set| !Arc::ptr_eq(set, &self.set));
         let (signals, _offers) = self.set.read(|state, _| {
-            (state.placement, state.is_open) = (None, false);
+            state.placement = None;
+            state.is_open = false;
             state.untaken.clear();
             (mem::take(&mut state.signals), mem::take(&mut state.offers))
         });
@@ -269,7 +319,7 @@ impl Drop for Task {
 }
 
 /// Returns the words that follow "voter 1" in a warning about the voter's `answer`.
-fn news_of(answer: &Result<Answer, Status>) -> String {
+fn describe_reply(answer: &Result<Answer, Status>) -> String {
     let refusal = |verdict: &Verdict| match verdict {
         Verdict::Token(_) => Some("refuses the token, so compare the wall clocks".to_owned()),
         Verdict::HeldBy(holder) => Some(format!("has another holder, node {holder}")),
@@ -279,8 +329,12 @@ fn news_of(answer: &Result<Answer, Status>) -> String {
     match answer {
         Err(status) => format!("fails: {status}"),
         Ok(Answer { state, verdicts, .. }) => {
-            let refusal = verdicts.iter().find_map(refusal).filter(|_| *state == VoterState::Ready);
-            refusal.unwrap_or_else(|| describe(*state).to_owned())
+            if *state == VoterState::Ready
+                && let Some(refusal) = verdicts.iter().find_map(refusal)
+            {
+                return refusal;
+            }
+            describe(*state).to_owned()
         }
     }
 }
