@@ -23,28 +23,12 @@ pub(crate) struct Method {
     pub(crate) fingerprint: Fingerprint,
 }
 
-/// Returns `one == other`. Every call compares two names, so those of a usual length are compared
-/// without a call to `memcmp`: by their first and last bytes, which cover the whole name.
-#[inline(always)]
-fn is_same_name(one: &str, other: &str) -> bool {
-    fn ends<const N: usize>(name: &[u8]) -> (Option<&[u8; N]>, Option<&[u8; N]>) {
-        (name.first_chunk(), name.last_chunk())
-    }
-    let (one, other) = (one.as_bytes(), other.as_bytes());
-    one.len() == other.len()
-        && match one.len() {
-            4..=8 => ends::<4>(one) == ends::<4>(other),
-            9..=16 => ends::<8>(one) == ends::<8>(other),
-            _ => one == other,
-        }
-}
-
 impl Method {
     #[inline(always)]
     fn is(&self, name: &MethodName<'_>) -> bool {
         self.fingerprint == name.fingerprint
-            && is_same_name(&self.method, name.method)
-            && is_same_name(&self.service, name.service)
+            && *self.method == *name.method
+            && *self.service == *name.service
     }
 
     /// Appends the body of the `Intern` frame that defines this method to `out`.
@@ -66,7 +50,8 @@ impl Method {
             let name = core::str::from_utf8(rest.take(usize::from(len))?).ok()?;
             (!name.is_empty()).then(|| Box::<str>::from(name))
         };
-        let (service, method) = (name()?, name()?);
+        let service = name()?;
+        let method = name()?;
         let fingerprint = fingerprint.with_layouts(LayoutHashes::decode(rest.rest()));
         Some(Self { service, method, fingerprint })
     }
@@ -179,22 +164,4 @@ impl Methods {
 /// Hashes a method's names. The local user chooses them, so the hash need not resist attacks.
 fn hash(service: &str, method: &str) -> u64 {
     crate::rng::mix(fnv1a_from(fnv1a(service.as_bytes()), method.as_bytes()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_differ_by_any_byte_and_by_their_length() {
-        for len in 0..20 {
-            let name = "a".repeat(len);
-            assert!(is_same_name(&name, &name) && !is_same_name(&name, &"a".repeat(len + 1)));
-            for at in 0..len {
-                let mut other = name.clone();
-                other.replace_range(at..=at, "b");
-                assert!(!is_same_name(&name, &other), "{other}");
-            }
-        }
-    }
 }
