@@ -127,7 +127,8 @@ impl BoxOffice {
 
 /// Buys ten seats at the box office of node 1.
 async fn shop(node: Node) -> Result<Vec<u32>, Status> {
-    let (office, customer) = (node.client::<BoxOffice>(1), node.id().get());
+    let office = node.client::<BoxOffice>(1);
+    let customer = node.id().get();
     let mut seats = Vec::new();
     while seats.len() < 10 {
         let seat = office.call(&Hold { customer }).await?.to_native();

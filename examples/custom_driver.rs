@@ -177,7 +177,9 @@ impl Driver {
                 Output::Random => report = Some(Report::Random(*Secret::generate()?.bytes())),
                 Output::Action(Action::Route(..)) | Output::Unsealed => {}
             }
-            report.into_iter().for_each(|report| self.endpoint.handle_report(now, report));
+            if let Some(report) = report {
+                self.endpoint.handle_report(now, report);
+            }
         }
         for stream in self.streams.values_mut() {
             let Some((to, _)) = stream.dial.take_if(|(_, at)| *at <= now.mono) else { continue };
@@ -206,7 +208,8 @@ impl Driver {
         let request = Request::new("greeter", Hello::NAME, call_fingerprint::<Hello>(), body);
         if let Some(stream) = self.streams.get_mut(&id) {
             // It fails only if the connection is ending. A greeting is not worth a second try.
-            stream.callee = stream.machine.request(now, request).ok().map(|_| member.id.get());
+            let is_sent = stream.machine.request(now, request).is_ok();
+            stream.callee = is_sent.then_some(member.id.get());
         }
         Ok(())
     }

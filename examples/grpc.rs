@@ -29,7 +29,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// there is none, calls wait.
 fn channel_to_members(node: &Node) -> Channel {
     let (channel, changes) = Channel::balance_channel(1_024);
-    let (weak, mut watch) = (node.downgrade(), node.watch());
+    let weak = node.downgrade();
+    let mut watch = node.watch();
     let server_of = |member: &Member| {
         let uri = member.metadata.get(GRPC)?;
         // With the epoch in its key, a restarted member gets a new connection.
@@ -75,7 +76,8 @@ async fn serve(id: u64, seed: String) -> Result<(), Box<dyn Error + Send + Sync>
 
 /// Makes a hundred calls, and returns how many succeed.
 async fn successes(channel: &Channel) -> usize {
-    let (mut client, mut count) = (HealthClient::new(channel.clone()), 0);
+    let mut client = HealthClient::new(channel.clone());
+    let mut count = 0;
     for _ in 0..100 {
         count += usize::from(client.check(HealthCheckRequest::default()).await.is_ok());
     }
@@ -87,7 +89,8 @@ async fn call_while_servers_die() -> Result<Vec<usize>, Box<dyn Error>> {
     let node = Node::builder(1, "127.0.0.1:0".parse()?).config(Config::local()).start().await?;
     let channel = channel_to_members(&node);
     // Each server has a runtime of its own, whose end closes its sockets as `kill -9` would.
-    let (mut servers, mut counts) = (Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut counts = Vec::new();
     for id in 2..=4 {
         let runtime = tokio::runtime::Runtime::new()?;
         runtime.spawn(serve(id, node.local_addr().to_string()));

@@ -106,7 +106,8 @@ async fn run_story(
     let ids: Vec<NodeId> = replicas.iter().map(|(node, _)| node.id()).collect();
 
     let plain = measure(client, |key| {
-        let (client, replica) = (client.clone(), ids[place(key, ids.len())]);
+        let client = client.clone();
+        let replica = ids[place(key, ids.len())];
         async move {
             client.client::<Replica>(replica).call(&Lookup { key }).await.map(|v| v.to_native())
         }
@@ -124,7 +125,8 @@ async fn run_story(
     line(format_args!("{:>8}  waits {patience:?} before it asks a second replica", "hedged"));
 
     let hedged = measure(client, |key| {
-        let (client, mut ids) = (client.clone(), ids.clone());
+        let client = client.clone();
+        let mut ids = ids.clone();
         let first = place(key, ids.len());
         ids.rotate_left(first);
         async move { hedged(&client, &ids, patience, &Lookup { key }).await }

@@ -23,8 +23,8 @@ struct Tracing;
 
 impl Interceptor for Tracing {
     fn span(&self, call: &mut CallInfo) -> Option<Span> {
-        let (propagator, is_client) =
-            (TraceContextPropagator::new(), call.role() == Role::Outbound);
+        let propagator = TraceContextPropagator::new();
+        let is_client = call.role() == Role::Outbound;
         let parent = match is_client {
             true => opentelemetry::Context::current(),
             false => {

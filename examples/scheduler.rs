@@ -55,7 +55,8 @@ pub(crate) async fn start(
     report: impl Fn(&str, u64) + Send + Sync + 'static,
 ) -> Result<(), Box<dyn Error>> {
     let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
-    let (leader, jobs) = (leases.leader("scheduler")?, leases.spread("jobs", 16)?);
+    let leader = leases.leader("scheduler")?;
+    let jobs = leases.spread("jobs", 16)?;
     let worker = Arc::new(Worker { slots: jobs.clone(), runs: Mutex::default() });
     node.add_service(worker.clone())?;
     node.spawn(async move {

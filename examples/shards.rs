@@ -137,7 +137,9 @@ impl Shards {
     }
 
     async fn put(&self, cx: &Context, put: View<Put>) -> Result<(), Status> {
-        let (key, stamp, value) = (put.0.as_str(), put.1.0.to_native(), &put.1.1);
+        let key = put.0.as_str();
+        let stamp = put.1.0.to_native();
+        let value = &put.1.1;
         self.0.check_owner(cx, key)?;
         if value.len() > VALUE_LEN_MAX {
             return Err(ShardError::TooLong(value.len() as u64).into());
@@ -174,7 +176,8 @@ impl Cache {
         let cache = Self { node: node.downgrade(), shard };
         node.add_service(Shards(cache.shard.clone()))?;
         node.set_metadata_entry("role", "shards")?;
-        let (mut events, mover) = (node.watch(), cache.clone());
+        let mut events = node.watch();
+        let mover = cache.clone();
         node.spawn(async move {
             while events.next().await.is_some() {
                 mover.move_keys().await;
@@ -212,7 +215,11 @@ impl Cache {
             let is_own = self.node().is_ok_and(|node| self.shard.owners(&key).contains(&node.id()));
             if !is_own && placed.is_ok_and(|results| results.iter().all(Result::is_ok)) {
                 let is_same = |stored: &Entry| stored.0 == stamp;
-                self.shard.with(|all| all.get(&key).is_some_and(is_same).then(|| all.remove(&key)));
+                self.shard.with(|all| {
+                    if all.get(&key).is_some_and(is_same) {
+                        all.remove(&key);
+                    }
+                });
             }
         }
     }
@@ -231,7 +238,8 @@ impl Cache {
 
     /// Returns the keys of all nodes. Fails if any node fails.
     pub(crate) async fn keys(&self) -> Result<BTreeSet<String>, Status> {
-        let (node, mut all) = (self.node()?, BTreeSet::new());
+        let node = self.node()?;
+        let mut all = BTreeSet::new();
         for member in self.shard.group.topology().iter().chain([node.id()]) {
             let mut keys = node.client::<Shards>(member).open(&Scan).await?;
             while let Some(key) = keys.next().await {
@@ -292,7 +300,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         let cache = cache.clone();
         async move { cache.answer(request).await.unwrap_or_else(|status| refused(&status)) }
     });
-    let (view, http) = (node.members(), http.await?);
+    let view = node.members();
+    let http = http.await?;
     eprintln!("node {} is at {} and serves http://{http}", view.local(), node.advertised_addr());
     stopped.recv().await?;
     node.leave().await?; // /ready fails from here on, and calls in flight finish

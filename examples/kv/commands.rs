@@ -112,7 +112,8 @@ fn copied(name: &str, file: &str, result: Result<u64, impl Display>) -> Value {
 fn written(name: &str, result: Result<Written, WriteError>) -> Value {
     match result {
         Ok(written) => {
-            let (replicas, version) = (written.replicas.len(), written.version.to_string());
+            let replicas = written.replicas.len();
+            let version = written.version.to_string();
             json!({ "reply": name, "replicas": replicas, "version": version })
         }
         Err(error) => {

@@ -270,7 +270,8 @@ impl Story<'_> {
                 contents.push(self.ask(id, "contents").await?);
             }
             if contents.windows(2).all(|pair| pair[0]["digest"] == pair[1]["digest"]) {
-                let (documents, digest) = (&contents[0]["documents"], &contents[0]["digest"]);
+                let documents = &contents[0]["documents"];
+                let digest = &contents[0]["digest"];
                 let digest = digest.as_str().unwrap_or_default();
                 let after = begun.elapsed().as_secs_f64();
                 self.say(

@@ -280,7 +280,8 @@ impl Story<'_> {
     }
 
     async fn kill(&mut self) -> Result<(), Shortfall> {
-        let (id, epoch) = (3, self.agents[2].epoch());
+        let id = 3;
+        let epoch = self.agents[2].epoch();
         let killed = Instant::now();
         self.agents[2].kill().await?;
         self.say("kill -9", format_args!("agent {id}"));
@@ -296,7 +297,8 @@ impl Story<'_> {
     }
 
     async fn restart(&mut self) -> Result<(), Shortfall> {
-        let (id, epoch) = (3, self.agents[2].epoch());
+        let id = 3;
+        let epoch = self.agents[2].epoch();
         self.agents[2] = self.start_agent(id).await?;
         self.say("start", format_args!("agent {id} again, on {}", self.agents[2].addr()));
         for at in 0..2 {
@@ -312,16 +314,19 @@ impl Story<'_> {
         }
         // Agent 3 must know the others first, because it reports only the leave of a known member.
         for at in 0..2 {
-            let (other, epoch) = (self.agents[at].id(), self.agents[at].epoch());
+            let other = self.agents[at].id();
+            let epoch = self.agents[at].epoch();
             self.agents[2].reports("joined", other, epoch).await?;
         }
         Ok(())
     }
 
     async fn leave(&mut self) -> Result<(), Shortfall> {
-        let (id, epoch) = (2, self.agents[1].epoch());
+        let id = 2;
+        let epoch = self.agents[1].epoch();
         let answer = self.ask(id, "leave").await?;
-        let (acked, needed) = (&answer["acked"], &answer["needed"]);
+        let acked = &answer["acked"];
+        let needed = &answer["needed"];
         self.say(
             "leave",
             format_args!("agent {id}; {acked} of {needed} wanted have acknowledged it"),

@@ -80,14 +80,17 @@ const GAUGES: [Gauge; 4] = [
 pub(super) fn faults(samples: &[Sample]) -> Vec<String> {
     let counted = samples.get(WARM_UP..).unwrap_or_default();
     if counted.len() < SAMPLES_MIN {
-        let (had, wanted) = (samples.len(), WARM_UP + SAMPLES_MIN);
+        let had = samples.len();
+        let wanted = WARM_UP + SAMPLES_MIN;
         return vec![format!("too short to tell: {had} rounds of the {wanted} that it takes")];
     }
     let third = counted.len() / 3;
-    let (first, last) = (&counted[..third], &counted[counted.len() - third..]);
+    let first = &counted[..third];
+    let last = &counted[counted.len() - third..];
     let mut faults = Vec::new();
     for Gauge { name, of, may_grow } in GAUGES {
-        let (before, after) = (median(first, of), median(last, of));
+        let before = median(first, of);
+        let after = median(last, of);
         let limit = before + may_grow(before);
         if after > limit {
             faults.push(format!(

@@ -113,7 +113,8 @@ impl Soak {
             || self.first.members().members().is_empty() && self.first.stats().connections == 0;
         while !is_at_rest() {
             if self.first.now().mono.since(began) > REST_MAX {
-                let (members, connections) = (self.first.members(), self.first.stats().connections);
+                let members = self.first.members();
+                let connections = self.first.stats().connections;
                 let left = format!("{connections} connections and {:?}", members.members());
                 return Err(io::Error::other(format!(
                     "node 1 is not at rest after {REST_MAX:?}: {left}"

@@ -46,7 +46,8 @@ where
 {
     let listener = TcpListener::bind(addr).await?;
     let bound = listener.local_addr()?;
-    let (weak, other) = (node.downgrade(), Arc::new(other));
+    let weak = node.downgrade();
+    let other = Arc::new(other);
     node.spawn(async move {
         loop {
             let Ok((stream, _)) = listener.accept().await else {
@@ -54,11 +55,12 @@ where
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             };
-            let (Some(node), weak, other) = (weak.upgrade(), weak.clone(), other.clone()) else {
-                return;
-            };
+            let Some(node) = weak.upgrade() else { return };
+            let weak = weak.clone();
+            let other = other.clone();
             let service = service_fn(move |request: Request<Incoming>| {
-                let (known, other) = (of_node(&weak, request.uri().path()), other.clone());
+                let known = of_node(&weak, request.uri().path());
+                let other = other.clone();
                 async move {
                     Ok::<_, Infallible>(match known {
                         Some(answer) => answer,

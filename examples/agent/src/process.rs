@@ -107,8 +107,10 @@ impl Agent {
         let listening = agent.events.first().filter(|event| event["event"] == "listening");
         let fields = listening
             .and_then(|event| Some((event["addr"].as_str()?.to_owned(), event["epoch"].as_u64()?)));
-        (agent.addr, agent.epoch) =
+        let (addr, epoch) =
             fields.ok_or_else(|| io::Error::other("the first line is not `listening`"))?;
+        agent.addr = addr;
+        agent.epoch = epoch;
         Ok(agent)
     }
 

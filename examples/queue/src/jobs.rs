@@ -43,7 +43,11 @@ impl StateMachine for Jobs {
                 }
                 self.0.contains_key(&id)
             }
-            Command::Finish(id) => self.0.get_mut(&id).map(|job| job.is_done = true).is_some(),
+            Command::Finish(id) => {
+                let Some(job) = self.0.get_mut(&id) else { return false };
+                job.is_done = true;
+                true
+            }
         }
     }
 

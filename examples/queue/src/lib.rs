@@ -60,7 +60,10 @@ impl Queue {
             Err(status) if status.may_have_run() => self.jobs.write(add).await?,
             result => result?,
         };
-        is_added.then_some(()).ok_or(Status::new(Code::AppError, "too many jobs are open"))
+        if !is_added {
+            return Err(Status::new(Code::AppError, "too many jobs are open"));
+        }
+        Ok(())
     }
 
     /// Sets how many open jobs a tenant may have.

@@ -95,7 +95,8 @@ async fn serve_http(listener: TcpListener, node: Node) {
 
 /// Answers one request. A real program adds these routes to the HTTP server that it has.
 async fn answer(mut stream: TcpStream, node: Node) -> std::io::Result<()> {
-    let (mut request, mut page) = ([0; 4096], String::new());
+    let mut request = [0; 4096];
+    let mut page = String::new();
     let len = stream.read(&mut request).await?;
     let health = node.health();
     let readiness = node.readiness();

@@ -33,7 +33,8 @@ pub(crate) async fn failover(kills: u16) -> Result<()> {
 async fn kill_leader(flags: &[&str]) -> Result<Duration> {
     let mut replicas = start(flags, None)?;
     let client = Client::connect(replicas.iter().map(|it| it.addr.clone()), None).await?;
-    let (kv, guest) = (client.group(None)?, client.guest);
+    let kv = client.group(None)?;
+    let guest = client.guest;
     write(&kv).await?;
     // Every replica learns of the leader, and the kill falls anywhere between two heartbeats.
     guest.sleep(Duration::from_millis(1_000 + guest.runtime().seed() % 300)).await;
@@ -66,8 +67,8 @@ pub(crate) async fn throughput(folder: &Path, time: Duration, rounds: u16) -> Re
     let database = redb::Database::create(folder.path().join("bare"))?;
     for _ in 0..rounds {
         let bare = tokio::task::block_in_place(|| commits_per_second(&database, time))?;
-        let (one, many) =
-            (writes_per_second(&kv, 1, time).await?, writes_per_second(&kv, 64, time).await?);
+        let one = writes_per_second(&kv, 1, time).await?;
+        let many = writes_per_second(&kv, 64, time).await?;
         let share = one / bare;
         println!(
             "bare commits {bare:.0}/s, 1 client {one:.0}/s ({share:.2}), 64 clients {many:.0}/s"
@@ -78,7 +79,8 @@ pub(crate) async fn throughput(folder: &Path, time: Duration, rounds: u16) -> Re
 
 /// Commits one value of 100 bytes after the other, in two phases as a log without a journal does.
 fn commits_per_second(database: &redb::Database, time: Duration) -> Result<f64> {
-    let (began, mut count) = (Instant::now(), 0_u32);
+    let began = Instant::now();
+    let mut count = 0_u32;
     while began.elapsed() < time {
         let mut writes = database.begin_write()?;
         writes.set_two_phase_commit(true);
@@ -92,9 +94,11 @@ fn commits_per_second(database: &redb::Database, time: Duration) -> Result<f64> 
 
 /// Each client writes a value of 100 bytes to its own key, and waits for the answer.
 async fn writes_per_second(kv: &Replicated<Kv>, clients: u32, time: Duration) -> Result<f64> {
-    let (began, mut tasks) = (Instant::now(), JoinSet::<Result<u32>>::new());
+    let began = Instant::now();
+    let mut tasks = JoinSet::<Result<u32>>::new();
     for client in 0..clients {
-        let (kv, command) = (kv.clone(), put(&client.to_string(), &"x".repeat(100)));
+        let kv = kv.clone();
+        let command = put(&client.to_string(), &"x".repeat(100));
         tasks.spawn(async move {
             let mut count = 0;
             while began.elapsed() < time {

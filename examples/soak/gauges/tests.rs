@@ -4,7 +4,10 @@ use super::*;
 fn rounds(count: u64, change: impl Fn(u64, &mut Sample)) -> Vec<Sample> {
     let sample = |round| {
         let mut sample = Sample { seconds: round * 10, calls: 1_000, ..Sample::default() };
-        (sample.tasks, sample.descriptors, sample.threads, sample.memory_kib) = (1, 12, 5, 20_000);
+        sample.tasks = 1;
+        sample.descriptors = 12;
+        sample.threads = 5;
+        sample.memory_kib = 20_000;
         change(round, &mut sample);
         sample
     };
@@ -23,8 +26,10 @@ fn what_stays_as_it_is_is_flat() {
     });
     assert_eq!(faults(&noisy), [""; 0]);
     let shrinking = rounds(100, |round, sample| {
-        (sample.tasks, sample.descriptors) = (200 - round, 200 - round);
-        (sample.threads, sample.memory_kib) = (200 - round, 100_000 - round * 500);
+        sample.tasks = 200 - round;
+        sample.descriptors = 200 - round;
+        sample.threads = 200 - round;
+        sample.memory_kib = 100_000 - round * 500;
     });
     assert_eq!(faults(&shrinking), [""; 0]);
 }
@@ -33,8 +38,11 @@ fn what_stays_as_it_is_is_flat() {
 fn warming_up_is_not_counted() {
     let warm = rounds(7, |round, sample| {
         if round == 0 {
-            (sample.tasks, sample.descriptors, sample.calls) = (0, 3, 0);
-            (sample.threads, sample.memory_kib) = (1, 1_000);
+            sample.tasks = 0;
+            sample.descriptors = 3;
+            sample.calls = 0;
+            sample.threads = 1;
+            sample.memory_kib = 1_000;
         }
     });
     assert_eq!(faults(&warm), [""; 0]);

@@ -33,7 +33,8 @@ async fn every_command_is_answered_with_one_object() {
     assert_eq!(ask(one, "select one").await["members"], json!([2]));
     assert_eq!(ask(one, "select none").await["members"], json!([]));
 
-    let (earlier, later) = (ask(one, "now").await, ask(one, "now").await);
+    let earlier = ask(one, "now").await;
+    let later = ask(one, "now").await;
     assert!(later["stamp"].as_str() > earlier["stamp"].as_str(), "{earlier} {later}");
     assert!(later["micros"].is_u64() && later["counter"].is_u64(), "{later}");
 

@@ -38,7 +38,9 @@ async fn a_writer_killed_at_any_moment_loses_nothing_acknowledged() {
     let directory = tempfile::tempdir().expect("there is room");
     let mut chance = Rng::new(seed);
     let mut held = [0; LANES];
-    let (mut lines, mut unsaid, mut early) = (0, 0, 0);
+    let mut lines = 0;
+    let mut unsaid = 0;
+    let mut early = 0;
     for kill in 0..kills {
         let path = directory.path().join(format!("file-{}", kill / KILLS_PER_FILE));
         if kill % KILLS_PER_FILE == 0 {

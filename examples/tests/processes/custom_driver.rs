@@ -105,7 +105,8 @@ impl Greeter {
 #[tokio::test]
 async fn it_joins_an_encrypted_cluster_and_calls_and_answers() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (secret, path) = (Secret::generate().expect("random"), folder.path().join("cluster.key"));
+    let secret = Secret::generate().expect("random");
+    let path = folder.path().join("cluster.key");
     secret.write_new(&path).expect("written");
     let options = ["--cluster", "demo", "--secret", path.to_str().expect("UTF-8")];
     let mut cluster = Cluster::empty();

@@ -114,7 +114,8 @@ fn a_node_of_the_deployment_is_named_after_its_host() {
 fn run_pod(file: &str, kind: &str) -> (Value, Value, String) {
     let documents: Vec<Value> = serde_saphyr::from_multiple(&read(file)).expect("YAML");
     let of_kind = |kind: &str| documents.iter().find(|of| of["kind"] == kind).expect("it is there");
-    let (service, set) = (of_kind("Service"), of_kind(kind));
+    let service = of_kind("Service");
+    let set = of_kind(kind);
     let container = &set["spec"]["template"]["spec"]["containers"][0];
     let settings = container["env"].as_array().expect("settings");
     let settings = settings.iter().map(|of| {

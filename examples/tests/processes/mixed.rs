@@ -41,7 +41,8 @@ async fn agents_on_three_runtimes_make_one_cluster() {
 
     // For each runtime, one agent is killed, is reported dead, and restarts on the next runtime.
     for (at, kind) in [(1, Kind::AsyncStd), (2, Kind::Tokio), (0, Kind::Smol)] {
-        let (id, epoch) = (cluster[at].id(), cluster[at].epoch());
+        let id = cluster[at].id();
+        let epoch = cluster[at].epoch();
         cluster.kill(&[id]).await;
         for agent in cluster.iter_mut() {
             within("a death is reported", agent.reports("died", id, epoch)).await;

@@ -16,11 +16,13 @@ const KILLS: u64 = 3;
 async fn deaths(count: u64) -> Vec<Duration> {
     let kills = setting("KILLS").unwrap_or(KILLS);
     let mut cluster = Cluster::of(count).await;
-    let (mut took, mut by_silence) = (Vec::new(), 0);
+    let mut took = Vec::new();
+    let mut by_silence = 0;
     for nth in 0..kills {
         let last = cluster.last_mut().expect("there are some");
         within("its observers connect", until_observed(last, count)).await;
-        let (id, epoch) = (count + nth, last.epoch());
+        let id = count + nth;
+        let epoch = last.epoch();
         let killed = Instant::now();
         cluster.kill(&[id]).await;
         let mut is_refused = true;

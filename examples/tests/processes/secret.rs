@@ -37,7 +37,8 @@ fn new_secret(folder: &Path, name: &str) -> String {
 
 /// Makes the agent at `index` leave, and restarts it at the same address with `more` arguments.
 async fn restart(cluster: &mut Cluster, index: usize, more: &[&str]) {
-    let (id, addr) = (cluster[index].id(), cluster[index].addr().to_owned());
+    let id = cluster[index].id();
+    let addr = cluster[index].addr().to_owned();
     let seed = cluster[(index + 1) % cluster.len()].addr().to_owned();
     let left = ask(&mut cluster[index], "leave").await;
     assert_eq!(left["acked"], left["needed"], "{left}");
@@ -68,7 +69,8 @@ async fn s2_10_5_running_processes_are_given_a_secret_and_change_it() {
     all_is_well(&mut cluster).await;
     for round in 0..10 {
         let secret = new_secret(folder.path(), &format!("{round}.key"));
-        let (mut old, mut new) = (String::new(), String::new());
+        let mut old = String::new();
+        let mut new = String::new();
         for agent in cluster.iter_mut() {
             let answer = ask(agent, &format!("install {secret}")).await;
             old = answer["in_use"].as_str().expect("a key").to_owned();

@@ -96,8 +96,10 @@ pub(crate) async fn no_acknowledged_entry_is_lost(
     };
     let nodes = world.cluster(2, boot).await;
     let acknowledged = Arc::new(Mutex::new(Vec::new()));
-    let (client, runtime) = (nodes[0].client::<Wal>(nodes[1].id()), nodes[0].runtime());
-    let (client, noted) = (client.timeout(secs(1)), acknowledged.clone());
+    let client = nodes[0].client::<Wal>(nodes[1].id());
+    let runtime = nodes[0].runtime();
+    let client = client.timeout(secs(1));
+    let noted = acknowledged.clone();
     let writer = nodes[0].runtime().spawn(async move {
         for entry in 0.. {
             if client.call(&Append(entry)).await.is_ok() {

@@ -185,7 +185,10 @@ fn seeds(list: &str) -> Result<String, &'static str> {
         seed.rsplit_once(':')
             .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
     };
-    chinwag::text::seeds(list).all(is_good).then(|| list.to_owned()).ok_or("a seed is HOST:PORT")
+    if !chinwag::text::seeds(list).all(is_good) {
+        return Err("a seed is HOST:PORT");
+    }
+    Ok(list.to_owned())
 }
 
 /// Parses `K=V`, for `--meta` and the command `set`.

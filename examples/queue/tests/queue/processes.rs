@@ -29,7 +29,8 @@ struct Process {
 impl Process {
     fn start(id: usize, addrs: &[SocketAddr], folder: &Path) -> Self {
         let seeds = Vec::from_iter(addrs[..3].iter().map(ToString::to_string)).join(",");
-        let (mut command, http) = (Command::new(env!("CARGO_BIN_EXE_queue")), addrs[id + 2]);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_queue"));
+        let http = addrs[id + 2];
         command
             .env("QUEUE_ID", id.to_string())
             .env("QUEUE_LISTEN", addrs[id - 1].to_string())
@@ -43,7 +44,8 @@ impl Process {
     }
 
     fn get(&self, path: &str) -> std::io::Result<String> {
-        let (mut stream, mut answer) = (TcpStream::connect(self.http)?, String::new());
+        let mut stream = TcpStream::connect(self.http)?;
+        let mut answer = String::new();
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
         stream.read_to_string(&mut answer).map(|_| answer)
@@ -77,7 +79,8 @@ async fn until(mut is_so: impl AsyncFnMut() -> bool) -> bool {
 
 /// Submits jobs and changes limits until `is_over`. Returns the ids of the jobs.
 async fn make_calls(guest: &Guest, caller: u64, is_over: &AtomicBool) -> Vec<u64> {
-    let (queue, mut ids) = (QueueClient(guest.balanced().timeout(PATIENCE)), Vec::new());
+    let queue = QueueClient(guest.balanced().timeout(PATIENCE));
+    let mut ids = Vec::new();
     for id in (caller..).step_by(CALLERS.into()) {
         if is_over.load(Ordering::SeqCst) {
             break;
@@ -95,8 +98,9 @@ async fn make_calls(guest: &Guest, caller: u64, is_over: &AtomicBool) -> Vec<u64
 
 /// Restarts each process `rollouts` times under load. Returns the warnings that they have logged.
 async fn roll_out(rollouts: usize) -> Vec<String> {
-    let (folder, secret) = (tempfile::tempdir().expect("a folder"), Secret::generate());
-    let (folder, secret) = (folder.path(), secret.expect("a secret"));
+    let folder = tempfile::tempdir().expect("a folder");
+    let folder = folder.path();
+    let secret = Secret::generate().expect("a secret");
     secret.write_new(folder.join("secret")).expect("written");
     // Linux gives other sockets the address 127.0.0.1, so none takes a port during a restart.
     let ip = if cfg!(target_os = "linux") { "127.0.0.2" } else { "127.0.0.1" };

@@ -27,9 +27,11 @@ pub(crate) async fn start(folder: &Path) -> Result<(Vec<Process>, Vec<Client>)> 
     let urls = free_urls(6)?;
     let (for_peers, for_clients) = urls.split_at(3);
     let all = Vec::from_iter(for_peers.iter().zip(0..).map(|(url, name)| format!("{name}={url}")));
-    let (mut processes, mut clients) = (Vec::new(), Vec::new());
+    let mut processes = Vec::new();
+    let mut clients = Vec::new();
     for (name, (peer, client)) in for_peers.iter().zip(for_clients).enumerate() {
-        let (mut command, name) = (Command::new("etcd"), name.to_string());
+        let mut command = Command::new("etcd");
+        let name = name.to_string();
         command.args(["--name", &name, "--initial-cluster", &all.join(",")]);
         command.args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]);
         command.args(["--listen-client-urls", client, "--advertise-client-urls", client]);

@@ -41,10 +41,12 @@ pub(crate) async fn write(
     keys: u32,
 ) -> Result<Round> {
     let client = &cluster.clients[cluster.leader().await?];
-    let (before, began) = (Usage::of(&cluster.processes)?, Instant::now());
+    let before = Usage::of(&cluster.processes)?;
+    let began = Instant::now();
     let mut tasks = JoinSet::<Result<Duration>>::new();
     for offset in 0..clients {
-        let (client, numbers) = (client.clone(), numbers.clone().skip(offset).step_by(clients));
+        let client = client.clone();
+        let numbers = numbers.clone().skip(offset).step_by(clients);
         tasks.spawn(async move {
             let mut slowest = Duration::ZERO;
             for number in numbers {
@@ -59,7 +61,8 @@ pub(crate) async fn write(
     for result in tasks.join_all().await {
         slowest = slowest.max(result?);
     }
-    let (time, usage) = (began.elapsed(), Usage::of(&cluster.processes)?.since(before));
+    let time = began.elapsed();
+    let usage = Usage::of(&cluster.processes)?.since(before);
     Ok(Round { writes: numbers.len() as f64, time, slowest, usage })
 }
 
@@ -68,7 +71,8 @@ pub(crate) async fn silence_leader(cluster: &Cluster) -> Result<Duration> {
     let leader = cluster.leader().await?;
     let client = &cluster.clients[(leader + 1) % cluster.clients.len()];
     cluster.processes[leader].freeze()?;
-    let (began, mut attempts) = (Instant::now(), interval(ATTEMPT_TIME));
+    let began = Instant::now();
+    let mut attempts = interval(ATTEMPT_TIME);
     // The first tick is due at once, and the signal may not have arrived by then.
     attempts.tick().await;
     while began.elapsed() < Duration::from_secs(30) {

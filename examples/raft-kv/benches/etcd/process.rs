@@ -40,7 +40,8 @@ impl Usage {
         let mut usage = Self::default();
         for Process(child) in processes {
             let read = |file| fs::read_to_string(format!("/proc/{}/{file}", child.id()));
-            let (io, stat) = (read("io")?, read("stat")?);
+            let io = read("io")?;
+            let stat = read("stat")?;
             let written = io.lines().find_map(|line| line.strip_prefix("write_bytes: "));
             usage.written += written.ok_or("the kernel counts no writes")?.parse::<u64>()?;
             // The fields `utime` and `stime` of proc_pid_stat(5).

@@ -77,7 +77,8 @@ impl Child {
 
 /// Starts the voters with their logs in `folder`, and waits until all are ready.
 pub(crate) async fn start(folder: &Path, shards: usize) -> Result<(Vec<Process>, Vec<Client>)> {
-    let (mut processes, mut addrs) = (Vec::new(), Vec::new());
+    let mut processes = Vec::new();
+    let mut addrs = Vec::new();
     for id in VOTERS {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("replica").arg(folder).args([id.to_string(), shards.to_string()]).args(&addrs);

@@ -84,19 +84,23 @@ impl Cluster {
 
     async fn idle(&self, time: Duration) -> Result<()> {
         let before = self.ready().await?;
-        let (ticks, began) = (self.cpu_ticks()?, Instant::now());
+        let ticks = self.cpu_ticks()?;
+        let began = Instant::now();
         sleep(time).await;
         let percent = (self.cpu_ticks()? - ticks) / began.elapsed().as_secs_f64();
-        let (size, after) = (self.size()?, self.ready().await?);
+        let size = self.size()?;
+        let after = self.ready().await?;
         let elections = elections(&before, &after);
         println!("  idle for {time:?}: {elections} elections; {percent:.1} % of a core, {size}");
         Ok(())
     }
 
     async fn write(&self, time: Duration) -> Result<()> {
-        let (began, writers) = (Instant::now(), Writers::start(&self.client));
+        let began = Instant::now();
+        let writers = Writers::start(&self.client);
         sleep(time).await;
-        let (size, (written, failed)) = (self.size()?, writers.stop().await);
+        let size = self.size()?;
+        let (written, failed) = writers.stop().await;
         let rate = f64::from(written) / began.elapsed().as_secs_f64();
         println!("  {WRITERS} clients: {rate:.0} writes/s, {failed} failed; {size}");
         Ok(())
@@ -105,10 +109,12 @@ impl Cluster {
     /// Kills the leader of shard 0, waits until every group answers a read, and starts it again.
     async fn kill(&mut self, folder: &Path) -> Result<()> {
         let reports = self.ready().await?;
-        let (victim, began) = (reports[0].leader, Instant::now());
+        let victim = reports[0].leader;
+        let began = Instant::now();
         self.replicas.retain(|replica| replica.id != victim);
         try_join_all(self.groups.iter().map(|group| group.read(String::new()))).await?;
-        let (led, time) = (led_by(&reports, victim), began.elapsed().as_millis());
+        let led = led_by(&reports, victim);
+        let time = began.elapsed().as_millis();
         println!("  the leader of {led} is killed: all have leaders after {time} ms");
         let flags = ["--join", "--shards", &self.groups.len().to_string()];
         self.replicas.push(Replica::start(victim, &flags, Some(folder), &self.replicas)?);
@@ -117,8 +123,10 @@ impl Cluster {
 
     /// Has the leader of shard 0 leave while the clients write.
     async fn leave(&self) -> Result<()> {
-        let (reports, guest) = (self.ready().await?, &self.client.guest);
-        let (leaver, writers) = (reports[0].leader, Writers::start(&self.client));
+        let reports = self.ready().await?;
+        let guest = &self.client.guest;
+        let leaver = reports[0].leader;
+        let writers = Writers::start(&self.client);
         sleep(Duration::from_millis(500)).await;
         let began = Instant::now();
         guest.client::<Administration>(leaver).timeout(PATIENCE).call(&Leave).await?;
@@ -128,7 +136,8 @@ impl Cluster {
             }
             sleep(Duration::from_millis(5)).await;
         }
-        let (led, time) = (led_by(&reports, leaver), began.elapsed().as_millis());
+        let led = led_by(&reports, leaver);
+        let time = began.elapsed().as_millis();
         sleep(Duration::from_millis(500)).await;
         let (written, failed) = writers.stop().await;
         println!("  the leader of {led} leaves in {time} ms: {written} writes, {failed} failed");
@@ -137,7 +146,8 @@ impl Cluster {
 
     /// Waits until all voters of all groups are ready, and returns the groups' reports.
     async fn ready(&self) -> Result<Vec<Report>> {
-        let (began, mut reports) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut reports = Vec::new();
         while let Some(group) = self.groups.get(reports.len()) {
             match group.report().await? {
                 report if report.ready.len() == VOTERS.len() => reports.push(report),
@@ -162,7 +172,8 @@ impl Cluster {
                 text.split_once(name)?.1.split_whitespace().next()?.parse().ok()
             })
         };
-        let (memory, threads) = (field("VmRSS:")? / 1_024.0, field("Threads:")?);
+        let memory = field("VmRSS:")? / 1_024.0;
+        let threads = field("Threads:")?;
         Ok(format!("{memory:.0} MiB and {threads:.0} threads in each process"))
     }
 
@@ -206,9 +217,11 @@ impl Writers {
     fn start(client: &Client) -> Self {
         let mut writers = Self { tasks: JoinSet::new(), is_over: Arc::default() };
         for writer in 0..WRITERS {
-            let (client, is_over) = (client.clone(), writers.is_over.clone());
+            let client = client.clone();
+            let is_over = writers.is_over.clone();
             writers.tasks.spawn(async move {
-                let (mut written, mut failed) = (0, 0);
+                let mut written = 0;
+                let mut failed = 0;
                 while !is_over.load(Ordering::Relaxed) {
                     let key = format!("{writer} {}", written % 100);
                     match client.group_of(&key).write(put(&key, &"x".repeat(100))).await {

@@ -16,7 +16,8 @@ async fn advertising(network: &Network, listens: &str) -> Cluster {
     let mut cluster = Cluster::empty();
     for (place, at) in (1..).take(network.hosts.len()).enumerate() {
         let program = program().started_by("nsenter", &[&network.entry(place)]);
-        let (advertised, seeds) = (listen(at), [listen(1), listen(2)]);
+        let advertised = listen(at);
+        let seeds = [listen(1), listen(2)];
         let seeds: Vec<&str> = seeds.iter().map(String::as_str).collect();
         let more = ["--advertise", &advertised, "--cluster", "hosts"];
         cluster.start_as(&program, at.into(), listens, &seeds, &more).await;
@@ -54,13 +55,16 @@ async fn a_socket_for_both_versions_is_as_good_as_one() {
 #[ignore = "slow"]
 async fn nodes_on_all_interfaces_find_their_own_addresses() {
     let Some(network) = Network::of(3) else { return };
-    let (mut cluster, seed, named) = (Cluster::empty(), listen(1), ["--cluster", "hosts"]);
+    let mut cluster = Cluster::empty();
+    let seed = listen(1);
+    let named = ["--cluster", "hosts"];
     // Only its route to the seed tells the second host which address to take.
     network.add_address(1, 102).expect("it has both");
     for (id, any, seeds) in
         [(1, "0.0.0.0", &[][..]), (2, "0.0.0.0", &[&*seed]), (3, "[::]", &[&*seed])]
     {
-        let (program, listens) = (network.program(cluster.len()), format!("{any}:{PORT}"));
+        let program = network.program(cluster.len());
+        let listens = format!("{any}:{PORT}");
         cluster.start_as(&program, id, &listens, seeds, &named).await;
     }
     cluster.converges().await;

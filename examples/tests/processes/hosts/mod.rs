@@ -135,7 +135,8 @@ impl Network {
 
     /// Starts agent `at` with the preset `wan` on host `at`. It joins the agent `seed`.
     async fn start_far(&self, at: u8, seed: u8, runtime: Kind) -> Agent {
-        let (own, seed) = (listen(at), listen(seed));
+        let own = listen(at);
+        let seed = listen(seed);
         let line = format!("--id {at} --listen {own} --seed {seed} --preset wan --json --tethered");
         let args = Vec::from_iter(line.split(' ').chain(["--runtime", runtime.name()]));
         let program = self.program(usize::from(at - 1));

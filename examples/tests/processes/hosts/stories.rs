@@ -88,7 +88,8 @@ async fn a_partition_divides_and_heals() {
     let Some(network) = Network::of(5) else { return };
     let mut cluster = network.agents().await;
     cluster.converges().await;
-    let (small, large) = ([1, 2], [3, 4, 5]);
+    let small = [1, 2];
+    let large = [3, 4, 5];
     network.wire.set_between(&small, &large, CUT);
     for (ones, others) in [(&small[..], &large[..]), (&large[..], &small[..])] {
         for one in ones {
@@ -152,7 +153,8 @@ async fn s5_8_3_a_new_connection_takes_over_after_seven_seconds_of_loss() {
     all_reach_all(&mut cluster).await;
     // Either end may replace the connection.
     let dials = async |cluster: &mut Cluster| {
-        let (one, two) = (ask(&mut cluster[0], "stats").await, ask(&mut cluster[1], "stats").await);
+        let one = ask(&mut cluster[0], "stats").await;
+        let two = ask(&mut cluster[1], "stats").await;
         [one, two].map(|stats| stats["dialed"].as_u64().expect("a count"))
     };
     let dialed = dials(&mut cluster).await;
@@ -199,14 +201,16 @@ async fn nobody_dies_with(line: Line) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn one_percent_of_loss_kills_nobody() {
-    let (delay, jitter) = (Duration::from_millis(10), Duration::from_millis(5));
+    let delay = Duration::from_millis(10);
+    let jitter = Duration::from_millis(5);
     nobody_dies_with(Line { loss_percent: 1, delay, jitter, ..Line::default() }).await;
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn ten_percent_of_loss_kills_nobody() {
-    let (delay, jitter) = (Duration::from_millis(10), Duration::from_millis(5));
+    let delay = Duration::from_millis(10);
+    let jitter = Duration::from_millis(5);
     nobody_dies_with(Line { loss_percent: 10, delay, jitter, ..Line::default() }).await;
 }
 

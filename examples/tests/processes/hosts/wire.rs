@@ -163,7 +163,10 @@ impl Switch {
         } else if let Some(&outer) = self.translated.get(&packet[15]) {
             readdress(packet, 15, outer);
         }
-        let (is_tcp, is_udp, from, to) = (packet[9] == 6, packet[9] == 17, packet[15], packet[19]);
+        let is_tcp = packet[9] == 6;
+        let is_udp = packet[9] == 17;
+        let from = packet[15];
+        let to = packet[19];
         let end = self.ends.get(&to).cloned();
         let line = self.lines.get(&(from, to)).copied().unwrap_or_default();
         let is_lost = line.is_cut
@@ -181,7 +184,10 @@ impl Switch {
         }
         let jitter = u64::try_from(line.jitter.as_nanos()).expect("not that long");
         let more = if jitter == 0 { 0 } else { self.rng.below_u64(jitter) };
-        end.filter(|_| !is_lost).map(|end| (end, line.delay + Duration::from_nanos(more)))
+        if is_lost {
+            return None;
+        }
+        Some((end?, line.delay + Duration::from_nanos(more)))
     }
 
     /// Returns whether a TCP packet is of a forgotten connection. Its IPv4 header has no options.
