@@ -57,7 +57,7 @@ fn put(seed: &str, key: &str, value: &str) {
 fn a_write_outlives_a_kill_of_every_replica() {
     let folder = tempfile::tempdir().expect("a folder");
     let replicas = serve(&["1", "2", "3"], folder.path(), &[]);
-    // A read waits for a leader that a majority confirms, and can be repeated.
+    // Wait for the first election with a read, which unlike a write is safe to retry.
     let absent = Command::new(PROGRAM).args(["get", &replicas[0].1, "colour"]).output();
     assert!(String::from_utf8_lossy(&absent.expect("it runs").stderr).contains("no such key"));
     put(&replicas[0].1, "colour", "green");
@@ -111,14 +111,14 @@ struct OldSnapshot {
     map: Value,
 }
 
-/// The drill of the guide.
+/// Follows the steps of "Backup and recovery" in `docs/raft.md`.
 #[test]
 fn a_backup_revives_a_group_that_has_lost_all_its_files() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = |id| folder.path().join(format!("kv.{id}")).to_str().expect("text").to_owned();
     let replicas = serve(&["1", "2", "3"], folder.path(), &[]);
     put(&replicas[0].1, "colour", "green");
-    // A follower may not have applied the write yet, but the leader has.
+    // Back up every replica, because only the leader is sure to have applied the write.
     let backups = ["1", "2", "3"].map(|id| try_run(&["backup", &replicas[0].1, id]));
     drop(replicas);
     for id in 1..=3 {
@@ -140,7 +140,8 @@ fn a_backup_revives_a_group_that_has_lost_all_its_files() {
     assert_eq!(run(&["get", &replicas[0].1, "colour"]).trim(), "green");
 }
 
-/// The move of the guide. The key `colour` is in shard 2 of 4, and `shape` is in another.
+/// Moves a shard to another node as in `docs/raft.md`. The key `colour` is in shard 2 of 4, and
+/// `shape` is in another shard.
 #[test]
 #[ignore = "slow"]
 fn a_shard_moves_to_another_node_with_only_its_keys() {

@@ -20,7 +20,7 @@ fn what_stays_as_it_is_is_flat() {
     let noisy = rounds(100, |round, sample| {
         sample.memory_kib += round * 37 % 5_000;
         sample.threads += round % 4;
-        // Every third sample is taken just before the cleanup ends.
+        // Every third sample counts a task and a descriptor that are about to be freed.
         sample.tasks += u64::from(round % 3 == 0);
         sample.descriptors += u64::from(round % 3 == 0);
     });

@@ -38,7 +38,7 @@ async fn a_process_stopped_for_two_seconds_is_not_reported_dead_and_reports_nobo
     within("it is suspected", cluster[0].reports("suspected", 3, 0)).await;
     signal(&cluster[2], Signal::CONT);
     cluster.calms_down().await;
-    // A confirmed suspicion that was not refuted would end in a death during this wait.
+    // Wait long enough that a member which is still suspected would be declared dead.
     cluster.stay_without_deaths_but_of(&[], chinwag::Config::lan().pause_forgiven).await;
     cluster.converges().await;
 }

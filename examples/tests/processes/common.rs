@@ -49,7 +49,8 @@ impl Cluster {
         Self::empty().filled(count).await
     }
 
-    /// Like [`Cluster::of`], for a test that awaits no death. Its preset forgives pauses of 8 s.
+    /// Like [`Cluster::of`], but an agent may pause for 8 s without being declared dead. Use it in
+    /// tests that do not wait for a death.
     pub(crate) async fn patient(count: u64) -> Self {
         Self { agents: Vec::new(), args: &["--preset", "lan"] }.filled(count).await
     }

@@ -83,7 +83,7 @@ async fn a_writer_killed_at_any_moment_loses_nothing_acknowledged() {
 }
 
 struct Said {
-    /// The last batch of each lane.
+    /// The number of the last acknowledged batch of each lane (writer thread).
     acknowledged: [u64; LANES],
     lines: u64,
 }

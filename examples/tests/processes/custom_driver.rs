@@ -40,7 +40,7 @@ async fn it_and_agents_find_each_other_and_find_each_other_dead() {
     for agent in cluster.iter_mut() {
         within("it joins", agent.reports("joined", 3, custom.epoch())).await;
     }
-    // Calls reach the driver over the streams that carry gossip, but it has no echo service.
+    // The call reaches the custom driver, which refuses it because it has no echo service.
     let answer = ask(&mut cluster[0], "call 3 hello").await;
     assert!(answer["error"].as_str().is_some_and(|error| error.contains("no service")), "{answer}");
     cluster.stay_without_deaths_but_of(&[], Duration::from_secs(4)).await;
@@ -101,7 +101,8 @@ impl Greeter {
     }
 }
 
-/// The agents are started as the quickstart starts them, and the node as the README's program.
+/// The custom driver joins an encrypted cluster like the quickstart's, and a node like the README's
+/// calls it.
 #[tokio::test]
 async fn it_joins_an_encrypted_cluster_and_calls_and_answers() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -180,7 +181,7 @@ async fn a_message_with_other_fields_is_refused_in_both_directions() {
 
     node.wait_for(|view| view.live() == 2, PATIENCE).await.expect("it joins");
     let greeter = ChangedGreeterClient(node.client(2).timeout(PATIENCE));
-    // These bytes are also a valid string.
+    // These bytes would also decode as the string in `Hello`, so decoding cannot find the mismatch.
     let letters = u32::from_le_bytes(*b"abcd");
     let answer = greeter.hello(&ChangedHello { first: letters, second: letters }).await;
     assert_eq!(answer.expect_err("it is refused").code, Code::SchemaMismatch);

@@ -124,7 +124,7 @@ fn run_pod(file: &str, kind: &str) -> (Value, Value, String) {
     });
     let said = run(settings);
     assert_eq!(container["imagePullPolicy"], "IfNotPresent", "the image is in no registry");
-    // Seeds are the headless service, under the port that the nodes listen on.
+    // The seed must be the DNS name of the headless service, with the port of the nodes.
     let port = &service["spec"]["ports"][0]["port"];
     let seeds = format!("{}:{port}", text(&service["metadata"]["name"]));
     let given = container["env"].as_array().expect("settings");
@@ -135,7 +135,7 @@ fn run_pod(file: &str, kind: &str) -> (Value, Value, String) {
     assert_eq!(service["spec"]["publishNotReadyAddresses"], true);
     let volume = &set["spec"]["template"]["spec"]["volumes"][0]["secret"];
     assert_eq!(volume["defaultMode"], 0o440, "by default everybody can read it");
-    // Otherwise Kubernetes sets variables with the program's own prefix, such as SHARDS_PORT.
+    // Service links would add variables such as SHARDS_PORT, which `shards` takes for settings.
     assert_eq!(set["spec"]["template"]["spec"]["enableServiceLinks"], false);
     (service.clone(), set.clone(), said)
 }

@@ -1,5 +1,5 @@
-//! Tests of agent processes, on one runtime and on several. The other examples and the recipes are
-//! tested here too, so that all their waits overlap.
+//! Tests of the examples and of the files in `deploy/`, mostly with real processes. They share one
+//! test binary, so that they run in parallel.
 
 #![cfg(unix)]
 

@@ -36,7 +36,7 @@ fn queries(dashboard: &Value) -> Vec<String> {
 
 #[test]
 fn every_name_that_is_used_exists() {
-    // The tool's drill looks for the metrics of extensions, on nodes that have them all.
+    // This node has no extensions. `tools/chinwag-cli/tests/cli/drill.rs` checks their metrics.
     let extensions = ["chinwag_leases_", "chinwag_raft_", "chinwag_store_"];
     let exists = |name: &str| {
         extensions.iter().any(|prefix| name.starts_with(prefix))
@@ -117,7 +117,8 @@ fn prometheus_accepts_the_metrics() {
         let mut page = String::new();
         nodes[0].stats().to_openmetrics(&mut page);
         assert!(page.contains("chinwag_method_duration_seconds_sum{"));
-        // `promtool check metrics` reads only the older text format. The import reads OpenMetrics.
+        // Validate the page by importing it, because `promtool check metrics` cannot read
+        // OpenMetrics.
         let stamped =
             |line: &str| format!("{line}{}\n", if line.starts_with('#') { "" } else { " 1" });
         let dir = tempfile::tempdir().expect("a directory");

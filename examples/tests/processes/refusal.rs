@@ -36,14 +36,16 @@ async fn deaths(count: u64) -> Vec<Duration> {
         cluster.start(id + 1, crate::common::ANY_PORT, &seed).await;
         cluster.converges().await;
     }
-    // An observer that gets no CPU time for a while drops its evidence (§4.15.6).
+    // Allow some deaths by timeout: a node that was starved of CPU time discards the refused
+    // connections that it has seen (§4.15.6).
     assert!(2 * by_silence < kills, "{by_silence} of {kills} deaths are not by refusal");
     took.sort_unstable();
     took
 }
 
-/// Waits until `agent`, one of `count`, has connections for its observers. They also need a
-/// datagram from it (§4.15.2). No counter shows that, so its own probes measure the wait.
+/// Waits until the observers of `agent`, the members that watch for its crash, can detect one. Each
+/// needs a connection and a datagram from it (§4.15.2). No counter shows the datagrams, so this
+/// waits until `agent` has sent a few probes. The cluster has `count` members.
 async fn until_observed(agent: &mut Agent, count: u64) -> std::io::Result<()> {
     let observers = (count - 1).min(2);
     // Beyond 16 members, an observer delays its first ping by two probe intervals.

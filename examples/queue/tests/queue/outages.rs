@@ -31,7 +31,7 @@ struct Cluster {
 #[derive(Default)]
 struct Results {
     acknowledged: BTreeSet<u64>,
-    /// The errors, each with the time from the start of the load to its end.
+    /// The errors, each with the time at which its call failed, counted from the start of the load.
     failures: Vec<(Duration, Status)>,
 }
 

@@ -102,7 +102,7 @@ async fn roll_out(rollouts: usize) -> Vec<String> {
     let folder = folder.path();
     let secret = Secret::generate().expect("a secret");
     secret.write_new(folder.join("secret")).expect("written");
-    // Linux gives other sockets the address 127.0.0.1, so none takes a port during a restart.
+    // Outgoing sockets use 127.0.0.1, so on 127.0.0.2 they cannot take a restarting node's port.
     let ip = if cfg!(target_os = "linux") { "127.0.0.2" } else { "127.0.0.1" };
     let free = [(); 6].map(|()| TcpListener::bind((ip, 0)).expect("a port"));
     let addrs = free.map(|listener| listener.local_addr().expect("bound"));
@@ -110,7 +110,7 @@ async fn roll_out(rollouts: usize) -> Vec<String> {
     join_all(processes.iter().map(Process::ready)).await;
     let read_log = |id| fs::read_to_string(folder.join(format!("{id}.log"))).expect("a log");
     assert!(read_log(1).contains("node starts"), "there is a log");
-    // A node that starts before its seeds warns of them, which is no part of a rollout.
+    // Ignore the logs so far, in which the first node warns that its seeds are not up yet.
     let start_lens = [1, 2, 3].map(|id| (id, read_log(id).len()));
 
     let guest = Guest::builder(addrs[..3].iter().map(ToString::to_string)).cluster("queue");
@@ -138,8 +138,8 @@ async fn roll_out(rollouts: usize) -> Vec<String> {
     at_level(" WARN ").collect()
 }
 
-/// Nodes rightly warn of a busy host, so this allows warnings. On an idle host, `QUEUE_ROLLOUTS=10`
-/// makes ten rollouts, and allows none.
+/// Warnings are allowed, because a busy host causes some. On an idle host, set `QUEUE_ROLLOUTS=10`
+/// to run ten rollouts and fail at any warning.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "slow"]
 #[expect(clippy::disallowed_methods, reason = "the variable only makes the test stricter")]

@@ -1,4 +1,4 @@
-//! The queue in the simulator: started as by `main`, and under the oracle of the life cycle.
+//! The queue in the simulator, through random faults, restarts and overlapping leaves.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -55,12 +55,12 @@ fn accepted_jobs_survive_a_swarm_and_a_power_cut_of_all_hosts() {
             world.run_for(secs(2)).await;
             let Some(queue) = queue_on(world.choose(3)) else { continue };
             let submit = async { queue.submit(id, "acme".into()).await.ok().map(|_| id) };
-            // The caller's own host may be paused.
+            // Time out from outside, because the call's own timer stops if its host is paused.
             let give_up = world.run_for(secs(2)).map(|()| None);
             accepted.extend(or(submit, give_up).await);
         }
         world.calm().lasts(millis(100)).await;
-        // The steps of clocks outlast a swarm, and leases need clocks that agree.
+        // The random faults have left the clocks apart. Align them again, as leases require.
         let clocks = [0, 1, 2].map(|host| world.runtime(host).now().wall.as_nanos());
         let latest = clocks.into_iter().max().expect("there are three");
         for (host, clock) in (0..).zip(clocks) {
@@ -85,7 +85,7 @@ fn accepted_jobs_survive_a_swarm_and_a_power_cut_of_all_hosts() {
     });
 }
 
-/// The program's handlers run the queue's own handlers.
+/// The queue as the workload of [`life::run`], which makes nodes leave while they handle calls.
 struct Hosted(Arc<Queue>, NodeRuntime);
 
 impl App for Hosted {
@@ -141,8 +141,8 @@ fn a_new_limit_reaches_the_cache_of_another_node() {
 fn a_worker_with_a_broken_link_becomes_ready_and_bypasses_its_cache() {
     check(0..1, |world| async move {
         world.spare_hosts(1);
-        // The shortcut puts hosts 3 and 4 into different data centres. Within one, a joining
-        // replica of the store needs a link to every live voter.
+        // `cluster_of_with` puts hosts 3 and 4 into different data centres. If they shared one, the
+        // cut link would keep host 4 from joining the store.
         let boot = |node: Node| Queue::start(&node, RedbLog::in_memory(), MemoryStorage::new());
         let (nodes, _) = world.cluster_of_with(4, Config::lan(), life::encrypt, boot).await;
         world.now_goes_wrong().partition([3], [4]);

@@ -8,7 +8,7 @@ use super::stories::all_reach_all;
 use super::{Network, PORT, addr, listen};
 use crate::common::{Cluster, ask, program, within};
 
-/// Longer than the longest suspicion among four at the `local` preset.
+/// Long enough for four agents with the preset `local` to declare a silent member dead.
 const LONG: Duration = Duration::from_secs(10);
 
 /// Starts an agent on each host. Each listens at `listens` and advertises its host's address.
@@ -58,7 +58,8 @@ async fn nodes_on_all_interfaces_find_their_own_addresses() {
     let mut cluster = Cluster::empty();
     let seed = listen(1);
     let named = ["--cluster", "hosts"];
-    // Only its route to the seed tells the second host which address to take.
+    // The second host gets two addresses. Its agent must advertise the one that it uses to reach
+    // the seed.
     network.add_address(1, 102).expect("it has both");
     for (id, any, seeds) in
         [(1, "0.0.0.0", &[][..]), (2, "0.0.0.0", &[&*seed]), (3, "[::]", &[&*seed])]
@@ -99,7 +100,7 @@ async fn hosts_may_send_from_a_second_address() {
     network.wire.set_between(&[3, 103], &[2, 102], super::wire::Line::default());
     cluster.converges().await;
     cluster.calms_down().await;
-    // The connection between the two may still be waiting for a TCP retransmission.
+    // Allow retries, because TCP may still be backing off on the link that was cut.
     all_reach_all(&mut cluster).await;
     is_sound(cluster).await;
 }
@@ -184,7 +185,6 @@ async fn islands_that_names_have_made_become_one() {
     }
     let began = tokio::time::Instant::now();
     all.converges().await;
-    // This shows with `--nocapture`. `tests/stories/membership/seeds.rs` tests the bound in
-    // simulated time.
+    // The time is only printed. `tests/stories/membership/seeds.rs` checks it in the simulator.
     println!("the islands became one after {:?}", began.elapsed());
 }

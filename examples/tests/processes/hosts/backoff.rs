@@ -23,7 +23,8 @@ use crate::common::{Cluster, PATIENCE, ask, within};
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
-/// Longer than the 15 s after which the limit alone would make the kernel give up.
+/// The length of an outage. With a capped backoff, the kernel would use up its default number of
+/// retransmissions after 15 s, and close the connection.
 const LONG: Duration = Duration::from_secs(20);
 
 #[message(name = "upload", reply = Vec<u8>, incoming = Raw)]
@@ -43,7 +44,7 @@ impl Sink {
     }
 }
 
-/// A node with its own thread, which has entered a host. The thread ends when this is dropped.
+/// A node on its own thread, in a host's network namespace. The thread ends when this is dropped.
 struct Hosted {
     node: Node,
     runtime: Handle,
@@ -120,7 +121,8 @@ async fn until_socket<T>(network: &Network, at: u8, find: impl Fn(&str) -> Optio
     within("a connection gets into the expected state", found).await
 }
 
-/// Waits until host `at` has backed off three times, which is 1.6 s or more without the limit.
+/// Waits until TCP on host `at` has backed off three times, and checks that its retransmission
+/// timeout is capped. Uncapped, that timeout would be at least 1.6 s.
 async fn assert_backoff_is_limited(network: &Network, at: u8) {
     let wait_ms = until_socket(network, at, |socket| {
         let field = |name| socket.split(' ').find_map(|it| it.strip_prefix(name)?.parse().ok());
@@ -131,7 +133,7 @@ async fn assert_backoff_is_limited(network: &Network, at: u8) {
     assert!(wait_ms <= 1_000.0, "host {at} retransmits after {wait_ms} ms");
 }
 
-/// Each pair of agents has one connection, which one has dialled and the other has accepted.
+/// Each pair of agents shares one connection, so this covers both dialled and accepted sockets.
 #[tokio::test]
 #[ignore = "slow"]
 async fn each_runtime_limits_the_backoff_at_both_ends() {
@@ -224,7 +226,8 @@ async fn survive_a_long_cut() {
 async fn survive_a_long_pause_with_a_full_window() {
     const COUNT: u8 = 64;
     let Some(network) = hosts(2) else { return };
-    // The stream's credit must exceed the receiver's buffer, whatever the system's default is.
+    // Shrink the kernel's receive buffer, so that it fills before chinwag's flow control stops the
+    // sender.
     let limit = "echo 4096 65536 65536 > /proc/sys/net/ipv4/tcp_rmem";
     run("nsenter", &[&network.entry(1), "sh", "-c", limit]).expect("the host is ours");
     let ([_one, two], mut stream) = pair(&network).await;

@@ -20,8 +20,7 @@ pub(super) const CUT: Line = Line {
     without_tcp: false,
 };
 
-/// Longer than the longest suspicion among five at the `local` preset: a member that is suspected
-/// and cannot refute dies within that.
+/// Long enough for five agents with the preset `local` to declare a silent member dead.
 const LONG: Duration = Duration::from_secs(12);
 
 /// Every agent calls every other, and is answered.
@@ -139,8 +138,8 @@ async fn a_host_that_vanishes_is_found_dead_and_welcome_when_it_is_back() {
     all_reach_all(&mut cluster).await;
 }
 
-/// The old connection stays silent, which is the worst case of TCP's backoff. The simulator's test
-/// bounds the time, and this one only prints it.
+/// The old TCP connection never recovers, so the agents must replace it. The time for that is only
+/// printed, because a test in the simulator checks it.
 #[tokio::test]
 #[ignore = "slow"]
 async fn s5_8_3_a_new_connection_takes_over_after_seven_seconds_of_loss() {
@@ -283,7 +282,7 @@ async fn a_host_comes_back_with_another_address() {
     cluster.converges().await;
     // An unanswered dial to the old address must not delay calls.
     all_call_all(&mut cluster).await;
-    // The old run may have been declared dead, but the new run must not be.
+    // The process at the old address may be declared dead, but its replacement must not be.
     let is_wrong =
         |event: &Value| event["event"] == "died" && event["epoch"].as_u64() > Some(epoch);
     assert!(cluster.iter().all(|agent| !agent.events().iter().any(is_wrong)));

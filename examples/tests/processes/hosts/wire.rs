@@ -47,7 +47,7 @@ pub(crate) struct Wire(Arc<Mutex<Switch>>);
 struct Switch {
     ends: BTreeMap<u8, Arc<AsyncDevice>>,
     lines: BTreeMap<(u8, u8), Line>,
-    /// Inner and outer addresses of translated hosts.
+    /// The external address of each host behind a NAT, by its internal address.
     translated: BTreeMap<u8, u8>,
     counts: Counts,
     /// The packets captured since [`Wire::listen`].
@@ -190,7 +190,8 @@ impl Switch {
         Some((end?, line.delay + Duration::from_nanos(more)))
     }
 
-    /// Returns whether a TCP packet is of a forgotten connection. Its IPv4 header has no options.
+    /// Returns whether a TCP packet's connection was opened before [`Wire::forget_connections`].
+    /// The packet's IPv4 header must have no options.
     fn is_forgotten(&mut self, packet: &[u8]) -> bool {
         const SYN: u8 = 0x02;
         const ACK: u8 = 0x10;
