@@ -59,6 +59,13 @@ impl Args {
         let empty = empty_variables().into_iter().map(|(_, why)| why);
         empty.chain(text::cluster_warning(&self.cluster.name)).for_each(|it| output::warn(&it));
     }
+
+    /// Warns of mistyped seeds, which would go unnoticed while another seed answers.
+    pub(crate) fn warn_of_seeds(&self) {
+        for warning in self.cluster.seeds.iter().flat_map(|list| text::seed_warnings(list)) {
+            output::warn(&warning);
+        }
+    }
 }
 
 /// Returns each flag whose variable is set but empty, with a sentence that says so.

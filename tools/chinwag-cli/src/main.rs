@@ -65,6 +65,7 @@ async fn run(args: Args) -> Result<(), Failure> {
         Command::Top => top::check_terminal()?,
         _ => {}
     }
+    args.warn_of_seeds();
     let session = Session::begin(&args).await.inspect_err(|_| args.warn_of_typos())?;
     match args.command {
         Command::Status { without } => status::run(&session, &without).await,

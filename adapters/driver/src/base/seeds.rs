@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::base::runtime::{BoxFuture, Runtime};
+use crate::base::text;
 
 /// A custom source of seed addresses, such as an orchestrator's API, a registry or a file. Every
 /// `async` closure that returns addresses implements it:
@@ -107,6 +108,9 @@ fn fault_of(seed: &str) -> Option<&'static str> {
     let numbered = seed.parse::<SocketAddr>().ok().map(|addr| addr.port());
     let Some((host, port)) = seed.rsplit_once(':') else { return Some("it has no port") };
     if numbered.is_none() && port.parse::<u16>().is_err() {
+        if port.contains(text::QUOTES) {
+            return Some("it has a stray quote");
+        }
         return Some("its port is not a number from 1 to 65535");
     }
     if numbered == Some(0) || port.parse() == Ok(0u16) {
@@ -127,6 +131,13 @@ fn fault_of(seed: &str) -> Option<&'static str> {
         return Some("its host is neither a name nor an address");
     }
     host.contains(':').then_some("an IPv6 address is written in brackets, as in [::1]:7000")
+}
+
+/// Logs a warning for each seed in `list` that is `host:port`, but probably mistyped.
+pub(crate) fn warn_of_typos(list: &str) {
+    for warning in text::seed_warnings(list) {
+        tracing::warn!(target: "chinwag::join", "{warning}");
+    }
 }
 
 /// The seeds that the user has configured, without duplicates, and their last known addresses.

@@ -7,6 +7,9 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+/// The quotation marks that shells, files and word processors leave in a value.
+pub(crate) const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
+
 /// Reads a text file, whichever editor or shell has saved it.
 ///
 /// The file may be UTF-8 or UTF-16. Byte order marks are dropped anywhere in it, because files get
@@ -45,8 +48,8 @@ fn decode(bytes: &[u8]) -> String {
         tidy(chars, bytes.len())
     };
     match bytes {
-        [0xff, 0xfe, ..] | [1..0x80, 0, 1..0x80, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..0x80, 0, 1..0x80, ..] => utf16(u16::from_be_bytes),
+        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => utf16(u16::from_be_bytes),
         _ => tidy(String::from_utf8_lossy(bytes).chars(), bytes.len()),
     }
 }
@@ -54,7 +57,8 @@ fn decode(bytes: &[u8]) -> String {
 /// Collects `chars` without invisible characters, with LF line endings, and with non-breaking
 /// spaces as plain ones. `len` is the capacity to allocate.
 fn tidy(chars: impl Iterator<Item = char>, len: usize) -> String {
-    let (mut text, mut follows_return) = (String::with_capacity(len), false);
+    let mut text = String::with_capacity(len);
+    let mut follows_return = false;
     for char in chars.filter(|char| !is_invisible(*char)) {
         match char {
             '\n' if follows_return => {}
@@ -111,12 +115,27 @@ pub fn printable(text: &str) -> String {
 /// Returns a warning if a cluster's name has characters that a shell or a file has probably added.
 #[doc(hidden)]
 pub fn cluster_warning(name: &str) -> Option<String> {
-    let bare = trim(name).trim_matches(['"', '\'', '`', '“', '”', '‘', '’']);
+    let bare = trim(name).trim_matches(QUOTES);
     (bare != name || name.contains(char::is_control)).then(|| {
         format!(
             "the cluster name {name:?} has white space, quotes or invisible characters, and they \
              count: nodes whose name lacks them are in another cluster"
         )
+    })
+}
+
+/// Returns a warning for each seed in `list` that has a character which no host name has, such as
+/// a stray quote. That is no error, because a node can still join through its other seeds.
+#[doc(hidden)]
+pub fn seed_warnings(list: &str) -> impl Iterator<Item = String> {
+    seeds(list).filter_map(|seed| {
+        let (host, _port) = seed.rsplit_once(':')?;
+        let stray =
+            host.chars().find(|char| !char.is_alphanumeric() && !"-._:[]".contains(*char))?;
+        let kind = if QUOTES.contains(&stray) { "quote" } else { "character" };
+        Some(format!(
+            "the seed {seed:?} has the stray {kind} {stray:?}, so its host will not be found"
+        ))
     })
 }
 
@@ -195,6 +214,7 @@ pub(crate) mod tests {
             ("as UTF-16 LE", marked.encode_utf16().flat_map(u16::to_le_bytes).collect()),
             ("as UTF-16 BE", marked.encode_utf16().flat_map(u16::to_be_bytes).collect()),
             ("as unmarked UTF-16", windows.encode_utf16().flat_map(u16::to_le_bytes).collect()),
+            ("as unmarked UTF-16 BE", windows.encode_utf16().flat_map(u16::to_be_bytes).collect()),
         ]
     }
 
@@ -231,6 +251,12 @@ pub(crate) mod tests {
         sync_folder_of(Path::new("in the working directory")).expect("synced");
         let error = sync_folder_of(Path::new("no such folder/file")).expect_err("missing");
         assert_eq!(error.kind(), ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn only_stray_characters_in_a_seed_cause_a_warning() {
+        assert_eq!(seed_warnings("db-1.shop_eu.:1, [::1]:2 10.0.0.1:3").count(), 0);
+        assert_eq!(seed_warnings("\"a:1, a':1, “a:1, $HOST:1, seeds=a:1").count(), 5);
     }
 
     #[test]

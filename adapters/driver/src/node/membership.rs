@@ -17,7 +17,7 @@ use chinwag_core::membership::{
 use chinwag_core::time::Now;
 
 use crate::base::runtime::Alarm;
-use crate::base::seeds::{AddSeedError, SeedList, SeedProvider, Source};
+use crate::base::seeds::{AddSeedError, SeedList, SeedProvider, Source, warn_of_typos};
 use crate::base::sync::lock;
 use crate::base::text;
 use crate::base::watch::{Members, WaitError, Watch};
@@ -106,6 +106,7 @@ impl Node {
         for (name, source) in names.into_iter().zip(sources.map_err(AddSeedError::Malformed)?) {
             self.change_seeds(|seeds| seeds.add(name.to_owned(), source));
         }
+        warn_of_typos(&list);
         Ok(())
     }
 
@@ -113,7 +114,8 @@ impl Node {
     /// [`Builder::seed_provider`](crate::Builder::seed_provider). The node calls it at once.
     pub fn add_seed_provider(&self, name: impl Into<String>, provider: impl SeedProvider) {
         // `name.into()` is user code, so it runs before the lock is taken.
-        let (name, source) = (name.into(), Source::Provider(Arc::new(provider)));
+        let name = name.into();
+        let source = Source::Provider(Arc::new(provider));
         self.change_seeds(|seeds| seeds.add(name, source));
     }
 
@@ -242,7 +244,8 @@ impl Node {
     /// # Errors
     /// See [`SendError`].
     pub fn send(&self, to: impl Into<NodeId>, payload: &[u8]) -> Result<(), SendError> {
-        let (to, payload) = (to.into(), Bytes::copy_from_slice(payload));
+        let to = to.into();
+        let payload = Bytes::copy_from_slice(payload);
         self.command(SendError::HasLeft, |membership, _| membership.send_to(to, payload))
     }
 

@@ -14,7 +14,7 @@ use chinwag_core::seal;
 use crate::base::limits::BIND_ATTEMPTS_MAX;
 use crate::base::runtime::Runtime;
 use crate::base::secure;
-use crate::base::seeds::{SeedList, Source};
+use crate::base::seeds::{SeedList, Source, warn_of_typos};
 use crate::base::state::{NodeParts, NodeState};
 use crate::base::text;
 use crate::node::builder::Builder;
@@ -54,6 +54,11 @@ impl<R> Builder<R> {
         place: Place,
     ) -> Result<Arc<Shared>, StartError> {
         let seeds = self.seed_list()?;
+        for (list, source) in &self.seeds {
+            if source.is_none() {
+                warn_of_typos(list);
+            }
+        }
         if let Some(cluster) = self.cluster.take() {
             self.config.cluster = cluster;
         }

@@ -21,6 +21,7 @@ async fn a_mistyped_value_is_named_and_a_secret_is_never_printed() {
         (with("CHINWAG_KEY_FILE", &secret, &["--help"]), "CHINWAG_KEY_FILE"),
         (tool(&["keys", "use", &secret]), "'(hidden)' for '<KEY>'"),
         (tool(&["keys", "remove", &secret]), "'(hidden)' for '<KEY>'"),
+        (with("CHINWAG_SECRET_FILE", "none", &["--seed", "'127.0.0.1:1"]), "stray quote"),
         (with("CHINWAG_CLUSTER", "shop\r", &[]), "\"shop\\r\" has white space"),
         (with("CHINWAG_SECRET_FILE", "none", &["--timeout", "1M"]), "`M` means months"),
     ] {
