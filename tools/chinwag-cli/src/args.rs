@@ -170,8 +170,9 @@ pub(crate) enum Command {
     /// in the same state share a line. A condition that no node meets is listed as a part that is
     /// down.
     ///
-    /// The exit code is 1 if a part is down or unknown, or if no member is known to be healthy. It
-    /// is also 1 if at least half of the members are dead or silent, and the others report no part.
+    /// The exit code is 1 if a part is down or unknown, if two Raft groups have one name, or if no
+    /// member is known to be healthy. It is also 1 if at least half of the members are dead or
+    /// silent, and the others report no part.
     ///
     /// `--without` assumes a crash, and fails if a named member is unknown or silent. A member that
     /// leaves hands its vote in the store over, so this check can refuse a harmless leave.

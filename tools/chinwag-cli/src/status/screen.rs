@@ -86,17 +86,23 @@ impl Screen {
 
 fn failure(survey: &Survey, parts: &[Part]) -> Option<String> {
     let verdicts = [(State::Down, "cannot serve"), (State::Unknown, "may be unable to serve")];
-    let sentences = Vec::from_iter(verdicts.into_iter().filter_map(|(state, verdict)| {
+    let mut sentences = Vec::from_iter(verdicts.into_iter().filter_map(|(state, verdict)| {
         let parts = titles(parts.iter().filter(|it| it.state() == state).map(|it| &*it.name));
         (!parts.is_empty()).then(|| format!("{parts} {verdict}"))
     }));
+    // One of the two groups may serve, but it lacks the writes of the other.
+    let split = titles(survey.split_groups().into_iter());
+    if !split.is_empty() {
+        sentences.push(format!("there are two groups of {split}, with different data"));
+    }
     if !sentences.is_empty() {
         return Some(sentences.join("; "));
     }
     if !survey.members.values().any(MemberState::is_healthy) {
         return Some("no member is known to be healthy".into());
     }
-    let (absent, all) = (survey.absent().len(), survey.members.len());
+    let absent = survey.absent().len();
+    let all = survey.members.len();
     (parts.is_empty() && 2 * absent >= all).then(|| {
         format!("{absent} of {all} members are dead or silent, and the others report no part")
     })

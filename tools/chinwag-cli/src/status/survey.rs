@@ -1,6 +1,6 @@
 //! [`Survey`]: the status of every member, as each has reported it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag_admin::{GetStatus, NodeStatus};
 use chinwag_tokio::{Code, Status};
@@ -8,6 +8,10 @@ use chinwag_tokio::{Code, Status};
 use super::cuts::Cuts;
 use super::part::{Evidence, Ids, Part};
 use crate::session::{Session, is_answer, reason};
+
+/// The words with which a Raft replica's condition reports a second group. Released nodes report
+/// that in no other way.
+const OTHER_GROUP: &str = "leads another group of the same name";
 
 pub(crate) struct Survey {
     /// The live members and the dead ones.
@@ -34,12 +38,14 @@ impl Survey {
     /// Asks all members but those that have just `failed` to answer another question.
     pub(crate) async fn take_except(session: &Session, failed: Vec<(u64, Status)>) -> Self {
         let failed = failed.into_iter().map(|(id, status)| (id, MemberState::of(Err(status))));
-        let (mut members, mut left) = (BTreeMap::from_iter(failed), Ids::new());
+        let mut members = BTreeMap::from_iter(failed);
+        let mut left = Ids::new();
         let ask = |id| session.ask(id, &GetStatus);
         for it in session.visit(|id| !members.contains_key(&id.get()), ask).await {
             members.insert(it.member.id.get(), MemberState::of(it.result));
         }
-        let (view, names) = (session.guest.members(), session.names());
+        let view = session.guest.members();
+        let names = session.names();
         for member in view.gone().iter().map(|gone| &gone.member) {
             match member.death.as_ref().map(|death| names.name_observers(&death.to_string())) {
                 Some(cause) => _ = members.insert(member.id.get(), MemberState::Dead(cause)),
@@ -72,6 +78,12 @@ impl Survey {
     /// Returns the members that are dead or silent.
     pub(super) fn absent(&self) -> Ids {
         self.select(|it| matches!(it, MemberState::Dead(_) | MemberState::Silent(_)))
+    }
+
+    /// Returns the names of the Raft groups that have met another group of the same name.
+    pub(super) fn split_groups(&self) -> BTreeSet<&str> {
+        let unmet = self.members.values().flat_map(MemberState::unmet);
+        unmet.filter(|(_, _, reason)| reason.contains(OTHER_GROUP)).map(|(name, ..)| name).collect()
     }
 
     fn select(&self, fits: fn(&MemberState) -> bool) -> Ids {
