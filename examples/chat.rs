@@ -8,11 +8,13 @@
 //! Type a line to say it, `/who`, or `/join ROOM`. Ctrl-D leaves.
 
 use std::error::Error;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag_share::{Change, Item, RegistryExtension, TopicsExtension};
 use chinwag_tokio::{Node, message};
 use tokio::sync::mpsc::{Receiver, channel};
+use tracing_subscriber::filter::LevelFilter;
 
 #[message]
 struct Said {
@@ -74,14 +76,24 @@ pub(crate) async fn chat(
     }
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+fn main() -> ExitCode {
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 #[tokio::main]
 #[expect(clippy::print_stdout, reason = "the chat is shown there")]
-async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
+async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [name, listen, seeds @ ..] = &args[..] else {
         return Err("usage: chat NAME LISTEN [SEED...]".into());
     };
-    let node = Node::builder(name.as_str(), listen.parse()?).cluster("chat");
+    let log = tracing_subscriber::fmt().with_writer(std::io::stderr).log_internal_errors(false);
+    log.with_max_level(LevelFilter::WARN).init();
+    let listen = listen.parse().map_err(|error| format!("cannot listen on {listen}: {error}"))?;
+    let node = Node::builder(name.as_str(), listen).cluster("chat");
     let node = node.seeds(seeds.iter().cloned()).start().await?;
     let (lines, typed) = channel(1);
     let read = move || {

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs as _, UdpSocket};
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ use chinwag::secure::{Ring, Session, Tls};
 use chinwag::{Bytes, Code, Config, Epoch, Event, Member, Message, Metadata, Payload};
 use chinwag::{Secret, Status, Timestamp, View, message};
 use serde_json::json;
+use tracing_subscriber::filter::LevelFilter;
 
 type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 
@@ -78,21 +80,32 @@ struct Stream {
 trait Socket: Read + Write {}
 impl<T: Read + Write> Socket for T {}
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+pub(crate) fn main() -> ExitCode {
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 /// Runs until the node has left or stdout is closed.
 #[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "I/O is a driver's job")]
-pub(crate) fn main() -> Result<()> {
+fn run() -> Result<()> {
     let Args { id, addr, seeds, cluster, secret } = clap::Parser::parse();
+    let log = tracing_subscriber::fmt().with_writer(io::stderr).log_internal_errors(false);
+    log.with_max_level(LevelFilter::WARN).init();
+    warn_of_typos(&cluster, &seeds);
     let stdin = std::thread::spawn(|| io::copy(&mut io::stdin(), &mut io::sink()));
     let start = std::time::Instant::now();
     let clock = || {
         let wall = WallTime::UNIX_EPOCH + std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         Now { mono: Instant::ZERO + start.elapsed(), wall }
     };
-    let listener = TcpListener::bind(addr)?;
+    let listener =
+        TcpListener::bind(&addr).map_err(|error| format!("cannot listen on {addr}: {error}"))?;
     listener.set_nonblocking(true)?;
     let now = clock();
     let addr = listener.local_addr()?;
-    let udp = UdpSocket::bind(addr)?;
+    let udp = UdpSocket::bind(addr).map_err(|error| format!("cannot bind UDP {addr}: {error}"))?;
     udp.set_read_timeout(Some(TURN))?;
 
     // The seed drives all random choices. It only has to differ between nodes.
@@ -148,6 +161,18 @@ pub(crate) fn main() -> Result<()> {
         driver.carry_out(now)?;
         driver.streams.values_mut().for_each(|stream| stream.write(now));
         driver.streams.retain(|_, it| !it.machine.is_closed() || it.machine.has_events());
+    }
+}
+
+/// Logs the warnings about settings that a `Node` would log. The core itself logs nothing.
+fn warn_of_typos(cluster: &str, seeds: &[String]) {
+    if let Some(warning) = chinwag::text::cluster_warning(cluster) {
+        tracing::warn!("{warning}");
+    }
+    for seed in seeds {
+        if let Err(error) = seed.to_socket_addrs() {
+            tracing::warn!("cannot resolve the seed {seed:?}: {error}");
+        }
     }
 }
 

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag_tokio::{Config, Member, Node};
@@ -106,9 +107,16 @@ async fn call_while_servers_die() -> Result<Vec<usize>, Box<dyn Error>> {
     Ok(counts)
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+fn main() -> ExitCode {
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 #[tokio::main(flavor = "current_thread")]
 #[expect(clippy::print_stdout, reason = "it prints its result")]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn run() -> Result<(), Box<dyn Error>> {
     let counts = call_while_servers_die().await?;
     println!("successes of 100 calls, with three, two and one server: {counts:?}");
     Ok(())

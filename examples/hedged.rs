@@ -5,6 +5,7 @@
 //! instead of its whole delay.
 
 use std::io::{self, Write as _};
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -84,8 +85,15 @@ async fn hedged(
     }
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+fn main() -> ExitCode {
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn run() -> Result<(), Box<dyn std::error::Error>> {
     let (client, replicas) = cluster().await?;
     run_story(&client, &replicas).await?;
     line(format_args!("hedged: ok"));

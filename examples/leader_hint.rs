@@ -6,6 +6,7 @@
 
 use std::fmt;
 use std::io::{self, Write as _};
+use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag::{ClusterExtension, Event, MetadataError, Node, NodeId, Snapshot, Watch, WeakNode};
@@ -92,9 +93,16 @@ fn leader_of(view: &Snapshot) -> NodeId {
     others.map(|member| member.id).chain([view.local().id]).min().expect("the local node is one")
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+fn main() -> ExitCode {
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 /// Runs three nodes in one process. They agree on a leader, it leaves, and the others agree again.
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn run() -> Result<(), Box<dyn std::error::Error>> {
     let mut nodes: Vec<(TokioNode, Leader)> = Vec::new();
     for id in 1..=3_u64 {
         let seeds: Vec<_> =

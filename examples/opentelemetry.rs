@@ -5,6 +5,7 @@
 //! and prints them. A real one would give the SDK an OTLP exporter.
 
 use std::error::Error;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag_tokio::{CallInfo, Code, Context, Interceptor, Node, Outgoing, Role, Status, service};
@@ -173,9 +174,16 @@ fn render(spans: &[SpanData]) -> String {
     spans.iter().filter(|span| span.name == "checkout").map(|root| below(root, spans, 0)).collect()
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+fn main() -> ExitCode {
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 #[tokio::main(flavor = "current_thread")]
 #[expect(clippy::print_stdout, reason = "it prints the trace")]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn run() -> Result<(), Box<dyn Error>> {
     print!("{}", render(&trace_an_order(add_tracing).await?));
     Ok(())
 }

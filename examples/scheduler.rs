@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -72,9 +73,16 @@ pub(crate) async fn start(
     Ok(())
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+fn main() -> ExitCode {
+    let Err(error) = run_cluster() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 #[tokio::main]
 #[expect(clippy::print_stdout, reason = "an example speaks to its user")]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn run_cluster() -> Result<(), Box<dyn Error>> {
     let mut nodes: Vec<chinwag_tokio::Node> = Vec::new();
     for id in 1..=3 {
         let seeds = nodes.iter().map(|node| node.local_addr().to_string());

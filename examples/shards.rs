@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use chinwag::{
@@ -25,9 +26,11 @@ use chinwag_tokio::Secret;
 use clap::Parser;
 use http_body_util::{BodyExt, Limited};
 use hyper::{Method, Request, StatusCode};
+use tracing_subscriber::filter::LevelFilter;
 
 const COPIES: usize = 2; // nodes that have a key
 const VALUE_LEN_MAX: usize = 1 << 20; // bytes
+const SETTINGS_LEN_MAX: usize = 1 << 20; // bytes
 
 /// One node of a cache that is spread over a cluster.
 #[derive(Parser)]
@@ -63,12 +66,31 @@ enum Seeds {
     Text(String),
 }
 
-fn settings(file: &str) -> Result<Settings, config::ConfigError> {
+fn settings(file: &str) -> Result<Settings, Box<dyn Error + Send + Sync>> {
+    let of_file = read_toml(file).map_err(|error| format!("cannot read {file}: {error}"))?;
     let variables = config::Environment::with_prefix("SHARDS").prefix_separator("_");
     // Variables stay text until a field asks for a number. `try_parsing` would turn a large id, or
     // the name `1.10`, into a float.
-    let sources = config::Config::builder().add_source(config::File::with_name(file));
-    sources.add_source(variables.separator("__")).build()?.try_deserialize()
+    let sources = config::Config::builder().add_source(of_file);
+    let settings = sources.add_source(variables.separator("__")).build()?.try_deserialize();
+    Ok(settings.map_err(|error| format!("in {file} or the variables SHARDS_*: {error}"))?)
+}
+
+/// Reads the TOML file `name`, whose ending `.toml` may be left out.
+fn read_toml(name: &str) -> Result<config::Config, Box<dyn Error>> {
+    let builder = config::Config::builder;
+    if let Ok(read) = builder().add_source(config::File::with_name(name)).build() {
+        return Ok(read);
+    }
+    // `config` reads only UTF-8. `text::read` also takes UTF-16, and drops invisible characters.
+    let with_ending = format!("{name}.toml");
+    let lacks_ending = !Path::new(name).is_file() && Path::new(&with_ending).is_file();
+    let path = if lacks_ending { &with_ending } else { name };
+    let text = chinwag::text::read(path, SETTINGS_LEN_MAX)?;
+    if text.contains('\0') {
+        return Err("it has zero bytes, as in UTF-32 or a mix with UTF-16; save it as UTF-8".into());
+    }
+    Ok(builder().add_source(config::File::from_str(&text, config::FileFormat::Toml)).build()?)
 }
 
 /// The reason why a node rejected a request.
@@ -272,10 +294,19 @@ fn refused(status: &Status) -> Answer {
     answer(code, status.to_string())
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+pub(crate) fn main() -> ExitCode {
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 /// Runs a node with the settings in the file that is the first argument, until it is asked to stop.
 #[tokio::main(flavor = "current_thread")]
 #[expect(clippy::print_stderr, reason = "ports can be the system's choice")]
-pub(crate) async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
+async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
+    let log = tracing_subscriber::fmt().with_writer(std::io::stderr).log_internal_errors(false);
+    log.with_max_level(LevelFilter::WARN).init();
     let Settings { id, id_from_host, listen, ip, mut http, secret, seeds, membership } =
         settings(&Args::parse().file)?;
     let id = if id_from_host { Identity::of_host()? } else { id.into() };

@@ -1,6 +1,7 @@
 //! The command line of `kv`.
 
 use std::ffi::OsString;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -27,6 +28,9 @@ pub(super) struct NodeArgs {
     /// Where the documents are kept; without it, in memory
     #[arg(long, value_name = "FILE")]
     pub(super) data: Option<PathBuf>,
+    /// Quorums assume at least this many replicas; with 1, a node that is alone is a quorum
+    #[arg(long, value_name = "N", default_value = "1")]
+    pub(super) replicas_at_least: NonZeroUsize,
 }
 
 /// Parses the command line. After an error or `--help`, returns the exit code.

@@ -246,7 +246,8 @@ impl Story<'_> {
         // Node 1 starts first, and the others join through it.
         let seeds: Vec<_> = self.nodes.first().map(Agent::addr).into_iter().collect();
         let file = self.files.path().join(format!("node-{id}")).display().to_string();
-        let more = ["--cluster", "kv", "--runtime", self.runtime.name(), "--data", &file];
+        let mut more = vec!["--cluster", "kv", "--runtime", self.runtime.name()];
+        more.extend(["--data", &file, "--replicas-at-least", "3"]);
         Ok(Agent::start(self.program, id, "127.0.0.1:0", &seeds, &more).await?)
     }
 

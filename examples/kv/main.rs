@@ -3,8 +3,11 @@
 //! and then restores them from a backup.
 //!
 //! ```text
-//! kv --id N --listen ADDR [--seed HOST:PORT]... [--data FILE] [..as an agent]
+//! kv --id N --listen ADDR [--seed HOST:PORT]... [--data FILE] [--replicas-at-least N]
+//!    [..as an agent]
 //! ```
+//!
+//! Set `--replicas-at-least` to the size of the cluster, or the first node is a quorum by itself.
 //!
 //! With `--data` the documents are kept in that file and survive a crash. Without it they are in
 //! memory. The program prints the agent's events, and an `opened` event with the number of
@@ -69,7 +72,11 @@ struct InitialContents {
     tombstones: u64,
 }
 
-async fn open(node: &Node, data: Option<PathBuf>) -> Result<(Store, InitialContents), String> {
+async fn open(
+    node: &Node,
+    data: Option<PathBuf>,
+    replicas_min: usize,
+) -> Result<(Store, InitialContents), String> {
     let (extension, held) = match data {
         Some(file) => {
             let cannot = |error: RedbError| format!("cannot open {}: {error}", file.display());
@@ -79,6 +86,7 @@ async fn open(node: &Node, data: Option<PathBuf>) -> Result<(Store, InitialConte
         }
         None => (StoreExtension::new(MemoryStorage::new()), InitialContents::default()),
     };
+    let extension = extension.replicas_at_least(replicas_min);
     let store = node.add_extension(extension).await.map_err(|error| error.to_string())?;
     Ok((store, held))
 }
@@ -105,7 +113,7 @@ pub(crate) fn main() -> ExitCode {
         Err(exit) => return exit,
     };
     agent::run(args.agent, start, async |node: &Node, output: &Output| {
-        let (store, held) = open(node, args.data).await?;
+        let (store, held) = open(node, args.data, args.replicas_at_least.get()).await?;
         output
             .event("opened", json!({ "documents": held.documents, "tombstones": held.tombstones }))
             .await;

@@ -31,26 +31,24 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         let _ = writeln!(io::stderr(), "usage: chinwag-store-writer FILE");
         return ExitCode::FAILURE;
     };
-    let wrote =
-        block_on(RedbStorage::open(path)).map_err(|error| error.to_string()).and_then(|storage| {
-            thread::scope(|scope| {
-                let lanes: Vec<_> = (0..LANES)
-                    .map(|lane| {
-                        scope.spawn({
-                            let storage = &storage;
-                            move || block_on(write(storage, lane))
-                        })
-                    })
-                    .collect();
-                lanes.into_iter().try_for_each(|lane| {
-                    lane.join().unwrap_or_else(|_| Err("a lane panicked".to_owned()))
-                })
-            })
-        });
-    if let Err(error) = wrote {
+    if let Err(error) = write_all_lanes(&path) {
         let _ = writeln!(io::stderr(), "chinwag-store-writer: {error}");
     }
     ExitCode::FAILURE
+}
+
+/// Writes to the file `path` with one thread for each lane.
+fn write_all_lanes(path: &Path) -> Result<(), String> {
+    let opened = block_on(RedbStorage::open(path));
+    let storage = &opened.map_err(|error| format!("cannot open {}: {error}", path.display()))?;
+    thread::scope(|scope| {
+        let spawn = |lane| scope.spawn(move || block_on(write(storage, lane)));
+        let threads = Vec::from_iter((0..LANES).map(spawn));
+        for thread in threads {
+            thread.join().map_err(|_| "a lane panicked")??;
+        }
+        Ok(())
+    })
 }
 
 async fn write(storage: &RedbStorage, lane: usize) -> Result<(), String> {

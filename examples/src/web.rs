@@ -44,7 +44,9 @@ pub async fn serve<F>(
 where
     F: Future<Output = Answer> + Send,
 {
-    let listener = TcpListener::bind(addr).await?;
+    let listener = TcpListener::bind(addr).await.map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot serve HTTP on {addr}: {error}"))
+    })?;
     let bound = listener.local_addr()?;
     let weak = node.downgrade();
     let other = Arc::new(other);

@@ -15,7 +15,8 @@
 //! On SIGTERM or ctrl-C the agent leaves the cluster gracefully and exits with 0. A second signal
 //! stops the wait for the leave. The agent keeps running when stdin closes. It behaves the same on
 //! every runtime, and only [`runtime`](crate::runtime) names them. It exits with 2 for a bad
-//! argument and with 1 if the node cannot start, after printing one line on stderr.
+//! argument and with 1 if the node cannot start, after printing one line on stderr. Warnings go to
+//! stderr too.
 //!
 //! # Lines with `--json`
 //!
@@ -82,6 +83,7 @@ use async_channel::Receiver;
 use chinwag::{Node, Runtime, Secret, StartError, Watch};
 use futures_lite::future::or;
 use serde_json::Value;
+use tracing_subscriber::filter::LevelFilter;
 
 use args::{Args, Generate};
 use commands::Ended;
@@ -123,6 +125,11 @@ pub fn run<M: AsyncFn(&str) -> Option<Value>>(
     start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started,
     begin: impl AsyncFnOnce(&Node, &Output) -> Result<M, String>,
 ) -> ExitCode {
+    // A demo kills its agents on purpose, and their warnings would clutter its output.
+    if !args.tethered {
+        let log = tracing_subscriber::fmt().with_writer(io::stderr).log_internal_errors(false);
+        let _may_have_a_subscriber = log.with_max_level(LevelFilter::WARN).try_init();
+    }
     match args.runtime.block_on(|runtime| live(args, runtime, start, begin)) {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(reason)) => failed(&reason),

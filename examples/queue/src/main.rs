@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag_openraft::RedbLog;
@@ -54,8 +55,15 @@ fn filter(typed: &str) -> Result<Targets, ParseError> {
     Ok(filter)
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+fn main() -> ExitCode {
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 #[tokio::main]
-async fn main() -> Result<(), Error> {
+async fn run() -> Result<(), Error> {
     let Settings { id, listen, seeds, secret_file, data, http, log } = Settings::parse();
     tracing_subscriber::registry().with(tracing_subscriber::fmt::layer()).with(log).init();
     #[cfg(unix)]

@@ -32,8 +32,6 @@ impl Backups {
         let mut path = std::path::absolute(file)?.into_os_string();
         path.push(format!(".backup.{}", cx.stamp()));
         kv.backup(&path).await.map_err(Status::from_error)?;
-        #[cfg(unix)]
-        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
         Ok(path.to_string_lossy().into_owned())
     }
 }

@@ -10,11 +10,14 @@ mod serve;
 use std::error::Error;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag_openraft::Replicated;
 use clap::Parser;
 use raft_kv::{Command, Kv};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
 
 use crate::backups::BackupsClient;
 use crate::client::Client;
@@ -92,9 +95,19 @@ enum Action {
     Scaling(measure::Scaling),
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+fn main() -> ExitCode {
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 #[tokio::main]
-async fn main() -> Result<()> {
+async fn run() -> Result<()> {
     let Args { shards, action } = Args::parse();
+    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let filter: Targets = "warn,openraft=error".parse()?;
+    tracing_subscriber::registry().with(lines).with(filter).init();
     let shards = shards.and_then(NonZeroU64::new);
     match action {
         Action::Serve(serve) => serve.run(shards).await?,

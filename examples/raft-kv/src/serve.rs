@@ -10,8 +10,6 @@ use chinwag_openraft::{LogFault, RedbLog, Replicated, Settings, StateMachine as 
 use chinwag_tokio::{Config, Node};
 use futures_util::future::join_all;
 use raft_kv::Kv;
-use tracing_subscriber::filter::Targets;
-use tracing_subscriber::prelude::*;
 
 use crate::backups::Backups;
 use crate::{CLUSTER, Result, SHARDS_KEY, VOTERS, old_file};
@@ -39,9 +37,9 @@ pub(crate) struct Serve {
 impl Serve {
     /// Serves until all replicas have failed. Each failure is logged when it happens.
     pub(crate) async fn run(self, shards: Option<NonZeroU64>) -> Result<()> {
-        let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
-        let filter: Targets = "error,chinwag::raft=warn".parse()?;
-        tracing_subscriber::registry().with(lines).with(filter).init();
+        // Logs and backups hold all keys, so they are private from the moment of their creation.
+        #[cfg(unix)]
+        rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
         let files = self.files(shards)?;
         let logs = join_all(files.values().cloned().map(open)).await;
 
@@ -124,7 +122,8 @@ async fn open(file: Option<PathBuf>) -> Result<RedbLog> {
     }
     match RedbLog::open(&path).await {
         Err(error) if matches!(error.fault, LogFault::NotALog) => {
-            old_file::convert(&path).await?;
+            let converted = old_file::convert(&path).await;
+            converted.map_err(|error| format!("cannot convert {}: {error}", path.display()))?;
             Ok(RedbLog::open(path).await?)
         }
         opened => Ok(opened?),

@@ -3,6 +3,6 @@
 #[path = "../../shards.rs"]
 mod shards;
 
-fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+fn main() -> std::process::ExitCode {
     shards::main()
 }

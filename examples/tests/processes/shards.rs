@@ -15,6 +15,8 @@ use chinwag_tests::child::KillOnDrop;
 
 use crate::examples::shards::{Cache, ShardError};
 
+const SETTINGS: &str = include_str!("../../shards.toml");
+
 fn value_of(key: u32) -> Vec<u8> {
     key.to_le_bytes().repeat(10)
 }
@@ -200,4 +202,43 @@ async fn variables_that_look_like_floats_keep_their_values() {
     let guest = chinwag_tokio::Guest::builder([process.node.clone()]).cluster("1.10");
     let guest = guest.connect().await.expect("the cluster has this name");
     assert_eq!(guest.members().members()[0].id.get(), id);
+}
+
+/// Starts `shards` with these bytes as its settings file, and returns its first line on stderr.
+fn first_line(settings: &[u8], variables: &[(&str, &str)]) -> String {
+    let folder = tempfile::tempdir().expect("a folder");
+    std::fs::write(folder.path().join("node.toml"), settings).expect("written");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_chinwag-shards"));
+    command.arg(folder.path().join("node")).env("SHARDS_SEEDS", "");
+    command.envs([("SHARDS_LISTEN", "127.0.0.1:0"), ("SHARDS_HTTP", "127.0.0.1:0")]);
+    command.envs(variables.iter().copied());
+    let mut child = KillOnDrop::spawn(command.stderr(Stdio::piped()));
+    let stderr = BufReader::new(child.0.stderr.take().expect("piped"));
+    stderr.lines().next().expect("a line").expect("text")
+}
+
+#[test]
+fn settings_in_utf_16_are_read() {
+    for start in ["", "\u{feff}", "#ü\n"] {
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            let text = format!("{start}{SETTINGS}");
+            let bytes = Vec::from_iter(text.encode_utf16().flat_map(order));
+            let line = first_line(&bytes, &[]);
+            assert!(line.starts_with("node 1 is at"), "{line}");
+            let line = first_line(&[b"# UTF-8\n", &bytes[..]].concat(), &[]);
+            assert!(line.contains("a mix with UTF-16"), "{line}");
+        }
+    }
+}
+
+#[test]
+fn mistyped_settings_are_named() {
+    for (variable, words) in [
+        (("SHARDS_MEMBERSHIP__CLUSTER", "shop "), "has white space"),
+        (("SHARDS_SEEDS", "\"127.0.0.1:1"), "stray quote"),
+        (("SHARDS_SEEDS", "127.0.0.1:1'"), "stray quote"),
+    ] {
+        let line = first_line(SETTINGS.as_bytes(), &[variable]);
+        assert!(line.contains(words), "{line}");
+    }
 }

@@ -12,6 +12,7 @@ mod process;
 mod replica;
 
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use clap::Parser;
 
@@ -42,8 +43,15 @@ struct Args {
     child: Option<replica::Child>,
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+fn main() -> ExitCode {
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 #[tokio::main]
-async fn main() -> Result<()> {
+async fn run() -> Result<()> {
     let args = Args::parse();
     if let Some(child) = args.child {
         return child.serve().await;
