@@ -2,23 +2,23 @@
 //! limits in the store, and a topic that clears the caches of those limits.
 #![forbid(unsafe_code)]
 
+mod cache;
 mod jobs;
 mod start;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::{Code, Consistency, Node, NodeRuntime, Status, WeakNode, service};
 use chinwag_leases::{Lease, Leases, Slots};
-use chinwag_openraft::{RedbLog, Replicated};
+use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
 use chinwag_store::{Keyspace, Storage, Store, StoreExtension};
 use futures_lite::future::{Boxed, or};
-use tokio::sync::Mutex;
 
+use crate::cache::LimitCache;
 use crate::jobs::{Command, Jobs};
-pub use crate::start::{NodeSettings, start};
+pub use crate::start::{Mode, NodeSettings, recover, start, start_with};
 
 /// Any error of the start.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -45,8 +45,7 @@ pub struct Queue {
     jobs: Replicated<Jobs>,
     slots: Slots,
     limits: Keyspace,
-    /// `None` once the subscription that clears the cache has ended, as it does in a leave.
-    cached_limits: Mutex<Option<BTreeMap<String, u64>>>,
+    cached_limits: LimitCache,
 }
 
 #[service(name = "queue")]
@@ -54,7 +53,8 @@ impl Queue {
     /// Adds a job. It runs at least once after this has returned.
     #[method(name = "submit", idempotent, needs = [RAFT, "store"])]
     pub async fn submit(&self, id: u64, tenant: String) -> Result<(), Status> {
-        let add = Command::Add(id, tenant.clone(), self.limit(tenant).await?);
+        let limit = self.limit(&tenant).await?;
+        let add = Command::Add(id, tenant, limit);
         let is_added = match self.jobs.write(add.clone()).await {
             // A write that was under way at a change of the leader has an unknown result.
             Err(status) if status.may_have_run() => self.jobs.write(add).await?,
@@ -93,31 +93,34 @@ impl Queue {
     /// # Errors
     /// An extension does not start, or the node leaves before it is ready.
     pub fn start(node: &Node, log: RedbLog, disk: impl Storage) -> Starting {
-        Self::start_boxed(node.clone(), log, StoreExtension::new(disk))
+        Self::start_boxed(node.clone(), log, StoreExtension::new(disk), Mode::Found)
     }
 
     /// Has no type parameter and hides its future, so that only this crate compiles openraft.
     #[inline(never)]
-    fn start_boxed(node: Node, log: RedbLog, store: StoreExtension) -> Starting {
+    fn start_boxed(node: Node, log: RedbLog, store: StoreExtension, mode: Mode) -> Starting {
         // The node must not be ready before every extension has added its own condition.
         node.condition("queue");
-        Box::pin(async move { Self::assemble(&node, log, store).await })
+        Box::pin(async move { Self::assemble(&node, log, store, mode).await })
     }
 
     async fn assemble(
         node: &Node,
         log: RedbLog,
         store: StoreExtension,
+        mode: Mode,
     ) -> Result<Arc<Self>, Error> {
-        let store = node.add_extension(store.replicas_at_least(3)).await?;
+        let raft = Settings::default().may_found(mode == Mode::Found);
+        let store = store.replicas_at_least(3).may_found(mode != Mode::Join);
+        let store = node.add_extension(store).await?;
         let leases = node.add_extension(Leases::voters(VOTERS)).await?;
         let queue = Arc::new(Self {
-            jobs: Replicated::start(node, VOTERS, log, Jobs::default()).await?,
+            jobs: Replicated::start_with(node, VOTERS, log, Jobs::default(), raft).await?,
             slots: leases.spread("jobs", SLOT_COUNT)?,
             registry: node.add_extension(RegistryExtension::new()).await?,
             topics: node.add_extension(TopicsExtension::new()).await?,
             limits: store.keyspace("limits")?,
-            cached_limits: Mutex::new(Some(BTreeMap::new())),
+            cached_limits: LimitCache::default(),
             store,
             leases,
         });
@@ -126,9 +129,10 @@ impl Queue {
         node.spawn(async move {
             // A gap may hide a change, so it clears the cache too.
             while changes.next().await.is_some() {
-                *own.cached_limits.lock().await = Some(BTreeMap::new());
+                own.cached_limits.clear();
             }
-            *own.cached_limits.lock().await = None;
+            // The subscription ends during a leave, while handlers still run.
+            own.cached_limits.disable();
         });
         node.spawn(queue.clone().compete(node.downgrade()));
         node.condition("queue").set_ready();
@@ -137,19 +141,13 @@ impl Queue {
         Ok(queue)
     }
 
-    async fn limit(&self, tenant: String) -> Result<u64, Status> {
-        // The lock is held during the read, so that a later clearing removes its result.
-        if let Some(cached) = &mut *self.cached_limits.lock().await {
-            if self.topics.missing_publishers().is_empty() {
-                if !cached.contains_key(&tenant) {
-                    cached.insert(tenant.clone(), self.stored_limit(&tenant).await?);
-                }
-                return Ok(cached[&tenant]);
-            }
-            // A missing publisher can change a limit unheard.
-            cached.clear();
+    async fn limit(&self, tenant: &str) -> Result<u64, Status> {
+        if !self.topics.missing_publishers().is_empty() {
+            // A missing publisher can change a limit without this node hearing of it.
+            self.cached_limits.clear();
+            return self.stored_limit(tenant).await;
         }
-        self.stored_limit(&tenant).await
+        self.cached_limits.get_or(tenant, self.stored_limit(tenant)).await
     }
 
     async fn stored_limit(&self, tenant: &str) -> Result<u64, Status> {

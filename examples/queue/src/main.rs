@@ -9,7 +9,8 @@ use chinwag_openraft::RedbLog;
 use chinwag_store::RedbStorage;
 use chinwag_tokio::{Node, OPENMETRICS_END, OPENMETRICS_TYPE, Secret};
 use clap::Parser;
-use queue::{Error, NodeSettings};
+use clap::builder::BoolishValueParser;
+use queue::{Error, Mode, NodeSettings};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal;
@@ -41,6 +42,13 @@ struct Settings {
     http: SocketAddr,
     #[arg(long, env = "QUEUE_LOG", default_value = LOG_DEFAULT, value_parser = filter)]
     log: Targets,
+    /// Never creates an empty queue. Give it to every node after the first deployment.
+    #[arg(long, env = "QUEUE_JOIN", value_parser = BoolishValueParser::new())]
+    join: bool,
+    /// Starts as the only voter, with the jobs of a backup or of a stopped node's file `jobs`. Stop
+    /// all nodes first, and give it to one node, once.
+    #[arg(long, value_name = "FILE")]
+    recover: Option<PathBuf>,
 }
 
 /// Parses a log filter. Quotes and spaces would become part of a target, and hide its lines.
@@ -64,19 +72,39 @@ fn main() -> ExitCode {
 
 #[tokio::main]
 async fn run() -> Result<(), Error> {
-    let Settings { id, listen, seeds, secret_file, data, http, log } = Settings::parse();
+    let Settings { id, listen, seeds, secret_file, data, http, log, join, recover } =
+        Settings::parse();
     tracing_subscriber::registry().with(tracing_subscriber::fmt::layer()).with(log).init();
     #[cfg(unix)]
     let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
     #[cfg(windows)]
     let mut terminate = signal::windows::ctrl_c()?;
-    std::fs::create_dir_all(&data)?;
-    let log = RedbLog::open(data.join("jobs")).await?;
-    let disk = RedbStorage::open(data.join("limits")).await?;
-    let listener = TcpListener::bind(http).await?;
     let secret = Secret::from_file(secret_file)?;
+    let listener = TcpListener::bind(http)
+        .await
+        .map_err(|error| format!("cannot serve HTTP on {http}: {error}"))?;
+    if data.is_file() {
+        return Err(format!("the data folder {} is a file, not a directory", data.display()).into());
+    }
+    std::fs::create_dir_all(&data)
+        .map_err(|error| format!("cannot create the data folder {}: {error}", data.display()))?;
+    let limits = data.join("limits");
+    let disk = RedbStorage::open(&limits)
+        .await
+        .map_err(|error| format!("cannot open {}: {error}", limits.display()))?;
+    let jobs = data.join("jobs");
+    let mode = match recover {
+        Some(from) => {
+            let recovered = queue::recover(&from, &jobs, id).await;
+            recovered.map_err(|error| format!("cannot recover {}: {error}", from.display()))?;
+            Mode::Recover
+        }
+        None if join => Mode::Join,
+        None => Mode::Found,
+    };
+    let log = RedbLog::open(jobs).await?;
     let settings = NodeSettings { id, listen, seeds, secret };
-    let (node, starting) = queue::start(settings, log, disk).await?;
+    let (node, starting) = queue::start_with(settings, log, disk, mode).await?;
     let serve = async {
         starting.await?;
         std::future::pending().await

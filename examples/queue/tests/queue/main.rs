@@ -1,6 +1,9 @@
 //! The job queue in the simulator, and as three processes.
 
+#[path = "../../src/cache.rs"]
+mod cache;
 mod outages;
 #[cfg(unix)]
 mod processes;
 mod simulated;
+mod slow_reads;

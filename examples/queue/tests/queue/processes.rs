@@ -1,4 +1,4 @@
-//! Rollouts of three processes under load.
+//! Rollouts of three processes under load, and starts that fail.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -147,5 +147,26 @@ async fn a_rollout_fails_no_call_and_loses_no_job() {
     match std::env::var("QUEUE_ROLLOUTS") {
         Ok(count) => assert_eq!(roll_out(count.parse().expect("a number")).await, [""; 0]),
         Err(_) => _ = roll_out(1).await,
+    }
+}
+
+#[test]
+fn a_failed_start_names_the_path_and_the_cause() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let folder = folder.path();
+    Secret::generate().expect("a secret").write_new(folder.join("secret")).expect("written");
+    fs::write(folder.join("jobs"), "").expect("written");
+    for (args, words) in [
+        ("--data secret", "secret is a file"),
+        ("--data secret/1", "secret/1: Not a directory"),
+        ("--data new --recover secret", "secret is neither a Raft log nor a backup"),
+        ("--data . --recover backup", "./jobs exists"),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_queue"));
+        command.args(["--id", "1", "--seeds", "", "--secret-file", "secret"]);
+        command.args(["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+        let output = command.args(args.split(' ')).current_dir(folder).output().expect("it runs");
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(1) && error.contains(words), "{error}");
     }
 }

@@ -1,6 +1,7 @@
 //! An outage of five processes of `queue`, as the tool, its page and Prometheus see it. The nodes
 //! 1 to 3 vote for Raft and the leases, and all five for the store.
 
+mod lost_disks;
 mod processes;
 mod prometheus;
 

@@ -52,8 +52,15 @@ impl Queues {
     }
 
     pub(super) fn start(&mut self, id: usize) {
+        self.start_with(id, &[]);
+    }
+
+    /// Starts node `id` with further arguments, in which paths are relative to `folder`.
+    pub(super) fn start_with(&mut self, id: usize, args: &[&str]) {
         let (mut command, [node, http]) = (Command::new(&self.program), self.addrs[id - 1]);
         command
+            .args(args)
+            .current_dir(&self.folder)
             .env("QUEUE_ID", id.to_string())
             .env("QUEUE_LISTEN", node.to_string())
             .env("QUEUE_HTTP", http.to_string())

@@ -1,0 +1,110 @@
+//! The cache of limits while a read from the store is slow.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use chinwag::{Bytes, Node, NodeRuntime};
+use chinwag_openraft::RedbLog;
+use chinwag_sim::{check, millis, secs};
+use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Version};
+use futures_util::future::join;
+use queue::Queue;
+
+use crate::cache::LimitCache;
+
+#[test]
+#[ignore = "slow"]
+fn a_slow_read_delays_no_other_tenant() {
+    check(0..1, |world| async move {
+        let is_slow = Arc::new(AtomicBool::new(false));
+        let shared = is_slow.clone();
+        let boot = move |node: Node| {
+            let storage = SlowReads {
+                inner: MemoryStorage::new(),
+                runtime: node.runtime(),
+                is_slow: shared.clone(),
+            };
+            Queue::start(&node, RedbLog::in_memory(), storage)
+        };
+        let (_nodes, queues) = world.cluster_of(3, boot).await;
+        let queue = queues.get(0).expect("it runs");
+        queue.set_limit("slow".into(), 10).await.expect("it is set");
+        world.run_for(secs(3)).await;
+
+        is_slow.store(true, Ordering::SeqCst);
+        let meanwhile = async {
+            world.run_for(millis(500)).await;
+            is_slow.store(false, Ordering::SeqCst);
+            let began = world.now();
+            queue.submit(2, "other".into()).await.expect("the default limit has room");
+            let took = world.now() - began;
+            assert!(took < secs(1), "another tenant has waited {took:?}");
+        };
+        let began = world.now();
+        let (submitted, ()) = join(queue.submit(1, "slow".into()), meanwhile).await;
+        submitted.expect("the limit has room");
+        assert!(world.now() - began >= secs(3), "the read was slow");
+    });
+}
+
+#[tokio::test]
+async fn a_limit_that_changes_during_its_read_is_not_cached() {
+    let cache = LimitCache::default();
+    let outdated = async {
+        cache.clear();
+        Ok(1)
+    };
+    assert_eq!(cache.get_or("acme", outdated).await.expect("read"), 1);
+    let get = async |stored| cache.get_or("acme", async { Ok(stored) }).await.expect("read");
+    assert_eq!(get(2).await, 2, "the outdated limit is not cached");
+    assert_eq!(get(3).await, 2, "an undisturbed read is cached");
+    cache.disable();
+    assert_eq!(get(4).await, 4);
+    assert_eq!(get(5).await, 5);
+}
+
+/// A storage that delays the result of each read that begins while `is_slow` is set.
+struct SlowReads {
+    inner: MemoryStorage,
+    runtime: NodeRuntime,
+    is_slow: Arc<AtomicBool>,
+}
+
+type Result<T> = std::result::Result<T, Infallible>;
+
+impl Storage for SlowReads {
+    type Error = Infallible;
+
+    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>> {
+        let found = self.inner.get(keyspace, keys).await;
+        if self.is_slow.load(Ordering::SeqCst) {
+            self.runtime.sleep(secs(3)).await;
+        }
+        found
+    }
+
+    async fn keyspaces(&self) -> Result<Vec<String>> {
+        self.inner.keyspaces().await
+    }
+
+    async fn scan(&self, keyspace: &str, after: Option<&Key>, max: usize) -> Result<Vec<Entry>> {
+        self.inner.scan(keyspace, after, max).await
+    }
+
+    async fn merge(&self, keyspace: &str, documents: Vec<(Key, Document)>) -> Result<()> {
+        self.inner.merge(keyspace, documents).await
+    }
+
+    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<()> {
+        self.inner.purge(keyspace, entries).await
+    }
+
+    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>> {
+        self.inner.load_mark(name).await
+    }
+
+    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<()> {
+        self.inner.save_mark(name, mark).await
+    }
+}
