@@ -5,6 +5,7 @@
 //! instead of its whole delay.
 
 use std::io::{self, Write as _};
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -84,8 +85,15 @@ async fn hedged(
     }
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+fn main() -> ExitCode {
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn run() -> Result<(), Box<dyn std::error::Error>> {
     let (client, replicas) = cluster().await?;
     run_story(&client, &replicas).await?;
     line(format_args!("hedged: ok"));
@@ -106,7 +114,8 @@ async fn run_story(
     let ids: Vec<NodeId> = replicas.iter().map(|(node, _)| node.id()).collect();
 
     let plain = measure(client, |key| {
-        let (client, replica) = (client.clone(), ids[place(key, ids.len())]);
+        let client = client.clone();
+        let replica = ids[place(key, ids.len())];
         async move {
             client.client::<Replica>(replica).call(&Lookup { key }).await.map(|v| v.to_native())
         }
@@ -124,7 +133,8 @@ async fn run_story(
     line(format_args!("{:>8}  waits {patience:?} before it asks a second replica", "hedged"));
 
     let hedged = measure(client, |key| {
-        let (client, mut ids) = (client.clone(), ids.clone());
+        let client = client.clone();
+        let mut ids = ids.clone();
         let first = place(key, ids.len());
         ids.rotate_left(first);
         async move { hedged(&client, &ids, patience, &Lookup { key }).await }

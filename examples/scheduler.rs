@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -55,7 +56,8 @@ pub(crate) async fn start(
     report: impl Fn(&str, u64) + Send + Sync + 'static,
 ) -> Result<(), Box<dyn Error>> {
     let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
-    let (leader, jobs) = (leases.leader("scheduler")?, leases.spread("jobs", 16)?);
+    let leader = leases.leader("scheduler")?;
+    let jobs = leases.spread("jobs", 16)?;
     let worker = Arc::new(Worker { slots: jobs.clone(), runs: Mutex::default() });
     node.add_service(worker.clone())?;
     node.spawn(async move {
@@ -71,9 +73,16 @@ pub(crate) async fn start(
     Ok(())
 }
 
+#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+fn main() -> ExitCode {
+    let Err(error) = run_cluster() else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
 #[tokio::main]
 #[expect(clippy::print_stdout, reason = "an example speaks to its user")]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn run_cluster() -> Result<(), Box<dyn Error>> {
     let mut nodes: Vec<chinwag_tokio::Node> = Vec::new();
     for id in 1..=3 {
         let seeds = nodes.iter().map(|node| node.local_addr().to_string());

@@ -246,7 +246,8 @@ impl Story<'_> {
         // Node 1 starts first, and the others join through it.
         let seeds: Vec<_> = self.nodes.first().map(Agent::addr).into_iter().collect();
         let file = self.files.path().join(format!("node-{id}")).display().to_string();
-        let more = ["--cluster", "kv", "--runtime", self.runtime.name(), "--data", &file];
+        let mut more = vec!["--cluster", "kv", "--runtime", self.runtime.name()];
+        more.extend(["--data", &file, "--replicas-at-least", "3"]);
         Ok(Agent::start(self.program, id, "127.0.0.1:0", &seeds, &more).await?)
     }
 
@@ -270,7 +271,8 @@ impl Story<'_> {
                 contents.push(self.ask(id, "contents").await?);
             }
             if contents.windows(2).all(|pair| pair[0]["digest"] == pair[1]["digest"]) {
-                let (documents, digest) = (&contents[0]["documents"], &contents[0]["digest"]);
+                let documents = &contents[0]["documents"];
+                let digest = &contents[0]["digest"];
                 let digest = digest.as_str().unwrap_or_default();
                 let after = begun.elapsed().as_secs_f64();
                 self.say(

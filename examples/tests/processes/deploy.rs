@@ -114,7 +114,8 @@ fn a_node_of_the_deployment_is_named_after_its_host() {
 fn run_pod(file: &str, kind: &str) -> (Value, Value, String) {
     let documents: Vec<Value> = serde_saphyr::from_multiple(&read(file)).expect("YAML");
     let of_kind = |kind: &str| documents.iter().find(|of| of["kind"] == kind).expect("it is there");
-    let (service, set) = (of_kind("Service"), of_kind(kind));
+    let service = of_kind("Service");
+    let set = of_kind(kind);
     let container = &set["spec"]["template"]["spec"]["containers"][0];
     let settings = container["env"].as_array().expect("settings");
     let settings = settings.iter().map(|of| {
@@ -123,7 +124,7 @@ fn run_pod(file: &str, kind: &str) -> (Value, Value, String) {
     });
     let said = run(settings);
     assert_eq!(container["imagePullPolicy"], "IfNotPresent", "the image is in no registry");
-    // Seeds are the headless service, under the port that the nodes listen on.
+    // The seed must be the DNS name of the headless service, with the port of the nodes.
     let port = &service["spec"]["ports"][0]["port"];
     let seeds = format!("{}:{port}", text(&service["metadata"]["name"]));
     let given = container["env"].as_array().expect("settings");
@@ -134,7 +135,7 @@ fn run_pod(file: &str, kind: &str) -> (Value, Value, String) {
     assert_eq!(service["spec"]["publishNotReadyAddresses"], true);
     let volume = &set["spec"]["template"]["spec"]["volumes"][0]["secret"];
     assert_eq!(volume["defaultMode"], 0o440, "by default everybody can read it");
-    // Otherwise Kubernetes sets variables with the program's own prefix, such as SHARDS_PORT.
+    // Service links would add variables such as SHARDS_PORT, which `shards` takes for settings.
     assert_eq!(set["spec"]["template"]["spec"]["enableServiceLinks"], false);
     (service.clone(), set.clone(), said)
 }

@@ -16,11 +16,13 @@ const KILLS: u64 = 3;
 async fn deaths(count: u64) -> Vec<Duration> {
     let kills = setting("KILLS").unwrap_or(KILLS);
     let mut cluster = Cluster::of(count).await;
-    let (mut took, mut by_silence) = (Vec::new(), 0);
+    let mut took = Vec::new();
+    let mut by_silence = 0;
     for nth in 0..kills {
         let last = cluster.last_mut().expect("there are some");
         within("its observers connect", until_observed(last, count)).await;
-        let (id, epoch) = (count + nth, last.epoch());
+        let id = count + nth;
+        let epoch = last.epoch();
         let killed = Instant::now();
         cluster.kill(&[id]).await;
         let mut is_refused = true;
@@ -34,14 +36,16 @@ async fn deaths(count: u64) -> Vec<Duration> {
         cluster.start(id + 1, crate::common::ANY_PORT, &seed).await;
         cluster.converges().await;
     }
-    // An observer that gets no CPU time for a while drops its evidence (§4.15.6).
+    // Allow some deaths by timeout: a node that was starved of CPU time discards the refused
+    // connections that it has seen (§4.15.6).
     assert!(2 * by_silence < kills, "{by_silence} of {kills} deaths are not by refusal");
     took.sort_unstable();
     took
 }
 
-/// Waits until `agent`, one of `count`, has connections for its observers. They also need a
-/// datagram from it (§4.15.2). No counter shows that, so its own probes measure the wait.
+/// Waits until the observers of `agent`, the members that watch for its crash, can detect one. Each
+/// needs a connection and a datagram from it (§4.15.2). No counter shows the datagrams, so this
+/// waits until `agent` has sent a few probes. The cluster has `count` members.
 async fn until_observed(agent: &mut Agent, count: u64) -> std::io::Result<()> {
     let observers = (count - 1).min(2);
     // Beyond 16 members, an observer delays its first ping by two probe intervals.

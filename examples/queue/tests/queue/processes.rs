@@ -1,4 +1,4 @@
-//! Rollouts of three processes under load.
+//! Rollouts of three processes under load, and starts that fail.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -29,7 +29,8 @@ struct Process {
 impl Process {
     fn start(id: usize, addrs: &[SocketAddr], folder: &Path) -> Self {
         let seeds = Vec::from_iter(addrs[..3].iter().map(ToString::to_string)).join(",");
-        let (mut command, http) = (Command::new(env!("CARGO_BIN_EXE_queue")), addrs[id + 2]);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_queue"));
+        let http = addrs[id + 2];
         command
             .env("QUEUE_ID", id.to_string())
             .env("QUEUE_LISTEN", addrs[id - 1].to_string())
@@ -43,7 +44,8 @@ impl Process {
     }
 
     fn get(&self, path: &str) -> std::io::Result<String> {
-        let (mut stream, mut answer) = (TcpStream::connect(self.http)?, String::new());
+        let mut stream = TcpStream::connect(self.http)?;
+        let mut answer = String::new();
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
         stream.read_to_string(&mut answer).map(|_| answer)
@@ -77,7 +79,8 @@ async fn until(mut is_so: impl AsyncFnMut() -> bool) -> bool {
 
 /// Submits jobs and changes limits until `is_over`. Returns the ids of the jobs.
 async fn make_calls(guest: &Guest, caller: u64, is_over: &AtomicBool) -> Vec<u64> {
-    let (queue, mut ids) = (QueueClient(guest.balanced().timeout(PATIENCE)), Vec::new());
+    let queue = QueueClient(guest.balanced().timeout(PATIENCE));
+    let mut ids = Vec::new();
     for id in (caller..).step_by(CALLERS.into()) {
         if is_over.load(Ordering::SeqCst) {
             break;
@@ -95,10 +98,11 @@ async fn make_calls(guest: &Guest, caller: u64, is_over: &AtomicBool) -> Vec<u64
 
 /// Restarts each process `rollouts` times under load. Returns the warnings that they have logged.
 async fn roll_out(rollouts: usize) -> Vec<String> {
-    let (folder, secret) = (tempfile::tempdir().expect("a folder"), Secret::generate());
-    let (folder, secret) = (folder.path(), secret.expect("a secret"));
+    let folder = tempfile::tempdir().expect("a folder");
+    let folder = folder.path();
+    let secret = Secret::generate().expect("a secret");
     secret.write_new(folder.join("secret")).expect("written");
-    // Linux gives other sockets the address 127.0.0.1, so none takes a port during a restart.
+    // Outgoing sockets use 127.0.0.1, so on 127.0.0.2 they cannot take a restarting node's port.
     let ip = if cfg!(target_os = "linux") { "127.0.0.2" } else { "127.0.0.1" };
     let free = [(); 6].map(|()| TcpListener::bind((ip, 0)).expect("a port"));
     let addrs = free.map(|listener| listener.local_addr().expect("bound"));
@@ -106,7 +110,7 @@ async fn roll_out(rollouts: usize) -> Vec<String> {
     join_all(processes.iter().map(Process::ready)).await;
     let read_log = |id| fs::read_to_string(folder.join(format!("{id}.log"))).expect("a log");
     assert!(read_log(1).contains("node starts"), "there is a log");
-    // A node that starts before its seeds warns of them, which is no part of a rollout.
+    // Ignore the logs so far, in which the first node warns that its seeds are not up yet.
     let start_lens = [1, 2, 3].map(|id| (id, read_log(id).len()));
 
     let guest = Guest::builder(addrs[..3].iter().map(ToString::to_string)).cluster("queue");
@@ -134,8 +138,8 @@ async fn roll_out(rollouts: usize) -> Vec<String> {
     at_level(" WARN ").collect()
 }
 
-/// Nodes rightly warn of a busy host, so this allows warnings. On an idle host, `QUEUE_ROLLOUTS=10`
-/// makes ten rollouts, and allows none.
+/// Warnings are allowed, because a busy host causes some. On an idle host, set `QUEUE_ROLLOUTS=10`
+/// to run ten rollouts and fail at any warning.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "slow"]
 #[expect(clippy::disallowed_methods, reason = "the variable only makes the test stricter")]
@@ -143,5 +147,26 @@ async fn a_rollout_fails_no_call_and_loses_no_job() {
     match std::env::var("QUEUE_ROLLOUTS") {
         Ok(count) => assert_eq!(roll_out(count.parse().expect("a number")).await, [""; 0]),
         Err(_) => _ = roll_out(1).await,
+    }
+}
+
+#[test]
+fn a_failed_start_names_the_path_and_the_cause() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let folder = folder.path();
+    Secret::generate().expect("a secret").write_new(folder.join("secret")).expect("written");
+    fs::write(folder.join("jobs"), "").expect("written");
+    for (args, words) in [
+        ("--data secret", "secret is a file"),
+        ("--data secret/1", "secret/1: Not a directory"),
+        ("--data new --recover secret", "secret is neither a Raft log nor a backup"),
+        ("--data . --recover backup", "./jobs exists"),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_queue"));
+        command.args(["--id", "1", "--seeds", "", "--secret-file", "secret"]);
+        command.args(["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+        let output = command.args(args.split(' ')).current_dir(folder).output().expect("it runs");
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(1) && error.contains(words), "{error}");
     }
 }

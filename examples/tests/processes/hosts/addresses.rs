@@ -8,7 +8,7 @@ use super::stories::all_reach_all;
 use super::{Network, PORT, addr, listen};
 use crate::common::{Cluster, ask, program, within};
 
-/// Longer than the longest suspicion among four at the `local` preset.
+/// Long enough for four agents with the preset `local` to declare a silent member dead.
 const LONG: Duration = Duration::from_secs(10);
 
 /// Starts an agent on each host. Each listens at `listens` and advertises its host's address.
@@ -16,7 +16,8 @@ async fn advertising(network: &Network, listens: &str) -> Cluster {
     let mut cluster = Cluster::empty();
     for (place, at) in (1..).take(network.hosts.len()).enumerate() {
         let program = program().started_by("nsenter", &[&network.entry(place)]);
-        let (advertised, seeds) = (listen(at), [listen(1), listen(2)]);
+        let advertised = listen(at);
+        let seeds = [listen(1), listen(2)];
         let seeds: Vec<&str> = seeds.iter().map(String::as_str).collect();
         let more = ["--advertise", &advertised, "--cluster", "hosts"];
         cluster.start_as(&program, at.into(), listens, &seeds, &more).await;
@@ -54,13 +55,17 @@ async fn a_socket_for_both_versions_is_as_good_as_one() {
 #[ignore = "slow"]
 async fn nodes_on_all_interfaces_find_their_own_addresses() {
     let Some(network) = Network::of(3) else { return };
-    let (mut cluster, seed, named) = (Cluster::empty(), listen(1), ["--cluster", "hosts"]);
-    // Only its route to the seed tells the second host which address to take.
+    let mut cluster = Cluster::empty();
+    let seed = listen(1);
+    let named = ["--cluster", "hosts"];
+    // The second host gets two addresses. Its agent must advertise the one that it uses to reach
+    // the seed.
     network.add_address(1, 102).expect("it has both");
     for (id, any, seeds) in
         [(1, "0.0.0.0", &[][..]), (2, "0.0.0.0", &[&*seed]), (3, "[::]", &[&*seed])]
     {
-        let (program, listens) = (network.program(cluster.len()), format!("{any}:{PORT}"));
+        let program = network.program(cluster.len());
+        let listens = format!("{any}:{PORT}");
         cluster.start_as(&program, id, &listens, seeds, &named).await;
     }
     cluster.converges().await;
@@ -95,7 +100,7 @@ async fn hosts_may_send_from_a_second_address() {
     network.wire.set_between(&[3, 103], &[2, 102], super::wire::Line::default());
     cluster.converges().await;
     cluster.calms_down().await;
-    // The connection between the two may still be waiting for a TCP retransmission.
+    // Allow retries, because TCP may still be backing off on the link that was cut.
     all_reach_all(&mut cluster).await;
     is_sound(cluster).await;
 }
@@ -180,7 +185,6 @@ async fn islands_that_names_have_made_become_one() {
     }
     let began = tokio::time::Instant::now();
     all.converges().await;
-    // This shows with `--nocapture`. `tests/stories/membership/seeds.rs` tests the bound in
-    // simulated time.
+    // The time is only printed. `tests/stories/membership/seeds.rs` checks it in the simulator.
     println!("the islands became one after {:?}", began.elapsed());
 }

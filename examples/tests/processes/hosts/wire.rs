@@ -47,7 +47,7 @@ pub(crate) struct Wire(Arc<Mutex<Switch>>);
 struct Switch {
     ends: BTreeMap<u8, Arc<AsyncDevice>>,
     lines: BTreeMap<(u8, u8), Line>,
-    /// Inner and outer addresses of translated hosts.
+    /// The external address of each host behind a NAT, by its internal address.
     translated: BTreeMap<u8, u8>,
     counts: Counts,
     /// The packets captured since [`Wire::listen`].
@@ -163,7 +163,10 @@ impl Switch {
         } else if let Some(&outer) = self.translated.get(&packet[15]) {
             readdress(packet, 15, outer);
         }
-        let (is_tcp, is_udp, from, to) = (packet[9] == 6, packet[9] == 17, packet[15], packet[19]);
+        let is_tcp = packet[9] == 6;
+        let is_udp = packet[9] == 17;
+        let from = packet[15];
+        let to = packet[19];
         let end = self.ends.get(&to).cloned();
         let line = self.lines.get(&(from, to)).copied().unwrap_or_default();
         let is_lost = line.is_cut
@@ -181,10 +184,14 @@ impl Switch {
         }
         let jitter = u64::try_from(line.jitter.as_nanos()).expect("not that long");
         let more = if jitter == 0 { 0 } else { self.rng.below_u64(jitter) };
-        end.filter(|_| !is_lost).map(|end| (end, line.delay + Duration::from_nanos(more)))
+        if is_lost {
+            return None;
+        }
+        Some((end?, line.delay + Duration::from_nanos(more)))
     }
 
-    /// Returns whether a TCP packet is of a forgotten connection. Its IPv4 header has no options.
+    /// Returns whether a TCP packet's connection was opened before [`Wire::forget_connections`].
+    /// The packet's IPv4 header must have no options.
     fn is_forgotten(&mut self, packet: &[u8]) -> bool {
         const SYN: u8 = 0x02;
         const ACK: u8 = 0x10;
