@@ -20,6 +20,7 @@ mod progress;
 mod reconnect;
 mod sick_members;
 mod worker;
+mod zeros;
 
 use std::time::Duration;
 

@@ -72,11 +72,14 @@ fn empty_variables() -> Vec<(String, String)> {
     described.collect()
 }
 
-/// Parses a duration, and warns if it is in months.
+/// Parses a timeout, and warns if it is in months or zero.
 pub(crate) fn duration(typed: &str) -> Result<Duration, humantime::DurationError> {
     let time = humantime::parse_duration(typed)?;
     if let Some(warning) = text::month_warning(typed, time) {
         output::warn(&warning);
+    }
+    if time.is_zero() {
+        output::warn("a timeout of zero does not turn it off: requests time out at once");
     }
     Ok(time)
 }

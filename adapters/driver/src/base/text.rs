@@ -54,7 +54,8 @@ fn decode(bytes: &[u8]) -> String {
 /// Collects `chars` without invisible characters, with LF line endings, and with non-breaking
 /// spaces as plain ones. `len` is the capacity to allocate.
 fn tidy(chars: impl Iterator<Item = char>, len: usize) -> String {
-    let (mut text, mut follows_return) = (String::with_capacity(len), false);
+    let mut text = String::with_capacity(len);
+    let mut follows_return = false;
     for char in chars.filter(|char| !is_invisible(*char)) {
         match char {
             '\n' if follows_return => {}
@@ -130,6 +131,19 @@ pub fn month_warning(setting: &str, time: Duration) -> Option<String> {
         let days = seconds / 86_400;
         format!("`{setting}` is {days} days: `M` means months, and `m` means minutes")
     })
+}
+
+/// Returns a warning for each setting that is zero. An entry has the setting's name, whether it is
+/// zero, and the effect of a zero.
+#[doc(hidden)]
+pub fn zero_warnings(settings: &[(&str, bool, &str)]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for &(name, is_zero, effect) in settings {
+        if is_zero {
+            warnings.push(format!("`{name}` is zero, which does not turn it off: {effect}"));
+        }
+    }
+    warnings
 }
 
 /// Atomically replaces the file at `path` with one that contains `text`. On Unix the new file has

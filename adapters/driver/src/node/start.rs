@@ -58,6 +58,7 @@ impl<R> Builder<R> {
             self.config.cluster = cluster;
         }
         super::typos::warn_of(&self.config, &self.rpc);
+        super::typos::warn_of_zeros(&self);
         let mut metadata = self.metadata.map_err(StartError::Metadata)?;
         let now = runtime.now();
         let seed = runtime.seed();

@@ -2,9 +2,24 @@
 
 use chinwag_core::{membership, rpc};
 
-use crate::base::text::{cluster_warning, month_warning};
+use crate::base::text::{cluster_warning, month_warning, zero_warnings};
+use crate::node::builder::Builder;
 
-/// Logs a warning for each such setting.
+/// Logs a warning for each of the builder's own limits that is zero. The two `Config`s refuse their
+/// harmful zeros.
+pub(super) fn warn_of_zeros<R>(builder: &Builder<R>) {
+    let settings = [
+        ("connections_max", builder.connections_max == 0, "the node refuses every connection"),
+        ("call_timeout", builder.call_timeout.is_zero(), "calls time out at once by default"),
+        ("held_max", builder.held_max == 0, "the node has no memory for large requests"),
+        ("drift_max", builder.drift_max.is_zero(), "timestamps from any clock ahead are refused"),
+    ];
+    for warning in zero_warnings(&settings) {
+        tracing::warn!(target: "chinwag::node", local = %builder.id, "{warning}");
+    }
+}
+
+/// Logs a warning for stray characters in the cluster's name, and for each duration in months.
 pub(super) fn warn_of(membership: &membership::Config, rpc: &rpc::Config) {
     macro_rules! months {
         ($config:ident: $($field:ident)*) => {

@@ -51,6 +51,17 @@ impl RegistryExtension {
     pub const fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
+
+    /// Logs a warning for each setting that is zero, and so probably a mistake.
+    fn warn_of_zeros(&self, node: &Node) {
+        let settings = [
+            ("member_len_max", self.member_len_max == 0, "the registry accepts no entry"),
+            ("timeout", self.timeout.is_zero(), "the registry's `ready` and `flush` cannot wait"),
+        ];
+        for warning in chinwag::text::zero_warnings(&settings) {
+            tracing::warn!(target: "chinwag::share", local = %node.id(), "{warning}");
+        }
+    }
 }
 
 impl Default for RegistryExtension {
@@ -64,6 +75,7 @@ impl ClusterExtension for RegistryExtension {
     type Error = InitError;
 
     async fn init(self, node: &Node) -> Result<Registry, InitError> {
+        self.warn_of_zeros(node);
         let gauges = Gauges {
             entries: node.gauge("chinwag_registry_entries", "Entries of all members.")?,
             stale: node.gauge("chinwag_registry_stale_members", "Members that cannot be read.")?,

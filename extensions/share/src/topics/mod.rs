@@ -81,6 +81,19 @@ impl TopicsExtension {
     pub const fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
+
+    /// Logs a warning for each setting that is zero, and so probably a mistake.
+    fn warn_of_zeros(&self, node: &Node) {
+        let settings = [
+            ("queue_len_max", self.queue_len_max == 0, "subscriptions lose messages in bursts"),
+            ("lag_len_max", self.lag_len_max == 0, "`publish_now` loses messages in bursts"),
+            ("stall_timeout", self.stall_timeout.is_zero(), "slow members lose messages"),
+            ("timeout", self.timeout.is_zero(), "`Topics::ready` cannot wait"),
+        ];
+        for warning in chinwag::text::zero_warnings(&settings) {
+            tracing::warn!(target: "chinwag::share", local = %node.id(), "{warning}");
+        }
+    }
 }
 
 impl Default for TopicsExtension {
@@ -94,6 +107,7 @@ impl ClusterExtension for TopicsExtension {
     type Error = InitError;
 
     async fn init(self, node: &Node) -> Result<Topics, InitError> {
+        self.warn_of_zeros(node);
         let published = node.counter("chinwag_topics_published_total", "Messages published.")?;
         let gaps = node.counter("chinwag_topics_gaps_total", "Gaps given to subscriptions.")?;
         let broken =

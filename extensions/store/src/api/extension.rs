@@ -118,6 +118,20 @@ impl StoreExtension {
         self.config.may_found = may_found;
         self
     }
+
+    /// Logs a warning for each setting that is zero, and so probably a mistake.
+    fn warn_of_zeros(&self, node: &Node) {
+        let config = &self.config;
+        let settings = [
+            ("timeout", config.timeout.is_zero(), "reads and writes time out at once"),
+            ("exchange_interval", config.exchange_interval.is_zero(), "exchanges never pause"),
+            ("purge_interval", config.purge_interval.is_zero(), "purges never pause"),
+            ("forget_after", config.forget_after.is_zero(), "absent replicas are forgotten"),
+        ];
+        for warning in chinwag::text::zero_warnings(&settings) {
+            tracing::warn!(target: "chinwag::store", local = %node.id(), "{warning}");
+        }
+    }
 }
 
 impl ClusterExtension for StoreExtension {
@@ -125,6 +139,7 @@ impl ClusterExtension for StoreExtension {
     type Error = OpenError;
 
     async fn init(self, node: &Node) -> Result<Store, OpenError> {
+        self.warn_of_zeros(node);
         let Self { storage, config } = self;
         let replica = Arc::new(Replica::open(node, storage, config).await?);
         let (spread, wakeups) = Spread::new(config.timeout);

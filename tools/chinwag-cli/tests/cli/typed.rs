@@ -23,6 +23,7 @@ async fn a_mistyped_value_is_named_and_a_secret_is_never_printed() {
         (tool(&["keys", "remove", &secret]), "'(hidden)' for '<KEY>'"),
         (with("CHINWAG_CLUSTER", "shop\r", &[]), "\"shop\\r\" has white space"),
         (with("CHINWAG_SECRET_FILE", "none", &["--timeout", "1M"]), "`M` means months"),
+        (with("CHINWAG_SECRET_FILE", "none", &["--timeout", "0s"]), "a timeout of zero"),
     ] {
         let (out, err) = texts(&ended(command).await);
         let said = out + &err;
