@@ -110,6 +110,48 @@ fn a_balanced_client_can_include_its_own_node() {
 }
 
 #[test]
+fn a_balanced_client_omits_its_own_node_after_a_leave_or_an_eviction() {
+    for is_evicted in [false, true] {
+        check(0..1, |world| async move {
+            let nodes = desks(&world).await;
+            let all = nodes[0].balanced().including_local();
+            let clients = [all.clone().among(&nodes[0].group(|_| true)), all].map(DeskClient);
+            if is_evicted {
+                nodes[1].evict(1).expect("it is a member");
+                world.run_for(secs(1)).await;
+            } else {
+                nodes[0].leave().await.expect("it is acknowledged");
+            }
+            for desk in clients.iter().cycle().take(6) {
+                assert_ne!(desk.ask().await.ok().map(|reply| reply.0), Some(1));
+            }
+        });
+    }
+}
+
+#[test]
+fn a_balanced_client_calls_its_own_draining_node_only_if_there_is_no_other() {
+    check(0..1, |world| async move {
+        let nodes = desks(&world).await;
+        let all = DeskClient(nodes[0].balanced().including_local());
+        let alone = DeskClient(all.0.clone().among(&nodes[0].group(|it| it.id.get() == 1)));
+        let guard = nodes[0].work_guard("test").expect("it is not leaving");
+        let work = async {
+            guard.drained().await;
+            for _ in 0..3 {
+                assert_ne!(all.ask().await.expect("answered").0, 1);
+            }
+            assert_eq!(alone.ask().await.expect("answered").0, 1);
+            drop(guard);
+        };
+        join(nodes[0].leave(), work).await.0.expect("it is acknowledged");
+        assert_eq!(alone.ask().await.expect_err("it has left").code, Code::Unavailable);
+        nodes[0].shutdown().await;
+        assert!(alone.ask().await.expect_err("it has stopped").message.contains("shut down"));
+    });
+}
+
+#[test]
 fn a_decoded_body_is_taken_without_a_clone() {
     check(0..1, |world| async move {
         let desk = DeskClient(desks(&world).await[0].client(2));

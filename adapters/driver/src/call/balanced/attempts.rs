@@ -37,13 +37,15 @@ pub(super) struct Attempts {
 impl Attempts {
     pub(super) fn begin<S>(client: &Balanced<S>) -> Self {
         client.budget.deposit();
+        let life = &client.target.shared.node.life;
+        let why = if life.is_closed() { life.why_closed() } else { "there is no other member" };
         Self {
             deadline: client.target.deadline(client.target.shared.node.runtime.now().mono),
             tried: Picks::new(),
             count: 0,
             unknown: 0,
             overloaded: 0,
-            last: Status::unsent(Code::Unavailable, "there is no other member"),
+            last: Status::unsent(Code::Unavailable, why),
             is_final: false,
             may_have_run: false,
         }

@@ -59,7 +59,7 @@ impl<'a> Chooser<'a> {
             shared: &client.target.shared,
             selector: client.selector.as_deref(),
             group: client.group.as_ref(),
-            includes_local: client.includes_local,
+            includes_local: client.may_choose_local(),
             request,
             meter: client.target.meter(request),
         }

@@ -11,6 +11,7 @@ use std::task::Context;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_core::drain::Phase;
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::Status;
 use chinwag_core::select::NodeSelector;
@@ -141,6 +142,8 @@ impl<S: Service> Balanced<S> {
 
     /// Lets the selector choose this node too, like any member of its data centre. With
     /// [`among`](Balanced::among), the node must be in the group. It changes nothing on a guest.
+    /// Once the node has announced its leave, it is chosen only if there is no other member. After
+    /// it has left or stopped, it is never chosen.
     ///
     /// The default selector prefers other data centres. If there are any, also set the
     /// [selector](Balanced::selector) `Nearest`.
@@ -286,7 +289,8 @@ impl<S: Service> Balanced<S> {
         outbound: &OutboundRequest,
         attempts: &mut Attempts,
     ) -> (Result<ReplyParts, Status>, Option<Observation<'a>>) {
-        let (deadline, tried) = (attempts.deadline, &mut attempts.tried);
+        let deadline = attempts.deadline;
+        let tried = &mut attempts.tried;
         let node = &self.target.shared.node;
         let later = || {
             // A call with a short timeout must move while it still has time.
@@ -297,14 +301,15 @@ impl<S: Service> Balanced<S> {
         loop {
             let mut target = self.target.at(member);
             target.end_all_at(deadline);
-            let (mut timer, mut next) = (None, None);
+            let mut timer = None;
+            let mut next = None;
             let mut waiting = |call: &Call, cx: &mut Context<'_>| {
                 let (alarm, at) =
                     timer.get_or_insert_with(|| (Alarm::new(&*node.runtime), Some(later())));
                 while at.is_some() && alarm.poll(cx, *at).is_ready() {
                     let is_waiting = call.is_waiting();
                     let roomy = is_waiting.then(|| chooser.choose_roomy(member, tried)).flatten();
-                    next = roomy.filter(|_| call.withdraw());
+                    next = if roomy.is_some() && call.withdraw() { roomy } else { None };
                     *at = (is_waiting && next.is_none()).then(later);
                 }
             };
@@ -315,6 +320,25 @@ impl<S: Service> Balanced<S> {
                 return (result, observation);
             };
             member = next;
+        }
+    }
+}
+
+impl<S> Balanced<S> {
+    /// Returns whether a call that begins now may go to this node.
+    fn may_choose_local(&self) -> bool {
+        let shared = &self.target.shared;
+        let life = &shared.node.life;
+        if !self.includes_local || life.has_reached_or_ended(Phase::Left) {
+            return false;
+        }
+        if !life.leave.has_reached(Phase::Announced) {
+            return true;
+        }
+        // The others no longer choose this node. But the last member must finish its open work.
+        match &self.group {
+            Some(group) => group.topology().is_empty(),
+            None => shared.view.topology().is_empty(),
         }
     }
 }
