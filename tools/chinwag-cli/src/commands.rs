@@ -28,13 +28,15 @@ const PING_EVERY: Duration = Duration::from_millis(200);
 pub(crate) async fn why(session: &Session, who: &Who) -> Result<(), Failure> {
     let member = who.any(session).await?;
     let answers = session.ask_all(&ListEvents { about: Some(member.id.get()) }).await;
-    let (seen, names) = (history(session, member.id, &answers), session.names());
+    let seen = history(session, member.id, &answers);
+    let names = session.names();
     let answers = if seen.is_empty() { any_answered(answers)? } else { answers };
     let mut table = Table::new(&["WHEN", "SEEN BY", "EVENT", "DETAIL"]);
     for (by, event) in &seen {
         let at = moment(event.at_nanos);
         if session.json {
-            let (by, what, detail) = (by.map(NodeId::get), &event.event, &event.detail);
+            let by = by.map(NodeId::get);
+            let SeenEvent { event: what, detail, .. } = event;
             let line = json!({ "at": at, "seen_by": by, "event": what, "detail": detail });
             output::json(&names.annotate(line, &["seen_by"]))?;
         } else {
@@ -66,7 +68,8 @@ pub(crate) fn history(
     let mut seen: Vec<_> = seen.collect();
     seen.sort_by_key(|(_, event)| event.at_nanos);
     if seen.is_empty() {
-        let (view, now) = (session.guest.members(), session.guest.now());
+        let view = session.guest.members();
+        let now = session.guest.now();
         seen.extend(view.gone().iter().find(|gone| gone.member.id == id).map(|gone| {
             let gone = GoneMember::new(gone, now);
             let ago_nanos = gone.ago_ms.saturating_mul(1_000_000);
@@ -81,7 +84,9 @@ pub(crate) fn history(
 
 pub(crate) async fn ping(session: &Session, who: &Who, count: u32) -> Result<(), Failure> {
     let member = who.live(session)?;
-    let (id, title, names) = (member.id, title_of(&member), session.names());
+    let id = member.id;
+    let title = title_of(&member);
+    let names = session.names();
     // The first question opens the connection, and is not measured.
     let _ = session.ask(id, &Describe).await;
     for number in 0..count {
@@ -149,11 +154,18 @@ fn method_row(method: &MethodCounts) -> [String; 9] {
 }
 
 pub(crate) async fn evict(session: &Session, who: &Who) -> Result<(), Failure> {
-    let (member, view) = (who.any(session).await?, session.guest.members());
-    let warnings = losses(&Survey::take(session).await, &member, Part::lose);
+    let member = who.any(&session.with_short_timeout()).await?;
+    let survey = Survey::take_briefly(session).await;
+    let warnings = losses(&survey, &member, Part::lose);
+    let view = session.guest.members();
+    let silent = survey.silent();
+    let others = view.members().iter().filter(|other| other.id != member.id);
+    let (slow, answering): (Vec<_>, Vec<_>) =
+        others.partition(|other| silent.contains(&other.id.get()));
+    let recipients = if answering.is_empty() { slow } else { answering };
     let mut failure =
         Failure::Refused(format!("there is no other member to put node {member} out"));
-    for other in view.members().iter().filter(|other| other.id != member.id) {
+    for other in recipients {
         match session.ask(other.id, &Evict { id: member.id.get() }).await {
             Ok(()) => {
                 warnings.iter().for_each(|warning| output::warn(warning));
@@ -170,7 +182,7 @@ pub(crate) async fn evict(session: &Session, who: &Who) -> Result<(), Failure> {
 pub(crate) async fn leave(session: &Session, who: &Who) -> Result<(), Failure> {
     let member = who.live(session)?;
     let member = Found { id: member.id, name: member.name().to_owned() };
-    let warnings = losses(&Survey::take(session).await, &member, Part::leave);
+    let warnings = losses(&Survey::take_briefly(session).await, &member, Part::leave);
     let asked = session.ask(member.id, &Leave).await;
     // A member that has not answered may still leave.
     if !asked.as_ref().is_err_and(is_answer) {
@@ -203,7 +215,8 @@ pub(crate) async fn call(
     body: String,
 ) -> Result<(), Failure> {
     let member = who.live(session)?;
-    let (id, title) = (member.id, title_of(&member));
+    let id = member.id;
+    let title = title_of(&member);
     let mut body = body.into_bytes();
     if body == b"-" {
         body.clear();

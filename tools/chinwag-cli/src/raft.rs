@@ -67,8 +67,28 @@ pub(crate) async fn run(session: &Session, command: Raft) -> Result<(), Failure>
 
 impl Group {
     async fn find(&self, session: &Session) -> Result<Part, Failure> {
+        self.find_in(session, &Survey::take(session).await)
+    }
+
+    /// Finds the group for a command. Waits for slow members only if its leader, a majority or one
+    /// of the `needed` nodes has not reported.
+    async fn find_for_command(&self, session: &Session, needed: &[Who]) -> Result<Part, Failure> {
+        let survey = Survey::take_briefly(session).await;
+        let found = self.find_in(session, &survey);
+        let suffices = |part: &Part| {
+            let is_host =
+                |who: &Who| who.live(session).is_ok_and(|it| part.hosts.contains(&it.id.get()));
+            part.leader.is_some() && part.may_have_majority() && needed.iter().all(is_host)
+        };
+        if survey.silent().is_empty() || found.as_ref().is_ok_and(suffices) {
+            return found;
+        }
+        self.find(session).await
+    }
+
+    fn find_in(&self, session: &Session, survey: &Survey) -> Result<Part, Failure> {
         let shard = self.shard.map(|shard| format!(" shard {shard}")).unwrap_or_default();
-        let (name, survey) = (format!("{}{shard}", self.group), Survey::take(session).await);
+        let name = format!("{}{shard}", self.group);
         let mut parts = survey.parts();
         parts.retain(|part| !part.hosts.is_empty() && part.name.starts_with("raft "));
         // The name may be copied whole from `status`.
@@ -90,7 +110,8 @@ impl Group {
 }
 
 fn list(session: &Session, part: &Part) -> Result<(), Failure> {
-    let (names, mut table) = (session.names(), Table::new(&["VOTER", "NAME", "STATE"]));
+    let names = session.names();
+    let mut table = Table::new(&["VOTER", "NAME", "STATE"]);
     for id in part.voters() {
         let state = match id {
             _ if part.unknown.contains(&id) => "unknown",
@@ -116,7 +137,9 @@ fn recipients(part: &Part) -> Vec<u64> {
 }
 
 async fn set_voters(session: &Session, group: &Group, wanted: &[Who]) -> Result<(), Failure> {
-    let (part, names, mut voters) = (group.find(session).await?, session.names(), Ids::new());
+    let part = group.find_for_command(session, wanted).await?;
+    let names = session.names();
+    let mut voters = Ids::new();
     let refused = |why| Err(Failure::Refused(format!("the voters are unchanged: {why}")));
     // The leader would wait for each of these mistakes until the deadline.
     for who in wanted {
@@ -135,7 +158,8 @@ async fn set_voters(session: &Session, group: &Group, wanted: &[Who]) -> Result<
     if 2 * voters.intersection(&(&part.hosts | &part.unknown)).count() <= voters.len() {
         return refused("no majority of the new voters answers".into());
     }
-    let (recipient, voters) = (recipients(&part)[0], Vec::from_iter(voters));
+    let recipient = recipients(&part)[0];
+    let voters = Vec::from_iter(voters);
     let client = session.guest.client::<Administration>(recipient).timeout(group.wait);
     let changed = client.call(&SetVoters { part: part.name.clone(), voters: voters.clone() }).await;
     changed.map_err(|status| Failure::of(&names.label(recipient), &status))?;
@@ -150,7 +174,9 @@ async fn backup(session: &Session, group: &Group, path: &Path) -> Result<(), Fai
     if path.symlink_metadata().is_ok() {
         return Err(of_file(path, &io::Error::other("it exists already; name a new file")));
     }
-    let (part, names, mut refusals) = (group.find(session).await?, session.names(), Vec::new());
+    let part = group.find_for_command(session, &[]).await?;
+    let names = session.names();
+    let mut refusals = Vec::new();
     for id in recipients(&part) {
         let BackupTaken { index, is_confirmed } =
             match download(session, id, &part, group.wait, path).await {
@@ -164,7 +190,8 @@ async fn backup(session: &Session, group: &Group, path: &Path) -> Result<(), Fai
         if !is_confirmed {
             output::warn("no majority has answered, so the backup may lack the latest writes");
         }
-        let (name, file) = (&part.name, path.display().to_string());
+        let name = &part.name;
+        let file = path.display().to_string();
         if session.json {
             let line = json!({
                 "part": name, "file": file, "from": id, "index": index, "confirmed": is_confirmed,

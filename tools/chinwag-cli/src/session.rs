@@ -61,13 +61,23 @@ impl Session {
         let visits_max = descriptors_max().saturating_sub(DESCRIPTORS_RESERVED) / 2;
         let visits_max = usize::try_from(visits_max).unwrap_or(usize::MAX).max(1);
         let guest = connect(cluster).await?;
-        let (name, timeout) = (cluster.name.clone(), cluster.timeout);
-        Ok(Self { guest, cluster: name, timeout, json: args.json, visits_max })
+        Ok(Self {
+            guest,
+            cluster: cluster.name.clone(),
+            timeout: cluster.timeout,
+            json: args.json,
+            visits_max,
+        })
     }
 
     #[cfg(test)]
     pub(crate) fn of_test(guest: Guest, timeout: Duration) -> Self {
         Self { guest, cluster: String::new(), timeout, json: false, visits_max: usize::MAX }
+    }
+
+    /// Returns this session with a fifth of its timeout, for answers that a command can do without.
+    pub(crate) fn with_short_timeout(&self) -> Self {
+        Self { timeout: self.timeout / 5, ..self.clone() }
     }
 
     /// Returns the names in the guest's view.
@@ -106,7 +116,8 @@ impl Session {
         let begun = self.guest.now().mono;
         let mut waiting = self.guest.members().members().to_vec();
         waiting.retain(|member| is_asked(member.id));
-        let (mut open, mut answers) = (FuturesUnordered::new(), Vec::new());
+        let mut open = FuturesUnordered::new();
+        let mut answers = Vec::new();
         loop {
             while open.len() < self.visits_max
                 && let Some(member) = waiting.pop()

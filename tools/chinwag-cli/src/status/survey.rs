@@ -31,15 +31,29 @@ impl Survey {
         Self::take_except(session, Vec::new()).await
     }
 
+    /// Asks all members, but waits only briefly for their reports. A slow one counts as silent.
+    pub(crate) async fn take_briefly(session: &Session) -> Self {
+        let answers = session.with_short_timeout().ask_all(&GetStatus).await;
+        let states = answers.into_iter().map(|it| (it.member.id.get(), MemberState::of(it.result)));
+        Self::complete(session, states.collect()).await
+    }
+
     /// Asks all members but those that have just `failed` to answer another question.
     pub(crate) async fn take_except(session: &Session, failed: Vec<(u64, Status)>) -> Self {
         let failed = failed.into_iter().map(|(id, status)| (id, MemberState::of(Err(status))));
-        let (mut members, mut left) = (BTreeMap::from_iter(failed), Ids::new());
+        let mut members = BTreeMap::from_iter(failed);
         let ask = |id| session.ask(id, &GetStatus);
         for it in session.visit(|id| !members.contains_key(&id.get()), ask).await {
             members.insert(it.member.id.get(), MemberState::of(it.result));
         }
-        let (view, names) = (session.guest.members(), session.names());
+        Self::complete(session, members).await
+    }
+
+    /// Completes the states of the live `members` with those that are gone, and with the cut links.
+    async fn complete(session: &Session, mut members: BTreeMap<u64, MemberState>) -> Self {
+        let view = session.guest.members();
+        let names = session.names();
+        let mut left = Ids::new();
         for member in view.gone().iter().map(|gone| &gone.member) {
             match member.death.as_ref().map(|death| names.name_observers(&death.to_string())) {
                 Some(cause) => _ = members.insert(member.id.get(), MemberState::Dead(cause)),
@@ -60,7 +74,7 @@ impl Survey {
         self.select(|it| matches!(it, MemberState::Unknown(_)))
     }
 
-    pub(super) fn silent(&self) -> Ids {
+    pub(crate) fn silent(&self) -> Ids {
         self.select(|it| matches!(it, MemberState::Silent(_)))
     }
 

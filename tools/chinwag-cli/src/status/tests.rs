@@ -1,5 +1,6 @@
 mod cluster;
 mod program;
+mod silence;
 mod stalls;
 
 use chinwag_admin::{ConditionReport, NodeStatus, PartReport};

@@ -77,7 +77,7 @@ pub(super) struct Cluster {
     pub(super) voters: u32,
     handles: Handles<Option<Voter>>,
     writes: Arc<Mutex<Writes>>,
-    session: Session,
+    pub(super) session: Session,
 }
 
 impl Cluster {
@@ -185,7 +185,7 @@ struct Host {
 
 impl Host {
     async fn boot(self, node: Node) -> Result<Option<Voter>, Box<dyn Error + Send + Sync>> {
-        node.add_extension(Admin::ReadOnly).await?;
+        node.add_extension(Admin::Open).await?;
         let voters = Vec::from_iter((0..self.voters).map(id));
         if !voters.contains(&node.id().get()) {
             return Ok(None);
