@@ -12,6 +12,7 @@ pub(crate) mod losses;
 pub mod node_runtime;
 pub(crate) mod owned_task;
 pub(crate) mod pipe;
+mod primitives;
 pub(crate) mod resident;
 pub(crate) mod retries;
 pub(crate) mod rotation;

@@ -1,12 +1,14 @@
 //! The driver's synchronisation primitives: short locks, a [`TaskWaker`] that wakes one task, and
-//! lists of waiting futures.
+//! lists of waiting futures. `tests/wakers` checks them for lost wake-ups.
 
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 use std::task::{Poll, Waker};
+
+use super::primitives::{AtomicBool, Mutex, MutexGuard};
 
 /// Locks `mutex` and ignores poisoning. That is safe because every critical section keeps its data
 /// consistent wherever it can panic.
@@ -158,24 +160,11 @@ impl Drop for Registration<'_> {
 
 /// Returns the output of the future that is ready first, and drops the other one.
 pub(crate) async fn first_of<T>(one: impl Future<Output = T>, other: impl Future<Output = T>) -> T {
-    let (mut one, mut other) = (pin!(one), pin!(other));
+    let mut one = pin!(one);
+    let mut other = pin!(other);
     poll_fn(|cx| match one.as_mut().poll(cx) {
         Poll::Pending => other.as_mut().poll(cx),
         ready => ready,
     })
     .await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_registration_ends_with_its_future() {
-        let list = WaitList::default();
-        for _ in 0..10_000 {
-            list.registration().register(Waker::noop());
-        }
-        assert!(lock(&list.waiting).wakers.is_empty());
-    }
 }
