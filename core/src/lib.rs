@@ -17,12 +17,14 @@
 //!
 //! let now = Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1_700_000_000_000_000_000) };
 //! let node = |id, addr: &str| {
-//!     let (id, epoch) = (NodeId::new(id), Epoch::at(now.wall));
+//!     let id = NodeId::new(id);
+//!     let epoch = Epoch::at(now.wall);
 //!     let local = Local { id, epoch, addr: addr.parse().unwrap(), metadata: Metadata::new() };
 //!     let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
 //!     Membership::new(Config::lan(), local, clock, id.get(), now).unwrap()
 //! };
-//! let (mut a, mut b) = (node(1, "10.0.0.1:7000"), node(2, "10.0.0.2:7000"));
+//! let mut a = node(1, "10.0.0.1:7000");
+//! let mut b = node(2, "10.0.0.2:7000");
 //!
 //! a.join(now);
 //! a.handle_timeout(now);
@@ -33,14 +35,15 @@
 //! let peer = |of: Member| StreamPeer { id: of.id, epoch: of.epoch, addr: of.addr };
 //! let mut buf = Vec::new();
 //! loop {
-//!     let before = a.stats().streams_out + b.stats().streams_out;
 //!     while a.poll_transmit(now, &mut buf).is_some() {
 //!         b.handle_stream(now, peer(a.local()), &buf);
 //!     }
+//!     let mut has_replied = false;
 //!     while b.poll_transmit(now, &mut buf).is_some() {
 //!         a.handle_stream(now, peer(b.local()), &buf);
+//!         has_replied = true;
 //!     }
-//!     if a.stats().streams_out + b.stats().streams_out == before { break }
+//!     if !has_replied { break }
 //! }
 //! assert_eq!(a.snapshot().members()[0].id, NodeId::new(2));
 //! assert_eq!(b.snapshot().members()[0].id, NodeId::new(1));
