@@ -101,9 +101,8 @@ fn main() {
 /// Returns four tables: the times until half and all members detect a lost host or killed process.
 fn ends(sizes: &[u32], count: usize) -> Vec<Table> {
     let counted = format!(
-        "{count} members fail in turn, so p99 is the slowest case. A failure that is still \
-            unknown after \
-            {KNOWN_FOR_MAX} s counts as {KNOWN_FOR_MAX} s."
+        "{count} members fail in turn. A failure that is still unknown after {KNOWN_FOR_MAX} s \
+            counts as {KNOWN_FOR_MAX} s."
     );
     let vanished = format!("{CLUSTERS}A member's host falls silent. {counted}");
     let killed = format!(
@@ -136,7 +135,7 @@ fn ends(sizes: &[u32], count: usize) -> Vec<Table> {
     tables.into()
 }
 
-/// Two columns: the median of these times, and their 99th percentile.
+/// Two columns: the median of these times, and the slowest.
 fn add(
     table: &mut Table,
     kind: &Kind,
@@ -147,10 +146,10 @@ fn add(
     let mut times: Vec<f64> = known.iter().map(pick).collect();
     // Ratios pair values by position, so sorting compares times of the same rank.
     times.sort_by(f64::total_cmp);
-    let longest = percentile(&times, 99);
+    let longest = percentile(&times, 100);
     let nodes = if nodes < 1_000 { nodes.to_string() } else { figure(f64::from(nodes)) };
     table.add(kind.role, kind.name, &format!("{nodes} nodes, p50"), times);
-    table.add(kind.role, kind.name, &format!("{nodes} nodes, p99"), vec![longest]);
+    table.add(kind.role, kind.name, &format!("{nodes} nodes, slowest"), vec![longest]);
 }
 
 /// The outages that are measured: the number of members that fail together, and of all members.

@@ -81,7 +81,7 @@ fn measure(members: usize, args: &Args) -> Result<Vec<(&'static str, f64)>, Fail
     let idle = fleet.cores_during(Duration::from_secs(10))?;
     let after = fleet.bytes_sent()?;
     rows.extend([
-        ("idle cores", idle),
+        ("cores used while idle", idle),
         ("idle bytes a second of a member", (after - before) / 10.0),
     ]);
 

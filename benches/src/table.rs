@@ -24,6 +24,9 @@ pub struct Table {
     pub groups: Vec<String>,
     /// The contenders, in row order.
     pub contenders: Vec<Contender>,
+    /// Whether the numbers depend on real time, so that only two of their digits are shown.
+    #[serde(skip)]
+    pub is_noisy: bool,
 }
 
 /// Which of two numbers is the better one.
@@ -78,6 +81,7 @@ impl Table {
             base: None,
             groups: Vec::new(),
             contenders: Vec::new(),
+            is_noisy: false,
         }
     }
 
@@ -128,7 +132,8 @@ impl Table {
     pub fn ratio(&self, contender: usize, group: usize) -> Option<f64> {
         let base =
             self.contenders.iter().position(|known| Some(&known.name) == self.base.as_ref())?;
-        let (values, base) = (self.rounds(contender, group)?, self.rounds(base, group)?);
+        let values = self.rounds(contender, group)?;
+        let base = self.rounds(base, group)?;
         if values.len() == base.len() {
             median(values.iter().zip(base).map(|(value, base)| value / base).collect())
         } else {
@@ -139,6 +144,11 @@ impl Table {
     /// Returns the index of the row with [`Role::Main`], if there is one.
     pub fn main(&self) -> Option<usize> {
         self.contenders.iter().position(|contender| contender.role == Role::Main)
+    }
+
+    /// Formats a number of this table, or a ratio of two.
+    pub fn figure(&self, value: f64) -> String {
+        if self.is_noisy { two_digits(value) } else { figure(value) }
     }
 
     fn rounds(&self, contender: usize, group: usize) -> Option<&[f64]> {
@@ -159,10 +169,11 @@ impl fmt::Display for Table {
             let is_base = self.base.as_ref() == Some(&contender.name);
             write!(f, "| {} |", contender.name)?;
             for column in 0..self.groups.len() {
-                let value = self.median(row, column).map_or_else(|| "–".into(), figure);
-                match self.ratio(row, column).filter(|_| !is_base) {
-                    Some(ratio) => write!(f, " {value} ({}×) |", figure(ratio))?,
-                    None => write!(f, " {value} |")?,
+                let value =
+                    self.median(row, column).map_or_else(|| "–".into(), |it| self.figure(it));
+                match self.ratio(row, column) {
+                    Some(ratio) if !is_base => write!(f, " {value} ({}×) |", self.figure(ratio))?,
+                    _ => write!(f, " {value} |")?,
                 }
             }
             writeln!(f)?;
@@ -206,9 +217,19 @@ impl Tables {
 /// Returns the median, or `None` without values. An even count gives the mean of the middle two.
 pub fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
-    let (low, high) =
-        (values.get(values.len().checked_sub(1)? / 2)?, values.get(values.len() / 2)?);
+    let low = values.get(values.len().checked_sub(1)? / 2)?;
+    let high = values.get(values.len() / 2)?;
     Some(f64::midpoint(*low, *high))
+}
+
+/// Formats two significant digits, with at most three decimals.
+fn two_digits(value: f64) -> String {
+    let rounded: f64 = format!("{value:.1e}").parse().expect("a formatted number");
+    match rounded.abs() {
+        1.0..10.0 => format!("{rounded:.1}"),
+        10.0..100.0 => format!("{rounded:.0}"),
+        _ => figure(rounded),
+    }
 }
 
 /// Formats about three significant digits, or a whole number with thousands separators.

@@ -54,7 +54,8 @@ const LATENCY: &str = "An echo over loopback TCP, with clients and servers on th
     bytes or a copied `Vec`. A handler that waits yields once, and a new client is \
     `node.client(id).call(..)`. smol has one thread by default, and async-std one per core. The \
     peers send the same message: datacake-rpc (rkyv over HTTP/2), tonic (gRPC) and tarpc \
-    (bincode). One call at a time on one connection.";
+    (bincode). One call at a time on one connection. Where datacake-rpc takes about 44 ms, it \
+    waits for a delayed acknowledgement, because its server does not set `TCP_NODELAY`.";
 
 const ONE: &str = "64 callers on one connection, fewer with the largest payload.";
 
@@ -101,7 +102,8 @@ impl Report {
     }
 
     pub(super) fn add_lone_node(&mut self, kilobytes: f64) {
-        let (kind, table) = (Kind::Typed, &mut self.0[Metric::LoneNode as usize]);
+        let kind = Kind::Typed;
+        let table = &mut self.0[Metric::LoneNode as usize];
         table.add(kind.role(), kind.label(), "alone", vec![kilobytes]);
     }
 

@@ -9,20 +9,21 @@
 //! | `<!-- table ID -->` | the medians of the table with that id |
 //! | `<!-- table ID: ROW; ROW -->` | some of its rows |
 
-use chinwag_benches::table::{Better, Role, Table, figure, median};
+use chinwag_benches::table::{Better, Role, Table, median};
 
-/// A table's id, one of its columns, and the figure's name in the summary.
-const SUMMARY: [(&str, &str, &str); 10] = [
-    ("membership-known", "1,000 members", "handling an update, 1,000 members (ns)"),
-    ("join-time", "1,000 nodes", "1,000 nodes join (s)"),
-    ("vanished-all", "1,000 nodes, p50", "a lost host is known to 1,000 nodes (s)"),
-    ("killed-all", "256 nodes, p50", "a killed process is known to 256 nodes (s)"),
-    ("rpc-p50", "32 B", "latency of a 32 B call (µs)"),
-    ("rpc-one", "32 B", "32 B calls per second, one connection"),
-    ("mesh-calls", "8 nodes", "calls per second, eight encrypted nodes"),
-    ("mesh-p99", "8 nodes", "their p99 (µs)"),
-    ("mesh-memory", "8 nodes", "their memory (MB)"),
-    ("store-puts", "by 64 writers", "store writes per second, three replicas in memory"),
+/// A table's id, one of its columns, chinwag's row, and the figure's name in the summary.
+const SUMMARY: [(&str, &str, &str, &str); 11] = [
+    ("membership-new", "1,000 members", "chinwag", "handling an update, 1,000 members (ns)"),
+    ("join-time", "1,000 nodes", "chinwag", "simulated: 1,000 nodes join (s)"),
+    ("vanished-all", "1,000 nodes, p50", "chinwag", "simulated: 1,000 know of a lost host (s)"),
+    ("killed-all", "256 nodes, p50", "chinwag", "simulated: 256 know of a killed process (s)"),
+    ("rpc-p50", "32 B", "chinwag", "latency of a 32 B call (µs)"),
+    ("rpc-one", "32 B", "chinwag", "32 B calls per second, one connection"),
+    ("mesh-calls", "8 nodes", "chinwag", "calls per second, eight encrypted nodes"),
+    ("mesh-p99", "8 nodes", "chinwag", "their p99 (µs)"),
+    ("mesh-memory", "8 nodes", "chinwag", "their memory (MB)"),
+    ("store-single", "puts, 64 tasks", "chinwag, in memory", "store writes per second, in memory"),
+    ("store-single", "puts, 64 tasks", "chinwag, durable", "store writes per second, durable"),
 ];
 
 /// A table's id, one of its columns, two of its rows, and the name of their ratio.
@@ -67,16 +68,26 @@ fn excerpt(wanted: &str, tables: &[Table]) -> Option<String> {
 }
 
 fn summary(tables: &[Table]) -> String {
-    let rows = SUMMARY.iter().filter_map(|(id, group, label)| {
-        let table = tables.iter().find(|table| table.id == *id)?;
-        let column = table.groups.iter().position(|known| known == group)?;
-        let own = table.median(table.main()?, column)?;
-        let (name, best) = peers(table)
-            .filter_map(|(row, name)| Some((name, table.median(row, column)?)))
-            .min_by(|one, other| cost(table, one.1).total_cmp(&cost(table, other.1)))?;
-        Some(format!("| {label} | {} | {} | {name} |\n", figure(own), figure(best)))
-    });
-    format!("| figure | chinwag | best peer | |\n|---|---:|---:|---|\n{}", rows.collect::<String>())
+    let mut text = String::from("| figure | chinwag | best peer | |\n|---|---:|---:|---|\n");
+    for (id, group, own, label) in SUMMARY {
+        let cells = beside_best_peer(tables, id, group, own);
+        text += &format!("| {label} | {} |\n", cells.as_deref().unwrap_or("– | – | –"));
+    }
+    text
+}
+
+/// Returns three cells: the median of the row `own`, that of the best peer with the same setup, and
+/// that peer's name.
+fn beside_best_peer(tables: &[Table], id: &str, group: &str, own: &str) -> Option<String> {
+    let table = tables.iter().find(|table| table.id == id)?;
+    let column = table.groups.iter().position(|known| known == group)?;
+    let own_row = table.contenders.iter().position(|row| row.name == own)?;
+    let own = table.median(own_row, column)?;
+    let (name, best) = peers(table)
+        .filter(|(_, name)| same_setup(table, name).or(table.main()) == Some(own_row))
+        .filter_map(|(row, name)| Some((name, table.median(row, column)?)))
+        .min_by(|one, other| cost(table, one.1).total_cmp(&cost(table, other.1)))?;
+    Some(format!("{} | {} | {name}", table.figure(own), table.figure(best)))
 }
 
 /// The ratios of rates, and of the CPU time in the table that belongs to each.
@@ -98,8 +109,9 @@ fn spread(tables: &[Table], id: &str, group: &str, rows: [&str; 2]) -> Option<St
     let rounds = own?.rounds.get(column)?.iter().zip(base?.rounds.get(column)?);
     let mut ratios: Vec<f64> = rounds.map(|(own, base)| own / base).collect();
     ratios.sort_by(f64::total_cmp);
-    let (least, most) = (figure(*ratios.first()?), figure(*ratios.last()?));
-    Some(format!("{} ({least}–{most})", figure(median(ratios)?)))
+    let least = table.figure(*ratios.first()?);
+    let most = table.figure(*ratios.last()?);
+    Some(format!("{} ({least}–{most})", table.figure(median(ratios)?)))
 }
 
 /// Compares the medians that the tables show, so that the list cannot contradict them.
@@ -109,9 +121,12 @@ fn wins(tables: &[Table]) -> String {
         for (row, name) in peers(table) {
             let Some(own_row) = same_setup(table, name).or(table.main()) else { continue };
             let cases = table.groups.iter().enumerate().filter_map(|(column, group)| {
-                let (peer, own) = (table.median(row, column)?, table.median(own_row, column)?);
-                let is_win = cost(table, peer) < cost(table, own) && figure(peer) != figure(own);
-                is_win.then(|| format!("{group}: {}/{}", figure(peer), figure(own)))
+                let peer = table.median(row, column)?;
+                let own = table.median(own_row, column)?;
+                let is_better = cost(table, peer) < cost(table, own);
+                let peer = table.figure(peer);
+                let own = table.figure(own);
+                (is_better && peer != own).then(|| format!("{group}: {peer}/{own}"))
             });
             let cases = cases.collect::<Vec<_>>().join("; ");
             if !cases.is_empty() {

@@ -59,6 +59,30 @@ const BENCHES: [(&str, &str); 12] = [
 const PLOTTED: [&str; 6] =
     ["vanished-all", "idle-bytes", "rpc-one", "store-puts", "leases-failover", "join-time"];
 
+/// The prefixes of the ids of tables that hold counts, sizes or virtual time. All other tables
+/// depend on real time.
+const NOT_TIMED: [&str; 19] = [
+    "membership-heap",
+    "idle-bytes",
+    "idle-datagrams",
+    "join-time",
+    "join-bytes",
+    "vanished-",
+    "killed-",
+    "outage-",
+    "loss-",
+    "rpc-alloc",
+    "rpc-memory",
+    "node-heap",
+    "mesh-memory",
+    "secure-memory",
+    "leases-",
+    "share-news",
+    "share-idle",
+    "share-heap",
+    "instructions",
+];
+
 #[expect(clippy::print_stderr, reason = "what is wrong is reported")]
 fn main() -> ExitCode {
     match run(&Args::parse()) {
@@ -88,7 +112,8 @@ fn run(args: &Args) -> io::Result<()> {
             continue;
         }
         page.section(title, bench);
-        for table in Tables::read(&path)?.tables.into_iter().filter(has_numbers) {
+        for mut table in Tables::read(&path)?.tables.into_iter().filter(has_numbers) {
+            table.is_noisy = !NOT_TIMED.iter().any(|prefix| table.id.starts_with(prefix));
             if PLOTTED.contains(&&*table.id) {
                 let plot = plot::draw(&table).map_err(io::Error::other)?;
                 fs::write(plots.join(format!("{}.svg", table.id)), plot)?;

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use chinwag_benches::table::{Better, Role, Table, figure};
+use chinwag_benches::table::{Better, Role, Table};
 use plotters::coord::Shift;
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
@@ -97,7 +97,8 @@ fn heading(
     root.draw(&Text::new(table.title.clone(), (16, 12), (FONT, 20).into_font().color(&INK)))?;
     let unit = format!("{}; {better}{scale}", table.unit);
     root.draw(&Text::new(unit, (16, 38), (FONT, 14).into_font().color(&INK)))?;
-    let (mut x, mut y) = (16, 64);
+    let mut x = 16;
+    let mut y = 64;
     for (contender, color) in table.contenders.iter().zip(colors) {
         let width = 24 + pixels(contender.name.chars().count() as f64 * 14.0 * LETTER) + 14;
         if x + width > pixels(f64::from(WIDTH)) - 8 {
@@ -145,7 +146,8 @@ impl Scale {
 
 /// From all that is drawn; none without numbers.
 fn scale(table: &Table) -> Option<Scale> {
-    let (mut low, mut high) = (f64::INFINITY, 0.0_f64);
+    let mut low = f64::INFINITY;
+    let mut high = 0.0_f64;
     for rounds in table.contenders.iter().flat_map(|contender| &contender.rounds) {
         if !rounds.is_empty() {
             let (least, most) = deciles(rounds);
@@ -157,7 +159,8 @@ fn scale(table: &Table) -> Option<Scale> {
     }
     if low > 0.0 && high / low > SPREAD_MAX {
         // A bar begins at a power of ten well below it; above the highest is room for its number.
-        let (low, high) = ((low / 1.5).log10().floor(), high.log10());
+        let low = (low / 1.5).log10().floor();
+        let high = high.log10();
         Some(Scale { low, high: high + (high - low) * 0.08, is_log: true })
     } else {
         Some(Scale { low: 0.0, high: high * 1.12, is_log: false })
@@ -193,7 +196,8 @@ fn bars(
         for (row, color) in colors.iter().enumerate() {
             let Some(median) = table.median(row, group) else { continue };
             let left = group as f64 + 0.07 + width * row as f64;
-            let (middle, right) = (left + width * 0.5, left + width * 0.92);
+            let middle = left + width * 0.5;
+            let right = left + width * 0.92;
             let top = scale.place(median);
             chart
                 .draw_series([Rectangle::new([(left, scale.low), (right, top)], color.filled())])?;
@@ -207,14 +211,15 @@ fn bars(
                 let style =
                     (FONT, 12).into_font().color(&INK).pos(Pos::new(HPos::Center, VPos::Bottom));
                 let at = (middle, scale.place(most.max(median)));
-                let above = EmptyElement::at(at) + Text::new(figure(median), (0, -3), style);
+                let above = EmptyElement::at(at) + Text::new(table.figure(median), (0, -3), style);
                 chart.draw_series([above])?;
             }
         }
     }
     let plot = chart.plotting_area().get_pixel_range();
     let origin = area.get_base_pixel();
-    let (left, right) = (f64::from(plot.0.start - origin.0), f64::from(plot.0.end - origin.0));
+    let left = f64::from(plot.0.start - origin.0);
+    let right = f64::from(plot.0.end - origin.0);
     labels(area, table, plot.1.end - origin.1 + 6, (left, right))
 }
 

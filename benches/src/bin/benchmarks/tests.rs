@@ -49,7 +49,28 @@ fn the_summary_has_the_best_peer() {
     table.add(Role::Main, "chinwag", "32 B", vec![500.0]);
     table.add(Role::Peer, "a", "32 B", vec![30.0]);
     table.add(Role::Peer, "b", "32 B", vec![130.0]);
-    assert!(generated("summary", table).ends_with("one connection | 500 | 130 | b |\n"));
+    assert!(generated("summary", table).contains("one connection | 500 | 130 | b |\n"));
+}
+
+#[test]
+fn the_summary_compares_durable_stores_and_shows_what_is_missing() {
+    let mut table = Table::new("store-single", "Puts", "a second", Better::Higher);
+    table.add(Role::Main, "chinwag, in memory", "puts, 64 tasks", vec![900.0]);
+    table.add(Role::Peer, "other, in memory", "puts, 64 tasks", vec![800.0]);
+    table.add(Role::Chinwag, "chinwag, durable", "puts, 64 tasks", vec![200.0]);
+    table.add(Role::Peer, "other, durable", "puts, 64 tasks", vec![100.0]);
+    let text = generated("summary", table);
+    for cells in ["in memory | 900 | 800 |", "durable | 200 | 100 |", "join (s) | – | – |"] {
+        assert!(text.contains(cells), "{text}");
+    }
+}
+
+#[test]
+fn noisy_figures_have_two_digits() {
+    let table = Table { is_noisy: true, ..table() };
+    let figures =
+        [0.0, 0.0384, 0.724, 0.999, 2.76, 9.97, 31.2, 99.7, 516_910.0].map(|it| table.figure(it));
+    assert_eq!(figures, ["0", "0.038", "0.72", "1.0", "2.8", "10", "31", "100", "520,000"]);
 }
 
 #[test]
