@@ -151,6 +151,19 @@ pub fn month_warning(setting: &str, time: Duration) -> Option<String> {
     })
 }
 
+/// Returns a warning for each setting that is zero. An entry has the setting's name, whether it is
+/// zero, and the effect of a zero.
+#[doc(hidden)]
+pub fn zero_warnings(settings: &[(&str, bool, &str)]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for &(name, is_zero, effect) in settings {
+        if is_zero {
+            warnings.push(format!("`{name}` is zero, which does not turn it off: {effect}"));
+        }
+    }
+    warnings
+}
+
 /// Atomically replaces the file at `path` with one that contains `text`. On Unix the new file has
 /// the permissions `mode`, less the umask.
 pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
