@@ -130,17 +130,14 @@ fn a_balanced_client_omits_its_own_node_after_a_leave_or_an_eviction() {
 }
 
 #[test]
-fn a_balanced_client_calls_its_own_draining_node_only_if_there_is_no_other() {
+fn a_balanced_client_calls_its_own_node_while_that_drains() {
     check(0..1, |world| async move {
         let nodes = desks(&world).await;
-        let all = DeskClient(nodes[0].balanced().including_local());
-        let alone = DeskClient(all.0.clone().among(&nodes[0].group(|it| it.id.get() == 1)));
+        let own = nodes[0].group(|it| it.id.get() == 1);
+        let alone = DeskClient(nodes[0].balanced().including_local().among(&own));
         let guard = nodes[0].work_guard("test").expect("it is not leaving");
         let work = async {
             guard.drained().await;
-            for _ in 0..3 {
-                assert_ne!(all.ask().await.expect("answered").0, 1);
-            }
             assert_eq!(alone.ask().await.expect("answered").0, 1);
             drop(guard);
         };

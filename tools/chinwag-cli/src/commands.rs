@@ -154,15 +154,13 @@ fn method_row(method: &MethodCounts) -> [String; 9] {
 }
 
 pub(crate) async fn evict(session: &Session, who: &Who) -> Result<(), Failure> {
-    let member = who.any(&session.with_short_timeout()).await?;
+    let member = who.any(session).await?;
     let survey = Survey::take_briefly(session).await;
     let warnings = losses(&survey, &member, Part::lose);
     let view = session.guest.members();
     let silent = survey.silent();
-    let others = view.members().iter().filter(|other| other.id != member.id);
-    let (slow, answering): (Vec<_>, Vec<_>) =
-        others.partition(|other| silent.contains(&other.id.get()));
-    let recipients = if answering.is_empty() { slow } else { answering };
+    let mut recipients = Vec::from_iter(view.members().iter().filter(|it| it.id != member.id));
+    recipients.sort_by_key(|it| silent.contains(&it.id.get()));
     let mut failure =
         Failure::Refused(format!("there is no other member to put node {member} out"));
     for other in recipients {

@@ -147,6 +147,7 @@ impl Rivals {
 
 /// Returns the text for the log and the readiness of a leader that sees the rival `leader`.
 pub(super) fn complaint(leader: u64) -> String {
+    // `chinwag status` looks for the words "leads another group of the same name".
     format!(
         "node {leader} leads another group of the same name, and both accept writes; choose one \
          group, stop all replicas of the other, and move their files away"

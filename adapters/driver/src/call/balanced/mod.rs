@@ -142,8 +142,7 @@ impl<S: Service> Balanced<S> {
 
     /// Lets the selector choose this node too, like any member of its data centre. With
     /// [`among`](Balanced::among), the node must be in the group. It changes nothing on a guest.
-    /// Once the node has announced its leave, it is chosen only if there is no other member. After
-    /// it has left or stopped, it is never chosen.
+    /// A node that has left or stopped is not chosen.
     ///
     /// The default selector prefers other data centres. If there are any, also set the
     /// [selector](Balanced::selector) `Nearest`.
@@ -327,19 +326,7 @@ impl<S: Service> Balanced<S> {
 impl<S> Balanced<S> {
     /// Returns whether a call that begins now may go to this node.
     fn may_choose_local(&self) -> bool {
-        let shared = &self.target.shared;
-        let life = &shared.node.life;
-        if !self.includes_local || life.has_reached_or_ended(Phase::Left) {
-            return false;
-        }
-        if !life.leave.has_reached(Phase::Announced) {
-            return true;
-        }
-        // The others no longer choose this node. But the last member must finish its open work.
-        match &self.group {
-            Some(group) => group.topology().is_empty(),
-            None => shared.view.topology().is_empty(),
-        }
+        self.includes_local && !self.target.shared.node.life.has_reached_or_ended(Phase::Left)
     }
 }
 

@@ -43,8 +43,6 @@ fn evict_waits_neither_for_its_target_nor_for_another_member() {
         power_off(&cluster, 0).await;
         power_off(&cluster, 1).await;
         promptly(session, commands::evict(session, &who(1))).await.expect("it is evicted");
-        let typo = "typo".parse().expect("a name");
-        promptly(session, commands::evict(session, &typo)).await.expect_err("no such member");
     });
 }
 

@@ -25,9 +25,11 @@ async fn with_join_two_lost_disks_stop_the_queue_until_it_is_recovered() {
     parts_are(&queues, ["ok 3/3", "down", "ok 3/3"]).await;
 
     kill_all_and_lose(&mut queues, &[]).await;
-    let folder = queues.folder.path();
-    fs::rename(folder.join("1/jobs"), folder.join("survivor")).expect("moved");
-    recover(&mut queues, "survivor").await;
+    for id in VOTERS {
+        let folder = queues.folder.path().join(id.to_string());
+        fs::rename(folder.join("jobs"), folder.join("jobs.old")).expect("renamed");
+    }
+    recover(&mut queues, "1/jobs.old").await;
     let guest = queues.guest().await;
     let queue = QueueClient(guest.client(1).timeout(GENEROUS));
     let refused = queue.submit(8, "acme".into()).await.expect_err("the limit is still 0");
