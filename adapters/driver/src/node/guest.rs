@@ -86,6 +86,26 @@ use crate::stats::interceptor::Interceptor;
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # In a synchronous program
+/// A synchronous program keeps a runtime, and makes each call inside `block_on`. It may sleep
+/// between calls:
+///
+/// ```rust,no_run
+/// # use chinwag_tokio::{Guest, service};
+/// # struct Door;
+/// # #[service(name = "door")]
+/// # impl Door { #[method(name = "knock")] async fn knock(&self) {} }
+/// let runtime =
+///     tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+/// let guest = runtime.block_on(Guest::builder(["10.0.0.1:7946"]).connect())?;
+/// runtime.block_on(DoorClient(guest.balanced()).knock())?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// The worker thread keeps the member list current while your program sleeps. Without that thread,
+/// a guest's calls can fail after the members change. A program that runs a `Node` needs the
+/// thread too, or it is declared dead while it sleeps.
 #[derive(Clone)]
 pub struct Guest {
     /// A node without membership or listening sockets, which makes the guest's calls, selects

@@ -44,6 +44,17 @@ const INTERMEDIATES_MAX: usize = 4;
 /// | revocation lists of version 1 | set `crlnumber` for `openssl ca -gencrl`, to get version 2 |
 /// | delta and indirect revocation lists | a full list of each issuer |
 /// | tolerance for clocks that differ | have the issuer backdate certificates |
+///
+/// These commands create a certificate for tests:
+///
+/// ```sh
+/// openssl req -x509 -newkey ed25519 -nodes -days 30 -subj /CN=test -keyout ca.key -out roots.pem
+/// openssl req -newkey ed25519 -nodes -subj / -keyout node-1.key -out node-1.csr
+/// printf 'subjectAltName=URI:spiffe://example.org/my-app/1
+/// extendedKeyUsage=serverAuth,clientAuth' > node-1.ext
+/// openssl x509 -req -in node-1.csr -CA roots.pem -CAkey ca.key -days 30 \
+///     -extfile node-1.ext -out node-1.pem
+/// ```
 #[derive(Clone, Debug)]
 pub struct Certificates {
     chain: PathBuf,
