@@ -44,8 +44,9 @@ async fn serve(version: Version) -> io::Result<()> {
     Ok(())
 }
 
-/// `axum::serve` guesses the version with hyper-util. Its release 0.1.22 takes an HTTP/2 preface
-/// that arrives in parts for a bad HTTP/1 request, and simulated streams split at any byte.
+/// Serves HTTP/2 only. `axum::serve` detects the version with hyper-util, whose release 0.1.22
+/// mistakes a fragmented HTTP/2 preface for a bad HTTP/1 request. Simulated streams can fragment at
+/// any byte.
 async fn serve_http2(mut listener: Listener, app: Router) {
     let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     loop {

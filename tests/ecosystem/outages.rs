@@ -1,4 +1,4 @@
-//! The story that each server and client goes through.
+//! The fault scenario that is run against each pair of server and client.
 
 use std::time::Duration;
 

@@ -71,7 +71,7 @@ fn s4_7_2_a_node_that_restarts_learns_who_has_died_and_left() {
 #[test]
 #[ignore = "slow"]
 fn s4_9_13_a_suspended_host_brings_back_nobody_who_has_left() {
-    // With the short lifetime the tombstones are forgotten before the newer nodes start.
+    // With the short lifetime, the tombstones expire before the new nodes start.
     for tombstone_lifetime in [secs(3_600), secs(40)] {
         check(0..2, |world| async move {
             let config = Config { tombstone_lifetime, ..Config::lan() };

@@ -44,7 +44,8 @@ pub(crate) struct SharedCpu {
     runnable: BTreeSet<(Duration, u16)>,
     /// The virtual run time of the last scheduled process. Sleeping earns no credit beyond it.
     used_min: Duration,
-    /// The greatest virtual run time. All debts end when the CPU is idle.
+    /// The greatest virtual run time. An idle CPU raises `used_min` to it, so processes start
+    /// equal.
     used_max: Duration,
 }
 

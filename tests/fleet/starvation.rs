@@ -11,8 +11,8 @@ fn formed(seed: u64, count: u16) -> SharedCpu {
     host
 }
 
-/// Each member has as much CPU as one of 1,000 on two cores. The news of the fault saturates the
-/// CPU for a moment, in which the members of low priority miss their probes.
+/// Each member has as much CPU as one of 1,000 on two cores. Gossip about the fault briefly
+/// saturates the CPU, so the members of low priority miss their probes.
 #[test]
 #[ignore = "slow"]
 fn s4_4_2_a_fault_on_a_crowded_host_kills_no_other_member_and_is_over_in_15_seconds() {

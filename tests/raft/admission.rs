@@ -29,8 +29,8 @@ fn a_follower_and_then_the_leader_catch_up_after_losing_their_disks() {
     });
 }
 
-/// The write is on the leader and on one follower. That follower loses its disk, and the leader is
-/// away, so the two that are left know nothing of the write.
+/// The write is on the leader and on one follower. That follower loses its disk and the leader is
+/// killed, so neither running replica has the write.
 #[test]
 #[ignore = "slow"]
 fn a_replica_that_has_lost_its_disk_elects_no_leader_that_lacks_a_write() {

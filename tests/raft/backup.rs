@@ -14,7 +14,7 @@ async fn refusal(group: &Group, host: u32) -> String {
     group.on(host).backup("data/backup").await.expect_err("it lacks writes").to_string()
 }
 
-/// In the second seed, no other replica is left to tell it so.
+/// With seed 1, both other replicas are killed, so none can report that the replica is behind.
 #[test]
 #[ignore = "slow"]
 fn a_replica_that_refills_after_a_lost_file_gives_no_backup() {

@@ -1,4 +1,4 @@
-//! `start`, with openraft's own handle.
+//! Tests of the low-level `start`, which returns openraft's own handle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +42,7 @@ pub(crate) async fn start(
     Ok((chinwag_openraft::start(node, config, log, machine).await?, map))
 }
 
-/// Members that are in no group yet. `config` gets the id of each.
+/// Starts `count` members that are in no group yet. `config` is called with each node's id.
 async fn members(world: &World, count: usize, config: fn(u64) -> Config) -> Handles<(Raft, Map)> {
     let own = world.clone();
     let boot = move |node: Node| {
@@ -52,7 +52,7 @@ async fn members(world: &World, count: usize, config: fn(u64) -> Config) -> Hand
     world.cluster_of(count, boot).await.1
 }
 
-/// Three voters, of which host 0 leads and has written `a`.
+/// Starts three voters. Host 0 is the leader, and has written the key `a`.
 async fn group(world: &World, config: fn(u64) -> Config) -> Handles<(Raft, Map)> {
     let members = members(world, 3, config).await;
     let raft = members.get(0).expect("it runs").0;

@@ -16,7 +16,7 @@ use openraft::type_config::alias::{EntryOf, SnapshotMetaOf, VoteOf};
 use crate::bare::{self, Raft, Types};
 use crate::group::FILE;
 
-/// The service of a member, as far as a client needs to know it.
+/// A client-side declaration of a replica's Raft service, without handlers.
 enum Member {}
 struct Append;
 struct Install;
@@ -125,7 +125,8 @@ fn an_entry_is_confirmed_only_when_it_is_synced() {
     });
 }
 
-/// The answers to the entries were lost, and the leader has committed and purged some of them.
+/// The test acts as a leader that missed the follower's acknowledgements, and has since committed
+/// and purged some of the entries.
 #[test]
 fn a_snapshot_that_ends_inside_the_log_leaves_the_later_entries_usable() {
     check(0..1, |world| async move {

@@ -48,8 +48,8 @@ fn large_writes_to_one_key_leave_a_small_file_and_snapshots_to_compare() {
     });
 }
 
-/// Two of five voters take a twentieth of the writes' rate. With the second seed, one takes far
-/// less.
+/// The links to two of five voters carry only a twentieth of the write rate. With odd seeds, one of
+/// these links is far slower still.
 #[test]
 #[ignore = "slow"]
 fn followers_that_cannot_keep_up_do_not_fill_the_leaders_disk() {

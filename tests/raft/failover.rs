@@ -12,7 +12,7 @@ use crate::machine::put;
 fn a_killed_leader_is_replaced_long_before_the_election_timeout() {
     check(0..4, |world| async move {
         let (group, [leader, ..]) = Group::formed(&world).await;
-        // In every other seed, the follower whose turn comes first has the shorter log.
+        // With odd seeds, the follower that campaigns first has the shorter log.
         let first = u32::from(leader == 0);
         if world.seed() % 2 == 1 {
             drop_entries(&world, leader, first);
@@ -30,7 +30,8 @@ fn a_killed_leader_is_replaced_long_before_the_election_timeout() {
     });
 }
 
-/// The second follower finds the first without a lease, if a silence has ended that.
+/// The followers are cut off one after the other. If the first one had no leader lease after its
+/// partition, it would vote for the second.
 #[test]
 #[ignore = "slow"]
 fn followers_that_were_cut_off_return_without_an_election() {
@@ -44,7 +45,7 @@ fn followers_that_were_cut_off_return_without_an_election() {
             world.calm().converges_within(secs(60)).await;
             world.run_for(secs(6)).await;
         }
-        // Now it hears the other follower, and not the leader.
+        // This partition cuts one follower off from the leader, but not from the other follower.
         world.now_goes_wrong().lasting(secs(10)).partition([one], [leader]);
         world.run_for(secs(14)).await;
         writer.assert_undisturbed(&world).await;
@@ -125,7 +126,8 @@ fn a_group_works_across_an_ocean() {
     });
 }
 
-/// The leader's heartbeats would keep its one follower from voting, whose vote the others need.
+/// A new leader needs the vote of the one follower that the old leader still reaches. That follower
+/// refuses to vote for as long as the old leader sends it heartbeats.
 #[test]
 #[ignore = "slow"]
 fn a_leader_that_reaches_only_one_follower_is_replaced() {
@@ -140,7 +142,7 @@ fn a_leader_that_reaches_only_one_follower_is_replaced() {
     });
 }
 
-/// The last seed sets the election timeout, which then means three to four times itself.
+/// The last seed sets `election_timeout`. A failover then takes three to four times that value.
 #[test]
 #[ignore = "slow"]
 fn a_silent_leader_is_replaced_within_two_seconds() {
@@ -184,7 +186,7 @@ fn pauses_of_a_second_cost_no_election() {
     });
 }
 
-/// A transaction takes about ten operations, and so 3 s. Snapshots and purges happen meanwhile.
+/// A transaction takes about ten disk operations, or 3 s. Snapshots and purges run meanwhile.
 #[test]
 #[ignore = "slow"]
 fn slow_disks_cost_no_election_and_delay_no_read() {

@@ -11,7 +11,7 @@ use chinwag_sim::{World, check, millis, secs};
 use crate::group::{FILE, Group, Refuse, VOTERS, load_slowly};
 use crate::machine::{Map, put};
 
-/// Nodes that start no replica by themselves, so that a story can give each its own voters.
+/// Starts `count` nodes without replicas, so that a test can give each replica its own voters.
 pub(crate) async fn nodes(world: &World, count: usize) {
     world.cluster(count, |_: &Node| Ok::<(), String>(())).await;
 }
@@ -120,7 +120,7 @@ fn a_group_grows_from_one_voter_while_that_voter_loads_its_log() {
     });
 }
 
-/// A round of probes asks eight random members, and so would often miss the one with the history.
+/// A round of probes asks eight random members, so it often misses the group's only replica.
 #[test]
 #[ignore = "slow"]
 fn a_new_trio_finds_the_group_among_many_nodes() {
@@ -151,8 +151,9 @@ fn a_silent_member_delays_the_founding_by_two_seconds() {
     });
 }
 
-/// Three of five lose their files, found again, and elect a survivor that lacks a write. The group
-/// keeps its id, so only the committed entry shows the other survivor that the histories differ.
+/// Three of five replicas lose their files, found the group again, and elect a survivor that lacks
+/// a write. The group keeps its id, so the other survivor can detect the diverged history only by
+/// its committed entry.
 #[test]
 #[ignore = "slow"]
 fn a_replica_ends_rather_than_give_up_a_committed_entry() {

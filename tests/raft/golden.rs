@@ -1,5 +1,6 @@
-//! openraft's messages, against the bytes that 344bef83 sent (`tests/golden/README.md`). They are the
-//! wire format of a group, so another version of openraft must not change them.
+//! Compares openraft's messages with the bytes that release 344bef83 sent
+//! (`tests/golden/README.md`). They are the wire format of a group, so another version of openraft
+//! must not change them.
 
 use std::collections::BTreeSet;
 use std::path::Path;

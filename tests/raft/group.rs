@@ -34,7 +34,7 @@ impl Group {
         Self { world: world.clone(), replicas: world.cluster_of(hosts, boot).await.1 }
     }
 
-    /// Three replicas that have formed their group. Returns the hosts too, the leader's first.
+    /// Starts three replicas and waits for a leader. Returns the group and its hosts, leader first.
     pub(crate) async fn formed(world: &World) -> (Self, [u32; 3]) {
         let group = Self::start(world, 3, Settings::default()).await;
         let hosts = group.hosts().await;
@@ -46,7 +46,7 @@ impl Group {
         self.hosts_from(0).await
     }
 
-    /// [`Group::hosts`], as the handle on the host `asking` finds them.
+    /// Like [`Group::hosts`], but asks the handle on the host `asking`.
     pub(crate) async fn hosts_from(&self, asking: u32) -> [u32; 3] {
         let leader = host(self.on(asking).report().await.expect("a leader").leader);
         self.world.run_for(secs(1)).await;

@@ -19,7 +19,7 @@ fn nodes_that_do_not_vote_and_guests_write_and_read() {
         let node = world.node(3).expect("it runs");
         let guest = Guest::builder([node.advertised_addr().to_string()]);
         let guest = guest.connect_on(world.runtime(3)).await.expect("connects");
-        // The last two do not even know the voters.
+        // The client is given a wrong list of voters, and the guest an empty one.
         let handles =
             [group.on(3), Replicated::client(&node, [9]), Replicated::guest(&guest, [0_u64; 0])];
         let mut earlier = None;
@@ -75,7 +75,7 @@ fn a_command_that_would_not_reach_the_followers_is_refused() {
             let lossy = group.on(host).write(Command::Lossy { field: 1 }).await.expect_err("lossy");
             assert!(!lossy.may_have_run() && lossy.message.contains("field"), "{lossy}");
         }
-        // It finds the greatest depth that is accepted.
+        // Binary search for the greatest nesting depth that is accepted.
         let (mut accepted, mut too_deep) = (0, 300);
         while accepted + 1 < too_deep {
             let depth = (accepted + too_deep) / 2;
@@ -156,7 +156,7 @@ fn a_replica_stops_and_starts_again_on_its_node() {
     });
 }
 
-/// On real sockets, because the simulator fails a test at any panic.
+/// This test uses real sockets, because the simulator fails a test at any panic.
 #[tokio::test]
 async fn a_panic_fails_a_read_and_stops_a_replica_that_applies() {
     let node = chinwag_tokio::Node::builder(1, ([127, 0, 0, 1], 0).into()).start().await;

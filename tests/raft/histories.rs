@@ -1,6 +1,6 @@
-//! A seeded program that tries to lose a write or to mix two histories. It draws restarts into
-//! another version of the command type, slow loading, partitions, changes of the voters, lost
-//! files, backups and recoveries, and at times one of an operator's [`mistakes`].
+//! A randomized test that tries to lose a write or to mix two histories. The seed chooses among
+//! restarts into another version of the command type, slow loading, partitions, changes of the
+//! voters, lost files, backups, recoveries and an operator's [`mistakes`].
 //! [`Facts`](crate::ledger::Facts) checks every state.
 
 pub(crate) mod fleet;
@@ -91,7 +91,7 @@ impl Story {
         }
     }
 
-    /// Starts a host with a drawn version and a drawn time for loading.
+    /// Starts `host` with a random program version and a random load time.
     async fn start(&self, host: u32) {
         let (is_new, is_slow) = (self.world.choose(2) == 1, self.world.choose(2) == 1);
         {
@@ -110,7 +110,7 @@ impl Story {
         }
     }
 
-    /// Starts two writes, which run into whatever happens next.
+    /// Starts two writes in the background, so that they overlap with the next step.
     fn write_meanwhile(&mut self) {
         for delay_max in [3, 500] {
             let Some((node, handle)) = self.fleet.any() else { return };
@@ -134,7 +134,7 @@ impl Story {
         self.world.run_for(millis(self.world.choose(20).into())).await;
     }
 
-    /// Waits until every replica has a history. Returns the hosts of the voters in a drawn order.
+    /// Waits until every replica has joined the group. Returns the voters' hosts in random order.
     async fn settle(&self) -> Vec<u32> {
         self.fleet.settle(&self.voters).await;
         // An empty replica that is no voter asks for its admission at least this often.
@@ -205,13 +205,13 @@ impl Story {
                 self.backup = Some(Source { host, path, applied });
             }
             Err(BackupError::Empty | BackupError::NoReplica) if applied.is_empty() => {}
-            // Faults are under way here. `mistakes` checks these refusals in a calm group.
+            // Faults can cause these refusals. `mistakes` checks them in a group without faults.
             Err(BackupError::Behind { .. } | BackupError::NotAVoter { .. }) => {}
             Err(error) => panic!("no backup on host {host}: {error}"),
         }
     }
 
-    /// Follows the guide's drill, from the latest backup or else from one replica's file.
+    /// Recovers the group as the guide describes, from the latest backup or else a replica's file.
     async fn recover(&mut self) {
         self.fleet.kill(0..HOSTS).await;
         let backup = self.backup.take();
@@ -241,7 +241,7 @@ impl Story {
 
     /// Recovers the file `path` on `host` into [`RECOVERED`], and returns its commands.
     async fn recover_file(&self, host: u32, path: &str) -> Result<Vec<u64>, BackupError> {
-        // Entries that were never committed count too, so this state has an oracle of its own.
+        // A recovery also applies uncommitted entries, so this state needs a separate oracle.
         let (disk, scratch) = (self.world.disk(host), Oracle::default());
         let state = Once::new(Ledger::<New>::new(host, &scratch));
         let seed = u64::from(self.world.choose(1 << 30) + host);

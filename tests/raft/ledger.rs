@@ -129,8 +129,8 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
-    /// Checks that the state `ids` of `host` is a prefix of one group's history, and that the file
-    /// of that host has never held another.
+    /// Checks that the state `ids` of `host` is a prefix of one group's history, and that the
+    /// host's file has never held a different history.
     fn check(&mut self, host: u32, ids: &[u64]) {
         for (at, &id) in ids.iter().enumerate() {
             let before = at.checked_sub(1).map(|at| ids[at]);

@@ -1,4 +1,4 @@
-//! What clients see under faults, with the shipped log on the simulated disks.
+//! Checks that client operations are linearizable under faults, with `RedbLog` on simulated disks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -43,8 +43,8 @@ async fn run_replica(node: chinwag::WeakNode, disk: Disk, map: Map, has_journal:
     }
 }
 
-/// A client on every host reads and writes, while the story and the seed make things go wrong. With
-/// `reads_locally`, clients read their own replica's map, and the story ends after its first fault.
+/// Runs a client on every host under scripted and random faults, and returns their history. With
+/// `reads_locally`, clients read their own replica's map, and the run ends after the first fault.
 async fn clients_under_faults(world: &World, reads_locally: bool) -> History<KeyValue> {
     let workload = Workload { reads_locally, ..Workload::default() };
     let (own, each) = (world.clone(), workload.clone());
@@ -113,7 +113,7 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
 }
 
 pub(crate) fn goes_wrong(world: &World, host: u32) {
-    // Sometimes the process is back before anybody has missed it.
+    // After 1 ms, the process is back before any member has noticed its absence.
     let time = [millis(1), secs(1), secs(3)][world.choose(3) as usize];
     let at = world.at(world.now() + millis(world.choose(20).into())).lasting(time);
     match world.choose(8) {
@@ -133,7 +133,7 @@ fn key(number: u32) -> String {
 #[derive(Clone, Default)]
 struct Workload {
     history: History<KeyValue>,
-    /// Every write has a value of its own.
+    /// A counter that gives each write a unique value.
     values: Arc<AtomicU64>,
     is_done: Arc<AtomicBool>,
     reads_locally: bool,

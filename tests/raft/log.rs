@@ -1,4 +1,4 @@
-//! `RedbLog` alone.
+//! Tests of `RedbLog` without a Raft group.
 
 use std::fs;
 
@@ -65,7 +65,7 @@ async fn it_passes_the_tests_that_openraft_has_for_a_storage() {
 async fn entries_are_read_from_the_file_and_from_memory_alike() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut log = RedbLog::open(folder.path().join("log")).await.expect("it opens");
-    // Only the last three stay in memory.
+    // The entries are so large that only the last three stay in memory.
     let entries = (0..6).map(|index| entry(1, index, 300_000));
     RaftLogStorageExt::<Types>::blocking_append(&mut log, entries).await.expect("saved");
     assert!(ids(&mut log).await.into_iter().eq((0..6).map(|index| (1, index))));

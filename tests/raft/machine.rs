@@ -1,5 +1,5 @@
-//! The state machine of the simulated tests. They share one, because openraft is compiled anew for
-//! each.
+//! The state machine that the simulated tests share. Each further type would compile openraft's
+//! generic code again.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,12 +30,12 @@ pub(crate) enum Command {
     Delete(String),
     /// Plain CBOR writes an address in a form that serde does not read inside a tagged enum.
     Route(Route),
-    /// It is encoded without its field, and so does not decode.
+    /// A command that is encoded without its field, and so fails to decode.
     Lossy {
         #[serde(skip_serializing)]
         field: u8,
     },
-    /// It decodes alone at some depths at which it does not inside an entry.
+    /// A recursive command. At some depths it decodes on its own, but not inside a log entry.
     Nested(Option<Box<Command>>),
     Panic,
     /// Writes the key `odd` on the node with this id alone, which is not deterministic.

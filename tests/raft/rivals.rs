@@ -58,7 +58,7 @@ fn groups_from_one_backup_fail_their_readiness_until_one_is_left() {
     });
 }
 
-/// In the second seed, the old leader's lease is so long that it still believes in its majority.
+/// With seed 1, the old leader's lease is so long that it is still valid after the recovery.
 #[test]
 #[ignore = "slow"]
 fn an_old_leader_without_a_majority_is_refused_after_a_recovery() {

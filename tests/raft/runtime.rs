@@ -1,4 +1,4 @@
-//! `OnNode`, on its node and outside of it.
+//! Tests of the openraft runtime `OnNode`, inside and outside a node's tasks.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +35,7 @@ async fn metrics_are_printed_serialised_and_awaited_in_a_plain_task() {
     });
     let (text, json) = handler.await.expect("no panic");
     assert!(text.contains("Leader"), "{text}");
-    // The two clocks are read apart, and a busy host can pause between them.
+    // The two clocks are read at different moments, and a busy host can pause in between.
     let (acked, slack) = (json["last_quorum_acked"].as_u64().expect("a time"), 30_000_000_000);
     assert!((began - slack..wall() + slack).contains(&acked), "{json}");
 }

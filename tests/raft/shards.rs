@@ -56,7 +56,7 @@ fn each_write_reaches_its_own_shard_or_none() {
             }
         }
 
-        // The handle still takes node 1 for the leader, and sends the write there.
+        // The handle remembers node 1 as the leader, and sends it a write after its replica stops.
         groups[1].write(put("b", "0")).await.expect("written");
         groups[1].stop().await;
         let stray = groups[1].timeout(millis(300)).write(put("a", "stray")).await;
@@ -139,7 +139,7 @@ fn a_shard_has_its_own_condition_and_metrics_until_it_is_stopped() {
     });
 }
 
-/// Host 2 is moved away while it runs, and host 1 while it is down.
+/// The shard is moved off host 2 while its replica runs, and off host 1 while its replica is down.
 #[test]
 #[ignore = "slow"]
 fn a_shard_that_was_moved_away_leaves_its_node_ready() {
@@ -173,7 +173,7 @@ fn a_shard_that_was_moved_away_leaves_its_node_ready() {
     });
 }
 
-/// Node 1 is moved away while it follows, and node 3 while it is down.
+/// The shard is moved off node 1 while it is a follower, and off node 3 while its replica is down.
 #[test]
 #[ignore = "slow"]
 fn a_shard_that_was_moved_away_and_has_no_majority_leaves_its_node_ready() {
@@ -275,7 +275,7 @@ fn a_founder_that_returns_empty_after_all_voters_were_replaced_is_ready() {
     });
 }
 
-/// Starts shard 0 with the voter 1, and a replica on node 2 whose copy needs 20 s.
+/// Starts shard 0 with node 1 as its voter, and a replica on node 2 that needs 20 s to catch up.
 async fn with_a_slow_copy(world: &World) -> Replicated<Map> {
     nodes(world, 2).await;
     let settings = Settings::default().shard(0).snapshot_every(2);
@@ -327,7 +327,7 @@ fn a_leader_that_completes_its_interrupted_removal_steps_down() {
             assert!(world.now() < secs(5), "the change does not begin");
             world.run_for(millis(1) / 5).await;
         }
-        // For a while the new voters cannot stand, so that the old leader is elected again.
+        // Block the new voters' vote requests for 5 s, so that the old leader is elected again.
         for host in [1, 2] {
             let runtime = node(&world, host).runtime();
             let until = runtime.now().mono + secs(5);

@@ -1,4 +1,4 @@
-//! More bytes than one batch holds.
+//! Replication of entries and snapshots that exceed one batch.
 
 use chinwag::{Node, Role};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
@@ -16,8 +16,8 @@ fn calls(world: &World, host: u32, method: &str) -> u64 {
     stats.method(Role::Inbound, "map", method).map_or(0, |method| method.calls)
 }
 
-/// Writes 1.25 MiB while a follower is down, which then catches up over a link of this many bytes a
-/// second. Returns the snapshots that it was sent.
+/// Writes 1.25 MiB while a follower is down. The follower then catches up at `bandwidth` bytes a
+/// second. Returns the number of snapshots that it was sent.
 async fn a_follower_catches_up(world: &World, settings: Settings, bandwidth: u32) -> u64 {
     let group = Group::start(world, 3, settings).await;
     let [leader, follower, other] = group.hosts().await;
@@ -66,7 +66,7 @@ fn a_snapshot_is_streamed_to_a_follower_that_was_away() {
 fn an_entry_of_12_mib_is_committed_at_8_mbit_a_second() {
     check(0..1, |world| async move {
         let (group, [leader, follower, other]) = Group::formed(&world).await;
-        // One copy less makes the test faster.
+        // The test is faster if the entry is copied to only one follower.
         world.now_goes_wrong().kill(other);
         world.now_goes_wrong().links(Quality { bandwidth: Some(1_000_000), ..Quality::default() });
         world.run_for(millis(1)).await;
@@ -102,7 +102,7 @@ fn a_follower_catches_up_although_a_transfer_outlasts_the_snapshot_interval() {
     });
 }
 
-/// The third snapshot overwrites the first, in the table that the second has left spare.
+/// Snapshots alternate between two tables, so the third snapshot overwrites the first.
 #[test]
 #[ignore = "slow"]
 fn a_write_waits_for_at_most_one_chunk_of_a_snapshot() {

@@ -1,5 +1,6 @@
-//! Faults of the pinned openraft that its release 0.10.2 mends. `calls` has the snapshot that ends
-//! inside the log, and `shards::leaders` the transfer that never expires.
+//! Tests that bugs of the pinned openraft, which its release 0.10.2 fixes, do not affect a group.
+//! `calls` covers a snapshot that ends inside the log, and `shards::leaders` covers a leadership
+//! transfer that never expires.
 
 use chinwag::{CallInfo, Role};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
@@ -35,7 +36,8 @@ fn a_leader_that_is_cut_off_answers_no_read_by_its_lease() {
     });
 }
 
-/// Only host 1 has heard that host 0 won. It refuses each pre-vote before the others can grant it.
+/// Only host 1 knows that host 0 was elected. Its refusal of each pre-vote arrives before the other
+/// hosts' grants.
 #[test]
 #[ignore = "slow"]
 fn one_quick_refusal_does_not_cancel_a_pre_vote() {
@@ -57,7 +59,8 @@ fn one_quick_refusal_does_not_cancel_a_pre_vote() {
     });
 }
 
-/// openraft would send the later entries as if they followed entry 0.
+/// If the read returned the remaining entries, openraft would send them as if they followed entry
+/// 0.
 #[test]
 fn a_read_for_a_follower_that_a_purge_has_overtaken_returns_nothing() {
     check(0..1, |world| async move {
@@ -75,8 +78,8 @@ fn a_read_for_a_follower_that_a_purge_has_overtaken_returns_nothing() {
     });
 }
 
-/// openraft waits for its vote to be saved, and its timer fills a queue of 65,536 meanwhile. With
-/// the default election timeout, that takes 66 minutes.
+/// While openraft waits for its vote to be saved, its timer ticks fill a queue of 65,536 slots.
+/// That takes 66 minutes with the default election timeout, so the test sets a short one.
 #[test]
 #[ignore = "slow"]
 fn a_replica_works_again_after_its_disk_has_hung_for_very_long() {

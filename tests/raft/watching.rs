@@ -174,8 +174,8 @@ fn a_node_is_ready_when_its_replica_has_a_leader_and_the_log() {
     });
 }
 
-/// The leader's first call to the new process was built before the burst. In the first seed, the
-/// replica is only cut off.
+/// The leader's first call to the restarted replica was built before the burst of writes, so it is
+/// out of date. With seed 0, the replica is partitioned instead of killed.
 #[test]
 #[ignore = "slow"]
 fn a_replica_that_returns_right_after_a_burst_is_ready_only_with_all_of_it() {
@@ -233,7 +233,7 @@ fn no_replica_is_ready_while_the_disks_of_both_followers_hang() {
     });
 }
 
-/// openraft stops, and its metrics with it, once 16 MiB of entries wait for the disk.
+/// openraft blocks and stops updating its metrics once 16 MiB of entries wait for the disk.
 #[test]
 #[ignore = "slow"]
 fn a_leader_that_waits_for_its_disk_no_longer_claims_to_lead() {

@@ -1,4 +1,4 @@
-//! An encrypted cluster whose every process adds both extensions.
+//! An encrypted cluster in which every process runs the registry and the topics.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -37,7 +37,7 @@ impl Cluster {
         Self::running(world, hosts, TopicsExtension::new(), |_| {}).await
     }
 
-    /// The same, with these `settings` and a `program` that each process begins.
+    /// Like `start`, with `settings` for the topics and a `program` that each process runs.
     pub(crate) async fn running(
         world: &World,
         hosts: u32,
@@ -97,7 +97,7 @@ impl Cluster {
                 if secrets.0 == new {
                     keys.use_key(id).expect("installed");
                 }
-                // It is refused while the view has a member with that key, as under faults.
+                // `remove` fails while a member in the view uses the key, which faults can cause.
                 let unused =
                     keys.keys().into_iter().filter(|key| *key != id && secrets.1.is_none());
                 unused.for_each(|key| _ = keys.remove(key));

@@ -5,7 +5,7 @@ use chinwag_leases::Leases;
 use chinwag_share::{RegistryExtension, TopicsExtension};
 use chinwag_sim::{check, millis, secs};
 
-/// The delay makes the dials of most pairs cross.
+/// The link delay makes most pairs of nodes dial each other at the same time.
 #[test]
 #[ignore = "slow"]
 fn two_members_that_dial_each_other_keep_one_connection() {

@@ -75,7 +75,7 @@ fn a_node_that_joins_after_a_drain_gets_no_gap() {
     });
 }
 
-/// The seeds form a cluster of their own, in which nobody has heard of the leaver.
+/// The restarted seed nodes form a separate cluster, in which no node knows the leaving one.
 #[test]
 #[ignore = "slow"]
 fn seeds_that_restart_together_during_a_drain_get_a_gap_after_the_last_message() {
@@ -104,7 +104,7 @@ fn seeds_that_restart_together_during_a_drain_get_a_gap_after_the_last_message()
     });
 }
 
-/// With the second timeout, the subscriber itself closes the connection after 30 s.
+/// In the second case, the subscriber's own `drain_timeout` closes the connection after 30 s.
 #[test]
 fn a_reset_in_a_long_drain_gives_a_gap_after_the_last_message() {
     for timeouts in [[120, 120], [30, 120]] {

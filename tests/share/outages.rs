@@ -218,8 +218,9 @@ fn a_paused_member_without_topics_delays_only_the_first_subscription() {
     });
 }
 
-/// The new subscriber never meets the process that publishes. It has a neighbour that remembers
-/// that process, or is alone. The publisher is back before the partition ends, or only after it.
+/// The restarted subscriber never sees the process that publishes. With three hosts, the third node
+/// remembers that process. `away` decides whether the publisher restarts before or after the
+/// partition ends.
 #[test]
 #[ignore = "slow"]
 fn a_gap_comes_although_both_ends_restart_in_a_partition() {

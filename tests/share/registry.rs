@@ -1,4 +1,4 @@
-//! Stories of the registry.
+//! Scenario tests of the registry.
 
 use std::iter::from_fn;
 
@@ -12,7 +12,7 @@ use chinwag_tests::log::Log;
 
 use crate::cluster::Cluster;
 
-/// Returns the changes that are due, each as a few words.
+/// Takes the pending changes, and returns a short description of each.
 fn due(changes: &mut Changes) -> Vec<String> {
     let describe = |change| match change {
         Change::Set(it) => format!("{} of {} = {}", it.key, it.member, it.text().expect("text")),
@@ -240,7 +240,7 @@ fn a_stalled_reader_delays_a_leave_only_briefly_and_only_if_it_lacks_a_change() 
 fn a_plan_is_replaced_as_a_whole_or_not_at_all() {
     check(0..1, |world| async move {
         let nodes = bare(&world, 2).await;
-        // A plan takes several chunks, and there is room for only one.
+        // A plan is a set of 50 entries that spans several chunks. The size limit fits one plan.
         let settings = RegistryExtension::new().member_len_max(110_000);
         let writer = nodes[0].add_extension(settings).await.expect("added");
         let reader = nodes[1].add_extension(settings).await.expect("added");

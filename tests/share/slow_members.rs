@@ -1,4 +1,4 @@
-//! A slow or paused member must hurt no other, and a publisher must blame no healthy member.
+//! A slow or paused member must not delay healthy members, or make a publisher report them as slow.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -122,7 +122,8 @@ fn waiting_calls_that_are_not_polled_delay_no_other() {
         burst(&cluster, "t", 60).await;
         let alone = world.now() - began;
 
-        // Their messages would fill the queue twice. The second poll follows the call's yield.
+        // Collect blocked calls whose messages would fill the queue twice. Each call is polled
+        // twice, because the first poll may only yield.
         let (mut idle, mut accepted) = (Vec::new(), 0);
         while idle.len() < 40 {
             let mut call = Box::pin(topics.publish("t", &blob));

@@ -1,4 +1,4 @@
-//! Stories of the topics.
+//! Scenario tests of the topics.
 
 use std::iter::from_fn;
 use std::sync::{Arc, Mutex};
@@ -13,7 +13,7 @@ use futures_lite::future::{or, zip};
 
 use crate::cluster::{Cluster, lock};
 
-/// Returns the numbers and gaps that are due.
+/// Takes the pending messages and gaps from the subscription.
 pub(crate) fn due(numbers: &mut Subscription<u64>) -> Vec<Result<u64, GapReason>> {
     let plain = |item| match item {
         Item::<u64>::Message { body, .. } => Ok(body.to_native()),
@@ -195,7 +195,8 @@ fn a_stalled_member_delays_each_wait_only_once_and_gets_a_gap() {
     });
 }
 
-/// The small messages use less than half of a window, so that no credit returns for them.
+/// The small messages use less than half of the flow-control window, so the receiver returns no
+/// credit for them.
 #[test]
 fn the_largest_message_follows_any_number_of_small_ones() {
     check(0..1, |world| async move {

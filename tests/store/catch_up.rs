@@ -1,4 +1,4 @@
-//! Catching up moves what differs, and not much more.
+//! A replica that catches up transfers little more than the documents that differ.
 
 use super::cluster::{Disks, Stores, equal_within, id, quick};
 use chinwag::{Bytes, Timestamp};
@@ -10,7 +10,7 @@ const DIFFERENT: u64 = 100;
 
 fn written(stamp: u64, text: &str) -> Document {
     let version = Version { stamp: Timestamp::from_raw(stamp), node: id(0) };
-    // A hundred bytes.
+    // Each value is padded to 100 bytes.
     Document { version, value: Some(Bytes::from(format!("{text:100}"))) }
 }
 
@@ -18,14 +18,15 @@ fn fill(storage: &MemoryStorage, documents: impl Iterator<Item = (Key, Document)
     futures_lite::future::block_on(storage.merge("k", documents.collect())).expect("infallible");
 }
 
-/// How many bytes the stores have sent each other until they are equal.
+/// Starts `count` replicas, and returns the bytes that they exchange until their contents are
+/// equal.
 async fn bytes_until_equal(world: &World, disks: &Disks, count: usize) -> u64 {
     let opened = disks.clone();
     let stores = Stores::start(world, count, move |node| opened.of(node.id()), quick).await;
     let hosts: Vec<usize> = (0..count).collect();
     let held = equal_within(world, disks, &hosts, secs(60)).await;
     assert_eq!(held.len() as u64, KEYS);
-    // What is under way is counted when it has come.
+    // Bytes are counted on arrival, so wait for the messages in flight.
     world.run_for(millis(500)).await;
     (0..count).map(|at| stores.at(at).expect("started").stats().bytes_in).sum()
 }
@@ -42,7 +43,8 @@ fn a_hundred_of_a_hundred_thousand_keys_move_less_than_a_hundredth() {
             for at in 0..2_usize {
                 let is_different = |key: u64| key.is_multiple_of(step);
                 let third = |key: u64| key / step % 3;
-                // A third is newer here, a third there, a third is here alone.
+                // Of the keys that differ, a third is newer on host 0, a third is newer on host 1,
+                // and a third exists only on host 0.
                 let is_kept = |key: &u64| at == 0 || !is_different(*key) || third(*key) != 2;
                 let is_newer = |key: u64| is_different(key) && third(key) == at as u64;
                 let stamp = |key: u64| if is_newer(key) { KEYS * 2 } else { key + 1 };
@@ -56,7 +58,7 @@ fn a_hundred_of_a_hundred_thousand_keys_move_less_than_a_hundredth() {
         }
     });
     let moved = moved.into_inner().expect("whole");
-    // Bare keys and values, without versions or anything around them.
+    // The size of all keys and values, without versions or framing.
     let all = KEYS * (8 + 100);
     println!("{DIFFERENT} of {KEYS} keys: {moved} bytes; all keys and values: {all}");
     assert!(moved > 0 && moved * 100 < all, "{moved} of {all}");

@@ -10,7 +10,7 @@ use chinwag::{Bytes, Node, NodeId, WeakNode};
 use chinwag_sim::{World, millis, secs};
 use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Store, StoreExtension, Version};
 
-/// A disk as it survives: what is on it, by host.
+/// Each node's stored data, which survives restarts.
 #[derive(Clone, Default)]
 pub(crate) struct Disks(Arc<Mutex<BTreeMap<NodeId, MemoryStorage>>>);
 
@@ -26,38 +26,38 @@ impl Disks {
         self.0.lock().expect("whole").insert(to, disk);
     }
 
-    /// The host comes back with an empty one.
+    /// Erases the disk of the node `id`, so that the node restarts with an empty one.
     pub(crate) fn lose(&self, id: NodeId) {
         self.0.lock().expect("whole").remove(&id);
     }
 }
 
-/// A disk as a process sees it: every operation takes a while, and calls back into the node before
-/// and after it, and when the disk is dropped, as users' storages may.
+/// A storage whose operations take simulated time. It calls back into the node before and after
+/// each operation and when it is dropped, as a user's storage may.
 pub(crate) struct Disk {
     pub(crate) below: MemoryStorage,
     pub(crate) node: WeakNode,
-    /// How much real time each operation takes besides. None of it is time of the simulated world.
+    /// The real time for which each operation blocks. It does not advance simulated time.
     pub(crate) real_time: Duration,
     /// The number of calls back into the node, or `None` to make none.
     pub(crate) called_back: Option<Arc<AtomicU64>>,
-    /// How many milliseconds a merge takes besides.
+    /// The extra duration of each merge, in milliseconds.
     pub(crate) stalls: Arc<AtomicU64>,
     pub(crate) under_way: Arc<UnderWay>,
-    /// Gets the keys that are merged, in their order.
+    /// A log of the merged keys, in order.
     pub(crate) merged: Option<Arc<Mutex<Vec<Key>>>>,
-    /// Gets each mark `v1.roster` that is saved.
+    /// A log of the saved values of the mark `v1.roster`.
     pub(crate) rosters: Option<Arc<Mutex<Vec<Bytes>>>>,
 }
 
-/// Bytes of values that are being merged, and the most there ever were.
+/// The current and the peak size of the values that are being merged, in bytes.
 #[derive(Default)]
 pub(crate) struct UnderWay {
     now: AtomicU64,
     pub(crate) most: AtomicU64,
 }
 
-/// So many bytes are under way until it is dropped.
+/// A guard that counts the bytes of one merge in [`UnderWay`] until it is dropped.
 struct Merging(Arc<UnderWay>, u64);
 
 impl Merging {
@@ -223,7 +223,7 @@ impl Stores {
         stores
     }
 
-    /// The store of a host after its next start.
+    /// Waits for the next start of `host`, and returns its new store.
     pub(crate) async fn next(&self, world: &World, host: usize) -> Store {
         self.0.lock().expect("whole").remove(&id(host));
         let until = world.now() + secs(60);
@@ -247,7 +247,7 @@ pub(crate) fn id(host: usize) -> NodeId {
     NodeId::new(host as u64 + 1)
 }
 
-/// Tests do not wait an hour.
+/// Shortens the store's timeout and intervals, so that exchanges and purges happen within seconds.
 pub(crate) fn quick(extension: StoreExtension) -> StoreExtension {
     extension
         .timeout(secs(1))
@@ -256,7 +256,7 @@ pub(crate) fn quick(extension: StoreExtension) -> StoreExtension {
         .purge_after(secs(2))
 }
 
-/// All that is in a storage.
+/// Returns all documents in `storage`, including tombstones.
 pub(crate) fn contents(storage: &MemoryStorage) -> BTreeMap<(String, Key), Document> {
     futures_lite::future::block_on(async {
         let mut all = BTreeMap::new();
@@ -275,7 +275,7 @@ pub(crate) fn contents(storage: &MemoryStorage) -> BTreeMap<(String, Key), Docum
     })
 }
 
-/// Waits until these hosts hold the same, tombstones included, and gives it.
+/// Waits until `hosts` hold the same documents, including tombstones, and returns them.
 pub(crate) async fn equal_within(
     world: &World,
     disks: &Disks,
@@ -285,7 +285,7 @@ pub(crate) async fn equal_within(
     alike_within(world, disks, hosts, time, |_| true).await
 }
 
-/// Waits until these hosts hold the same of what is `looked_at`, and gives it.
+/// Waits until `hosts` agree on the documents that `looked_at` selects, and returns those.
 pub(crate) async fn alike_within(
     world: &World,
     disks: &Disks,

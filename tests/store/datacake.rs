@@ -1,8 +1,8 @@
-//! Two stories that datacake's store passes, step by step, on sockets and real time: its
-//! `test_consistency_all` and `test_member_join`. Nothing is waited for that they do not wait for.
+//! Ports of datacake's `test_consistency_all` and `test_member_join`, on real sockets and in real
+//! time. They wait only where the originals wait.
 //!
-//! What differs: each replica is told how many there are, and the last one may have caught up
-//! before datacake's has begun to.
+//! There are two differences: each replica is configured with the number of replicas, and the last
+//! one may catch up earlier than in datacake.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ async fn open(node: &Node, replicas: usize) -> Keyspace {
     open_store(node, replicas).await.keyspace("my-keyspace").expect("a name")
 }
 
-/// What a replica itself has, as datacake's `get` says.
+/// Reads from the local replica only, as datacake's `get` does.
 async fn get(keyspace: &Keyspace, key: u64) -> Option<String> {
     let value = keyspace.get(key, Local).await.expect("read");
     value.map(|value| String::from_utf8(value.to_vec()).expect("text"))
@@ -58,7 +58,7 @@ async fn consistency_all() {
     for keyspace in [&one, &two, &three] {
         assert_eq!(get(keyspace, 1).await.as_deref(), Some("Hello, world"));
     }
-    // The second time nothing is there to delete.
+    // The second round deletes a key that is already deleted.
     for _ in 0..2 {
         three.delete(1, All).await.expect("delete");
         for keyspace in [&three, &two, &one] {
@@ -90,7 +90,7 @@ async fn dynamic_membership() {
     let store = open_store(&nodes[2], 3).await;
     keyspaces.push(store.keyspace("my-keyspace").expect("a name"));
     keyspaces[2].put(3, "by node 3", All).await.expect("put");
-    // datacake waits ten seconds.
+    // datacake's test sleeps for ten seconds here.
     store.ready().await.expect("it catches up");
     for keyspace in &keyspaces {
         for (key, value) in [(1, "by node 1"), (2, "by node 2"), (3, "by node 3")] {

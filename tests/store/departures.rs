@@ -24,7 +24,7 @@ pub(crate) fn two_sites(host: u32) -> &'static str {
     if host < 3 { "near" } else { "far" }
 }
 
-/// Makes the hours in a test cheaper to simulate.
+/// Sets a long exchange interval, which makes hours cheaper to simulate.
 pub(crate) fn seldom_comparing(extension: StoreExtension) -> StoreExtension {
     extension.exchange_interval(MINUTE)
 }
@@ -73,8 +73,8 @@ pub(crate) async fn wait(world: &World, minutes: u32) {
     }
 }
 
-/// Returns three replicas, of which the first has missed 3,000 writes and needs a minute for them.
-/// A fourth has left before.
+/// Starts four replicas, of which one leaves. Host 0 then misses 3,000 writes, and restarts behind
+/// a link over which it needs a minute to catch up.
 async fn three_with_one_behind(world: &World) -> Deployment {
     let deployment = Deployment::start(world, Shape::new(4, 4)).await;
     leave(&deployment, 3, 0).await;
@@ -92,7 +92,7 @@ async fn three_with_one_behind(world: &World) -> Deployment {
 fn shrinking_to_one_by_leave_and_forget_loses_no_write() {
     check(0..2, |world| async move {
         let deployment = three_with_one_behind(&world).await;
-        // The first removal is asked of the replica that is behind, or of the other one.
+        // The seed decides whether the first `forget` runs on the lagging host 0 or on host 1.
         for (host, survivor) in [(2, u32::from(world.seed() == 1)), (1, 0)] {
             let leaver = leave(&deployment, host, survivor).await;
             deployment.store(survivor).forget(leaver).await.expect("it has left");
@@ -101,7 +101,7 @@ fn shrinking_to_one_by_leave_and_forget_loses_no_write() {
     });
 }
 
-/// The survivor has compared itself with both others, but before the writes.
+/// The survivor has completed an exchange with both other replicas, but only before the writes.
 #[test]
 #[ignore = "slow"]
 fn forget_waits_for_a_survivor_that_is_behind_without_a_restart() {
@@ -229,7 +229,8 @@ fn a_site_that_leaves_with_a_backlog_has_it_an_hour_later() {
     });
 }
 
-/// The other site has all writes, so it would end a hand-over that any voter may take.
+/// The other data centre has all writes. If any voter could accept the hand-over, it would finish
+/// before host 3 has caught up.
 #[test]
 #[ignore = "slow"]
 fn a_site_that_shrinks_keeps_its_writes_although_its_last_replica_is_behind() {
@@ -369,7 +370,8 @@ fn new_ids_on_old_disks_work_once_any_replica_has_forgotten_the_old_ids() {
                 (0..count).for_each(|host| deployment.move_disk(host, count + host));
                 deployment.up(count..2 * count).await;
                 world.run_for(secs(10)).await;
-                // `chinwag store forget` asks all replicas, as the last case of three does.
+                // The case with three survivors imitates `chinwag store forget`, which asks all
+                // replicas.
                 for old in 0..count {
                     for survivor in survivors.clone() {
                         deployment.store(survivor).forget(id(old as usize)).await.expect("absent");

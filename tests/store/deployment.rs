@@ -17,10 +17,10 @@ use futures_util::future::join_all;
 
 use super::cluster::{Disk, Disks, contents, id};
 
-/// What a deployment is like.
+/// The size and settings of a deployment.
 #[derive(Clone, Copy)]
 pub(crate) struct Shape {
-    /// The replicas at the start, on the first hosts.
+    /// The number of initial replicas. They run on the first hosts.
     pub(crate) replicas: u32,
     pub(crate) hosts: u32,
     pub(crate) configure: fn(StoreExtension) -> StoreExtension,
@@ -52,7 +52,7 @@ pub(crate) struct Deployment {
     stores: Arc<Mutex<BTreeMap<u32, Store>>>,
     /// The hosts whose nodes run without a store.
     idle: Arc<Mutex<BTreeSet<u32>>>,
-    /// The addresses that the name of the service has.
+    /// The addresses to which the service name resolves, by host.
     service: Arc<Mutex<BTreeMap<u32, SocketAddr>>>,
     may_found: Arc<AtomicBool>,
     rosters: Arc<Mutex<Vec<Bytes>>>,
@@ -119,14 +119,14 @@ impl Deployment {
                 return Ok(());
             }
             let mut disk = Disk::new(disks.of(node.id()), node);
-            // Calls back into the node are slow, and the swarm covers them.
+            // Callbacks into the node are slow, and the tests in `swarm` cover them.
             disk.called_back = None;
             disk.rosters = Some(rosters.clone());
             let extension = StoreExtension::new(disk).may_found(may_found.load(Relaxed));
             let (extension, own) = ((shape.configure)(extension), node.clone());
             let stores = stores.clone();
             node.spawn(async move {
-                // It fails if the node leaves at once.
+                // Adding the store fails if the node leaves right after its start.
                 if let Ok(store) = own.add_extension(extension).await {
                     stores.lock().expect("whole").insert(host, store);
                 }
@@ -213,7 +213,7 @@ impl Deployment {
         join_all(hosts.into_iter().map(stop)).await;
     }
 
-    /// Begins to end a process, and starts it again after `time` if there is one.
+    /// Begins to stop the process on `host`. If `time` is given, the process restarts after it.
     pub(crate) async fn stop(&self, host: u32, end: End, time: Option<Duration>) {
         let now = self.world.now_goes_wrong();
         let now = if let Some(time) = time { now.lasting(time) } else { now };
@@ -231,8 +231,8 @@ impl Deployment {
         self.disks.lose(id_of(host));
     }
 
-    /// Puts `count` documents of `len` bytes on the disk of a host, as a release without phases
-    /// would have left them.
+    /// Puts `count` documents of `len` bytes on the disk of `host`. Saves no join phase, so the
+    /// disk looks like one from a release without that mark.
     pub(crate) async fn fill(&self, host: u32, keyspace: &str, count: u64, len: usize) {
         let version = Version { stamp: Timestamp::from_raw(1), node: id_of(0) };
         let document = Document { version, value: Some(vec![7; len].into()) };
@@ -281,7 +281,7 @@ impl Deployment {
         assert!(self.within(time, is_so).await, "not within {time:?}: {what}{}", self.describe());
     }
 
-    /// Waits for a condition, and returns whether it has come about in time.
+    /// Waits up to `time` for `is_so` to hold, and returns whether it does.
     pub(crate) async fn within(&self, time: Duration, is_so: impl Fn() -> bool) -> bool {
         let until = self.world.now() + time;
         while !is_so() && self.world.now() < until {
@@ -290,7 +290,7 @@ impl Deployment {
         is_so()
     }
 
-    /// Returns a line for each replica that runs, with those that it counts.
+    /// Returns a line for each running replica, with its readiness, roster and pending hand-overs.
     pub(crate) fn describe(&self) -> String {
         let line = |host| {
             let store = self.running(host)?;

@@ -11,7 +11,7 @@ use chinwag_sim::{World, check, millis, secs};
 
 use crate::deployment::{Deployment, Shape, id_of};
 
-/// The far region comes first, by its name and by its ids.
+/// Returns the region of `host`. The far region sorts first both by name and by node id.
 fn region(host: u32) -> &'static str {
     ["far", "home", "near"][host as usize / 3]
 }
@@ -29,7 +29,7 @@ async fn three_regions(world: &World) -> Deployment {
             world.now_goes_wrong().fault(link);
         }
     }
-    // Probes measure the round trips.
+    // Give the probes time to measure the round trips.
     world.run_for(secs(30)).await;
     deployment
 }

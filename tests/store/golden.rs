@@ -1,5 +1,5 @@
-//! The store files of the releases (`tests/golden/README.md`): they open whole, and the last
-//! release can read the roster that this build leaves in them.
+//! Tests with store files from the releases (`tests/golden/README.md`). Each file opens without
+//! loss, and the last release can read the roster that this build writes to it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 const LEFT: u8 = 1;
 /// With [`LEFT`], the flag of a replica that is removed.
 const LOST: u8 = 2;
-/// With [`LEFT`], the flag of a replica that is not removed yet. 344bef83 added it.
+/// With [`LEFT`], the flag of a replica that is not removed yet. Releases before 344bef83 lack it.
 const WAITING: u8 = 4;
 
 /// The mark `roster` as f48584e1 and 344bef83 read it.
@@ -114,13 +114,13 @@ async fn the_roster_is_kept_in_the_layout_of_the_release() {
         assert_eq!(Vec::from_iter(expected.iter().map(|(id, _)| *id)), [2, 3, 4]);
         node.add_extension(replica(storage.clone())).await.expect("it opens");
 
-        // A replica that comes and leaves makes this build write the roster.
+        // A replica joins and leaves, which makes this build rewrite the roster.
         let other = start(5, Some(&node)).await;
         other.add_extension(replica(MemoryStorage::new())).await.expect("it opens");
         until_listed(&storage, (5, 0)).await;
         other.leave().await.expect("it leaves");
         until_listed(&storage, (5, LEFT | WAITING)).await;
-        // PROTOCOL.md §6.9.2: whoever had left before the upgrade is removed.
+        // PROTOCOL.md §6.9.2: a replica that left before the upgrade is removed.
         expected.iter_mut().filter(|(_, flags)| *flags == LEFT).for_each(|it| it.1 |= LOST);
         expected.push((5, LEFT | WAITING));
         assert_eq!(standings(&storage).await, expected, "{release}");
@@ -140,7 +140,8 @@ async fn the_marks_of_344bef83_keep_their_meaning() {
 }
 
 /// In the recorded rosters, replica 2 runs, 3 was forgotten, 4 has left, and the last one has
-/// stopped. Since c5a69bc1, a tombstone was purged, and 5 has left as the last of its data centre.
+/// stopped. In the files of c5a69bc1 and later, a tombstone was also purged, and replica 5 has left
+/// as the last of its data centre.
 #[tokio::test]
 async fn an_agreed_roster_keeps_its_meaning() {
     for release in AGREEING {

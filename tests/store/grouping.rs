@@ -157,7 +157,7 @@ fn a_waiting_write_ends_with_its_caller_or_its_node() {
                 let mut puts =
                     Vec::from_iter((0..4).map(|key| Box::pin(keyspace.put(key, "x", All))));
                 assert!(poll_once(join_all(&mut puts)).await.is_none());
-                // The first one runs alone.
+                // Drop the first put, which runs alone and not in the batch.
                 puts.split_off(1)
             };
             let mut puts = begin().await;

@@ -1,4 +1,4 @@
-//! What grows with use has an end.
+//! Tests that the store's resource use stays bounded.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,8 +10,7 @@ use chinwag_store::limits::{TAKEN_LEN_MAX, VALUE_LEN_MAX};
 
 use crate::cluster::{Disk, Disks, Stores, UnderWay, id, quick};
 
-/// PROTOCOL.md §6.5.3: a round of purges takes all that is old enough, however fast deletes
-/// come.
+/// PROTOCOL.md §6.5.3: one purge round removes all tombstones that are old enough, however many.
 #[test]
 #[ignore = "slow"]
 fn deletes_do_not_pile_up() {
@@ -31,13 +30,14 @@ fn deletes_do_not_pile_up() {
         world.run_for(secs(25)).await;
         for at in 0..3 {
             let stats = stores.at(at).expect("started").stats();
-            // An exchange may bring a few back before all have purged: until the next round.
+            // Before all replicas have purged, an exchange may restore a few tombstones. They stay
+            // until the next round.
             assert!(stats.purged >= 2_900 && stats.tombstones < 100, "{stats:?}");
         }
     });
 }
 
-/// PROTOCOL.md §6.6: a storage that stalls does not pile up what others send again and again.
+/// PROTOCOL.md §6.6: a replica whose storage stalls holds a bounded amount of its peers' writes.
 #[test]
 #[ignore = "slow"]
 fn a_storage_that_stalls_piles_up_nothing() {

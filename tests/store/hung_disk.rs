@@ -145,7 +145,7 @@ fn writes_end_at_their_timeout_and_do_not_pile_up() {
         assert_eq!(node.health(), Health::Failed);
         assert_eq!(own.get("old", Consistency::Quorum).await.expect("read"), Some("1".into()));
 
-        // The large values are not worth the time that it takes to spread them.
+        // Kill the peers, because replicating the large values would only slow the test down.
         (1..3).for_each(|host| world.now_goes_wrong().kill(host));
         world.run_for(millis(1)).await;
         drop(hang);
@@ -222,7 +222,7 @@ fn a_replica_is_unready_for_as_long_as_its_disk_is_too_slow() {
         check(0..1, move |world| async move {
             let (node, storage, own, _) = cluster(&world).await;
             storage.set_commit_time(commit_time);
-            // The watch outlasts the puts, as when an unready node gets no more calls.
+            // The checks go on after the last put, because an unready node may get no more calls.
             let watch = async {
                 world.run_for(secs(10)).await;
                 for _ in 0..140 {

@@ -17,7 +17,7 @@ fn bytes(text: &'static str) -> Option<Bytes> {
     Some(text.into())
 }
 
-/// 5 Mbit/s.
+/// Returns the quality of a 5 Mbit/s link.
 fn narrow() -> Quality {
     Quality { bandwidth: Some(625_000), ..Quality::default() }
 }
@@ -56,7 +56,7 @@ fn new_replicas_do_not_outvote_the_one_with_the_data() {
     });
 }
 
-/// Gossip has not yet said that the first replica is one.
+/// The second store opens before gossip has announced the first.
 #[test]
 fn a_replica_that_is_added_at_once_has_the_data_when_it_is_ready() {
     check(0..3, |world| async move {
@@ -68,7 +68,7 @@ fn a_replica_that_is_added_at_once_has_the_data_when_it_is_ready() {
     });
 }
 
-/// The second replica answers the first, and closes before gossip has said that it is one.
+/// The second replica answers the first, and closes before gossip has announced its store.
 #[test]
 fn a_replica_that_closes_at_once_does_not_hold_up_one_that_starts() {
     check(0..4, |world| async move {
@@ -93,7 +93,7 @@ fn the_first_write_counts_all_replicas_that_were_added() {
     check(0..4, |world| async move {
         let deployment = Deployment::with_idle(&world, 4, 0, |it| it).await;
         deployment.add(0).await;
-        // Its first question finds no other store.
+        // With odd seeds, host 0 has already searched for other stores and found none.
         world.run_for(millis(100 * (world.seed() % 2))).await;
         zip(deployment.add(1), deployment.add(2)).await;
         let written = deployment.keyspace(0).put(1, "x", All).await.expect("all are there");
@@ -131,7 +131,7 @@ fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
         deployment.stop(0, End::Crash, Some(secs(90))).await;
         deployment.replace_disk(1, End::Crash).await;
         world.run_for(secs(20)).await;
-        // The state is saved: a restart does not end it.
+        // The `Joining` state is saved, so it survives a restart.
         deployment.stop(1, End::Crash, Some(secs(1))).await;
         world.run_for(secs(15)).await;
         for host in [1, 2] {
@@ -201,7 +201,8 @@ fn joining_replicas_wait_for_the_only_voter_while_it_restarts() {
     });
 }
 
-/// Hosts 2 and 3 have greeted host 1 while it was empty. Then it is the only one with the data.
+/// Hosts 2 and 3 first contact host 1 while it is empty. Host 1 then catches up and host 0 leaves,
+/// so only host 1 has all the data.
 #[test]
 #[ignore = "slow"]
 fn a_peer_that_has_caught_up_since_its_answer_is_compared_with_again() {
@@ -222,7 +223,7 @@ fn a_peer_that_has_caught_up_since_its_answer_is_compared_with_again() {
     });
 }
 
-/// Only host 2 has the write, and the emptied host 0 learns of that host from the one that lags.
+/// Only host 2 has the write. Host 0 loses its disk, and learns of host 2 from the lagging host 1.
 #[test]
 fn an_emptied_replica_that_finds_the_others_late_asks_them_who_counts() {
     check(0..1, |world| async move {
@@ -276,7 +277,7 @@ fn two_of_three_start_a_store() {
 #[ignore = "slow"]
 fn a_new_replica_catches_up_at_the_speed_of_its_link() {
     const LEN: u64 = 5_000_000;
-    // On a far link, the copy must carry at least about 128 KiB in each round trip.
+    // On a high-latency link, the copy must carry at least about 128 KiB in each round trip.
     let far = Quality { delay: millis(200), ..Quality::default() };
     for (quality, link_takes) in [(narrow(), secs(8)), (far, millis(400 * LEN / (128 << 10)))] {
         check(0..1, |world| async move {

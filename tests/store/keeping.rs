@@ -120,7 +120,7 @@ async fn only_the_write_remains(deployment: &Deployment, hosts: &[u32]) {
     }
 }
 
-/// The past of a replica for which the voters hold back no purge.
+/// The reasons why the voters do not delay purges for an absent replica.
 #[derive(Clone, Copy, PartialEq)]
 enum Past {
     New,
@@ -266,7 +266,7 @@ fn replicas_that_leave_at_once_do_not_rely_on_each_other() {
 #[test]
 #[ignore = "slow"]
 fn a_leaver_that_has_handed_over_holds_back_no_purge() {
-    // Of three voters, the leaver is removed only by its successor.
+    // With three voters, the one that left is removed only when a new replica replaces it.
     for count in [3, 4] {
         check(0..1, |world| async move {
             let log = Log::warnings();
@@ -304,11 +304,12 @@ fn a_replaced_host_holds_back_purges_until_it_returns_or_is_given_up() {
             let configure = |it| purging_soon(it).forget_after(2 * MINUTE);
             let deployment =
                 Deployment::start(&world, Shape { configure, ..Shape::new(3, 5) }).await;
-            // An earlier hand-over says nothing about later writes.
+            // Host 2 completes a hand-over first, which must not count for its later writes.
             leave(&deployment, 2, 0).await;
             deployment.up([2]).await;
             deployment.ready([2]).await;
-            // The janitor raises its floor above this write, although host 2 never confirms.
+            // The replica that leads purges (the janitor) raises its purge floor above this write,
+            // although host 2 never confirms the purge.
             deployment.split(&[2], secs(10));
             world.run_for(millis(1)).await;
             deployment.keyspace(2).put("only here", "x", Local).await.expect("local");
@@ -346,8 +347,9 @@ fn a_replaced_host_holds_back_purges_until_it_returns_or_is_given_up() {
     }
 }
 
-/// Starts three empty replicas apart from three old ones, of which host 2 has no power. Returns
-/// after the merge, with the number of reads in which an old replica has missed its document.
+/// Starts three replicas and crashes host 2. Three empty replicas then found a second store behind
+/// a partition. Returns after the stores have merged, with the number of reads on hosts 0 and 1
+/// that missed the key `old`.
 async fn merged(world: &World) -> (Deployment, usize) {
     let configure = |it| purging_soon(it).replicas_at_least(3);
     let deployment = Deployment::start(world, Shape { configure, ..Shape::new(3, 6) }).await;
@@ -415,7 +417,7 @@ fn replicas_that_may_not_found_wait_for_one_that_may() {
             deployment.keyspace(host).get(1, Quorum).await.expect_err("there is no store");
             assert!(!store.is_ready());
         }
-        // The founder does not wait for the lower ids.
+        // The only replica that may found the store does not wait for those with lower ids.
         let (node, founder) = (world.node(2), StoreExtension::new(MemoryStorage::new()));
         node.expect("it runs").add_extension(founder).await.expect("it opens");
         deployment.ready(0..2).await;
@@ -448,7 +450,8 @@ fn writes_beside_the_last_hand_over_are_not_lost() {
     });
 }
 
-/// The janitor was rolled back. It has raised its floor, and purged unless another voter refused.
+/// The test edits the disk of host 0 as if an earlier release had led a purge there. The purge
+/// floor is raised in both cases. The tombstone remains if another voter refused the purge.
 #[test]
 #[ignore = "slow"]
 fn only_a_finished_purge_of_an_earlier_version_gives_a_keeper_up() {

@@ -1,5 +1,5 @@
-//! Nothing is left of a node with a store once it has been shut down: no task, no socket, no file,
-//! no lock. The storage of these stories calls back into its node, as users' storages may.
+//! A node with a store releases all its tasks, sockets, files and locks when it shuts down. The
+//! storage in these tests calls back into its node, as a user's storage may.
 
 use std::convert::Infallible;
 use std::fs::{self, File};
@@ -13,7 +13,7 @@ use chinwag_store::{
 
 use crate::cluster::{Disk, Disks, id, quick};
 
-/// A file that only one process may have.
+/// A lock file, which only one process can hold at a time.
 struct Lock {
     path: PathBuf,
     _file: File,
@@ -28,7 +28,7 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // The folder goes with the story, before the nodes that it left running.
+        // This can fail, because a test deletes its folder before its remaining nodes stop.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -100,7 +100,7 @@ fn nothing_is_left_of_a_store_whose_node_was_shut_down() {
             let store = stores.get(key % 3).expect("it runs");
             nodes[(key % 3) as usize].spawn(async move {
                 let keyspace = store.keyspace("k").expect("a name");
-                // The node may end first.
+                // These calls fail if the node shuts down first.
                 let _ = keyspace.put(u64::from(key), vec![1; 1_000], Consistency::One).await;
                 let _ = keyspace.delete(u64::from(key), Consistency::One).await;
             });
@@ -113,14 +113,14 @@ fn nothing_is_left_of_a_store_whose_node_was_shut_down() {
         assert!(!lock.exists(), "the storage of node {} is still open", id(1));
         assert!(lock_of(&nodes[0]).exists());
         assert!(matches!(kept.get(1, Consistency::None).await, Err(ReadError::Closed)));
-        // All of it may be opened again at once.
+        // The lock is free as soon as the shutdown returns.
         drop(Lock::take(&lock));
         world.run_for(secs(10)).await;
     });
 }
 
-/// A store is closed and opened again while its node goes on: nothing is lost, and the others count
-/// on the new replica.
+/// The node keeps running meanwhile. No write is lost, and the other replicas count the reopened
+/// one.
 #[test]
 #[ignore = "slow"]
 fn a_store_is_closed_and_opened_again() {
@@ -138,7 +138,7 @@ fn a_store_is_closed_and_opened_again() {
         let others = [open(&nodes[1]).await, open(&nodes[2]).await];
         let keyspace = first.keyspace("k").expect("a name");
         keyspace.put(1, "before", Consistency::All).await.expect("all are there");
-        // Some are under way.
+        // Start writes that are in flight when the store closes.
         for key in 10..20_u64 {
             let keyspace = keyspace.clone();
             nodes[0].spawn(async move {
@@ -168,8 +168,8 @@ fn a_store_is_closed_and_opened_again() {
     });
 }
 
-/// The same with a real file and real sockets, while the program still holds the store, and a read
-/// that it has polled once.
+/// This test uses a real file and real sockets. During the shutdown, it still holds the store and a
+/// read that it has polled once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_is_free_when_shutdown_returns() {
     let folder = tempfile::tempdir().expect("a folder");

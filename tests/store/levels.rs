@@ -1,4 +1,5 @@
-//! What levels count, and who stands in (PROTOCOL.md §6.3.8 to §6.3.10).
+//! The replicas that each consistency level counts, and the fallback to other replicas when one
+//! fails or is slow (PROTOCOL.md §6.3.8 to §6.3.10).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,8 +18,8 @@ async fn three(world: &World) -> Stores {
     Stores::start(world, 3, move |node| Disk::new(disks.of(node.id()), node), quick).await
 }
 
-/// A replica that has just started, and sees nobody, knows of the others: it acknowledges nothing
-/// for them, and reads nothing that may be old.
+/// A replica that restarts behind a partition still counts the others, so it refuses reads and
+/// writes that need a majority.
 #[test]
 #[ignore = "slow"]
 fn a_replica_that_starts_again_alone_is_no_quorum() {
@@ -42,8 +43,7 @@ fn a_replica_that_starts_again_alone_is_no_quorum() {
     });
 }
 
-/// Before anybody has met anybody, the number of replicas that the user names is what counts, and
-/// the first writes wait for them.
+/// Before the replicas have found each other, levels count the number in `replicas_at_least`.
 #[test]
 fn the_first_writes_wait_for_the_replicas_that_there_must_be() {
     check(0..5, |world| async move {
@@ -66,7 +66,7 @@ fn the_first_writes_wait_for_the_replicas_that_there_must_be() {
     });
 }
 
-/// Whoever waits until a replica is ready reads there what was acknowledged while it was away.
+/// When `ready` returns, the replica holds all writes that were acknowledged while it was down.
 #[test]
 #[ignore = "slow"]
 fn a_replica_is_ready_once_it_has_caught_up() {
@@ -88,7 +88,7 @@ fn a_replica_is_ready_once_it_has_caught_up() {
     });
 }
 
-/// Nobody waits for ever for a replica whose node ends first.
+/// `Store::ready` fails if the node shuts down before the replica is ready.
 #[test]
 fn nobody_waits_for_a_replica_that_has_ended() {
     check(0..2, |world| async move {
@@ -101,7 +101,7 @@ fn nobody_waits_for_a_replica_that_has_ended() {
     });
 }
 
-/// One of three dies under writes, and two are a majority all the while.
+/// One of three replicas crashes during the writes. The other two remain a majority.
 #[test]
 #[ignore = "slow"]
 fn no_write_fails_while_the_level_can_be_met() {
@@ -111,7 +111,7 @@ fn no_write_fails_while_the_level_can_be_met() {
         async move {
             let disks = Disks::default();
             let open = move |node: &Node| {
-                // A data centre with one replica would have no majority without it.
+                // All replicas share a data centre, so that `EachQuorum` tolerates the crash.
                 node.set_metadata_entry("dc", "here").expect("there is room");
                 Disk::new(disks.of(node.id()), node)
             };
@@ -119,7 +119,8 @@ fn no_write_fails_while_the_level_can_be_met() {
             let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
             let dead = 1 + world.choose(2);
             world.at(world.now() + millis(500)).crash(dead);
-            // The store sometimes yields, and the story goes on only with the world's next event.
+            // When the store yields, the test resumes only at the simulator's next event. This
+            // timer provides an event every 10 ms.
             let node = world.node(0).expect("it runs");
             let runtime = node.runtime();
             node.spawn(async move {
@@ -144,7 +145,6 @@ fn no_write_fails_while_the_level_can_be_met() {
     assert!(slowest < 250, "{slowest} ms: a quarter of the timeout");
 }
 
-/// The replica that was too slow for a write has it soon after.
 #[test]
 #[ignore = "slow"]
 fn a_slow_replica_gets_the_write_in_the_background() {
@@ -176,8 +176,8 @@ fn a_slow_replica_gets_the_write_in_the_background() {
     });
 }
 
-/// PROTOCOL.md §6.4.3: a replica that comes does not wait for its turn, nor do six that come
-/// at once.
+/// PROTOCOL.md §6.4.3: a new replica catches up without waiting for a periodic exchange, even if
+/// six join at once.
 #[test]
 #[ignore = "slow"]
 fn replicas_that_join_are_whole_soon() {
@@ -208,7 +208,7 @@ fn replicas_that_join_are_whole_soon() {
     });
 }
 
-/// A replica that has left counts no more, and neither does it at one that has never met it.
+/// `All` does not count a replica that has left, not even on a replica that joined after the leave.
 #[test]
 #[ignore = "slow"]
 fn who_has_left_counts_nowhere() {
@@ -233,8 +233,8 @@ fn who_has_left_counts_nowhere() {
     });
 }
 
-/// Whoever left and is back counts again, also at a replica that did not see it come: a level must
-/// not take it for gone when it dies.
+/// A replica that left and returned counts again, even on a replica that was closed during the
+/// return. If it then crashes, levels must not treat it as having left.
 #[test]
 #[ignore = "slow"]
 fn who_left_and_came_back_counts_again() {
@@ -268,8 +268,8 @@ fn who_left_and_came_back_counts_again() {
     });
 }
 
-/// A node that left, and is back without a store, is no replica that is away: it would count for as
-/// long as `forget_after`.
+/// A node that left and restarts without a store is not an absent replica. If it were, `All` would
+/// count it until `forget_after`.
 #[test]
 #[ignore = "slow"]
 fn who_is_back_without_a_store_counts_no_more() {
@@ -291,15 +291,14 @@ fn who_is_back_without_a_store_counts_no_more() {
     });
 }
 
-/// Three replicas that forget one that is away after 20 seconds.
+/// Starts three replicas with a `forget_after` of 20 s.
 async fn three_that_forget(world: &World) -> Stores {
     let disks = Disks::default();
     let open = move |node: &Node| disks.of(node.id());
     Stores::start(world, 3, open, |extension| quick(extension).forget_after(secs(20))).await
 }
 
-/// PROTOCOL.md §6.8.6: a restart does not begin the wait for a replica anew that was
-/// forgotten.
+/// PROTOCOL.md §6.8.6: a restarted replica does not wait again for a peer that was forgotten.
 #[test]
 #[ignore = "slow"]
 fn who_was_forgotten_stays_so_when_others_restart() {
@@ -350,9 +349,9 @@ fn who_was_forgotten_and_came_back_counts_again() {
     });
 }
 
-/// PROTOCOL.md §6.3.8: a member that says that it is a replica, and has never spoken as one,
-/// counts for `All` as long as it is live, and holds back no purge when it has died. A damaged
-/// datagram can make up such a member, or one that is back after it has left.
+/// PROTOCOL.md §6.3.8: a member whose metadata announces a store, but which has never sent a store
+/// message, counts for `All` only while it is live. It delays no purge after its death. A damaged
+/// datagram can create such a member, or revive one that has left.
 #[test]
 #[ignore = "slow"]
 fn who_has_never_spoken_counts_no_more_when_it_has_died() {
@@ -399,8 +398,8 @@ fn who_has_never_spoken_counts_no_more_when_it_has_died() {
     }
 }
 
-/// A replica that comes with nothing, and whose node has not found the others yet, is not ready
-/// because it knows of none.
+/// A replica that restarts with an empty disk knows of no peers at first. That must not make it
+/// ready.
 #[test]
 #[ignore = "slow"]
 fn a_replica_without_its_disk_is_ready_once_it_has_caught_up() {
@@ -408,7 +407,8 @@ fn a_replica_without_its_disk_is_ready_once_it_has_caught_up() {
         let disks = Disks::default();
         let opened = disks.clone();
         let open = move |node: &Node| opened.of(node.id());
-        // Time enough to find the others: they hold the earlier run for some seconds.
+        // The long timeout lets the replica find its peers, which list its previous run for some
+        // seconds.
         let stores =
             Stores::start(&world, 3, open, |extension| quick(extension).timeout(secs(20))).await;
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");

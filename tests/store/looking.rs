@@ -1,4 +1,4 @@
-//! Looking into what a replica holds (PROTOCOL.md §6.3.7).
+//! Listing and scanning a replica's keys and documents (PROTOCOL.md §6.3.7).
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -74,7 +74,7 @@ fn keys_and_documents_come_in_pages() {
     });
 }
 
-/// Long values: a page is cut after as many as fit into one answer, and goes on after them.
+/// A page ends when its values reach the size limit, and the next page continues from there.
 #[test]
 fn pages_of_long_values_are_short() {
     check(0..1, |world| async move {
@@ -96,7 +96,7 @@ fn pages_of_long_values_are_short() {
     });
 }
 
-/// A storage can be kept beside the store that it was given to.
+/// The caller can keep an `Arc` of the storage, and read from it while the store runs.
 #[test]
 fn a_storage_can_be_shared() {
     check(0..1, |world| async move {
@@ -111,8 +111,7 @@ fn a_storage_can_be_shared() {
     });
 }
 
-/// The key that a cursor stands on may be deleted, and forgotten, before the next page is asked
-/// for.
+/// A cursor's key may be deleted and purged before the next page is requested.
 #[test]
 fn a_cursor_outlives_its_key() {
     check(0..1, |world| async move {
@@ -132,7 +131,7 @@ fn a_cursor_outlives_its_key() {
             assert_eq!(store.stats().tombstones, 0, "they are forgotten");
             from = Bound::Excluded(next);
         }
-        // Three after the cursor are gone each time.
+        // The three keys after each cursor were deleted before their page was read.
         let want: Vec<u64> = (0..10).chain(13..23).chain(26..36).chain(39..40).collect();
         assert_eq!(seen, want);
     });

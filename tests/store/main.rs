@@ -1,4 +1,4 @@
-//! The store in the simulator: stories, and swarms of faults with an oracle.
+//! Tests of the store in the simulator: fixed scenarios, and random faults with an oracle.
 
 mod backup;
 mod catch_up;

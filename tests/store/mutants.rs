@@ -47,7 +47,7 @@ impl Mutant {
         if self.wrong == Wrong::AcknowledgesFirst { &self.memory } else { &self.disk.below }
     }
 
-    /// Forgets tombstones for their age alone.
+    /// Purges all tombstones that are older than a second, without asking other replicas.
     async fn age(&self, keyspace: &str) -> Result<(), Infallible> {
         let Some(node) = self.disk.node.upgrade() else { return Ok(()) };
         let before = node.now().wall.as_micros().saturating_sub(1_000_000);

@@ -1,5 +1,5 @@
-//! Replicas on redb files of simulated disks, under the swarm, faults of disks and power cuts in
-//! the middle of commits.
+//! Replicas with redb files on simulated disks, under random faults, disk faults and power cuts
+//! during commits.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,14 +12,14 @@ use chinwag_store::{Key, RedbError, RedbStorage, Storage, Store, StoreExtension,
 
 const HOSTS: u32 = 3;
 const KEYS: u32 = 8;
-/// Seconds for which users write and things go wrong.
+/// The duration of the writes and faults, in seconds.
 const TIME: u64 = 12;
 const FILE: &str = "data/store.redb";
 
 /// For each replica and key, the newest version that the replica has acknowledged.
 type Promises = Arc<Mutex<BTreeMap<(NodeId, u64), Version>>>;
 
-/// Opens the file, and looks into it before the other replicas can mend anything.
+/// Opens the file, and checks its acknowledged writes before other replicas can repair it.
 async fn open(world: &World, node: &Node, promises: &Promises) -> Result<RedbStorage, RedbError> {
     let disk = world.disk_of(node);
     // In every other seed, one replica has the format of release 0.1.6.
@@ -36,7 +36,7 @@ async fn open(world: &World, node: &Node, promises: &Promises) -> Result<RedbSto
     Ok(storage)
 }
 
-/// Tries until the disk works. A file that does not open for another reason fails the test.
+/// Opens the store, and retries until the disk works. Any other error of the file fails the test.
 async fn boot(world: World, node: Node, promises: Promises) -> Result<Store, RedbError> {
     loop {
         match open(&world, &node, &promises).await {
@@ -78,7 +78,7 @@ fn write(world: &World, stores: &Handles<Store>, host: u32, promises: &Promises)
     });
 }
 
-/// Three faults of single hosts, and at the end a power cut of all of them while they write.
+/// Schedules three faults of single hosts, and a final power cut of all hosts during a write.
 fn hosts_go_wrong(world: &World) {
     let faults = [
         HostFault::Kill,

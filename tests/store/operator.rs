@@ -106,13 +106,13 @@ struct Operator {
     site_users: SiteUsers,
     size: Size,
     site: fn(u32) -> &'static str,
-    /// The fewest replicas that are a quorum: two with `replicas_at_least(3)`, and otherwise one.
+    /// The size of the smallest quorum: two with `replicas_at_least(3)`, and otherwise one.
     fewest: usize,
     /// Whether the episode has no fault but delays.
     is_calm: Cell<bool>,
     /// Whether the episode has neither a partition nor a power cut.
     is_connected: Cell<bool>,
-    /// Whether the users begin no reads and writes for now.
+    /// Whether the users are paused, and so start no reads or writes.
     are_users_paused: Cell<bool>,
     /// The hosts that are meant to run a replica.
     replicas: RefCell<Vec<u32>>,
@@ -167,7 +167,7 @@ impl Operator {
         panic!("{why}{}{}", self.history.borrow().concat(), self.deployment.describe());
     }
 
-    /// Makes one change beside up to four faults, and has the oracles judge it.
+    /// Makes one change during up to four faults, and checks the oracles afterwards.
     async fn episode(&self) -> Change {
         let changes = self.changes();
         let preferred: &[Change] = match self.size {
@@ -272,8 +272,8 @@ impl Operator {
         self.users.write(&keyspace, (u64::from(u32::MAX), host, round), false).await
     }
 
-    /// Has each replica read and write at the levels of sites, and judges whether all earlier
-    /// writes of its users reach every replica.
+    /// Makes each replica read and write at `LocalQuorum` and `EachQuorum`. Then checks that all
+    /// earlier writes of `SiteUsers` reach every replica.
     async fn sites_work(&self) -> Result<(), String> {
         let (users, replicas) = (&self.site_users, self.replicas.borrow().clone());
         let stores: Vec<Store> = replicas.iter().map(|host| self.deployment.store(*host)).collect();
@@ -286,7 +286,8 @@ impl Operator {
             }
             Ok::<(), String>(())
         };
-        // Every site counts the replicas that `replicas_at_least` misses as its own.
+        // With fewer replicas than `replicas_at_least`, each site counts the missing ones as its
+        // own, so these levels can fail.
         if self.has_sites() && (self.fewest == 1 || replicas.len() >= 3) {
             // A site whose last voter has stopped for good counts until `forget_after`.
             self.retrying(3 * LONG, uses_all).await?;
@@ -447,7 +448,7 @@ fn quorum_holds_whatever_an_operator_does() {
     let met: Met = met.into_inner().expect("whole");
     println!("{met:?}");
     assert!(met.judged > 0, "{met:?}");
-    // A few seeds may miss a kind.
+    // A short run may miss a kind of event, so coverage is checked only from 90 episodes on.
     assert!(met.episodes < 90 || met.changes.len() == Change::KINDS, "{met:?}");
     assert!(met.episodes < 90 || met.judged_of_sites > 0 && met.merges > 0, "{met:?}");
     assert!(met.episodes < 90 || met.jams * 10 < met.episodes as u64, "{met:?}");

@@ -51,7 +51,7 @@ fn gauges_show_that_purges_have_stopped() {
     });
 }
 
-/// At the faster pace, no replica that has received a confirmation lives until the purge.
+/// At the faster pace, every replica that has received a confirmation dies before the purge.
 #[test]
 #[ignore = "slow"]
 fn tombstones_are_purged_although_some_replica_is_always_pending() {
@@ -100,7 +100,7 @@ fn writes_and_purges_go_on_if_each_successor_starts_before_the_death_is_seen() {
             let shape = Shape { configure: forgetting_soon, preset, ..Shape::new(3, 6) };
             let (deployment, mut deletes) = (Deployment::start(&world, shape).await, Vec::new());
             for dead in 0..3 {
-                // A host that has vanished refuses no connection, so its death is seen late.
+                // A partitioned host does not refuse connections, so its death is detected late.
                 deployment.split(&[dead], 60 * MINUTE);
                 deployment.down([dead], End::Crash).await;
                 world.run_for(secs(world.seed() % 2 * 3)).await;
@@ -131,8 +131,9 @@ fn tombstones_are_purged_although_some_voter_is_always_absent() {
     });
 }
 
-/// Host 0 is forgotten and has the deleted documents. The voter on host 1 misses the purge, so its
-/// floor is low, and it does not know that host 0 was forgotten. These two meet first.
+/// Host 0 is forgotten and still has the deleted documents. The voter on host 1 misses the purge,
+/// so its purge floor is low, and it does not know that host 0 was forgotten. Both restart behind a
+/// partition, so they reach each other first.
 #[test]
 #[ignore = "slow"]
 fn an_absent_voter_holds_back_exactly_the_tombstones_that_it_lacks() {
@@ -201,7 +202,8 @@ fn a_forgotten_replica_joins_again_without_the_keys_that_were_purged() {
     });
 }
 
-/// The second replica cleanses itself against the first, and has no exchange with the other site.
+/// The second replica to return drops its purged documents by comparing with the first. It has no
+/// exchange with the other site.
 #[test]
 #[ignore = "slow"]
 fn the_forgotten_replicas_of_a_site_join_again_at_once() {
@@ -256,7 +258,7 @@ async fn cut_off(deployment: &Deployment, host: u32) {
     deployment.world.run_for(millis(1)).await;
 }
 
-/// Returns three voters, and a fourth replica that has copied only the key "later".
+/// Starts three voters, and a fourth replica that has copied only the key "later" so far.
 async fn with_a_copying_replica(world: &World) -> Deployment {
     let shape = Shape { configure: purging_soon, ..Shape::new(3, 4) };
     let deployment = Deployment::start(world, shape).await;

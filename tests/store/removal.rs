@@ -24,7 +24,7 @@ fn the_last_replica_of_a_shutdown_is_no_quorum() {
         assert_eq!(store.missing(), [id_of(0), id_of(1)]);
         assert!(store.roster().into_values().eq([Left, Left, Ready]));
 
-        // A restart does not change it, and the operator's word does.
+        // The voters that left still count after a restart. Only `forget` removes them.
         deployment.stop(2, End::Crash, Some(secs(1))).await;
         world.run_for(secs(8)).await;
         deployment.keyspace(2).put(2, "alone", Quorum).await.expect_err("one of three");
@@ -165,7 +165,8 @@ struct Roster {
     floor: u64,
 }
 
-/// A release without removals has noted two leaves: before the first upgrade, or after going back.
+/// The test saves a roster with two leaves, as a release without removals writes it. Seed 0 models
+/// the first upgrade, and seed 1 an upgrade after a rollback.
 #[test]
 fn the_leavers_of_an_upgraded_roster_are_removed() {
     check(0..2, |world| async move {

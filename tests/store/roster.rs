@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use crate::cluster::{contents, id};
 use crate::deployment::{Deployment, End, Shape};
 
-/// The default times, divided by 120.
+/// Shortens the purge times and `forget_after`, so that they pass within a test.
 fn hurried(extension: StoreExtension) -> StoreExtension {
     extension.purge_interval(secs(1)).purge_after(secs(5)).forget_after(secs(30))
 }
@@ -22,7 +22,7 @@ fn two_sites(host: u32) -> &'static str {
     if host < 3 { "near" } else { "far" }
 }
 
-/// Writes `count` documents of 1,000 bytes at `Quorum`.
+/// Writes a document of 1,000 bytes for each of `keys`, at `Quorum`.
 async fn write(deployment: &Deployment, host: u32, keys: impl Iterator<Item = u64>) {
     for keys in keys.collect::<Vec<_>>().chunks(500) {
         let documents = keys.iter().map(|key| (*key, Bytes::from(vec![7; 1_000])));
@@ -382,7 +382,7 @@ fn two_stores_that_were_founded_apart_merge_and_lose_nothing() {
     });
 }
 
-/// The other live voters have no mark, and must catch up under each new roster all the same.
+/// `forget` is not called on the other live voters. They must still catch up under each new roster.
 #[test]
 #[ignore = "slow"]
 fn forgetting_a_majority_on_one_replica_brings_quorum_back() {

@@ -1,4 +1,4 @@
-//! What happens in a simulated world does not depend on how fast its host is.
+//! A simulated run does not depend on the speed of the real host.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,9 +10,9 @@ use crate::cluster::{Disk, Disks, Stores, id, quick};
 
 const HOSTS: usize = 5;
 
-/// `check` runs a seed twice and compares the runs. Every second run is on a host so slow that any
-/// real time which the store looks at differs. A lock that becomes fair after half a millisecond of
-/// real time failed this.
+/// `check` runs a seed twice and compares the runs. In every second run, each disk operation blocks
+/// for 1 ms of real time. That exposes code which reads the real clock, such as a lock that becomes
+/// fair after half a millisecond.
 #[test]
 #[ignore = "slow"]
 fn a_slow_host_changes_nothing() {
@@ -24,7 +24,7 @@ fn a_slow_host_changes_nothing() {
     });
 }
 
-/// Every host writes again and again, before its earlier writes have ended.
+/// Starts overlapping writes on every host.
 async fn all_write_at_once(world: &World, real_time: Duration) {
     let disks = Disks::default();
     let opened = disks.clone();
@@ -40,7 +40,7 @@ async fn all_write_at_once(world: &World, real_time: Duration) {
             let node = world.node(u32::try_from(host).expect("few")).expect("a node");
             let users = store.keyspace("users").expect("a name");
             let value = format!("{number} by {}", id(host));
-            // One that fails does so in both runs, which is all that counts here.
+            // The result is ignored, because the test only needs both runs to be equal.
             node.spawn(async move { drop(users.put(number, value, Consistency::All).await) });
         }
         world.run_for(Duration::from_micros(u64::from(world.choose(1_000)))).await;

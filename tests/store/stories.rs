@@ -1,4 +1,4 @@
-//! What a store does, story by story.
+//! Scenario tests of the store.
 
 use crate::cluster::{Disk, Disks, Stores, contents, equal_within, id, quick};
 use std::collections::BTreeSet;
@@ -51,7 +51,6 @@ fn what_is_written_is_read_everywhere() {
     });
 }
 
-/// Nobody waits, and everybody gets it.
 #[test]
 #[ignore = "slow"]
 fn writes_spread_in_the_background() {
@@ -88,7 +87,7 @@ fn a_failed_write_says_what_is_left_of_it() {
             keyspace.put(1, "x", Consistency::Three).await.expect_err("there are two others");
         assert_eq!(three.is_kept(), IsKept::No, "{three}");
         assert_eq!(keyspace.get(1, All).await.expect("read"), None);
-        // Cut off, and not yet known to be.
+        // Host 0 writes before it has detected the partition.
         world.now_goes_wrong().lasting(secs(30)).partition([0], [1, 2]);
         world.run_for(millis(10)).await;
         let cut = keyspace.put(1, "kept", Quorum).await.expect_err("cut off");
@@ -103,8 +102,8 @@ fn a_failed_write_says_what_is_left_of_it() {
     });
 }
 
-/// PROTOCOL.md §6.3.3: also a write whose caller gives up while the local disk is busy reaches
-/// the others, and does not wait for an exchange.
+/// PROTOCOL.md §6.3.3: the caller cancels a write while the local disk is busy. The write still
+/// reaches the other replicas, without waiting for an exchange.
 #[test]
 fn a_write_that_nobody_waits_for_spreads() {
     check(0..3, |world| async move {
@@ -132,8 +131,8 @@ fn a_write_that_nobody_waits_for_spreads() {
     });
 }
 
-/// A replica that was away with an old document does not bring it back, and the tombstone is kept
-/// for as long as that takes.
+/// A replica that was down during a delete does not restore the document, because the others keep
+/// the tombstone until it returns.
 #[test]
 #[ignore = "slow"]
 fn a_deleted_key_stays_deleted_when_one_comes_back() {
@@ -168,15 +167,15 @@ fn a_deleted_key_stays_deleted_when_one_comes_back() {
             assert_eq!(keyspace.get(1, Quorum).await.expect("read"), None);
             assert_eq!(store.stats().dropped, 0);
         }
-        // What is written now is newer than what was forgotten.
+        // A new write of the key must be newer than the purged tombstone.
         keyspace.put(1, "new", Quorum).await.expect("all are there");
         let held = equal_within(&world, &disks, &[0, 1, 2], secs(10)).await;
         assert_eq!(held.len(), 1);
     });
 }
 
-/// With a short `forget_after`: who comes back is cleansed of what was purged without it, keeps
-/// what is newer, and says how much it dropped.
+/// A replica returns after `forget_after`. It drops the documents that predate the missed purge and
+/// that the others lack, keeps the newer ones, and counts the dropped ones in its stats.
 #[test]
 #[ignore = "slow"]
 fn a_forgotten_replica_is_cleansed() {
@@ -208,15 +207,14 @@ fn a_forgotten_replica_is_cleansed() {
         assert_eq!(keys, [2, 4], "{held:?}");
         let stats = stores.at(2).expect("started").stats();
         assert_eq!(stats.dropped, 2, "{stats:?}");
-        // And it is a replica as all others from then on.
+        // From now on, the returned replica takes writes like any other.
         away.delete(2, All).await.expect("all are there");
         equal_within(&world, &disks, &[0, 1, 2], secs(10)).await;
     });
 }
 
-/// PROTOCOL.md §6.5.3: when most replicas are restarted together, the one that is left purges
-/// nothing without them. They would be a majority that knows nothing of it, and the two sides would
-/// refuse each other for ever.
+/// PROTOCOL.md §6.5.3: while most replicas restart, the remaining one does not purge. Otherwise the
+/// majority would not know of the purge, and the two sides would refuse each other for ever.
 #[test]
 #[ignore = "slow"]
 fn nobody_is_forgotten_while_most_restart() {
@@ -259,9 +257,8 @@ fn a_leaver_among_three_holds_back_purges_until_forget_after() {
     });
 }
 
-/// PROTOCOL.md §6.5.3: a purge without replicas that restart fails, because only replicas
-/// whose clocks are ahead confirm it. What these have noted keeps nobody out, however many they
-/// are.
+/// PROTOCOL.md §6.5.3: while some replicas restart, a purge fails because only those with clocks
+/// ahead confirm it. However many have confirmed, they must not refuse the returning replicas.
 #[test]
 #[ignore = "slow"]
 fn a_purge_that_fails_keeps_nobody_out() {
@@ -293,7 +290,7 @@ fn a_purge_that_fails_keeps_nobody_out() {
     }
 }
 
-/// A clock that is set back over a restart hides no write.
+/// After a restart with an earlier clock, a replica's new writes still supersede its old ones.
 #[test]
 #[ignore = "slow"]
 fn a_clock_that_was_set_back_loses_no_write() {
@@ -316,8 +313,8 @@ fn a_clock_that_was_set_back_loses_no_write() {
     });
 }
 
-/// After an error it is not known what the disk has done: the store says so, and looks before it
-/// goes on (PROTOCOL.md §6.1.3).
+/// After a storage error, a write may or may not be on the disk. The store reports that, and reads
+/// the disk again before it continues (PROTOCOL.md §6.1.3).
 #[test]
 #[ignore = "slow"]
 fn a_disk_that_fails_is_believed_nothing() {
@@ -356,8 +353,8 @@ fn a_disk_that_fails_is_believed_nothing() {
     }
 }
 
-/// A host whose clock is decades behind says so at its first write, although it can believe nothing
-/// else that the others say: their writes seem to come from the future (PROTOCOL.md §6.2.5).
+/// A replica whose clock is decades behind fails its first write with `WriteError::Clock`. It must
+/// detect the skew although it rejects its peers' timestamps as future ones (PROTOCOL.md §6.2.5).
 #[test]
 #[ignore = "slow"]
 fn a_clock_that_is_decades_behind_writes_nothing() {
@@ -369,13 +366,13 @@ fn a_clock_that_is_decades_behind_writes_nothing() {
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
         keyspace.put(1, "old", All).await.expect("all are there");
         keyspace.delete(2, All).await.expect("all are there");
-        // The tombstone is purged, and with it the floor rises.
+        // Wait for the purge of the tombstone, which raises the purge floor.
         world.run_for(secs(20)).await;
         let behind = chinwag_sim::step_back(secs(30 * 365 * 24 * 3_600));
         world.now_goes_wrong().lasting(secs(60)).clock(2, behind);
         world.now_goes_wrong().lasting(secs(1)).crash(2);
         let store = stores.next(&world, 2).await;
-        // The others hold its earlier run, and answer that one first: it asks again after a while.
+        // The peers first answer the replica's previous run, so wait until it has asked again.
         world.run_for(secs(20)).await;
         let refused = store.keyspace("k").expect("a name").put(1, "lost", Local).await;
         assert!(matches!(refused, Err(chinwag_store::WriteError::Clock)), "{refused:?}");

@@ -1,4 +1,4 @@
-//! The suite of storages holds for `MemoryStorage`, and detects defects.
+//! The storage test suite passes for `MemoryStorage`, and detects defective storages.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,26 +24,26 @@ fn memory_storage_passes() {
     block_on(suite::run(&mut Memory::default()));
 }
 
-/// How a storage can be wrong.
+/// A defect of a storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// It keeps what comes last.
+    /// A merge keeps the last document to arrive, whatever its version.
     LastComes,
-    /// It looks, waits, and then writes what it has decided.
+    /// A merge is not atomic: it compares versions, yields, and then writes.
     Races,
-    /// It does not look at who wrote.
+    /// A merge ignores the writer's id when timestamps tie.
     TiesByArrival,
-    /// It purges whatever version there is.
+    /// A purge removes a key whatever its version.
     PurgesAny,
-    /// It forgets marks.
+    /// Saved marks are lost.
     ForgetsMarks,
-    /// Its scans begin with the key that they are to begin after.
+    /// A scan includes the key after which it should begin.
     ScansAgain,
-    /// It loses tombstones.
+    /// Tombstones are lost.
     NoTombstones,
-    /// It has one keyspace.
+    /// All keyspaces share their documents.
     OneKeyspace,
-    /// It loses what was merged last before it is opened again.
+    /// The last merge is lost when the storage is reopened.
     NotDurable,
 }
 
@@ -65,7 +65,7 @@ struct Broken {
 }
 
 impl Broken {
-    /// Puts `document` there, whatever is there.
+    /// Stores `document`, even if the stored one is newer.
     async fn replace(
         &self,
         keyspace: &str,

@@ -81,8 +81,7 @@ async fn operate(
     }
 }
 
-/// Every 200 ms an operation begins on each host that runs: at the same moment, so that stamps
-/// tie.
+/// Starts an operation on all running hosts at once every 200 ms, so that timestamps tie.
 async fn users_write(world: &World, stores: &Stores, user_log: &Arc<Mutex<UserLog>>) {
     for number in 0..TIME * 5 {
         for host in 0..HOSTS {
@@ -105,7 +104,7 @@ async fn users_write(world: &World, stores: &Stores, user_log: &Arc<Mutex<UserLo
 pub(crate) struct Scene<S> {
     /// Schedules the faults that occur while users write.
     pub(crate) trouble: fn(&World),
-    /// Makes a storage of a disk.
+    /// Wraps a disk in the storage under test.
     pub(crate) open: fn(Disk) -> S,
     /// Whether the first hosts that come back do so with an empty disk.
     pub(crate) loses_disks: bool,

@@ -10,7 +10,7 @@ use futures_lite::future::{or, zip};
 
 use crate::deployment::{Deployment, End, Shape};
 
-/// Returns the updates that come until none has come for a second, as `key=value` or `-key`.
+/// Collects updates until none arrives for a second, and returns them as `key=value` or `-key`.
 async fn drain(world: &World, watcher: &mut Watcher) -> Vec<String> {
     let (mut updates, text) = (Vec::new(), |it: &[u8]| String::from_utf8_lossy(it).into_owned());
     let silence = async || {
@@ -46,7 +46,7 @@ fn a_watcher_gets_the_documents_and_then_the_changes_under_its_prefix() {
         here.delete_many(["a/1", "a/9"], Local).await.expect("local");
         assert_eq!(drain(&world, &mut watcher).await, ["-a/1"]);
 
-        // These come by an exchange.
+        // Host 0 misses this write in a partition, and receives it in a later exchange.
         deployment.split(&[0], secs(20));
         world.run_for(secs(15)).await;
         there.put("a/2", "missed", Quorum).await.expect("two of three");

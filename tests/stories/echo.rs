@@ -1,20 +1,20 @@
-//! The service of the stories that need only something to call.
+//! A minimal service, for tests that only need something to call.
 
 use chinwag::{Context, View, message, service};
 
-/// Is answered with its number plus one.
+/// A request for its number plus one.
 #[message(name = "add", reply = u64)]
 pub(crate) struct Add(pub(crate) u64);
 
-/// Is answered with the id of the called node.
+/// A request for the id of the called node.
 #[message(name = "who", reply = u64)]
 pub(crate) struct Who;
 
-/// Is answered with the epoch of the called node.
+/// A request for the epoch of the called node.
 #[message(name = "run", reply = u64)]
 pub(crate) struct Run;
 
-/// Is never answered.
+/// A request that is never answered.
 #[message(name = "hang", idempotent)]
 pub(crate) struct Hang;
 

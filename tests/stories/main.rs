@@ -1,5 +1,5 @@
-//! Stories of whole clusters in the simulator, and the simulator as its users meet it. They are one
-//! program, because each program is linked with the whole driver.
+//! Scenario tests of whole clusters, and tests of the simulator's public API. They share one
+//! binary, because each binary links the whole driver.
 
 mod echo;
 mod membership;

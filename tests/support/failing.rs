@@ -9,11 +9,11 @@ use chinwag_store::{Document, Entry, Key, Storage, Version};
 /// How an operation fails.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum DiskFault {
-    /// It does nothing, and returns an error.
+    /// The operation does nothing, and returns an error.
     Before,
-    /// It does its work, and returns an error.
+    /// The operation takes effect, and returns an error.
     After,
-    /// It panics.
+    /// The operation panics.
     Panics,
     /// Reads succeed, and writes fail.
     Full,

@@ -103,8 +103,8 @@ impl Log {
 fn install() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        // While `tracing` knows only one subscriber, a test that began without it can switch off
-        // a line for all threads.
+        // Register a second subscriber. With only one, `tracing` lets a test that began without it
+        // disable a log statement for all threads.
         std::mem::forget(tracing::Dispatch::new(Router));
         tracing::subscriber::set_global_default(Router).expect("it is the first");
     });

@@ -8,7 +8,8 @@ use std::sync::Mutex;
 use chinwag_sim::{World, check};
 
 /// Runs `story` with tokio, twice for each seed, and returns each seed's result. Both runs must
-/// have the same trace and the same result, which can hold an order that no trace shows.
+/// have the same trace and the same result. A story can use its result to compare orderings that
+/// the trace does not record.
 pub fn twice_with_tokio<T, S>(seeds: Range<u64>, story: impl Fn(World) -> S + Sync) -> Vec<T>
 where
     T: Clone + Debug + PartialEq + Send,

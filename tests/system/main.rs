@@ -1,5 +1,5 @@
-//! `simulate_system!`: std's clocks and hash maps in the simulator. The macro acts on a whole
-//! program, so these tests are one of their own. `tests/ecosystem` adds rand, uuid and axum.
+//! `simulate_system!`: std's clocks and hash maps in the simulator. The macro affects the whole
+//! binary, so these tests have their own. `tests/ecosystem` adds rand, uuid and axum.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "they are under test")]
 

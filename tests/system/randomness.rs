@@ -44,7 +44,7 @@ fn a_fuzzer_input_has_the_same_keys_each_time() {
     assert_eq!(hashes.len(), 1);
 }
 
-/// Shrinking removes the fault and all chance, and the order stays.
+/// Shrinking removes the fault and all random choices, but must keep the hash order.
 #[test]
 fn a_bug_that_depends_on_hash_order_is_found_shrunk_and_replayed() {
     let parts = ["the order is [\"index\"", ".none.calm-network-tasks-splits-nodes-story "];

@@ -38,7 +38,7 @@ fn a_blocking_job_has_the_clock_and_randomness_of_its_host_also_in_a_new_process
     });
 }
 
-/// The engine waits for the job meanwhile, for a minute of real time.
+/// The engine waits at most a minute of real time for a job. A simulated sleep must not count.
 #[test]
 fn a_blocking_job_can_sleep_for_longer_than_the_engine_waits() {
     twice_with_tokio(0..1, |world| async move {

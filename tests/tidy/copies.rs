@@ -1,5 +1,5 @@
-//! A package holds nothing from outside its directory, so it carries copies of the licences and of
-//! the guides that it includes. `.ci/copies` renews them.
+//! A published package cannot include files from outside its directory, so each has copies of the
+//! licences and of its guides. `.ci/copies` updates them.
 
 use std::fs;
 use std::path::Path;

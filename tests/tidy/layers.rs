@@ -70,8 +70,8 @@ impl Imports {
         Self { of }
     }
 
-    /// The files below `module`, named from there, with their imports of each other. A name that
-    /// `module` itself re-exports counts as an import from above all layers.
+    /// Returns the files below `module` and their imports of each other, with paths relative to it.
+    /// A name that `module` itself re-exports counts as an import from above all layers.
     pub(crate) fn within(self, module: &str) -> Self {
         let prefix = format!("{module}::");
         let inner = |path: &String| path.strip_prefix(&prefix).map(String::from);
@@ -82,12 +82,13 @@ impl Imports {
         Self { of: of.collect() }
     }
 
-    /// How many files there are.
+    /// Returns the number of files.
     pub(crate) fn len(&self) -> usize {
         self.of.len()
     }
 
-    /// Imports that run up, as complaints; and files that are in no layer.
+    /// Returns a message for each import from a higher layer, and for each file that is in no
+    /// layer.
     pub(crate) fn upward(&self, layers: &[&str]) -> Vec<String> {
         let level = |module: &str| {
             let folder = module.split("::").next().unwrap_or_default();
@@ -115,21 +116,21 @@ fn module(file: &str) -> String {
     if path == "lib" { String::new() } else { path.replace('/', "::") }
 }
 
-/// The module whose file `path` leads into: the longest beginning of it that is a file.
+/// Returns the longest prefix of `path` that is a module with its own file.
 fn file_of(path: &[String], modules: &BTreeMap<String, &str>) -> Option<String> {
     let beginnings = (1..=path.len()).rev().map(|len| path[..len].join("::"));
     beginnings.into_iter().find(|module| modules.contains_key(module))
 }
 
-/// What the root re-exports: each name with the module that has it.
+/// Maps each name that the crate root re-exports to the module that it comes from.
 fn exports(paths: &[Vec<String>], modules: &BTreeMap<String, &str>) -> BTreeMap<String, String> {
     let named =
         paths.iter().filter_map(|path| Some((path.last()?.clone(), file_of(path, modules)?)));
     named.collect()
 }
 
-/// Every path of `text`, the file of `module`, that stays in the crate, from the crate's root. The
-/// root itself may write `base::x` for `crate::base::x` in its `use`s.
+/// Returns the crate-internal paths in `text`, the source of `module`, relative to the crate root.
+/// In the root's `use` items, `base::x` means `crate::base::x`.
 fn paths(text: &str, module: &str) -> Vec<Vec<String>> {
     let tokens: TokenStream = text.parse().unwrap_or_else(|error| panic!("{module}: {error}"));
     let own: Vec<String> =
@@ -139,7 +140,7 @@ fn paths(text: &str, module: &str) -> Vec<Vec<String>> {
     found
 }
 
-/// `own` is the module that the tokens are in; at the crate's root it is empty.
+/// Adds the paths in `tokens` to `found`. `own` is their module's path, which is empty at the root.
 fn scan(tokens: TokenStream, own: &[String], found: &mut Vec<Vec<String>>) {
     let tokens: Vec<TokenTree> = tokens.into_iter().collect();
     let mut at = 0;
@@ -223,7 +224,7 @@ fn is_cfg_test(tokens: &[TokenTree]) -> bool {
     sign.as_char() == '#' && group.stream().to_string().replace(' ', "") == "cfg(test)"
 }
 
-/// Tokens up to the end of the item: its block in braces, or its semicolon.
+/// Returns the number of tokens in the first item, including its block or semicolon.
 fn item_len(tokens: &[TokenTree]) -> usize {
     let is_block = |token: &TokenTree| match token {
         TokenTree::Group(group) => group.delimiter() == Delimiter::Brace,

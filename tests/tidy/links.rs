@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-/// The headings of a Markdown text, as the names that links have for them.
+/// Returns the link anchor of each heading in a Markdown text.
 pub(crate) fn anchors(text: &str) -> Vec<String> {
     let mut is_code = false;
     let mut anchors: Vec<String> = Vec::new();
@@ -29,7 +29,7 @@ pub(crate) fn anchors(text: &str) -> Vec<String> {
     anchors
 }
 
-/// Every link of a Markdown text outside of code: its line, from 1, and where it goes.
+/// Returns the line number (from 1) and the target of each Markdown link outside of code.
 pub(crate) fn links(text: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut is_code = false;
@@ -67,15 +67,15 @@ pub(crate) fn links(text: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// Where the files of this repository are on the web.
+/// The URL prefix of this repository's files.
 const REPOSITORY: &str = "https://github.com/chinwag-rs/chinwag/blob/main/";
 
-/// `line` with what is between backticks taken out.
+/// Returns `line` without its inline code.
 fn without_code(line: &str) -> String {
     line.split('`').step_by(2).collect::<Vec<_>>().join("`")
 }
 
-/// The Markdown of a Rust file's doc comments, line by line as in the file.
+/// Returns the Markdown of a Rust file's doc comments. Other lines are blank, to keep line numbers.
 pub(crate) fn docs(source: &str) -> String {
     let doc = |line: &str| {
         let line = line.trim_start();
@@ -85,16 +85,15 @@ pub(crate) fn docs(source: &str) -> String {
     source.lines().map(doc).collect::<Vec<_>>().join("\n")
 }
 
-/// Why the file at `path` cannot have a link to `target`, if it cannot. What is on the web, or an
-/// item of Rust's, is rustdoc's to check. `read` gives the text of a file, `exists` whether
-/// there is something.
+/// Returns why the link from `path` to `target` is broken, if it is. External URLs and Rust items
+/// are not checked. `read` returns a file's text, and `exists` whether a path exists.
 pub(crate) fn fault(
     path: &Path,
     target: &str,
     read: &dyn Fn(&Path) -> String,
     exists: &dyn Fn(&Path) -> bool,
 ) -> Option<String> {
-    // A page of a package links to the repository on the web: that is this one.
+    // A URL that points into this repository is checked as a local path.
     if let Some(own) = target.strip_prefix(REPOSITORY) {
         return fault(Path::new(""), own, read, exists);
     }
@@ -118,9 +117,9 @@ pub(crate) fn fault(
     None
 }
 
-/// Links of a guide that rustdoc includes, which lead nowhere on docs.rs: there are no files beside
-/// it. A link to a file is written by reference, and the including crate's own doc comments, which
-/// come first, say where on the web it goes.
+/// Returns a message for each link in `guide` that would break on docs.rs, where relative files do
+/// not exist. Such a link must be reference-style, and the crate docs `including` must define its
+/// label as a URL. That definition comes first, so it overrides the guide's.
 pub(crate) fn stranded(name: &str, guide: &str, including: &str) -> Vec<String> {
     let mut complaints = Vec::new();
     for (line, target) in links(guide) {
@@ -139,7 +138,7 @@ pub(crate) fn stranded(name: &str, guide: &str, including: &str) -> Vec<String> 
     complaints
 }
 
-/// `path` without `..`.
+/// Returns `path` with `.` and `..` resolved.
 fn normal(path: &Path) -> PathBuf {
     let mut normal = PathBuf::new();
     for part in path.components() {

@@ -4,7 +4,7 @@
 const MACROS: [&str; 7] =
     ["error!(", "warn!(", "info!(", "debug!(", "trace!(", "debug_span!(", "enabled!("];
 
-/// Every call of a level macro in `text`: its line, from 1, and its target, if it says one first.
+/// Returns the line number (from 1) of each logging macro in `text`, and its `target:` if any.
 pub(crate) fn targets(text: &str) -> Vec<(usize, Option<String>)> {
     let mut found = Vec::new();
     for (at, _) in text.match_indices("tracing::") {

@@ -63,8 +63,7 @@ fn imports_run_down_the_layers() {
     }
 }
 
-/// The folder of the crate that has the Markdown file `name` in its documentation, where that is a
-/// copy of a guide.
+/// Returns the folder of the crate that includes `name`, if that file is a crate's copy of a guide.
 fn including_crate(name: &Path) -> Option<&Path> {
     let folder = name.parent().filter(|folder| folder.ends_with("docs"))?;
     folder.parent().filter(|home| home.components().next().is_some())

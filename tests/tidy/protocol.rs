@@ -10,7 +10,7 @@ const PROTOCOLS: [(&str, [&str; 2]); 2] = [
     ("extensions/store/PROTOCOL.md", ["extensions/store/src", "tests/store"]),
 ];
 
-/// Whose sections are not the protocol's, when named right before the sign.
+/// The names of papers. A `§` right after one of them cites that paper, not the protocol.
 const PAPERS: [&str; 2] = ["SWIM", "Lifeguard"];
 
 /// Every rule of the protocol: `## 4.` and `### 4.3` as headings, `**§4.3.1 …**` or `§4.3.1` at the

@@ -1,4 +1,4 @@
-//! A seeded program: commits, faults of the disk, kills and power cuts, checked against a model.
+//! Random commits, disk faults, kills and power cuts, checked against a model.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -23,7 +23,7 @@ fn no_acknowledged_commit_is_lost_and_the_file_always_opens() {
     assert_eq!(hits.len(), 8, "{hits:?}");
 }
 
-/// The threads make these runs differ from time to time.
+/// These runs use real threads, so they are not deterministic.
 #[test]
 #[ignore = "slow"]
 fn the_same_holds_with_concurrent_checkpoints() {

@@ -11,7 +11,7 @@ use crate::map::{self, Map};
 const SEAL: Range<usize> = 64..92;
 const HALVES: [usize; 2] = [4_096, 12_288];
 const DATABASE: usize = 20_480;
-/// The length of a value whose record fills exactly two sectors. A half takes eight of them.
+/// The length of a value whose record fills exactly two sectors. Half of the journal holds eight.
 const VALUE_LEN: usize = 970;
 const RECORD_LEN: usize = 2 * SECTOR;
 
@@ -26,7 +26,7 @@ fn file(count: usize) -> Vec<u8> {
     disk.bytes()
 }
 
-/// Returns the place of the record with this index, from 0.
+/// Returns the byte range of the record with this index, counted from 0.
 fn record(index: usize) -> Range<usize> {
     let start = HALVES[0] + index % 16 * RECORD_LEN;
     start..start + RECORD_LEN
@@ -50,7 +50,8 @@ fn assert_damaged(whole: &[u8], damage: impl FnOnce(&mut Vec<u8>)) {
 #[test]
 #[ignore = "slow"]
 fn a_flipped_bit_or_zeros_in_any_record_are_damage() {
-    // The records that redb lacks: in one half, in both, and in a reused one.
+    // Each range has the records that are not checkpointed yet. They lie in one half of the
+    // journal, in both halves, or in a reused half.
     for unsaved in [0..1, 0..8, 0..9, 8..19, 16..32] {
         let whole = file(unsaved.end);
         assert_eq!(last_commit(&Disk::holding(&whole)), unsaved.end as u64);
@@ -74,7 +75,7 @@ fn without_its_seal_only_the_last_record_can_vanish() {
     unsealed[SEAL].copy_from_slice(&file(0)[SEAL]);
     assert_damaged(&unsealed, |bytes| bytes[record(1)].fill(0));
 
-    // Opening seals it again.
+    // Opening the file rewrites the seal, so the loss of the last record is detected again.
     let disk = Disk::holding(&unsealed);
     assert_eq!(last_commit(&disk), 3);
     assert_damaged(&disk.bytes(), |bytes| bytes[record(2)].fill(0));
@@ -132,7 +133,8 @@ fn a_value_that_holds_a_record_of_another_file_is_one_commit_with_one_sync() {
     let disk = Disk::new(0);
     map::create(disk.clone(), Some(Head::random(8 << 10))).expect("created");
     let journal = map::open(Medium::inline(disk.clone())).expect("it opens");
-    // The foreign record begins a sector, after the header, the key and the length.
+    // Pad the value so that the embedded record starts a sector. The header, the key and the length
+    // take 33 bytes.
     let value = [&[0; SECTOR - 33], &file(5)[record(4)]].concat();
     let commit = Map([(1, value.into())].into());
     let syncs = disk.syncs();

@@ -168,7 +168,7 @@ impl StorageBackend for Disk {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // Let commits run within a checkpoint.
+        // Yield the checkpoint thread, so that commits can run during a checkpoint.
         if std::thread::current().name() == Some("chinwag-journal") {
             std::thread::yield_now();
         }

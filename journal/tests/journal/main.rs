@@ -1,4 +1,4 @@
-//! The journal alone, under a small map.
+//! Tests of the journal on its own, through a small key-value map.
 
 mod crashes;
 mod damage;

@@ -33,8 +33,8 @@ impl Changes for Map {
 }
 
 impl Map {
-    /// Returns a commit that sets key 0 to `number`, and another key to `len` bytes. Those are
-    /// mostly the same in all commits, so that sectors of different records can be confused.
+    /// Returns a commit that sets key 0 to `number`, and another key to `number` and `len` filler
+    /// bytes. All commits use the same filler, so that sectors of different records look alike.
     pub(crate) fn commit(number: u64, len: usize) -> Self {
         let stamp = number.to_le_bytes().to_vec();
         let value = [stamp.clone(), vec![b'x'; len]].concat();

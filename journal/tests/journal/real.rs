@@ -13,7 +13,7 @@ use redb::backends::FileBackend;
 use crate::disk::Disk;
 use crate::map::{self, Map};
 
-/// Names the file of a child process.
+/// The environment variable that passes the journal's path to a child process.
 const CHILD_FILE: &str = "JOURNAL_CHILD_FILE";
 
 fn create(path: &Path) {
@@ -35,7 +35,7 @@ fn catch_up(model: &mut Map, journal: &Journal<Map>) {
     assert!(found == *model, "the state after commit {} is wrong", found.number());
 }
 
-/// Returns whether a full half awaits the end of its checkpoint.
+/// Returns whether a full half of the journal is still being checkpointed.
 fn has_full_half(journal: &Journal<Map>) -> bool {
     let mut halves = 0;
     journal.read(|_| halves += 1).expect("read");
@@ -53,7 +53,7 @@ fn parse_commit(line: &str) -> Option<(u64, bool)> {
 fn processes_that_are_killed_in_checkpoints_lose_nothing() {
     if let Some(path) = env::var_os(CHILD_FILE) {
         let journal = open(path.as_ref());
-        // Printing panics when the parent has gone.
+        // This loop cannot outlive the parent, because printing to a closed pipe panics.
         for number in Map::read(&journal).expect("read").number() + 1.. {
             journal.commit(Map::any_commit(number).body()).expect("committed");
             println!("\n{number} {}", has_full_half(&journal));

@@ -35,7 +35,7 @@ macro_rules! either {
 
 pub(crate) use either;
 
-/// The way in which the next processes start.
+/// The configuration of the processes that start from now on.
 #[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) settings: Settings,
@@ -144,7 +144,7 @@ impl Fleet {
     }
 }
 
-/// Starts the replica of a process, and fails the run if it ends without an excuse.
+/// Starts the replica of a process, and fails the test if the replica ends unexpectedly.
 async fn run<V: Version>(
     world: &World,
     node: &Node,
@@ -169,8 +169,8 @@ async fn run<V: Version>(
     Ok(group)
 }
 
-/// Writes the command `id`. While there may be two groups it is sent only once, because the oracle
-/// would take its copy in the other group for a mixture.
+/// Writes the command `id`, with retries if `repeats` is set. While two groups may exist, a retry
+/// could reach the other group, which the oracle would report as mixed histories.
 async fn write<V: Version>(group: Group<V>, id: u64, repeats: bool) -> Result<usize, Status> {
     let (group, command) = (group.timeout(secs(3)), V::new(id));
     if repeats {

@@ -1,4 +1,4 @@
-//! An operator's mistakes with backups and recoveries. Each begins in a calm group.
+//! An operator's mistakes with backups and recoveries. Each begins in a group without faults.
 
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -23,7 +23,8 @@ impl Story {
         }
     }
 
-    /// A voter misses writes, and may lose its file or its vote. Then it gets only some entries.
+    /// Takes a backup on a replica that missed writes and has received only some entries since.
+    /// While it was down, the replica may have lost its file or been removed from the voters.
     async fn trust_a_replica_that_was_away(&mut self, away: u32) {
         let (world, way) = (self.world.clone(), self.world.choose(3));
         self.fleet.kill([away]).await;

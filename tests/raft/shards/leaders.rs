@@ -157,7 +157,8 @@ fn a_group_without_a_number_keeps_its_leader() {
     });
 }
 
-/// A write is under way at each kill. Without any return of the leadership, only the first fails.
+/// A write is in flight at each kill. The first one fails, and a later one fails only if the
+/// leadership has returned to the killed node.
 #[test]
 #[ignore = "slow"]
 fn a_node_that_is_killed_every_20_s_for_ten_minutes_fails_at_most_two_writes() {
@@ -179,7 +180,7 @@ fn a_node_that_is_killed_every_20_s_for_ten_minutes_fails_at_most_two_writes() {
     });
 }
 
-/// The third voter cannot stand, so only the former leader can end the pause of the writes.
+/// The other voters' vote requests are blocked, so only the former leader can resume the writes.
 #[test]
 #[ignore = "slow"]
 fn writes_go_on_when_the_target_of_a_transfer_is_killed() {

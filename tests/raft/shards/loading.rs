@@ -8,7 +8,7 @@ use super::{node, start};
 use crate::founding::nodes;
 use crate::machine::{Map, put};
 
-/// A slow disk stands for a large state. The run without the guide's condition is the control.
+/// A slow disk simulates a large state. The run without the `loading` condition is the control.
 #[test]
 fn a_restarted_node_is_unready_until_all_its_shards_have_loaded() {
     for has_condition in [false, true] {

@@ -1,6 +1,6 @@
-//! A seeded program that moves several groups of one state machine between hosts, under faults.
-//! It also draws slow copies, rollouts, and kills during transfers of the leadership.
-//! Each group must be linearizable and hold only its own keys, and all nodes must end ready.
+//! A randomized test that moves several groups of one state machine between hosts, under faults.
+//! The seed also adds slow copies, rollouts, and kills during leadership transfers. Each group must
+//! be linearizable and hold only its own keys, and all nodes must be ready at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -38,7 +38,7 @@ struct Group {
 }
 
 struct Plan {
-    /// The voters that replicas name. There are none once the group exists.
+    /// The initial voters that are passed to a starting replica. Empty once the group exists.
     founders: BTreeSet<u64>,
     /// The voters that the operator has asked for last.
     voters: BTreeSet<u64>,
@@ -132,8 +132,8 @@ async fn restart(world: &World, host: u32) {
     world.run_for(millis(200)).await;
 }
 
-/// Restarts the leader of `group`. At the next transfer that this host hears of, kills it or
-/// another host.
+/// Restarts the leader of `group`. When that host receives the next leadership transfer, kills it
+/// or a random host.
 async fn kill_during_a_transfer(world: &World, group: &Group) {
     let report = group.client(&node(world, 0)).timeout(secs(120)).report().await;
     let target = host(report.expect("after the faults").leader);
@@ -191,7 +191,7 @@ impl Group {
             if !is_placed() {
                 if let Some(replica) = latest.take() {
                     replica.stop().await;
-                    // Every other host keeps the old file, and so may return with it.
+                    // Odd hosts keep the old file, so their replica may restart from it later.
                     if host(id).is_multiple_of(2) {
                         let _the_disk_may_fail = disk.remove_file(&file);
                     }
@@ -263,7 +263,7 @@ impl Group {
         world.note(&format!("{:?} moves to {voters:?}", self.shard));
         if self.client(&node).timeout(secs(3)).set_voters(voters.clone()).await.is_ok() {
             self.plan().is_moving = false;
-            // A node that stops the group without a number is unready.
+            // The unsharded group keeps its replicas, because stopping one makes its node unready.
             if self.shard.is_some() && world.choose(3) < 2 {
                 self.plan().placed = voters;
             }
@@ -300,7 +300,7 @@ impl Group {
         world.calm().lasts(secs(1)).await;
     }
 
-    /// Checks the history and the keys.
+    /// Checks that the group holds only its own keys, and that its history is linearizable.
     async fn finish(&self, world: &World) {
         for map in self.states.lock().expect("whole").values().flatten() {
             for key in map.snapshot().keys() {

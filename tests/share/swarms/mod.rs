@@ -52,7 +52,7 @@ impl Trouble {
             Self::Keys => {
                 cluster.rotate_key(pause).await;
                 cluster.rotate_key(pause).await;
-                // Longer than a connection with a removed key can last.
+                // Wait until every connection that uses a removed key has closed.
                 return world.run_for(secs(35)).await;
             }
             Self::Restarts => _ = zip(cluster.restart_all(), cluster.rotate_key(pause)).await,

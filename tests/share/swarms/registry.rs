@@ -47,7 +47,7 @@ struct Oracle {
 
 type Shared = Arc<Mutex<Oracle>>;
 
-/// Returns the writer and the write that `entry` is from.
+/// Returns the index of the writer of `entry`, and the number of the write.
 fn origin(entry: &Entry) -> (usize, usize) {
     let number =
         |at: usize| usize::from(u16::from_le_bytes([entry.value[at], entry.value[at + 1]]));

@@ -30,7 +30,7 @@ struct Note {
     padding: String,
 }
 
-/// A moment in the order of all events.
+/// A logical time that orders all events of the test.
 type Tick = u64;
 
 type Run = (NodeId, Epoch);

@@ -74,7 +74,7 @@ impl Operator {
             (Change::Retire, count > self.fewest),
             (Change::Forget, count > self.fewest),
             (Change::LoseMajority, count >= 2 * self.fewest),
-            // It is listed several times, because only half of the runs have several sites.
+            // `StopSite` has extra weight, because only half of the runs have several sites.
             (Change::StopSite, sites.len() > 1),
             (Change::StopSite, sites.len() > 1),
             (Change::StopSite, sites.len() > 1),
@@ -91,7 +91,8 @@ impl Operator {
         let spare = self.count().saturating_sub(self.fewest);
         match change {
             Change::Rollout => {
-                // Only three voters or more can do without one until its successor is ready.
+                // Each pace is `(surge, unavailable)`. Stopping a replica before its successor is
+                // ready needs at least three voters.
                 let paces = [(1, 0), (2, 0), (0, 1), (2, 1)];
                 self.roll(self.draw(&paces[..if self.count() < 3 { 2 } else { 4 }])).await;
             }
@@ -141,7 +142,8 @@ impl Operator {
         }
     }
 
-    /// A larger store begins with a higher roster number, so the empty one can win the merge.
+    /// Starts empty replicas behind a partition. A larger store begins with a higher roster number,
+    /// so the empty store can win the merge.
     async fn start_apart(&self) {
         let count = self.draw(&[1, 2, 3, 4, 4]).min(REPLICAS_MAX + 2 - self.count());
         let (hosts, time) = (Vec::from_iter((self.unused.get()..).take(count)), secs(14));
@@ -251,7 +253,7 @@ impl Operator {
         for host in self.pending().into_iter().filter(|host| !self.is_replica(id_of(*host))) {
             match self.deployment.world.choose(8) {
                 0..3 if self.count() < REPLICAS_MAX => {
-                    // The voters have time to purge, if they wrongly do so.
+                    // Sometimes wait long enough that a premature purge would happen.
                     self.pause(&[0, 9_000]).await;
                     self.site_users.note_disorder();
                     self.start(&[host]).await;
@@ -351,7 +353,7 @@ impl Operator {
         let mut hosts = self.some(self.count());
         let site = (self.site)(hosts[0]);
         hosts.retain(|host| (self.site)(*host) == site);
-        // The site's last voter is kept while the others are a majority beside it.
+        // The site's last voter keeps its vote if the other sites' voters still form a majority.
         let is_kept = self.is_calm.get() && self.is_whole() && self.count() - hosts.len() >= 2;
         if !is_kept {
             self.site_users.note_abandoned(site);

@@ -7,11 +7,12 @@ use chinwag_sim::secs;
 use super::{HOSTS, LONG, Operator};
 use crate::deployment::End;
 
-/// The number of deaths in a row. Together, their waits last longer than a tombstone may stay.
+/// The number of deaths in a row. If each one delayed all purges by `forget_after`, tombstones
+/// would exceed their allowed age.
 pub(super) const DEATHS: usize = 4;
 
 impl Operator {
-    /// Replaces hosts at such a pace that one is always pending, and judges the age of tombstones.
+    /// Replaces hosts so fast that a hand-over is always pending, and checks the age of tombstones.
     pub(super) async fn lose_hosts_repeatedly(&self) {
         let (world, mut first_seen) = (&self.deployment.world, BTreeMap::new());
         let age_max = 2 * LONG + self.detection_lag();

@@ -1,4 +1,4 @@
-//! The faults that strike while the operator makes a change.
+//! The faults that are injected while the operator makes a change.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(super) enum Fault {
 
 impl Operator {
     pub(super) fn draw_faults(&self, change: Change) -> Vec<Fault> {
-        // Some oracles judge these two changes only if the episode is calm.
+        // Some oracles check these two changes only in episodes with no fault but delays.
         let stays_calm =
             matches!(change, Change::Forget | Change::StopSite) && self.draw(&[true, false, false]);
         // The guide lets the operator forget every voter only while all disks are there.

@@ -20,7 +20,7 @@ const RECENT: u32 = 3;
 /// The most reads and writes that begin at once on one replica, which runs them as a group.
 const CONCURRENT_MAX: u32 = 4;
 
-// The oracles that hold even beside a second store.
+// The oracles that must hold even while a second store exists.
 const MISSES_ITS_OWN: &str = "a read misses a write: its own replica has acknowledged it";
 const TWO_VALUES: &str = "a version has two values";
 
@@ -61,7 +61,7 @@ struct Acknowledged {
 struct Split {
     number: u32,
     apart: Vec<u32>,
-    /// A host that has written at `Quorum` since it began.
+    /// The first host that has written at `Quorum` during this partition.
     writer: Option<u32>,
 }
 

@@ -1,4 +1,4 @@
-//! Attackers beside whole clusters, under all oracles (`docs/security.md`).
+//! Attacks on simulated clusters, with all oracles enabled (`docs/security.md`).
 
 use chinwag::protocol::id::Fence;
 use chinwag::protocol::rng::mix;
@@ -15,8 +15,8 @@ fn index(world: &World, len: usize) -> usize {
     world.choose(u32::try_from(len).expect("few")) as usize
 }
 
-/// §2.9: an attacker records everything, a leave and a message among it. It sends that again, to
-/// anybody, also damaged, and also to a node that has restarted since.
+/// §2.9: an attacker records all datagrams, including a leave and a message. It replays them,
+/// intact or damaged, to any node, including one that has restarted since.
 #[test]
 #[ignore = "slow"]
 fn s2_9_recorded_datagrams_change_nothing() {
@@ -56,7 +56,7 @@ fn s2_9_recorded_datagrams_change_nothing() {
     });
 }
 
-/// A claim that ends a run: its state, how much later its epoch is, and its incarnation as a
+/// A forged claim that a run has ended: the state, an epoch offset, and the incarnation as a
 /// varint.
 type Forgery = (u8, u64, &'static [u8]);
 
@@ -112,7 +112,7 @@ fn s4_9_12_the_secret_without_a_certificate_ends_no_member() {
     });
 }
 
-/// §5.7.8: a host that opens connections and says nothing keeps no member out.
+/// §5.7.8: a host that opens many connections and sends nothing cannot block a member's join.
 #[test]
 fn s5_7_8_a_flood_of_connections_keeps_no_newcomer_out() {
     check(0..4, |world| async move {

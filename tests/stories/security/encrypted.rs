@@ -73,8 +73,8 @@ fn s2_9_each_datagram_is_read_once() {
     });
 }
 
-/// Its stamps are older than a minute for everybody else, so each of its sessions has to be proven
-/// by an ack; and it is a member like any other.
+/// The other nodes see its timestamps as more than a minute old, so they trust each of its sessions
+/// only after an ack has proven it fresh.
 #[test]
 #[ignore = "slow"]
 fn s2_9_a_node_whose_clock_is_ten_minutes_behind_is_a_member() {
@@ -91,7 +91,7 @@ fn s2_9_a_node_whose_clock_is_ten_minutes_behind_is_a_member() {
     });
 }
 
-/// Which secrets there are, as an operator would keep them in a file, and which one is used.
+/// The operator's list of secrets, and the secret in use.
 struct Keys {
     secrets: Vec<u8>,
     in_use: u8,
@@ -115,9 +115,8 @@ fn take_over(node: &Node, keys: &Keys) {
     }
 }
 
-/// Links break, hosts crash and pause, clocks step, bytes are damaged, and every few seconds the
-/// cluster goes one step on its way from one key to the next. Afterwards all is well again, with
-/// nobody's help.
+/// A key rotation advances one step every 3 s, under random faults of links, hosts and clocks.
+/// Afterwards the cluster must recover without an operator.
 #[test]
 #[ignore = "slow"]
 fn s2_7_keys_change_while_anything_goes_wrong() {
@@ -144,7 +143,7 @@ fn s2_7_keys_change_while_anything_goes_wrong() {
                     _ => drop(keys.secrets.remove(0)),
                 }
             }
-            // One node after the other, a moment apart.
+            // Apply the step to one node at a time, up to 50 ms apart.
             for index in 0..5 {
                 if let Some(node) = world.node(index) {
                     take_over(&node, &keys.lock().expect("not poisoned"));
@@ -153,8 +152,8 @@ fn s2_7_keys_change_while_anything_goes_wrong() {
             }
         }
         world.calm().converges_within(secs(120)).await;
-        // A connection that was dialled into a fault gives up after `hello_timeout`. One that a
-        // fault has left half open is found by its keepalive, within 40 s.
+        // Wait for broken connections to end. A dial during a fault fails after `hello_timeout`,
+        // and a keepalive detects a half-open connection within 40 s.
         world.run_for(secs(46)).await;
         let nodes: Vec<Node> = (0..5).filter_map(|index| world.node(index)).collect();
         all_call_all(&nodes).await;

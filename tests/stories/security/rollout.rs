@@ -1,5 +1,5 @@
-//! A running cluster is given a secret, changes it, and is given certificates, while it is called
-//! without a break (`docs/protocol.md` §2.7, §2.10, §5.14): nobody is suspected, and no call fails.
+//! A running cluster gets a secret, rotates it, and gets certificates, under continuous calls
+//! (`docs/protocol.md` §2.7, §2.10, §5.14). No member may be suspected, and no call may fail.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
@@ -14,12 +14,12 @@ use crate::echo::{Add, Echo};
 
 const NODES: u32 = 5;
 
-/// What each host's node is started with.
+/// The security settings with which a node starts.
 #[derive(Clone, Copy, PartialEq)]
 enum Start {
     Plain,
     Secret(SecurityMode),
-    /// With a certificate beside the secret; whether those without one are still connected with.
+    /// A secret and a certificate. With `is_transitional`, peers without a certificate can connect.
     Certificate {
         mode: SecurityMode,
         is_transitional: bool,
@@ -37,10 +37,10 @@ pub(crate) fn certificates(host: u32) -> Certificates {
     AUTHORITY.certificates(u64::from(host) + 1)
 }
 
-/// What the operator and the callers share.
+/// The state that the operator and the calling tasks share.
 struct Plan {
     starts: Mutex<Vec<Start>>,
-    /// The host whose node is being started again: its own calls may end with it.
+    /// The host that is restarting. Its own calls are allowed to fail.
     restarting: Mutex<Option<u32>>,
     calls: AtomicU64,
     failed: Mutex<Vec<String>>,
@@ -59,7 +59,7 @@ impl Plan {
         }
     }
 
-    /// The node calls whoever is there, from its start to its end.
+    /// Makes a balanced call from `node` every 40 ms, and records the failures.
     async fn call_on(&self, world: World, node: Node, host: u32) {
         let client = node.balanced::<Echo>();
         loop {
@@ -98,7 +98,7 @@ async fn begin(world: &World, start: Start) -> (Arc<Plan>, Vec<Node>) {
     (plan, nodes)
 }
 
-/// The node leaves and is started again, as its operator does with one host after the other.
+/// Makes the node on `host` leave, and restarts it with the settings `start`.
 async fn restart(world: &World, plan: &Plan, host: u32, start: Start) {
     *plan.restarting.lock().expect("not poisoned") = Some(host);
     plan.starts.lock().expect("not poisoned")[host as usize] = start;
@@ -170,8 +170,8 @@ fn s2_10_5_a_running_cluster_is_given_a_secret_and_changes_it() {
             world.run_for(secs(2)).await;
             for node in &running {
                 let security = node.security().expect("it has a secret");
-                // Now and then a member hears of the new metadata only when tables are compared,
-                // which happens within 30 s.
+                // Gossip can miss a member, which then learns the new metadata from the periodic
+                // exchange of member tables, within 30 s.
                 for tried in 0.. {
                     match security.remove(old) {
                         Ok(()) => break,
@@ -190,7 +190,7 @@ fn s2_10_5_a_running_cluster_is_given_a_secret_and_changes_it() {
     });
 }
 
-/// All hosts, in an order that the world chooses.
+/// Returns all hosts in random order.
 fn shuffled(world: &World) -> Vec<u32> {
     let mut hosts: Vec<u32> = (0..NODES).collect();
     for last in (1..NODES).rev() {
@@ -213,9 +213,9 @@ fn s5_14_7_a_running_cluster_is_given_a_secret_and_certificates_at_once() {
     check(0..2, |world| are_given_certificates(world, Start::Plain, mode));
 }
 
-/// Certificates in two steps, as the secret before them: each node is started again with one, and
-/// then each stops accepting those who have none, while it runs or by another start. Members
-/// restart meanwhile as they are, too.
+/// Rolls out certificates in two steps. First each node restarts with a certificate. Then each node
+/// begins to require certificates, at run time or by another restart. During the first step, random
+/// nodes also restart with unchanged settings.
 async fn are_given_certificates(world: World, before: Start, mode: SecurityMode) {
     let (plan, _) = begin(&world, before).await;
     let mut watches: Vec<Watch> = nodes(&world).iter().map(Node::watch).collect();
@@ -248,7 +248,7 @@ async fn are_given_certificates(world: World, before: Start, mode: SecurityMode)
         security.require_certificates().expect("all have one");
         world.run_for(Duration::from_millis(u64::from(world.choose(2_000)))).await;
     }
-    // And it goes on as a cluster with certificates does.
+    // After the rollout, a restarted node must join, and no further handshake may be refused.
     for node in nodes(&world) {
         node.security().expect("it has a secret").require().expect("all encrypt");
     }
@@ -266,8 +266,8 @@ async fn are_given_certificates(world: World, before: Start, mode: SecurityMode)
     assert_no_trouble(&mut watches, &plan);
 }
 
-/// A member with a secret may also be started at once as one that requires encryption, once the
-/// others are transitional; and one may go back.
+/// While the others are `Transitional`, a member can restart directly as `Required`, or go back to
+/// running without a secret.
 #[test]
 #[ignore = "slow"]
 fn s2_10_4_nodes_of_every_kind_meet_while_some_are_transitional() {

@@ -1,5 +1,5 @@
-//! Users' tests: the example of the documentation, one of a service with a bug that is found and
-//! made small, and what fails them loudly.
+//! Tests of `check` as users call it: the documented example, the search for a bug and its
+//! shrinking, and the reports of failures.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use chinwag::{AddServiceError, Context, Node, Status, View, message, service};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs, step};
 
-/// Hands out numbers, each once: or so it thinks.
+/// A service that hands out unique numbers. Unless `is_sound` is set, a race causes duplicates.
 #[derive(Clone, Default)]
 struct Tickets {
     next: Arc<AtomicU64>,
@@ -25,7 +25,7 @@ impl Tickets {
         if self.is_sound {
             return Ok(self.next.fetch_add(1, Ordering::SeqCst));
         }
-        // The bug: others run between the look and the change.
+        // The bug: other calls can run between the load and the store.
         let number = self.next.load(Ordering::SeqCst);
         if let Some(node) = cx.node() {
             node.sleep(millis(1)).await;
@@ -35,7 +35,7 @@ impl Tickets {
     }
 }
 
-/// Two clients draw; nobody may get the number of another.
+/// Lets two clients draw numbers, and asserts that no number is drawn twice.
 async fn numbers_are_drawn_once(world: World, is_sound: bool) {
     let boot = move |node: &Node| node.add_service(Tickets { is_sound, ..Tickets::default() });
     let nodes = world.cluster(3, boot).await;
@@ -88,8 +88,8 @@ fn a_bug_in_a_service_is_found_and_its_seed_repeats_it() {
     let panic = failed.expect_err("found");
     let text = panic.downcast_ref::<String>().expect("words");
     assert!(text.contains("a number was drawn twice"), "{text}");
-    // The bug takes no fault and no chance: nothing that the story asked for is left. It is there
-    // at every seed, so none can tell whether the story expects what its faults do.
+    // The bug needs no fault and no random choice, so shrinking removes them all. Every seed fails,
+    // so the shrinker has no passing seed to show whether the test relies on a fault's effect.
     assert!(!text.contains("it needs: "), "{text}");
     assert!(text.contains(".none.calm-") && text.contains(" cargo test"), "{text}");
     let page = text
@@ -136,8 +136,8 @@ fn the_swarm_affects_users_too() {
     assert_eq!(applied.lock().expect("whole").len(), 5);
 }
 
-/// Bits that flip past the checksum are forgeries, and excuse what members are said to be; also
-/// when a story asks for them as it runs.
+/// Corruption that passes the checksum amounts to a forged message, so the oracles excuse wrong
+/// member states. That also holds if the test requests the corruption during the run.
 #[test]
 #[ignore = "slow"]
 fn forged_bytes_are_the_networks_fault() {
@@ -151,8 +151,8 @@ fn forged_bytes_are_the_networks_fault() {
     });
 }
 
-/// Numbers are kept in memory: a crash makes node 0 draw them again. What else goes wrong has no
-/// part in it.
+/// The counter is in memory, so host 0 repeats numbers after its crash. The other faults are
+/// irrelevant to the failure.
 #[test]
 #[ignore = "slow"]
 fn of_the_faults_only_those_that_a_failure_needs_are_kept() {
@@ -169,11 +169,11 @@ fn of_the_faults_only_those_that_a_failure_needs_are_kept() {
     let text = panic.downcast_ref::<String>().expect("words");
     let needed: Vec<&str> = text.lines().filter(|line| line.contains("it needs: ")).collect();
     assert!(needed.len() == 1 && needed[0].contains("crash"), "{text}");
-    // A crash of a moment is enough, and it was of half a second.
+    // A brief crash is enough, so the shrinker has shortened the one of 500 ms.
     assert!(text.contains("SIM_REPLAY=0.2h"), "{text}");
 }
 
-/// Fails at every seed past 2, for a fault of the story and the seed's own number.
+/// Fails at every seed above 2, and needs the partition to do so.
 ///
 /// It fails on purpose, so it does nothing unless [`the_environment_has_the_last_word`] runs it.
 #[test]
@@ -191,8 +191,7 @@ fn a_planted_failure() {
     });
 }
 
-/// The harness as a user meets it: what a failing test prints, and what the environment makes of
-/// it.
+/// Runs a failing test in a child process, and checks its output under the `SIM_*` variables.
 #[test]
 #[ignore = "slow"]
 fn the_environment_has_the_last_word() {
@@ -245,14 +244,14 @@ fn the_environment_has_the_last_word() {
     }
 }
 
-/// What a check of one seed says that fails.
+/// Runs `story` with seed 7, which must fail, and returns the report.
 fn failure<S: Future<Output = ()>>(story: impl Fn(World) -> S + Sync) -> String {
     let failed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| check(7..8, story)));
     failed.expect_err("it fails").downcast_ref::<String>().expect("words").clone()
 }
 
-/// Without the fault, the second assertion fails in place of the first: that is another failure,
-/// and not a smaller run of this one.
+/// Without the partition, the second assertion fails instead of the first. The shrinker must treat
+/// that as a different failure, and keep the partition.
 #[test]
 #[ignore = "slow"]
 fn a_failure_is_made_small_by_the_same_assertion() {
@@ -272,7 +271,8 @@ fn a_failure_is_made_small_by_the_same_assertion() {
     assert!(text.contains(&place), "where it failed, {place}, is said: {text}");
 }
 
-/// Without any crash all five are left, and the same assertion fails: that would prove nothing.
+/// Without any crash, five nodes are live and the same assertion fails for an unrelated reason. So
+/// the shrinker must keep the crashes.
 #[test]
 #[ignore = "slow"]
 fn a_fault_whose_effect_the_test_expects_is_kept() {

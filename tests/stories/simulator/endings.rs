@@ -1,5 +1,5 @@
-//! Every oracle against every kind of fault, with an end and without one; and the mild swarm, in
-//! which nothing is excused.
+//! Runs all oracles against every kind of fault, both temporary and permanent. Also runs random
+//! mild faults, for which the oracles excuse no failure.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn assert_holds(found: &Search, what: &dyn std::fmt::Debug) {
     }
 }
 
-/// One fault of every kind. Numbers are such that each would be noticed.
+/// Returns one fault of every kind, each severe enough to have an effect.
 fn every_fault() -> Vec<Fault> {
     let everywhere = |quality| Fault::Link { from: vec![], to: vec![], quality };
     let (ms, none) = (Duration::from_millis, Quality::default());
@@ -55,7 +55,7 @@ fn every_fault() -> Vec<Fault> {
     ]
 }
 
-/// One of every odd kind.
+/// Returns one fault of every rare kind.
 fn every_odd_fault() -> Vec<Fault> {
     let everywhere = |quality| Fault::Link { from: vec![], to: vec![], quality };
     let (second, none) = (Duration::from_secs(1), Quality::default());
@@ -89,7 +89,8 @@ fn every_odd_fault() -> Vec<Fault> {
     faults
 }
 
-/// A fault that never ends goes on in the calm, in which nobody may be suspected without a cause.
+/// A permanent fault continues into the run's final calm phase, in which the oracles reject any
+/// suspicion without a cause.
 #[test]
 #[ignore = "slow"]
 fn no_oracle_fails_for_a_fault_with_an_end_or_without() {
@@ -108,7 +109,7 @@ fn no_oracle_fails_for_a_fault_with_an_end_or_without() {
     }
 }
 
-/// Each fault alone at node level, until then. In two tests, so that they run side by side.
+/// Runs each fault alone at node level, until `until`. Two tests call this, to run in parallel.
 fn every_fault_at_node_level(until: u64) {
     for fault in every_fault().into_iter().chain(every_odd_fault()) {
         let timed = Timed { at: nanos(Duration::from_secs(5)), until, fault };
@@ -130,8 +131,8 @@ fn no_oracle_of_the_node_level_fails_for_a_fault_without_an_end() {
     every_fault_at_node_level(u64::MAX);
 }
 
-/// Loss that never ends made a suspicion that the oracle `rests` took for one without a cause: one
-/// seed in about 860 failed.
+/// At seed 862, permanent packet loss causes a suspicion. The oracle `rests` must accept the loss
+/// as its cause.
 #[test]
 #[ignore = "slow"]
 fn loss_that_never_ends_and_a_pause_excuse_nothing_and_fail_nothing() {

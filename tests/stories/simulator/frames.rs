@@ -11,7 +11,7 @@ use chinwag_sim::trace::record::RecordKind;
 use chinwag_sim::{World, check, millis, secs};
 use serde_json::Value;
 
-/// A register that forgets what was put while it is busy.
+/// A register whose text a concurrent `Put` can overwrite, which makes the test story fail.
 #[derive(Clone, Default)]
 struct Register {
     text: Arc<Mutex<String>>,
@@ -47,7 +47,7 @@ async fn the_last_put_is_read(world: World) {
     let slow = nodes[2].clone();
     let task = async move {
         slow.sleep(millis(30)).await;
-        // A body of several payloads.
+        // This body is large enough to span several payloads.
         _ = other.call(&Put { text: "b".repeat(100_000) }).await;
     };
     nodes[2].spawn(task);
@@ -89,8 +89,8 @@ fn a_failing_story_shows_which_call_did_what() {
     assert!(page.contains(r#""methods":["register."#), "the page has the names");
 }
 
-/// The standard workload has every kind of call: long bodies in fragments, chunks both ways, calls
-/// that are given up. What is read from the bytes has to fit together.
+/// The standard workload has every kind of call: fragmented bodies, streams in both directions, and
+/// cancelled calls. The traced frames must be consistent, so each answer needs a request.
 #[test]
 #[ignore = "slow"]
 fn the_frames_of_the_standard_workload_fit_together() {

@@ -1,5 +1,4 @@
-//! Single hosts: how their processes die, stand still and start, their disks, and what a test
-//! learns of a failure.
+//! Simulated hosts: the start, pause and death of processes, disks, and failure reports.
 
 mod disks;
 mod processes;

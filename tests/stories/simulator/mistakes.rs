@@ -1,6 +1,5 @@
-//! What an author of a test can do wrong, and the message that each mistake gets. A failure that
-//! was seen once is never taken back, and a run that depends on something outside of its seed
-//! fails.
+//! Mistakes in users' tests, and the message for each. A failure is reported even if it does not
+//! repeat, and a run that depends on anything but its seed fails.
 
 use std::future::{pending, poll_fn};
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use chinwag::{AddServiceError, Node, View, message, service};
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::reports::{assert_says, is_replay, nothing, replay, report};
 
-/// What every report of a run that is not repeated asks its author to look for.
+/// The hints that every report of a nondeterministic run must contain.
 const LOOK_FOR: [&str; 6] = [
     "`chinwag_sim::simulate_system!()",
     "Something outside of the seed changes the run",
@@ -25,7 +24,7 @@ const LOOK_FOR: [&str; 6] = [
 #[message(name = "first", reply = u64)]
 struct First;
 
-/// Answers with a number that it is given.
+/// A service that answers with the result of its function.
 struct Board(Box<dyn Fn() -> u64 + Send + Sync>);
 
 #[service(name = "board")]
@@ -35,7 +34,7 @@ impl Board {
     }
 }
 
-/// Node 1 asks node 2 for a number, for a few seconds.
+/// Starts two nodes whose service answers with `number()`, and returns the result of one call.
 async fn ask<F: Fn() -> u64 + Send + Sync + Clone + 'static>(world: World, number: F) -> u64 {
     let boot = move |node: &Node| node.add_service(Board(Box::new(number.clone())));
     let nodes = world.cluster(2, boot).await;
@@ -43,7 +42,7 @@ async fn ask<F: Fn() -> u64 + Send + Sync + Clone + 'static>(world: World, numbe
     nodes[0].client::<Board>(2).call(&First).await.expect("answered").to_native()
 }
 
-/// The first run fails, and no other: its failure is what the test reports.
+/// Only the first or only the second run of the seed fails. `check` must still report the failure.
 #[test]
 fn a_failure_that_comes_once_is_not_swallowed() {
     for runs_before in [0, 1] {
@@ -65,7 +64,7 @@ fn a_failure_that_comes_once_is_not_swallowed() {
     }
 }
 
-/// It fails often enough to be seen, and not while it is made small.
+/// The story fails in its first four runs, and then passes during shrinking.
 #[test]
 fn a_failure_that_goes_while_it_is_made_small_is_not_swallowed() {
     let runs = AtomicU64::new(0);
@@ -129,7 +128,7 @@ fn a_counter_that_outlives_a_run_is_found() {
     assert_says(&text, &LOOK_FOR);
 }
 
-/// A future that a thread completes.
+/// Returns a future that a real thread completes.
 fn of_a_thread() -> impl Future<Output = ()> + Send {
     let mut is_begun = false;
     let is_done = Arc::new(AtomicU64::new(0));
@@ -165,7 +164,7 @@ fn a_task_that_another_thread_wakes_fails_the_run() {
     assert_says(&text, &["a task of node 0", &format!("mistakes.rs:{line}:")]);
 }
 
-/// A thread may be slower than the whole run: then it wakes nobody, and the run would pass.
+/// The thread outlasts the run, so it never wakes the task. The simulator must detect the wait.
 #[test]
 fn a_task_that_waits_for_something_outside_fails_the_run() {
     let (end, is_over) = std::sync::mpsc::channel::<()>();
@@ -194,7 +193,7 @@ fn a_task_that_waits_for_something_outside_fails_the_run() {
     assert_says(&text, &[&format!("mistakes.rs:{line}:")]);
 }
 
-/// A task may wait for what the world could bring, or for nothing.
+/// At the end of a run, a task may still wait for a simulated event, or be pending for ever.
 #[test]
 fn a_task_that_waits_for_something_in_the_world_fails_nothing() {
     check(0..2, |world| async move {
@@ -238,7 +237,7 @@ fn a_story_that_waits_in_vain_fails_the_run() {
     assert_says(&text, &["seed 0 fails: test: the test waits for something that does not happen"]);
 }
 
-/// Inside of another runtime its timers and sockets exist; a world still has none of them.
+/// A story cannot use the timers and sockets of a tokio runtime that surrounds `check`.
 #[test]
 fn a_timer_of_tokio_fails_the_run_inside_of_tokio_too() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -257,8 +256,7 @@ fn a_timer_of_tokio_fails_the_run_inside_of_tokio_too() {
     });
 }
 
-/// What starts a node is the author's code, too: its panic is reported like one of the story, with
-/// words, place and seed.
+/// A panic in `boot` is reported like one in the story, with its message, location and seed.
 #[test]
 fn a_panic_in_what_starts_a_node_is_reported() {
     let text = report(0..1, |world| async move {
@@ -282,7 +280,7 @@ impl Drop for Unclean {
     }
 }
 
-/// So is a panic of what is dropped after the story has passed.
+/// The service panics in its destructor, after the story has passed.
 #[test]
 fn a_panic_of_a_services_end_is_reported() {
     let text = report(0..1, |world| async move {

@@ -1,4 +1,4 @@
-//! Streams on far, slow and lossy links, and regions.
+//! Streams on high-latency, slow and lossy links, and between regions.
 
 use std::future::poll_fn;
 use std::io::IoSlice;
@@ -117,7 +117,8 @@ fn a_reader_that_stops_makes_the_writer_wait() {
             assert!(window / 2 < sent && sent <= window, "{sent}");
             assert_eq!(connection.fill().await, 0);
 
-            // The window shrinks with the round trip, below the bytes that wait in it.
+            // Ending the delay shrinks the window below the number of bytes that are already
+            // buffered.
             world.calm().lasts(secs(1)).await;
             read_up_to(&mut *connection.reader, sent).await.expect("it is open");
             assert!(connection.transfer(500_000).await < millis(20));

@@ -1,4 +1,4 @@
-//! The node level as users of the crate meet it: determinism, and runs whose outcome is known.
+//! Node-level simulation through the public API: determinism, and runs with a known outcome.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ fn a_crash_ends_the_calls_to_it_and_the_node_is_called_again_when_it_is_back() {
     );
 }
 
-/// A handler that reads all chunks of a call whose caller sends none sees their end at once.
+/// If the caller sends no chunks, a handler that reads them sees the end of the stream at once.
 #[test]
 #[ignore = "slow"]
 fn kept_a_direction_without_chunks_ends_at_once() {
@@ -82,7 +82,6 @@ fn kept_a_direction_without_chunks_ends_at_once() {
     }
 }
 
-/// A node's call to itself that a shutdown interrupts says that it may have run.
 #[test]
 #[ignore = "slow"]
 fn kept_a_local_call_that_a_shutdown_ends_may_have_run() {

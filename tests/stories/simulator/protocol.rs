@@ -1,5 +1,5 @@
-//! The protocol level as users of the crate meet it: determinism, a slice of the swarm, and runs
-//! whose outcome is known.
+//! Protocol-level simulation through the public API: determinism, a few seeds of random faults, and
+//! runs with a known outcome.
 
 mod golden;
 
@@ -93,7 +93,7 @@ fn a_crash_is_noticed_by_all_and_nobody_else_dies() {
     assert_eq!(outcome.failure, None);
     assert_eq!((outcome.false_suspicions, outcome.false_deaths), (0, 0));
     let [detection] = outcome.detections[..] else { panic!("one crash: {:?}", outcome.detections) };
-    // Its host refuses connections (§4.15).
+    // Detection is fast, because the crashed node's host refuses connections (§4.15).
     assert!(detection.last.is_some_and(|last| last < SECOND / 10), "{detection:?}");
     assert_eq!(outcome.tally.emitted[3], 7, "reported by each of the seven others");
 }
@@ -107,7 +107,8 @@ fn a_partition_heals_with_no_help() {
     assert!(outcome.healed.is_some_and(|healed| healed < 15 * SECOND), "{:?}", outcome.healed);
 }
 
-/// A blocked node that sends its suspicions and verdicts together kills no healthy member (§4.5.1).
+/// A node whose I/O was blocked sends its queued suspicions and death declarations at once. No
+/// healthy member may be declared dead because of them (§4.5.1).
 #[test]
 fn kept_a_blocked_node_takes_nobody_with_it() {
     for token in ["v1.lan.5.238.60000.0", "v1.lan.5.352.60000.all", "v1.lan.5.1911.60000.3"] {
@@ -122,8 +123,8 @@ fn kept_a_blocked_node_takes_nobody_with_it() {
     }
 }
 
-/// Two nodes that have moved and hold each other as dead meet again, although each gets only an
-/// ack from the other (§4.8.2).
+/// Two nodes have changed addresses and declared each other dead. They reconnect, although each
+/// receives only an ack from the other (§4.8.2).
 #[test]
 fn kept_nodes_that_have_moved_meet_again() {
     let (scenario, _) = parse_token("v1.lan.5.9431.60000.3-7-8-9-12-13").expect("well-formed");
@@ -132,7 +133,7 @@ fn kept_nodes_that_have_moved_meet_again() {
     assert!(outcome.healed.is_some_and(|healed| healed < 30 * SECOND), "{:?}", outcome.healed);
 }
 
-/// A wrong death across a blocked link between the last two nodes is excused: nobody can relay.
+/// The oracles excuse this false death, because no third node is left to relay a probe.
 #[test]
 fn kept_a_blocked_link_between_the_last_two_is_an_excuse() {
     let (scenario, _) = parse_token("v1.lan.5.1542130.60000.all").expect("well-formed");

@@ -1,9 +1,9 @@
-//! A register with a copy on every node, as a user would write it: linearizable whatever goes
-//! wrong, and a bug in it that its history reveals.
+//! A replicated register, written as a user would. It is linearizable under faults, and the history
+//! check finds a bug that is planted in it.
 //!
-//! It is that of Attiya, Bar-Noy and Dolev ("Sharing memory robustly in message-passing systems",
-//! 1995), with many writers: who writes asks a majority for the newest stamp and gives a majority a
-//! newer one; who reads gives what is newest to a majority before it answers.
+//! The algorithm is that of Attiya, Bar-Noy and Dolev ("Sharing memory robustly in message-passing
+//! systems", 1995), with many writers. A writer asks a majority for the newest stamp, and stores a
+//! newer one on a majority. A reader writes the newest value back to a majority before it returns.
 
 use std::collections::BTreeMap;
 use std::env::{current_exe, var_os};
@@ -20,7 +20,7 @@ const MAJORITY: usize = 3;
 /// How long a client waits for a majority.
 const PATIENCE: Duration = millis(400);
 
-/// A value and its stamp: the number of the write, and whose. The zeroth is nobody's.
+/// A value and its stamp: the write's number and the writer's id. Number 0 is the initial state.
 #[message]
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Stamped {
@@ -42,7 +42,7 @@ struct Look;
 #[message(name = "keep", reply = bool)]
 struct Keep(Stamped);
 
-/// One copy. It outlives its node's process, as a disk does.
+/// One node's copy of the register. It survives restarts, as if it were on disk.
 #[derive(Clone, Default)]
 struct Copy(Arc<Mutex<Stamped>>);
 
@@ -65,21 +65,21 @@ impl Copy {
 struct Client {
     node: Node,
     members: Vec<NodeId>,
-    /// The count of its last write, which a majority need not know of.
+    /// The number of this client's last write, which may not have reached a majority.
     count: u64,
-    /// The bug: it reads what its own node has.
+    /// Enables the bug: the client reads only its own node's copy.
     reads_own_copy: bool,
 }
 
 impl Client {
-    /// The newest value that a majority has; `None` without a majority.
+    /// Returns the newest value among a majority's answers, or `None` if no majority answers.
     async fn newest(&self) -> Option<Stamped> {
         let calls = self.node.fan_out::<Copy>(self.members.clone()).timeout(PATIENCE);
         let answers = calls.first(MAJORITY, &Look).await.ok()?;
         answers.iter().map(|(_, copy)| Stamped::from(&**copy)).max()
     }
 
-    /// Whether a majority has it now.
+    /// Sends `stamped` to all copies, and returns whether a majority has acknowledged it.
     async fn give(&self, stamped: Stamped) -> bool {
         let calls = self.node.fan_out::<Copy>(self.members.clone()).timeout(PATIENCE);
         calls.keep_rest().first(MAJORITY, &Keep(stamped)).await.is_ok()
@@ -112,7 +112,7 @@ impl Client {
     }
 }
 
-/// Three clients read and write while the network and the nodes fail. Gives their results.
+/// Lets three clients read and write under network and host faults, and returns their history.
 async fn clients_share_a_register(world: &World, reads_own_copy: bool) -> History<Register> {
     let disks = Mutex::new(BTreeMap::<NodeId, Copy>::new());
     let boot = move |node: &Node| {
@@ -146,7 +146,7 @@ async fn clients_share_a_register(world: &World, reads_own_copy: bool) -> Histor
     history
 }
 
-/// How many operations ended well, failed, and nobody knows of.
+/// Counts the operations that succeeded, that failed, and whose outcome is unknown.
 fn outcomes(history: &History<Register>) -> [usize; 3] {
     let mut counts = [0; 3];
     for operation in history.operations() {
@@ -194,11 +194,10 @@ fn a_history_detects_stale_reads() {
     );
 }
 
-/// Set in the processes in which [`the_environment_has_the_last_word`] runs itself: which story
-/// they run.
+/// The variable that selects the story in a child process of [`the_environment_has_the_last_word`].
 const STORY: &str = "CHINWAG_SIM_TEST_STORY";
 
-/// What a process with these variables says, and whether its test passes.
+/// Runs `story` in a child process with `variables`. Returns its output, and whether it passed.
 fn process(story: &str, variables: &[(&str, &str)]) -> (String, bool) {
     let mut command = Command::new(current_exe().expect("a test binary"));
     command.args([
@@ -217,8 +216,8 @@ fn process(story: &str, variables: &[(&str, &str)]) -> (String, bool) {
     (String::from_utf8_lossy(&text).into_owned(), output.status.success())
 }
 
-/// In such a process: runs the story that is asked for, with other seeds than those that the
-/// environment gives.
+/// Runs `story` inside the child process. Its seeds differ from those that the parent sets in the
+/// environment, so that the override is visible.
 #[expect(clippy::print_stdout, reason = "one process tells another")]
 fn run_story(story: &str) {
     if story == "bug" {
@@ -241,8 +240,8 @@ fn run_story(story: &str) {
     }
 }
 
-/// `SIM_SEEDS` says what is run, `SIM_JOBS` changes nothing that happens, and `SIM_REPLAY` repeats
-/// a failure to the byte of its trace.
+/// `SIM_SEEDS` selects the seeds, `SIM_JOBS` does not affect the results, and `SIM_REPLAY` repeats
+/// a failure with an identical trace.
 #[test]
 #[ignore = "slow"]
 fn the_environment_has_the_last_word() {

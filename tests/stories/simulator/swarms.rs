@@ -1,4 +1,4 @@
-//! Slices of the search that `chinwag-sim explore --level node` makes.
+//! A few seeds of the search that `chinwag-sim explore --level node` makes.
 
 use chinwag_sim::args::parse_token;
 use chinwag_sim::explore::search;
@@ -35,8 +35,7 @@ fn a_slice_of_the_odd_swarm_holds_and_its_tokens_repeat_it() {
     assert_ne!(straight.hash, run(&swarm(7, 20)).hash);
 }
 
-/// The swarm of `explore --level node`, with all oracles: a run follows from its seed
-/// with encryption too.
+/// Each seed runs twice, which also checks that encrypted runs are deterministic.
 #[test]
 #[ignore = "slow"]
 fn whatever_goes_wrong_for_encrypted_clusters_breaks_no_rule() {

@@ -1,4 +1,4 @@
-//! The seeded program of the life cycle.
+//! A randomized test of a node's life cycle, from its start to its leave.
 //!
 //! Six nodes run with all extensions, while a member and a guest make calls. The seed chooses
 //! overlapping leaves, a join, key changes, and connections that send nothing. The oracle requires:
@@ -146,7 +146,7 @@ pub async fn run<A: App>(world: World) {
     for &host in &running {
         world.node(host).expect("it runs").ready(secs(20)).await.expect("the cluster is calm");
     }
-    // The last publications of the nodes that stay are still under way.
+    // Wait for the remaining nodes' last publications to arrive.
     world.run_for(millis(500)).await;
     let left = Vec::from_iter(leavers.iter().map(|&host| nodes[host as usize].id()));
     observers.into_iter().for_each(|observer| observer.verify(&left, &numbers));

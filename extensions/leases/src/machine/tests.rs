@@ -1,4 +1,4 @@
-//! The rules of the voter and the quorum as stories. The fuzz target `leases` runs all machines
+//! Scenario tests of the voter and the quorum. The fuzz target `leases` runs all state machines
 //! together.
 
 use chinwag::protocol::time::{Instant, Now, WallTime};
@@ -59,7 +59,8 @@ impl Story {
         self.voter.handle_request(now, &Quorum::new(TERM, list(&[1])), self.from, slots, &request)
     }
 
-    /// Each step has its time in milliseconds, the ask, its ticket and the verdict.
+    /// Sends each step's request, and asserts the verdict. A step has a time in milliseconds, a
+    /// request, its ticket and the expected verdict.
     #[track_caller]
     fn tell(mut self, steps: &[(u64, Ask, Ticket, Verdict)]) -> Self {
         for &(millis, ask, ticket, verdict) in steps {
@@ -165,7 +166,8 @@ fn a_restarted_voter_lets_only_a_confirmed_lease_be_inherited() {
         (11_600, inherit(old), heir, Token(11_600_000)),
         (11_600, inherit(old), ticket(3, 11_600), Granted),
     ]);
-    // A lease of a fast clock can exceed the floor, but a forgotten grant may still last.
+    // A token from a fast clock can exceed the voter's floor. It is still refused, because a lease
+    // that the voter granted before its restart may not have expired.
     let fast = ticket(4, 14_100);
     Story::from(10_000).tell(&[(14_000, inherit(fast), ticket(5, 14_200), Refused)]);
 }
@@ -260,7 +262,7 @@ fn a_node_is_stable_after_a_term_without_a_gap() {
     assert!(!quorum.is_stable(at(14_002).mono), "one voter is no quorum");
 }
 
-/// The event names only the slot, so its reader would apply it to the later offer.
+/// `Event::Superseded` names only the slot, so its reader would mistake it for the later offer's.
 #[test]
 fn a_holder_takes_no_offer_before_the_refusal_of_the_last_one_is_read() {
     let (mut holder, mut quorum) = (Holder::new(TERM, 1, 0), Quorum::new(TERM, list(&[1])));

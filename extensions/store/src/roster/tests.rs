@@ -55,7 +55,7 @@ fn holding(voters: &[u64]) -> State {
     state
 }
 
-/// How another replica appears.
+/// The state of another replica, as replica 1 sees it.
 #[derive(Clone, Copy, Debug)]
 enum Other {
     Votes(u64),
@@ -71,7 +71,7 @@ enum Other {
 
 use Other::{Emptied, Forgotten, Joins, Left, LeftOld, Lost, Old, Votes};
 
-/// Gives `ask` the census of `state` beside `others`. Absences begin at the time 0.
+/// Calls `ask` with the census of `state`, whose peers are `others`. Absences begin at time 0.
 fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Census<'_>) -> T) -> T {
     let (mut state, mut live, mut leavers) = (state.clone(), Vec::new(), Vec::new());
     for &other in others {
@@ -162,8 +162,8 @@ fn a_ballot_is_promised_once_and_binds_until_the_next_roster() {
     );
 }
 
-/// PROTOCOL.md §6.3.8: the voters, the others, `replicas_at_least`, the level, and of each
-/// group the answers that are needed of others and those that can be had.
+/// PROTOCOL.md §6.3.8. Each row has the voters, the other replicas, `replicas_at_least`, the level,
+/// and for each group the number of peers that must answer and the number that are live.
 #[test]
 fn levels_count_voters() {
     use Consistency::{All, EachQuorum, LocalQuorum, One, Quorum};
@@ -190,8 +190,8 @@ fn levels_count_voters() {
     }
 }
 
-/// PROTOCOL.md §6.8.4 to §6.8.6, §6.9.3: the voters, the others, the intent of replica 1, the
-/// hours that have passed, and the change that it proposes.
+/// PROTOCOL.md §6.8.4 to §6.8.6, §6.9.3. Each row has the voters, the other replicas, the intent of
+/// replica 1, the elapsed hours, and the change that replica 1 proposes.
 #[test]
 fn a_replica_proposes_one_change() {
     use Intent::{HandOver, Leave, Retire, Stay};
@@ -218,7 +218,8 @@ fn a_replica_proposes_one_change() {
         (&[1, 10, 11, 12], &[Votes(10), Votes(11), Votes(12)], Retire, 0, remove(1)),
         (&[1, 10, 11, 12], &[Votes(10), Votes(11)], Leave, 0, remove(1)),
         (&[1, 10], &[Votes(10)], Leave, 0, remove(1)),
-        // Only a departure that would end the majority removes a kept leaver.
+        // A voter that left and kept its vote is removed only if another departure would end the
+        // majority.
         (&[1, 2, 3], &[Votes(2), Left(3)], Leave, 0, None),
         (&[1, 2, 3], &[Votes(2), Left(3)], Leave, 1, remove(3)),
         (&[1, 2, 3], &[Votes(2), Left(3)], Retire, 1, remove(3)),

@@ -31,7 +31,7 @@ impl Model {
                 Change::Truncate(within)
             }
             2..4 => {
-                // It can reach beyond the last entry.
+                // A purge can reach beyond the last entry.
                 self.indices = within + 3..end.max(within + 3);
                 self.marks.insert(Mark::Purged, value.clone());
                 Change::Purge { end: self.indices.start, mark: value }
@@ -108,7 +108,7 @@ async fn only_a_new_log_has_a_journal_and_recovery_reads_both_formats() {
     }
 }
 
-/// The file has entries in redb and in both halves, and a record of each kind.
+/// The file has entries in redb and in both halves of the journal, and a record of each kind.
 #[test]
 fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     let entry = |index: u64| Bytes::from(index.to_string().repeat(500));

@@ -1,5 +1,5 @@
-//! The promise for archived bodies: each value arrives equal, or its call fails at the sender. It
-//! fails exactly if it holds a `usize` or an `isize` outside of 32 bits.
+//! Tests that each archived body arrives equal, or that its call fails at the sender. The call
+//! fails exactly if the body holds a `usize` or an `isize` that does not fit in 32 bits.
 #![expect(clippy::type_complexity, reason = "deep types are the subject")]
 
 mod draw;
@@ -35,7 +35,7 @@ enum Tree {
     Fork { weight: isize, children: Vec<Self> },
 }
 
-/// A type without the macro.
+/// A type that derives rkyv's traits directly, without `#[message]`.
 #[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize, Debug, PartialEq)]
 #[rkyv(crate = rkyv, derive(Layout))]
 struct Foreign(u8);
@@ -59,7 +59,8 @@ fn drawn<T: Draw>(seed: u64) -> (T, bool) {
     (T::draw(&mut dice), dice.has_wide)
 }
 
-/// Checks what became of the value of `seed` on its way as `part`.
+/// Checks that the value of `seed` arrived equal, or was refused if it does not fit in 32 bits.
+/// `part` names the part of the call in the failure message.
 #[track_caller]
 fn judge<T: Draw + Debug + PartialEq>(part: &str, seed: u64, arrived: Result<T, String>) {
     let (sent, is_wide) = drawn::<T>(seed);

@@ -21,7 +21,7 @@ struct List {
     text: String,
 }
 
-/// A message of rkyv with a reply of serde.
+/// An rkyv message whose reply is JSON.
 #[message(name = "mixed", reply = Json<Tree>)]
 struct Mixed;
 
@@ -89,7 +89,7 @@ async fn every_kind_of_call_takes_every_codec() {
     call.reply().await.expect("ended");
 }
 
-/// `Mirror` as a caller has it that sends any bytes, and one with another codec.
+/// The methods of `Mirror` with raw bodies, so that a caller can send any bytes.
 #[service(name = "mirror")]
 trait Untyped {
     #[method(name = "json")]
@@ -126,7 +126,7 @@ async fn bad_bytes_are_refused_with_their_reason() {
     let deep = |level: &[u8]| Raw::from(level.repeat(200_000));
     assert_refused(raw.json(&deep(br#"{"Branch":"#)).await.map(drop), "recursion limit");
     assert_refused(raw.cbor(&deep(b"\xa1\x66Branch")).await.map(drop), "nested too deeply");
-    // Groups of a field that the type does not have.
+    // Each byte opens a nested protobuf group, in a field that the type does not have.
     assert_refused(raw.proto(&deep(b"\x1b")).await.map(drop), "recursion limit");
 
     let unknown = format!(r#"{{"Touch{}":7}}"#, "h".repeat(100_000)).into_bytes();

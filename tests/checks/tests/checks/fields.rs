@@ -197,7 +197,7 @@ pub enum Shape<T> {
         /// Its radius.
         #[cfg_attr(all(), layout(rename = "r"))]
         radius: T,
-        /// Never there.
+        /// A field that is always compiled out.
         #[cfg(any())]
         absent: NoSuchType,
     },

@@ -1,4 +1,5 @@
-//! The bytes and layout hashes of the three codecs, against those of the releases (`tests/golden/README.md`).
+//! Compares the bytes and layout hashes of the three codecs with those of the releases
+//! (`tests/golden/README.md`).
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

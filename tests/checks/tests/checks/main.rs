@@ -1,4 +1,4 @@
-//! The macros, the codecs and tower, as a program uses them that depends on one adapter.
+//! Tests of the macros, the codecs and tower, from a crate that depends on one runtime adapter.
 #![expect(clippy::disallowed_types, reason = "the messages of users hold a `HashMap`")]
 
 mod archives;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use chinwag_tokio::{Node, Status, View, message, service};
 
-/// Nodes 1 to `N`, which see each other.
+/// Starts nodes 1 to `N`, and waits until they see each other.
 async fn cluster<const N: usize>() -> [Node; N] {
     let mut nodes: Vec<Node> = Vec::new();
     for id in 1..=N as u64 {

@@ -1,4 +1,4 @@
-//! The functions that `#[service]` takes. It goes by their types, and not by names.
+//! The signatures that `#[service]` accepts. The macro decides by types, not by their names.
 #![deny(warnings)]
 
 use std::fmt;
@@ -209,7 +209,8 @@ async fn the_reply_follows_from_the_type() -> Result<(), Status> {
     assert_eq!(names.declared().await?.into_owned()?, Err(Missing));
     assert_eq!(names.whole().await?, 4);
     names.fallible().await?;
-    // Both are a `Result<u8, Missing>`, and keep the meanings that their names gave them in 0.1.2.
+    // Both methods return a `Result<u8, Missing>`. For compatibility with 0.1.2, the name of the
+    // return type decides whether an `Err` fails the call or is part of the reply.
     assert_eq!(names.fails().await.expect_err("fails").app_error(), Some(Missing));
     assert_eq!(names.outcome().await?.into_owned()?, Err(Missing));
     Ok(())
@@ -267,7 +268,7 @@ async fn a_trait_takes_the_same_functions() -> Result<(), Status> {
     Ok(())
 }
 
-/// Signatures of 0.1.2 whose error a generated method cannot name.
+/// Handlers whose error type a generated method cannot name. Release 0.1.2 accepts them.
 #[expect(unreachable_pub, reason = "a public function may return a private error")]
 mod errors_without_a_name {
     use super::*;

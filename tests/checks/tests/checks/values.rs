@@ -60,7 +60,8 @@ enum Outcome {
     Refused,
 }
 
-/// Checks both promises for one value.
+/// Checks that `value` decodes equal unless the encoder refuses it, and that its encoding is
+/// `plain` if that is given.
 #[track_caller]
 fn send<T: Debug, C: Codec<T>>(value: &T, plain: Option<Vec<u8>>) -> Outcome {
     let encoded = C::encode(value);
@@ -254,7 +255,7 @@ struct Chain {
 #[test]
 fn a_value_that_is_too_deep_for_its_receiver_is_not_sent() {
     let mut deepest = BTreeMap::new();
-    // Protobuf reads the letter as the start of a group.
+    // As a protobuf tag, the byte `c` starts a group. Inside a string it must not count as nesting.
     let mut chain = Chain { rest: None, text: "c".repeat(200) };
     for depth in 1..140 {
         let bytes = prost::Message::encode_to_vec(&chain);

@@ -1,4 +1,4 @@
-//! A `usize` that does not fit: what the error says, and the places that `archives` leaves out.
+//! A `usize` that does not fit in 32 bits: the error text, and cases that `archives` omits.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;

@@ -1,5 +1,5 @@
-//! Nobody is left out while a cluster changes its secret or has wrong clocks, and an evicted node
-//! does not look healthy (`docs/protocol.md` §2.7, §2.9, §4.9.12).
+//! All nodes stay reachable while a cluster changes its secret or has wrong clocks, and an evicted
+//! node does not report itself healthy (`docs/protocol.md` §2.7, §2.9, §4.9.12).
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl Rotation {
         (0..NODES).map(|host| self.world.node(host).expect("it runs")).collect()
     }
 
-    /// Restarts a node with `seed` alone, and waits until everybody knows the new run.
+    /// Restarts `host` with only the secret numbered `seed`, and gives it time to join again.
     async fn restart(&self, host: u32, seed: u8) {
         *self.on_disk.lock().expect("not poisoned") = seed;
         let fault = self.world.now_goes_wrong().lasting(millis(500));
@@ -70,8 +70,8 @@ impl Rotation {
         self.world.run_for(secs(8)).await;
     }
 
-    /// Draws a restart, a pause and a guest. `secrets` are those that every node accepts. Returns
-    /// the host that has restarted.
+    /// Restarts a random node, pauses a random node, and connects a guest. `secrets` are those that
+    /// every node accepts. Returns the host that has restarted.
     async fn disturb(&mut self, secrets: &[u8]) -> u32 {
         let world = self.world.clone();
         let draw = || secrets[world.choose(2) as usize % secrets.len()];
@@ -88,7 +88,8 @@ impl Rotation {
         host
     }
 
-    /// Every node hears the broadcasts and messages of every other one, and everybody is answered.
+    /// Asserts that broadcasts, messages and calls work between all nodes, and that the latest
+    /// guest can call each node.
     async fn assert_nobody_is_left_out(&self, when: Step) {
         let nodes = self.nodes();
         let mut watches: Vec<_> = nodes.iter().map(Node::watch).collect();
@@ -109,7 +110,7 @@ impl Rotation {
     }
 }
 
-/// Brings a node or a guest up to `step`, as an operator does who repeats the commands.
+/// Applies `step` to a node or a guest. Installs the new secret first, in case a restart lost it.
 fn take(step: Step, keys: Security<'_>, old: KeyId) {
     let new = keys.install(&secret(NEW)).expect("room");
     match step {
@@ -128,7 +129,7 @@ fn s2_7_restarts_pauses_and_guests_at_every_step_of_a_rotation() {
         let old = keys(&rotation.nodes()[0]).key_in_use();
         for step in [Step::Install, Step::Use, Step::Remove] {
             let is_last = matches!(step, Step::Remove);
-            // After some of the nodes have taken the step, or all.
+            // Apply the step to some or all nodes before the faults.
             let (nodes, ahead) = (rotation.nodes(), 1 + world.choose(NODES) as usize);
             nodes[..ahead].iter().for_each(|node| take(step, keys(node), old));
             let secrets: &[u8] = match step {
@@ -139,7 +140,8 @@ fn s2_7_restarts_pauses_and_guests_at_every_step_of_a_rotation() {
             let restarted = rotation.disturb(secrets).await;
             rotation.assert_nobody_is_left_out(step).await;
             if matches!(step, Step::Install) {
-                // It may have the new secret alone, and the next to restart the old one alone.
+                // The restarted node may have only the new secret, while the next node to restart
+                // may have only the old one.
                 keys(&rotation.nodes()[restarted as usize]).install(&secret(OLD)).expect("room");
             }
             rotation.nodes().iter().for_each(|node| take(step, keys(node), old));
@@ -157,7 +159,7 @@ fn s2_7_restarts_pauses_and_guests_at_every_step_of_a_rotation() {
     });
 }
 
-/// Salts last ten minutes, and a step of the clock ends them at once.
+/// Session salts last ten minutes. The test steps the clocks to make them expire at once.
 #[test]
 #[ignore = "slow"]
 fn s2_9_with_a_clock_two_minutes_off_all_messages_arrive_after_one_round_trip() {
@@ -192,7 +194,7 @@ fn s2_9_with_a_clock_two_minutes_off_all_messages_arrive_after_one_round_trip() 
 fn s4_9_12_a_node_that_is_revoked_elsewhere_is_not_ready_and_says_why() {
     check(0..1, |world| async move {
         let authority = Authority::new("demo", 1..=3);
-        // Beside the world's own nodes, whose oracles know of no eviction.
+        // Start a separate cluster, because the simulator's oracles do not model evictions.
         let mut nodes: Vec<Node> = Vec::new();
         for (host, of_world) in (0..).zip(cluster(&world, 3).await) {
             let id = u64::from(host) + 1;
@@ -218,7 +220,7 @@ fn s4_9_12_a_node_that_is_revoked_elsewhere_is_not_ready_and_says_why() {
         let events: Vec<_> = std::iter::from_fn(|| watch.try_next()).collect();
         assert!(events.contains(&Event::CutOff) && !events.contains(&Event::Reconnected));
         assert_eq!(nodes[0].members().live(), 2);
-        // A member that restarts is given the eviction, and does not answer the evicted run.
+        // A restarted member learns of the eviction, and does not answer the evicted run.
         nodes[1].shutdown().await;
         let again = Node::builder(2, nodes[1].local_addr()).cluster("demo").secret(secret(NEW));
         let again = again.seeds([nodes[0].local_addr().to_string()]);

@@ -1,4 +1,4 @@
-//! What reaches a disk, and what stays on it.
+//! Simulated disks: which writes reach them, and which survive faults.
 
 use std::io::{BufWriter, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::sync::Mutex;
@@ -34,7 +34,7 @@ fn a_write_that_only_drop_would_flush_is_lost_by_a_kill() {
     assert_says(&report(|| check(0..1, story)), &["acknowledged and lost", "node 1 is killed"]);
 }
 
-/// Asks for the disk anew when it is dropped.
+/// A value whose destructor gets a new handle to the disk of host 0, and writes to it.
 struct LastWords(World);
 
 impl Drop for LastWords {
@@ -181,7 +181,7 @@ fn a_sync_that_succeeds_after_a_failed_one_has_not_saved_the_writes() {
     }
 }
 
-/// Syncs its disk twice for each call, on the node's thread or beside it.
+/// A service that syncs its disk twice per call. It blocks the node's thread if the flag is set.
 struct Syncs(Disk, bool);
 
 #[service(name = "syncs")]

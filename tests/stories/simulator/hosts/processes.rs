@@ -1,4 +1,4 @@
-//! Processes that are dead, stand still, or start late.
+//! Processes that are dead, are paused, or start late.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -36,7 +36,7 @@ fn a_crashed_node_is_dead_also_for_a_test_that_keeps_its_handle() {
     });
 }
 
-/// Stands for a lock on a file.
+/// A mock file lock, which clears its flag when it is dropped.
 struct Lock(Arc<AtomicBool>);
 
 impl Drop for Lock {

@@ -1,4 +1,4 @@
-//! What a test learns of a run: its log lines, and a failure as soon as it is found.
+//! The output of a run: its log lines, and the report of a failure before shrinking begins.
 
 use std::io::Write;
 use std::process::Command;
@@ -49,7 +49,7 @@ fn log_lines_reach_the_tests_subscriber_with_seed_host_and_time() {
     assert_eq!(Moment::current(), None);
 }
 
-/// It fails at once, and ends the process as soon as the seed is repeated.
+/// Runs a story that fails, and exits the process at the seed's second run, before any shrinking.
 fn a_story_that_is_never_made_small() {
     let runs = AtomicU32::new(0);
     check(5..6, |world| {

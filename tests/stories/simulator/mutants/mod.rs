@@ -10,11 +10,12 @@ use chinwag_sim::world::EVENT_NAMES;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// In words, the defect, whose from when (none: all from the start), and the oracle that catches
-/// it.
+/// A description, the defect, the second at which it begins on node 1 (`None` for all nodes from
+/// the start), and the oracle that must catch it.
 type Case = (&'static str, Defect, Option<u64>, &'static str);
 
-/// The fault that a defect shows in, if that is a process in the place of node 3's.
+/// Returns the fault that replaces node 3's process with an impostor, if `defect` needs one to
+/// show.
 const fn impostor(defect: Defect) -> Option<Fault> {
     match defect {
         Defect::TrustsTwins => Some(Fault::Twin { node: 3, of: 2 }),
@@ -23,7 +24,8 @@ const fn impostor(defect: Defect) -> Option<Fault> {
     }
 }
 
-/// Runs the scenario without a defect: nothing is caught, and what a defect can show in is reached.
+/// Runs the scenario without a defect. Asserts that it passes, and that it produces every kind of
+/// event that the defects affect.
 fn sound(scenario: &Scenario) -> RunOutcome {
     let outcome = run(scenario);
     assert_eq!(outcome.failure, None);
@@ -38,7 +40,7 @@ fn sound(scenario: &Scenario) -> RunOutcome {
     outcome
 }
 
-/// Each defect, put into node 1 or all, is caught by the oracle that its case names.
+/// Injects each defect into node 1 or all nodes, and asserts that the expected oracle catches it.
 fn catch_all(cases: &[Case], scenario: impl Fn(Option<Mutant>) -> Scenario) {
     let mut wrong = Vec::new();
     for &(words, defect, from, oracle) in cases {

@@ -1,4 +1,4 @@
-//! Nodes with a defect, or with users that have one.
+//! Nodes with a defect in the node itself, or in the application that uses it.
 
 use std::time::Duration;
 
@@ -66,8 +66,8 @@ const CASES: [Case; 29] = [
     ("leaves a task when it is shut down", Defect::LeavesTasks, Some(0), "leaks"),
 ];
 
-/// Four nodes, of which one is cut off for a while, one sets metadata, and one broadcasts:
-/// something for every defect to show in, and nothing that a sound node does not bear.
+/// Returns a scenario that exposes every defect, and that correct nodes pass. Of four nodes, one is
+/// cut off for a while, one sets metadata, and one broadcasts.
 fn scenario(mutant: Option<Mutant>) -> Scenario {
     let secs = Duration::from_secs;
     let cut = Fault::Cut { from: vec![3], to: vec![0, 1, 2], one_way: false };
@@ -79,7 +79,8 @@ fn scenario(mutant: Option<Mutant>) -> Scenario {
     if let Some(impostor) = mutant.and_then(|mutant| impostor(mutant.defect)) {
         plan = plan.with(secs(6), secs(14), impostor);
     }
-    // Without it, nothing excuses that the living are doubted, or that calls stand still.
+    // These defects run without the partition, which would excuse false suspicions and stalled
+    // calls.
     let is_quiet = mutant.is_some_and(|mutant| match mutant.defect {
         Defect::Deaf | Defect::HangsUp => true,
         Defect::NeverAnswers => mutant.node.is_some(),
@@ -115,8 +116,7 @@ fn every_defect_is_caught_by_the_oracle_that_the_table_names() {
     catch_all(&CASES, scenario);
 }
 
-/// Those of the table of the node level that are not rules of the books of calls, which are broken
-/// one by one in `sim/src/node/ledger/tests.rs`.
+/// Each oracle needs a case here, or in the call ledger's tests (`sim/src/node/ledger/tests.rs`).
 #[test]
 #[ignore = "slow"]
 fn every_oracle_of_the_node_level_has_a_mutant() {

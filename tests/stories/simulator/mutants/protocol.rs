@@ -64,9 +64,9 @@ const CASES: [Case; 26] = [
     ("takes every wake-up for its timer", Defect::FiresEarly, Some(0), "poll_contract"),
 ];
 
-/// Eight nodes, of which one crashes, two are cut off for a while, one sets metadata, one
-/// broadcasts, and one wakes early: something for every defect to show in, and nothing that a sound
-/// machine does not bear.
+/// Returns a scenario that exposes every defect, and that correct machines pass. Of eight nodes,
+/// one crashes, two are cut off for a while, one sets metadata, one broadcasts, and one has early
+/// timers.
 fn scenario(mutant: Option<Mutant>) -> Scenario {
     let secs = Duration::from_secs;
     let cut = Fault::Cut { from: vec![6, 7], to: vec![0, 1, 2, 3, 4, 5], one_way: false };
@@ -78,7 +78,7 @@ fn scenario(mutant: Option<Mutant>) -> Scenario {
     if let Some(impostor) = mutant.and_then(|mutant| impostor(mutant.defect)) {
         plan = plan.with(secs(10), secs(20), impostor);
     }
-    // Without these two, nothing excuses that the living are doubted.
+    // These defects run without the partition and the crash, which would excuse false suspicions.
     let is_quiet = mutant.is_some_and(|mutant| {
         let is_deaf = mutant.defect == Defect::Deaf && mutant.since < 40 * SECOND;
         is_deaf || impostor(mutant.defect).is_some()
@@ -86,7 +86,7 @@ fn scenario(mutant: Option<Mutant>) -> Scenario {
     if !is_quiet {
         plan = plan.with(secs(20), secs(18), cut);
     }
-    // Of who has crashed it would be right.
+    // `TrustsRefusals` runs without the crash, because it would be right to report that node dead.
     let trusts = mutant.is_some_and(|mutant| mutant.defect == Defect::TrustsRefusals);
     if !is_quiet && !trusts {
         plan = plan.with(secs(20), secs(12), crash);

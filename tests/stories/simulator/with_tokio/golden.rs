@@ -12,8 +12,8 @@ use tokio::time::sleep;
 use super::on;
 use chinwag_tests::reports::{is_replay, nothing, replay, report};
 
-/// Has faults of its own, one of them by `choose`, and a swarm. It always fails, so that the report
-/// lists them.
+/// Schedules fixed faults, one that depends on `choose`, and random ones. Always fails, so that the
+/// report lists the faults.
 async fn story(world: World, preempts: bool) {
     world.use_tokio().await;
     if preempts {

@@ -40,7 +40,7 @@ impl Drop for SpawnsInDrop {
     }
 }
 
-/// Is answered with the host on which a task of its handler runs.
+/// A request for the host that runs a task which the handler spawns.
 #[message(name = "where", reply = u32)]
 struct Where;
 

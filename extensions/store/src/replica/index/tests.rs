@@ -11,7 +11,7 @@ fn entry(key: u64, stamp: u64, is_tombstone: bool) -> Entry {
     Entry { key: Key::from(key), version, is_tombstone }
 }
 
-/// The sums that are kept are those of the entries, at every depth, after any writes and purges.
+/// After random writes and purges, the stored hash sums at every depth match the entries.
 #[test]
 fn sums_are_those_of_the_entries() {
     let mut rng = Rng::new(1);

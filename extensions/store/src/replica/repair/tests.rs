@@ -14,8 +14,8 @@ fn document(stamp: Timestamp, value: Option<&'static str>) -> Document {
     Document { version: Version { stamp, node: NodeId::new(3) }, value: value.map(Bytes::from) }
 }
 
-/// Everything that cannot be is put right, and everything else is as it was; a second repair has
-/// nothing to do.
+/// Checks that `repair` corrects impossible timestamps and generations, changes nothing else, and
+/// finds nothing to do the second time.
 async fn is_repaired(storage: &impl Storage) {
     let sound = Timestamp::at(wall());
     let last = Timestamp::from_raw(Timestamp::MAX.get() - 1);

@@ -25,14 +25,14 @@ fn a_mark_is_read_as_it_was_written() {
     let mark = ledger.to_mark();
     assert_eq!(Ledger::from_mark(mark.clone()), Some(ledger));
     for len in 0..mark.len() {
-        // Whatever is left of it: no panic.
+        // Decoding a truncated mark must not panic.
         let _ = Ledger::from_mark(mark.slice(..len));
     }
     assert_eq!(Ledger::from_mark(Bytes::new()), None);
 }
 
-/// PROTOCOL.md §6.6.2: others refuse a statement with a generation past the last one, so a
-/// replica that noted one could exchange with nobody.
+/// PROTOCOL.md §6.6.2: peers refuse a generation above `GENERATION_MAX`, so all exchanges of a
+/// replica that recorded one would fail.
 #[test]
 fn no_generation_is_past_the_last_one() {
     let mut ledger = ledger_of([8]);
@@ -42,7 +42,7 @@ fn no_generation_is_past_the_last_one() {
     assert_eq!(ledger.standing(node(8)).absence, Absence { horizon: stamp(20), ..last });
 }
 
-/// A node that makes room keeps its absence, as one of all that are not listed.
+/// The absence of an evicted entry is kept in the record that all unlisted nodes share.
 #[test]
 fn a_full_ledger_makes_room() {
     let mut ledger = ledger_of(0..ROSTER_MAX as u64);

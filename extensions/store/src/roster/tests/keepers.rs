@@ -1,4 +1,5 @@
-//! PROTOCOL.md §6.9.6, §6.10.
+//! Tests of keepers: replicas that may hold the only copy of a document, so that purges wait for
+//! them (PROTOCOL.md §6.9.6, §6.10).
 
 use super::*;
 use crate::model::document::Version;

@@ -1,4 +1,4 @@
-//! The tables of PROTOCOL.md §6.10.7, for replica 1 beside the voters 2 and 3.
+//! The tables of PROTOCOL.md §6.10.7, for replica 1 with the voters 2 and 3 as its peers.
 
 use super::*;
 use crate::model::document::Version;
@@ -40,7 +40,7 @@ fn new_replica(number: u64, storage: StorageId) -> State {
     State::open(id(number), (Default::default(), None, join), None, storage)
 }
 
-/// Gives `ask` the census of `state` beside the voter 3, which agrees with it.
+/// Calls `ask` with the census of `state`. Its only peer is voter 3, which has the same roster.
 fn census<T>(state: &State, ask: impl FnOnce(&Census<'_>) -> T) -> T {
     let (config, data_center) = (&Config::default(), site(3));
     let holder = Some(Holder { storage: voter(3).storage, roster: state.roster().id() });
@@ -60,7 +60,7 @@ impl Pair {
         let [keeper, voter] = [1, 2].map(|it| new_replica(it, voter(it).storage));
         let mut pair = Self { keeper, voter };
         pair.voter.begin_first_term(START);
-        // The first of these gives both a roster, and each further one leads to the next stage.
+        // The first event gives both replicas a roster. Each further event leads to the next stage.
         let events =
             [Event::Removal, Event::FirstTerm, Event::Vote, Event::HandOver, Event::Removal];
         events[..=stage as usize].iter().for_each(|event| pair.handle(*event));
@@ -98,7 +98,8 @@ impl Pair {
         self.keeper.handle_keepers(self.voter.keepers().records().collect());
     }
 
-    /// Has a further replica learn the voter's state, `act`, and report back.
+    /// Copies the voter's state to `other`, runs `act` on it, and merges its keepers into the
+    /// voter.
     fn meet(&mut self, mut other: State, act: fn(&mut State)) {
         other.handle_roster(self.voter.roster());
         other.handle_keepers(self.voter.keepers().records().collect());
@@ -117,7 +118,8 @@ impl Pair {
     }
 }
 
-/// The columns: purges wait, it is pending, the floor spares its writes, and it spares everything.
+/// The columns say whether purges wait for the replica, whether its hand-over is pending, whether
+/// its own writes are exempt from the purge floor, and whether all its documents are.
 #[test]
 fn each_state_has_its_effects() {
     for (stage, expected) in [

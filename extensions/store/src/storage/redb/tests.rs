@@ -1,4 +1,4 @@
-//! The suite, files that are not what they should be, and disks that fail at any operation.
+//! `RedbStorage` under the storage suite, with invalid files, and on disks that fail at any point.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use crate::storage::suite;
 
 const CACHE: usize = 1 << 20;
 
-/// Files with this head.
+/// A factory of storage files with the given journal header, or without a journal for `None`.
 struct Files(TempDir, Option<Head>);
 
 impl suite::Factory for Files {
@@ -144,8 +144,8 @@ fn damage_last_commit(head: Option<Head>) {
     assert!(matches!(error, RedbError::Corrupt(_)), "{error:?}");
 }
 
-/// One bit in a hundred places, and a hundred lengths: each file opens with all that was in it, or
-/// says what is wrong.
+/// Tries 100 bit flips and 100 truncations. Each file must open with all its documents, or fail
+/// with an error.
 #[test]
 #[ignore = "slow"]
 fn a_damaged_file_is_an_error_and_never_a_panic_or_another_answer() {
@@ -167,7 +167,7 @@ fn damage_anywhere(head: Option<Head>) {
     for case in 0..200 {
         let mut bytes = whole.clone();
         let at = usize::try_from(chance() % whole.len() as u64).expect("a length");
-        // Half of the bits within the first pages, where the header is.
+        // Half of the bit flips hit the first 4 KiB, which hold the header.
         let at = if case % 4 == 0 { at % 4_096 } else { at };
         if case % 2 == 0 {
             bytes[at] ^= 1 << (case / 2 % 8);
@@ -201,9 +201,9 @@ struct Disk(Arc<DiskState>);
 #[derive(Debug)]
 struct DiskState {
     bytes: InMemoryBackend,
-    /// Bytes there is room for.
+    /// The capacity in bytes.
     room: AtomicU64,
-    /// Changes that still go well.
+    /// The number of changes that succeed before the disk fails.
     good: AtomicU64,
     syncs: AtomicU64,
     /// Bytes that were written.
@@ -241,7 +241,7 @@ impl Disk {
         if took.is_err() { Err(io::Error::other("the disk is gone")) } else { Ok(()) }
     }
 
-    /// From now on everything is well.
+    /// Ends all faults of the disk.
     fn heal(&self) {
         self.0.good.store(u64::MAX, Ordering::SeqCst);
         self.0.room.store(u64::MAX, Ordering::SeqCst);
@@ -312,15 +312,16 @@ fn a_full_disk_is_an_error_and_all_that_was_acknowledged_is_there_afterwards() {
     block_on(storage.merge("k", vec![(Key::from(0), document(2, b""))])).expect("well again");
 }
 
-/// Ten batches of five, each over all five keys, on a disk that is gone after any number of
-/// changes: the batches that were acknowledged are there afterwards, and no batch in part.
+/// Writes ten batches to the same five keys, on a disk that fails after each possible number of
+/// changes. Acknowledged batches must survive, and no batch may be stored in part.
 #[test]
 #[ignore = "slow"]
 fn a_disk_that_goes_away_at_any_moment_loses_nothing_acknowledged_and_tears_nothing() {
     let keys: Vec<Key> = (0..5_u64).map(Key::from).collect();
     let mut was_cut = 0;
     for good in 0.. {
-        // The file is there: it gets its name only once it is whole.
+        // Create the file before the fault, because a real file gets its name only when it is
+        // complete.
         let disk = Disk::new();
         drop(disk.open().expect("a new disk"));
         disk.0.good.store(good, Ordering::SeqCst);
@@ -375,7 +376,7 @@ fn a_copy_in_the_order_of_keys_writes_little() {
     }
 }
 
-/// What waits while the disk is busy shares a transaction.
+/// Writes that queue up while the disk is busy share one transaction.
 #[test]
 fn many_writers_share_syncs() {
     let disk = Disk::new();
@@ -444,7 +445,7 @@ fn it_reads_as_a_storage_in_memory_across_checkpoints_and_starts() {
     }
 }
 
-/// The file has documents in redb and in both halves, and a record of each kind.
+/// The file has documents in redb and in both halves of the journal, and a record of each kind.
 #[test]
 fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     let disk = Disk::new();
@@ -486,7 +487,7 @@ fn a_new_file_has_a_journal_and_an_existing_one_keeps_its_format() {
     }
 }
 
-/// As many futures at once.
+/// Polls all `futures` concurrently, and returns their outputs in order.
 async fn all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     let mut futures: Vec<Pin<Box<F>>> = futures.into_iter().map(Box::pin).collect();
     let mut outputs: Vec<Option<F::Output>> = futures.iter().map(|_| None).collect();
@@ -513,7 +514,7 @@ fn document(stamp: u64, value: &[u8]) -> Document {
     Document { version, value: Some(Bytes::copy_from_slice(value)) }
 }
 
-/// Numbers without a pattern, the same in every run.
+/// Returns a xorshift generator with a fixed seed.
 fn chance() -> impl FnMut() -> u64 {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     move || {

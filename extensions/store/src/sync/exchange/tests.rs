@@ -40,7 +40,7 @@ const LIES: [Lie; 10] = [
     Lie::Again,
 ];
 
-/// Under the name of a store, one that is none.
+/// A fake store service that gives invalid answers.
 struct Liar(Lie);
 
 impl Service for Liar {
@@ -72,7 +72,7 @@ impl Handler<Compare> for Liar {
             Lie::Entries => vec![Compared::Listed(vec![(5, 1, 1); 17]); asked.ranges.len()],
             Lie::Hashes => {
                 let other = |start: u64| Compared::Listed(vec![(!start, 1, 1)]);
-                // Of the range of all hashes every hash is: one level down first.
+                // No hash is outside the root range, so make the caller descend one level first.
                 let answer = |range: &rkyv::Archived<(u8, u64)>| {
                     if range.0 == 0 {
                         Compared::Children(vec![1; 16])
@@ -102,7 +102,7 @@ impl Handler<Fetch> for Liar {
     }
 }
 
-/// An exchange with a peer that answers nonsense fails, soon, and leaves what is here as it is.
+/// The exchange must fail within 5 s, and leave the local documents unchanged.
 #[test]
 #[ignore = "slow"]
 fn a_peer_that_answers_nonsense_is_given_up() {
@@ -131,7 +131,7 @@ fn a_peer_that_answers_nonsense_is_given_up() {
     }
 }
 
-/// A replica that refuses everything is due for an exchange again and again.
+/// A fake replica that refuses every call, and so is always due for another exchange.
 struct Refusing;
 
 impl Service for Refusing {
@@ -147,8 +147,8 @@ impl Handler<Roots> for Refusing {
     }
 }
 
-/// PROTOCOL.md §6.4.3: others are compared with all the same. What only one replica was given
-/// reaches the next one.
+/// PROTOCOL.md §6.4.3: exchanges with other peers continue, so a document that only one replica
+/// received still reaches the second.
 #[test]
 #[ignore = "slow"]
 fn a_replica_that_refuses_everything_holds_up_nobody() {
@@ -174,8 +174,8 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
     });
 }
 
-/// PROTOCOL.md §6.2.3: a document at the end of what is allowed does not hold up those beside
-/// it.
+/// PROTOCOL.md §6.2.3: a document whose timestamp is too far ahead for a replica does not delay the
+/// other documents.
 #[test]
 #[ignore = "slow"]
 fn a_document_of_tomorrow_waits_alone() {
@@ -202,7 +202,7 @@ fn a_document_of_tomorrow_waits_alone() {
         let message = Replicate { origin, keyspace: "k".into(), documents };
         nodes[2].client::<StoreService>(1).call(&message).await.expect("taken");
         assert_eq!(one.stats().documents, 3);
-        // This replica's clock is a little behind.
+        // With its clock 30 s behind, host 1 sees document 2 as beyond `STAMP_AHEAD_MAX`.
         world.now_goes_wrong().lasting(secs(60)).clock(1, chinwag_sim::step_back(secs(30)));
         let two = open(&nodes[1]).await;
         world.run_for(secs(5)).await;
@@ -212,7 +212,7 @@ fn a_document_of_tomorrow_waits_alone() {
     });
 }
 
-/// Gives one new document an answer, after a while, and always has more.
+/// A fake replica that answers each fetch slowly with one new document, and always claims more.
 struct Dripping(Node);
 
 impl Service for Dripping {
@@ -244,7 +244,7 @@ impl Handler<Fetch> for Dripping {
     }
 }
 
-/// PROTOCOL.md §6.4.5: an exchange has an end, also with a peer that always has something new.
+/// PROTOCOL.md §6.4.5.
 #[test]
 #[ignore = "slow"]
 fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
@@ -262,7 +262,7 @@ fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
     });
 }
 
-/// A storage with a document of each key, as a release without phases would have left it.
+/// Returns a storage with a document for each key, and no saved join phase, as in early releases.
 async fn filled(keys: impl Iterator<Item = u64>, stamp: u64) -> MemoryStorage {
     let version = Version { stamp: Timestamp::from_raw(stamp), node: 1.into() };
     let documents = keys.map(|key| (key.into(), Document { version, value: Some("x".into()) }));
@@ -306,8 +306,8 @@ fn an_upgraded_replica_drops_what_was_purged_without_it() {
     });
 }
 
-/// PROTOCOL.md §6.4.5: while a replica cleanses itself, its own writes stay as differences.
-/// Here they take longer to compare than one exchange may.
+/// PROTOCOL.md §6.4.5: while a forgotten replica looks for purged documents to drop, its own writes
+/// remain as differences. Here, comparing them exceeds the time limit of one exchange.
 #[test]
 #[ignore = "slow"]
 fn an_exchange_goes_on_where_the_last_one_has_stopped() {
@@ -324,8 +324,8 @@ fn an_exchange_goes_on_where_the_last_one_has_stopped() {
     });
 }
 
-/// PROTOCOL.md §6.4.5: the empty answers of a peer that has lost its storage are not those of
-/// the voter that the exchange began with.
+/// PROTOCOL.md §6.4.5: if a peer loses its storage during an exchange, its empty answers must not
+/// count as those of the original voter.
 #[test]
 fn a_peer_that_is_emptied_meanwhile_ends_the_exchange() {
     check(0..1, |world| async move {

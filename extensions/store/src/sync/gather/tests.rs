@@ -9,7 +9,7 @@ use crate::model::lock;
 
 const PATIENCE: Duration = Duration::from_millis(10);
 
-/// What a replica does when it is asked: it answers, or fails, after so many milliseconds.
+/// A replica's response to a request, with its delay in milliseconds.
 #[derive(Clone, Copy)]
 enum Does {
     Answers(u64),
@@ -18,7 +18,7 @@ enum Does {
 
 use Does::{Answers, Fails};
 
-/// Who was asked and when, in milliseconds, and what came of it.
+/// The result of one `gather`, its duration, and each request's replica and time in milliseconds.
 struct Asked {
     asked: Vec<(u64, u64)>,
     gathered: Gathered<u64>,
@@ -31,7 +31,8 @@ impl Asked {
     }
 }
 
-/// Asks replicas 1, 2, … of the groups given, which do what is said.
+/// Runs `gather` on replicas 1, 2 and so on. `does` has each replica's group and response, and
+/// `needs` the number of answers that each group must give.
 async fn ask(world: &World, node: &Node, needs: &[usize], does: &[(usize, Does)]) -> Asked {
     let order = does.iter().zip(1..).map(|((group, _), id)| (NodeId::new(id), *group)).collect();
     let plan = Quota { needs: needs.to_vec(), order };
@@ -69,33 +70,33 @@ fn another_stands_in_for_one_that_fails_or_is_slow() {
         let node = &nodes[0];
         let all = |does: &[Does]| does.iter().map(|does| (0, *does)).collect::<Vec<_>>();
 
-        // Nobody is asked who is not needed.
+        // Only as many replicas are asked as are needed.
         let it = ask(&world, node, &[2], &all(&[Answers(3), Answers(5), Answers(1)])).await;
         assert_eq!((it.asked.as_slice(), it.took), (&[(1, 0), (2, 0)][..], 5));
         assert!(it.gathered.lacking == 0 && it.answered() == [1, 2]);
 
-        // One fails: the next is asked at once.
+        // When a replica fails, the next one is asked at once.
         let it = ask(&world, node, &[2], &all(&[Fails(3), Answers(4), Fails(1), Answers(2)])).await;
         assert_eq!(it.asked, [(1, 0), (2, 0), (3, 3), (4, 4)]);
         assert!(it.gathered.lacking == 0 && it.answered() == [2, 4] && it.took == 6);
         assert_eq!(it.gathered.failures.len(), 2);
 
-        // One is slow: the next is asked after a while, one more after as long, and none twice.
+        // While replicas are slow, one more is asked every 10 ms, and none is asked twice.
         let it = ask(&world, node, &[1], &all(&[Answers(500), Answers(400), Answers(2)])).await;
         assert_eq!((it.asked.as_slice(), it.took), (&[(1, 0), (2, 10), (3, 20)][..], 22));
         assert!(it.gathered.lacking == 0 && it.answered() == [3]);
 
-        // One that fails late has its stand-in already.
+        // A slow replica has a substitute already, so its late failure causes no further request.
         let it = ask(&world, node, &[1], &all(&[Fails(12), Answers(15), Answers(1)])).await;
         assert_eq!((it.asked.as_slice(), it.took), (&[(1, 0), (2, 10), (3, 20)][..], 21));
 
-        // Nobody is left: it says how far it got.
+        // When no replica is left to ask, the result says how many have answered.
         let it = ask(&world, node, &[2], &all(&[Fails(1), Answers(2), Fails(30)])).await;
         assert_eq!((it.gathered.lacking == 0, it.gathered.met, it.took), (false, 1, 31));
     });
 }
 
-/// Each data centre must answer for itself.
+/// A group stands for a data centre, which needs its own quorum.
 #[test]
 fn stand_ins_are_of_the_same_group() {
     check(0..1, |world| async move {

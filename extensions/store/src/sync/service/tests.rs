@@ -14,7 +14,7 @@ use crate::roster::ledger::{Absence, AbsenceClaim, Ledger};
 use crate::{Consistency, Keyspace, MemoryStorage, Store, StoreExtension, Version, WriteError};
 use chinwag::protocol::time::WallTime;
 
-/// A member that says what it likes.
+/// A member without a store, through which a test sends arbitrary store messages.
 struct Stranger {
     client: Client<StoreService>,
     epoch: Epoch,
@@ -37,13 +37,13 @@ impl Stranger {
     }
 }
 
-/// A store on one node, and on another one a replica that says what it likes.
+/// Starts one store, and a [`Stranger`] that announces itself as a replica.
 async fn store_and_stranger(world: &World) -> (Store, Stranger) {
     let (stores, stranger) = stores_and_stranger(world, 1, true).await;
     (stores.into_iter().next().expect("one"), stranger)
 }
 
-/// So many stores, and one more node, which says that it is a replica or does not.
+/// Starts `count` stores and a [`Stranger`], which announces itself as a replica if `is_replica`.
 async fn stores_and_stranger(
     world: &World,
     count: usize,
@@ -57,7 +57,7 @@ async fn stores_and_stranger(
             .purge_after(millis(200));
         stores.push(node.add_extension(extension).await.expect("it starts"));
     }
-    // The stores found their roster before the stranger appears.
+    // An empty write makes the stores create their roster before the stranger announces itself.
     let keyspace = stores[0].keyspace("k").expect("a name");
     keyspace.delete_many([0_u64; 0], Consistency::All).await.expect("all are there");
     if is_replica {
@@ -88,7 +88,7 @@ fn named(key: &[u8], stamp: u64) -> Named {
     Named { key: key.to_vec(), stamp: stamp.into(), node: 9 }
 }
 
-/// Everything is there, as it was.
+/// Asserts that the store holds only its original document, and has refused `refused` messages.
 async fn nothing_has_changed(keyspace: &Keyspace, store: &Store, refused: u64) {
     let stats = store.stats();
     assert_eq!((stats.documents, stats.tombstones, stats.refused), (1, 0, refused), "{stats:?}");
@@ -155,7 +155,7 @@ fn what_is_not_allowed_is_refused_whole() {
     });
 }
 
-/// A purge takes tombstones only; what is to be confirmed must be past.
+/// A purge removes only tombstones, and a replica confirms only those that are old enough.
 #[test]
 fn documents_and_the_future_are_not_purged() {
     check(0..1, |world| async move {
@@ -192,9 +192,9 @@ fn documents_and_the_future_are_not_purged() {
     });
 }
 
-/// A message that was read before its sender confirmed is refused, unless it shows a ticket that
-/// was given after the purge: so a turn that somebody makes up keeps nobody out. PROTOCOL.md
-/// §6.5.2.
+/// PROTOCOL.md §6.5.2: a message's `ReadTurn` says when its documents were read. If that was before
+/// its sender confirmed a purge, the message is refused, unless it has a ticket from after the
+/// purge. So a forged turn cannot lock a sender out.
 #[test]
 fn turns_order_messages_and_purges() {
     check(0..1, |world| async move {
@@ -239,8 +239,7 @@ fn turns_order_messages_and_purges() {
     });
 }
 
-/// PROTOCOL.md §6.5.2: a ticket of a store that was closed is none of the one that is opened
-/// after it in the same run.
+/// PROTOCOL.md §6.5.2: a ticket is invalid once its store is reopened, even in the same run.
 #[test]
 fn a_ticket_ends_with_the_store_that_gave_it() {
     check(0..1, |world| async move {
@@ -270,9 +269,8 @@ fn a_ticket_ends_with_the_store_that_gave_it() {
     });
 }
 
-/// The turn of a message is not of a run before the one that its connection was opened by. A node
-/// that came back with a clock that is behind has a later epoch after a while; PROTOCOL.md
-/// §6.6.2.
+/// PROTOCOL.md §6.6.2: the epoch in a message's turn must not precede that of its connection. A
+/// later one is allowed, because a node that restarts with its clock behind raises its epoch.
 #[test]
 fn the_turn_of_an_earlier_run_is_refused() {
     check(0..1, |world| async move {
@@ -292,7 +290,7 @@ fn the_turn_of_an_earlier_run_is_refused() {
     });
 }
 
-/// What a peer says of itself, with one thing that is not allowed; PROTOCOL.md §6.6.2.
+/// Returns ledger claims with one invalid field each, and that field's name (PROTOCOL.md §6.6.2).
 fn poisoned() -> Vec<(&'static str, LedgerClaim)> {
     let fair = || Ledger::default().to_claim(WallTime::from_nanos(0));
     let absence = |generation: u64, horizon: u64| AbsenceClaim {
@@ -315,14 +313,15 @@ fn poisoned() -> Vec<(&'static str, LedgerClaim)> {
     ]
 }
 
-/// One message of one member, replica or not, keeps nobody from writing; PROTOCOL.md §6.6.1.
+/// PROTOCOL.md §6.6.1: one message from a member, replica or not, cannot stop others from writing.
 #[test]
 #[ignore = "slow"]
 fn a_poisoned_roster_changes_nothing() {
     for is_replica in [true, false] {
         check(0..1, |world| async move {
             let (stores, stranger) = stores_and_stranger(&world, 3, is_replica).await;
-            // Whoever has just started may be asked by a replica of which it has not heard yet.
+            // Right after a start, calls from replicas that are not known yet count as `strangers`.
+            // Wait until that is over before reading the stats.
             world.run_for(secs(5)).await;
             let (roster, before) = (stores[0].shared.replica.state(), stores[0].stats());
             for (at, (field, roster)) in (1..).zip(poisoned()) {
@@ -337,7 +336,7 @@ fn a_poisoned_roster_changes_nothing() {
                 }
             }
             assert_eq!(stores[0].shared.replica.state(), roster);
-            // What is within all bounds is one vote, of which three others have none.
+            // A false claim within the limits has no effect, because no other replica supports it.
             let absence = |generation: u64| AbsenceClaim {
                 generation: generation.into(),
                 horizon: Timestamp::from_raw(1).into(),
@@ -363,8 +362,7 @@ fn a_poisoned_roster_changes_nothing() {
     }
 }
 
-/// A clock in the next century writes nothing that could never be written again; PROTOCOL.md
-/// §6.2.5.
+/// PROTOCOL.md §6.2.5: a write from a clock that is years ahead could not be overwritten.
 #[test]
 fn a_write_of_an_absurd_clock_is_refused() {
     check(0..1, |world| async move {
@@ -408,7 +406,6 @@ fn keyspaces_are_so_many() {
     });
 }
 
-/// Long values are read and fetched in parts.
 #[test]
 #[ignore = "slow"]
 fn long_answers_come_in_parts() {
@@ -444,8 +441,7 @@ fn long_answers_come_in_parts() {
     });
 }
 
-/// A turn that somebody has made up holds back purges no longer than it takes to ask again;
-/// PROTOCOL.md §6.5.2.
+/// PROTOCOL.md §6.5.2: a forged `ReadTurn` delays a purge by only one retry.
 #[test]
 #[ignore = "slow"]
 fn a_turn_that_was_made_up_holds_back_no_purge() {
@@ -468,7 +464,7 @@ fn a_turn_that_was_made_up_holds_back_no_purge() {
     });
 }
 
-/// Two replicas that have something newer for one key are one key; PROTOCOL.md §6.3.4.
+/// PROTOCOL.md §6.3.4: `superseded` counts a key once, even if two replicas have a newer version.
 #[test]
 fn a_key_is_superseded_once() {
     check(0..1, |world| async move {
@@ -492,7 +488,7 @@ fn a_key_is_superseded_once() {
     });
 }
 
-/// PROTOCOL.md §6.5.3: only a voter under the same roster has a purge confirmed.
+/// PROTOCOL.md §6.5.3: a replica confirms a purge only for a voter with the same roster.
 #[test]
 fn a_replica_of_an_earlier_release_has_no_purge_confirmed() {
     check(0..1, |world| async move {
@@ -539,8 +535,8 @@ fn a_motion_beyond_the_limits_changes_nothing() {
     });
 }
 
-/// PROTOCOL.md §6.2.5: of two replicas whose clocks are far apart, the one that is left
-/// writes.
+/// PROTOCOL.md §6.2.5: a replica refuses writes while its only peer's clock is a day ahead, and
+/// accepts them once that peer has left.
 #[test]
 fn the_clock_of_the_only_other_replica_counts_while_it_lives() {
     check(0..1, |world| async move {

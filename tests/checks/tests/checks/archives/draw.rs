@@ -54,7 +54,7 @@ pub(super) trait Draw {
     fn draw(dice: &mut Dice) -> Self;
 }
 
-/// `[generics] type => |dice| value;`
+/// Implements `Draw` for each line of the form `[generics] type => |dice| value;`.
 macro_rules! draw {
     ($([$($generics:tt)*] $type:ty => |$dice:pat_param| $value:expr;)*) => {$(
         impl<$($generics)*> Draw for $type {

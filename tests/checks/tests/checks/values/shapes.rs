@@ -1,5 +1,5 @@
-//! A type with every shape of serde's data model and every representation of enums, in any
-//! nesting. Its own implementation loses nothing.
+//! A type with every shape of serde's data model and every representation of enums, in any nesting.
+//! Its serde implementation is lossless, so any loss comes from the codec.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

@@ -11,7 +11,7 @@ use chinwag_tests::child::KillOnDrop;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-/// Both hosts are this one.
+/// The client and the server both run on the local host.
 struct Hosts;
 
 impl Hosts {
@@ -21,7 +21,7 @@ impl Hosts {
         runtime.expect("a runtime").block_on(test).expect("the test ends");
     }
 
-    /// Returns a listener for which two connections can wait.
+    /// Returns a listener whose backlog holds two connections.
     async fn listen(&self) -> io::Result<TcpListener> {
         let socket = TcpSocket::new_v4()?;
         socket.bind(([127, 0, 0, 1], 0).into())?;
