@@ -12,8 +12,9 @@ use crate::time::Instant;
 /// The longest time for which guards delay the announcement. It is one call's default timeout.
 pub const GUARD_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The end of `drain_timeout` that is reserved for the guards that act after the handlers. Without
-/// it, one stuck handler would lose the last writes and publications of all the others.
+/// The last part of `drain_timeout`, in which a leave no longer waits for handlers. It is reserved
+/// for tasks that hold a guard in order to act after the handlers. Without it, one stuck handler
+/// would leave no time to send the other handlers' last writes and publications.
 const AFTER_HANDLERS_TIME: Duration = Duration::from_secs(2);
 
 /// The least time for which a leave waits for the hello of an accepted connection. A peer sends
@@ -127,7 +128,7 @@ pub struct OpenWork {
 #[derive(Clone, Debug)]
 pub struct Drain {
     timeout: Duration,
-    /// The silence after which the leave gives up on the `GoAway`s of its peers.
+    /// How long the peers may send nothing before the leave stops waiting for their `GoAway`s.
     silence_max: Duration,
     phase: Phase,
     begun_at: Instant,
@@ -231,7 +232,7 @@ impl Drain {
         if work.has_handlers || work.guards.with_handlers || !self.is_acknowledged {
             return Some(latest);
         }
-        // A peer can send requests until its `GoAway`.
+        // Wait for each peer's `GoAway`, because the peer can send new requests until then.
         let peers = work.awaited_peers_heard_at.and(self.awaits_peers_until(work));
         peers.map(|until| until.min(latest))
     }

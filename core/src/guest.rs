@@ -220,7 +220,7 @@ impl View {
         if flags & BEGINS != 0 {
             self.coming.clear();
         } else if self.coming.is_empty() {
-            // A chunk of changes is valid only after a whole view.
+            // This chunk holds only changes, so a complete member list must have arrived before.
             self.source.ok_or(Malformed)?;
             return Ok(self.fold(now, received));
         }

@@ -54,9 +54,9 @@ use crate::time::WallTime;
 /// (1–50 ms), and a wrong clock can push the other clocks ahead by at most half a second.
 pub const DRIFT_MAX_DEFAULT: Duration = Duration::from_millis(500);
 
-/// The minimum lead over the clock of the upper bound that [`SharedHlc::persist_bound`] returns for
-/// writing to disk. Without it, a tiny `drift_max` would need a disk write more often than every
-/// half millisecond.
+/// The minimum time by which the upper bound from [`SharedHlc::persist_bound`] is ahead of the
+/// clock. That bound is written to disk. Without this minimum, a tiny `drift_max` would need a disk
+/// write more often than every half millisecond.
 const PERSIST_WINDOW_MIN: Duration = Duration::from_millis(1);
 
 /// A peer's stamp was further ahead of the local wall clock than `drift_max`. The clock has not
@@ -70,12 +70,12 @@ pub struct TooFarAhead {
     pub by: Duration,
 }
 
-/// A clock's fixed settings: how far ahead a peer's timestamp may be, and how far ahead of the
-/// clock the upper bound saved for a restart is.
+/// A clock's two fixed limits. One is how far ahead a peer's timestamp may be. The other is the
+/// distance from the clock to the upper bound that is saved for a restart.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     drift_max_micros: u64,
-    /// How far ahead of the clock the upper bound saved for a restart is, in raw units of
+    /// The distance from the clock to the upper bound that is saved for a restart, in raw units of
     /// [`Timestamp`].
     persist_window: u64,
 }

@@ -8,13 +8,16 @@ use core::time::Duration;
 
 use crate::time::Instant;
 
-/// The wait for an answer after which a ping tells a slow handler from a silent connection.
+/// How long an answer may take before the connection is pinged. The ping shows whether only the
+/// handler is slow, or the connection has stopped working.
 const PING_AFTER: Duration = Duration::from_millis(500);
 
-/// The wait for the ping's answer, and for each test dial. TCP would also back off within one dial.
+/// The time allowed for the ping's answer, and for each dial that tests whether the peer is
+/// reachable. Dials are restarted because TCP retries a single dial at ever longer intervals.
 const TEST_EVERY: Duration = Duration::from_secs(1);
 
-/// The time that a replacement gets before the tests go on. It is the default `hello_timeout`.
+/// The time that a new connection has to replace the silent one, before the test dials resume. It
+/// equals the default `hello_timeout`.
 const REPLACEMENT_TIME: Duration = Duration::from_secs(5);
 
 /// The silence of one connection on which an answer is expected.

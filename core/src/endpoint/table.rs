@@ -121,7 +121,7 @@ impl Table {
     pub fn replace(&mut self, now: Instant, id: ConnectionId) {
         let member = self.get(id).and_then(|it| it.member).filter(|it| self.route(*it) == Some(id));
         if let Some(to) = member.and_then(|member| self.destination(member)) {
-            // Without room for another connection, the old one stays.
+            // Ignore the error: if no connection can be added, the old one stays in use.
             _ = self.redial(now, to);
         }
     }

@@ -42,7 +42,9 @@ impl LeaverView {
             if !self.is_news(&member) {
                 continue;
             }
-            // The end of a later run is no leave of the run that this node knows.
+            // A record with a later epoch means that the member has restarted. Report the known run
+            // as superseded first. Otherwise a leave of the later run would look like a leave of
+            // the known run.
             let known = self.0.members.get(&member.id).filter(|it| it.epoch != member.epoch);
             let superseded = known.map(|known| (dead(known, Cause::Superseded), None));
             let changed = superseded.into_iter().chain([(member, age)]).collect();

@@ -6,7 +6,8 @@ use alloc::collections::BTreeMap;
 use super::keyring::KeyId;
 use crate::id::{Epoch, NodeId};
 
-/// The maximum number of nodes remembered as encrypting without being members that announce a key.
+/// The maximum number of nodes in `Peers::heard`. These nodes are known to encrypt, although no
+/// current member metadata says so.
 const HEARD_MAX: usize = 1_024;
 
 /// A member's epoch (start time) and the key that its metadata announces.

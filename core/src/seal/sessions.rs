@@ -103,13 +103,14 @@ impl<C: Cryptography> Sessions<C> {
         found.map(|session| &mut **session)
     }
 
-    /// Returns the replay threshold for a new session that starts with the datagram `by`. Returns
-    /// `None` if its timestamp does not rule out a replay, from before this node's start or from a
-    /// discarded session.
+    /// Returns the replay threshold for a new session: datagrams stamped at or before it may be
+    /// replays. `by` describes the session's first datagram. Returns `None` if that datagram may
+    /// itself have been received already, before this node started or in a discarded session.
     ///
-    /// `newest` is the latest timestamp accepted from the sender's run (process lifetime).
-    /// Timestamps rise within a run, so a later one was sealed after this node's start, whatever
-    /// the wall clocks say.
+    /// `newest` is the latest timestamp that this node has accepted from the sender's process. That
+    /// datagram was sent after this node started, and the timestamps of one process only rise. So a
+    /// datagram with a later timestamp was also sent after the start, even if the wall clocks
+    /// differ.
     pub(super) fn floor(
         &self,
         by: &SealedBy,

@@ -111,9 +111,10 @@ impl Claims {
         })
     }
 
-    /// Fills `buf` up to `limit` bytes with queued rumours, least sent first and each at most once,
-    /// and counts them as sent. The queues take turns at going first, so that a long one cannot
-    /// starve the others. `plane` is the way that the payload takes.
+    /// Fills `buf` up to `limit` bytes with queued rumours, and counts them as sent. Each queue
+    /// writes its least sent rumours first, and each rumour at most once. The queues take turns at
+    /// going first, so that a long one cannot starve the others. `plane` says whether the payload
+    /// travels as a datagram or over a connection.
     pub(crate) fn write_rumors(
         &mut self,
         now: Instant,
@@ -179,8 +180,9 @@ impl Claims {
     /// Appends the record in `slot` to `buf` as a rumour.
     fn write_rumor(&self, slot: Slot, now: Instant, plane: Plane, buf: &mut Vec<u8>) {
         let Some(mut update) = self.update_of(slot, now, false) else { return };
-        // §4.15.5: over a connection this cause is believed unchecked. A rumour may be old, or the
-        // verdict of one node alone.
+        // §4.15.5: omit the cause `Refused` on a connection, where it would make the receiver
+        // accept the death without a check. A rumour needs that check, because it may be old or
+        // rest on the evidence of only one node.
         if plane == Plane::Stream && update.cause == Some(Cause::Refused) {
             update.cause = None;
         }

@@ -214,9 +214,9 @@ impl Claims {
     ) {
         let life = (update.epoch, update.incarnation);
         let (members, config) = (self.cluster_size(), inputs.config);
-        // A claim without accusers is no failed probe, but a suspicion that another node began on a
-        // reported death (§4.5.1). If it counted as an accusation, the same death gossiped to this
-        // node would end it at once.
+        // A claim without accusers does not come from a failed probe. Another node began that
+        // suspicion because it heard a report of the member's death (§4.5.1). Record this origin,
+        // or the same report could reach this node too and count as confirmation.
         let is_doubt = update.accusers.iter().all(|&accuser| accuser == update.id);
         let suspicion = if is_doubt {
             Suspicion::of_second_hand_death(life, config, inputs.now)
@@ -243,7 +243,8 @@ impl Claims {
                 self.suspect(inputs, slot, &accusers);
                 self.settle(inputs, slot, known, Via::Gossip, &mut changed);
             }
-            // Gossip also without a new accuser: `suspect_unheard` may have begun the suspicion.
+            // Gossip the suspicion even if no accuser was added. `suspect_unheard` may have begun
+            // it, and that method does not gossip.
             State::Suspect => {
                 self.suspicions.confirm(slot, self.table.get(slot).id, &accusers);
                 self.spread(slot, &mut changed);
@@ -253,8 +254,9 @@ impl Claims {
         changed
     }
 
-    /// Suspects the member in `slot` if it is alive, because no member at all is heard (§4.18.5).
-    /// The suspicion is not gossiped: a node that can only send would make every member refute.
+    /// Suspects the member in `slot` if it is alive. Called when this node receives nothing from
+    /// any member (§4.18.5). The suspicion is not gossiped, because a node that can send but not
+    /// receive would then force every member to refute.
     pub(crate) fn suspect_unheard(&mut self, inputs: &mut ClaimInputs<'_>, slot: Slot) -> Changed {
         let known = self.table.get(slot).rank();
         if known.state != State::Alive {

@@ -280,8 +280,8 @@ impl Claims {
         if is_long_gone || (!is_live && update.age.is_none()) {
             return;
         }
-        // §4.9.4: once a tombstone is forgotten, an old claim could revive its member. §4.1.1: a
-        // full table admits only members that answer.
+        // The member must first answer a ping in two cases. Its tombstone may have been removed, so
+        // that an old claim would revive it (§4.9.4). Or the table is full (§4.1.1).
         let is_full = self.table.is_full();
         let is_doubtful =
             is_full || self.table.forgotten().is_some_and(|forgotten| update.epoch <= forgotten);

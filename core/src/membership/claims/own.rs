@@ -101,9 +101,9 @@ impl Claims {
         self.spread(LOCAL, changed);
     }
 
-    /// Gives the local node a later epoch (start time) than `epoch`, which an ended process with
-    /// its id used while its clock was ahead (§4.9.3). Does nothing if the node has left or is
-    /// already past it.
+    /// Gives the local node a later epoch (start time) than `epoch` (§4.9.3). An earlier process
+    /// with the same id used `epoch` because its clock was ahead. Does nothing if the node has left
+    /// or already has a later epoch.
     pub(crate) fn pass(&mut self, inputs: &mut ClaimInputs<'_>, epoch: Epoch) -> Changed {
         let mut changed = Changed::default();
         let own = self.table.local().rank();

@@ -108,9 +108,9 @@ impl Suspicions {
         true
     }
 
-    /// Returns whether the member in `slot` has had the minimum time to refute a suspicion of its
-    /// epoch and incarnation `life`, begun by a failed probe. A reported death is then accepted at
-    /// once (§4.5.1).
+    /// Returns whether the member in `slot` has been a suspect for at least the minimum time. The
+    /// suspicion must come from a failed probe, and concern the epoch and incarnation `life`. A
+    /// reported death is then accepted at once (§4.5.1).
     pub(crate) fn has_heard_out(
         &self,
         slot: Slot,

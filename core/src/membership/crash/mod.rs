@@ -48,7 +48,8 @@ const FEW: usize = 16;
 pub(crate) enum Finding {
     /// The process of this run has ended.
     Dead(Run, Arc<Death>),
-    /// Members may have been killed together with their observers: call the roll (§4.15.10).
+    /// Members may have been killed together with the nodes that watch them for a crash. Start a
+    /// roll call, which pings the members to find the silent ones (§4.15.10).
     PossibleOutage,
 }
 
@@ -261,8 +262,9 @@ impl CrashDetector {
         }
     }
 
-    /// Dials and pings the suspect in `slot`, unless refusals say nothing about it (§4.15.7). If it
-    /// refuses and is silent, it is declared dead with `death`.
+    /// Dials and pings the suspect in `slot`, unless crash detection is off on this node or on the
+    /// suspect (§4.15.7). If the dial is refused and no ping is answered, the suspect is declared
+    /// dead with `death`.
     fn examine(&mut self, cx: &Context<'_>, ping_wait: Duration, slot: Slot, death: Arc<Death>) {
         if cx.config.counts_refusals() && cx.table.get(slot).versions & REFUSAL_COUNTS != 0 {
             let run = cx.table.run(slot);
@@ -293,8 +295,10 @@ impl CrashDetector {
                 Effect::DeclareDead(run, death) => return Some(Finding::Dead(run, death)),
                 Effect::PassOn(id) => {
                     self.pass_on(cx, id, true);
-                    // Another member may have lost all its observers, so that none accuses it. That
-                    // takes this member, its second observer, and the verdict's second accuser.
+                    // A further member may have crashed together with all nodes that watch it, so
+                    // that no node accuses it. That is possible only if the table has three other
+                    // live members: that member, its second watcher, and the second accuser in the
+                    // present verdict.
                     if (3..=FEW).contains(&table.live_count()) {
                         return Some(Finding::PossibleOutage);
                     }
@@ -327,7 +331,8 @@ impl CrashDetector {
         reporter: NodeId,
         update: &Update<'_>,
     ) -> bool {
-        // The reporter may have been beyond a firewall, where this node's side looked killed.
+        // Do not trust a reporter whose connection broke recently. A firewall may have separated it
+        // from this node, and made the members on this side look crashed to it.
         if self.refusals.has_broken(now, reporter) {
             return false;
         }

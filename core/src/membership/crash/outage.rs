@@ -26,14 +26,15 @@ use crate::membership::table::ring::Slot;
 use crate::membership::types::member::Rank;
 use crate::time::Instant;
 
-/// The state of the search for further killed members.
+/// The state of the search for members that crashed together with the nodes that watch them.
 #[derive(Debug, Default)]
 pub(crate) struct Outage {
     /// The start of the latest search. Suspects are collected for `CASE_LIFETIME` from then.
     began: Option<Instant>,
-    /// The time up to which packets of some member are known to arrive, even on this host.
+    /// The latest time at which this node counts as reachable by any member, including members on
+    /// its own host.
     reached_by_any: Instant,
-    /// The time up to which packets of another host are known to arrive.
+    /// The latest time at which this node counts as reachable by a member on another host.
     reached_from_outside: Instant,
     /// The suspects that still have time to refute, earliest first.
     waiting: VecDeque<Suspect>,
@@ -53,7 +54,8 @@ impl Outage {
         self.waiting.front().map(|suspect| suspect.dial_at)
     }
 
-    /// Begins a search, or prolongs the present one. Earlier answers no longer count.
+    /// Begins a search for crashed members, or prolongs the present one. Acks and nacks from before
+    /// now no longer prove that this node is reachable.
     pub(crate) fn begin(&mut self, cx: &Context<'_>) {
         self.began = Some(cx.now);
         for (slot, record) in cx.table.iter() {
@@ -94,8 +96,9 @@ impl Outage {
         }
     }
 
-    /// Records that a member on `host` has closed its connection in an orderly way. That precedes
-    /// the search which it causes, so it counts for `probe_timeout_max` longer than an answer.
+    /// Records that a member on `host` has closed its connection without a reset, which proves that
+    /// packets from `host` arrive. The proof stays valid for `probe_timeout_max`, because the
+    /// search for crashed members begins only after the close.
     pub(crate) fn handle_closed(&mut self, cx: &Context<'_>, host: IpAddr) {
         self.note_reached(cx, host, cx.now + cx.config.probe_timeout_max);
     }
@@ -107,7 +110,8 @@ impl Outage {
         }
     }
 
-    /// Returns the next suspect that has not refuted in time, and whose refusal would count.
+    /// Returns the next suspect to dial, which is one that has not refuted in time. Skips a suspect
+    /// if this host's own firewall could be the cause of a refused dial.
     pub(crate) fn poll_suspect(&mut self, cx: &Context<'_>) -> Option<Slot> {
         while self.due().is_some_and(|due| due <= cx.now) {
             let Suspect { id, rank, .. } = self.waiting.pop_front()?;
@@ -121,9 +125,11 @@ impl Outage {
         None
     }
 
-    /// Returns whether a refusal from `host` cannot be the work of this host's firewall.
+    /// Returns whether a refused dial to `host` is evidence of a crash. It is not if this host's
+    /// own firewall may be rejecting all traffic.
     fn trusts_refusal(&self, cx: &Context<'_>, host: IpAddr) -> bool {
-        // Members on this host are behind the same firewall, so they vouch only for each other.
+        // Packets from a member on this host do not cross the firewall, so they do not prove that
+        // other hosts are reachable.
         let is_own_host = host == cx.table.addr(LOCAL).ip();
         let reached = if is_own_host { self.reached_by_any } else { self.reached_from_outside };
         self.began.is_some_and(|began| reached >= began)

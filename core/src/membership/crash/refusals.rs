@@ -138,7 +138,8 @@ pub(crate) enum Effect {
     Vote(NodeId, Run, Vote),
     /// Declare this member's process dead, with this cause and these accusers.
     DeclareDead(Run, Arc<Death>),
-    /// Send this member's record over connections, where its death is believed unchecked.
+    /// Send this dead member's record over connections, because receivers accept a crash report
+    /// from a connection without checking it.
     PassOn(NodeId),
     /// A member looks killed, but its watchers have no verdict. They may have been killed too.
     Undecided,
@@ -220,8 +221,8 @@ impl Refusals {
         if is_datagram
             && let Some(subject) = self.subjects.iter_mut().find(|subject| subject.run == run)
         {
-            // This runs for each datagram, so `due` is not recomputed. The deadline only moves
-            // later, and `pass` notices that.
+            // Skip recomputing `due`, which would be too costly for each datagram. `ping_at` only
+            // moves later, so at worst `pass` runs early.
             subject.heard = Some(now);
             subject.ping_at = now + PING_AFTER;
         }
@@ -284,8 +285,8 @@ impl Refusals {
         self.judge(inputs, out);
     }
 
-    /// Starts or continues a crash check of the suspect `run`, which ends with `death` if the
-    /// suspect refuses and is silent (§4.15.5, §4.15.10).
+    /// Starts or continues a crash check of the suspect `run`. The check declares it dead with
+    /// `death` if a dial is refused and no ping is answered (§4.15.5, §4.15.10).
     pub(crate) fn reported(
         &mut self,
         inputs: RefusalInputs,
@@ -294,7 +295,7 @@ impl Refusals {
         death: Arc<Death>,
         out: &mut Vec<Effect>,
     ) {
-        // The evidence of a finished test may be seconds old, so the test is repeated.
+        // Restart a check whose pings are all over, because its evidence may be seconds old.
         self.cases.retain(|case| case.subject != run || !case.is_silent());
         if let Some(case) = self.case(inputs, run, addr, out) {
             case.reported.get_or_insert(death);

@@ -337,7 +337,8 @@ pub(crate) fn acknowledge(
             Body::AckFor { seq, subject }
         },
         peer: None,
-        // `docs/protocol.md` §4.11.2: two nodes that leave together must not wait for each other.
+        // If this node is leaving too, attach its record to say so. Otherwise the two nodes could
+        // wait for each other (`docs/protocol.md` §4.11.2).
         has_own_claim: cx.table.has_left() && speaker.is_proven,
         carries_rumors: false,
     });

@@ -204,7 +204,8 @@ impl Prober {
             cx.out.send(Intent::to_member(table, relay, Plane::Datagram, body));
         }
         if cx.out.streams.is_used(target.id) {
-            // §4.3.7: the first ping went over the connection, which may be broken.
+            // §4.3.7: ping over a new connection. The unanswered first ping used the existing one,
+            // which may be broken.
             let body = Body::Redial { seq: by_stream, target };
             cx.out.send(Intent::to_member(table, slot, Plane::Stream, body));
         } else if config.stream_pings {
@@ -261,7 +262,7 @@ impl Prober {
             return claims.next_probe(rng);
         }
         let turn = self.pace.current(now, config.probe_interval);
-        // `docs/protocol.md` §4.4: skip one turn per point of the local health score.
+        // `docs/protocol.md` §4.4: skip one probe interval per point of the local health score.
         let next = turn.saturating_add(1 + u64::from(self.awareness.score()));
         let after = claims.probed(next)?;
         self.pace.wait_for(now, config.probe_interval, next, claims.table().get(after).id);

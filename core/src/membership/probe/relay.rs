@@ -62,8 +62,8 @@ pub(crate) fn ask(
     if speaker.is_proven {
         cx.out.ping(table, slot, seq, Plane::Datagram);
     } else {
-        // §4.6: for an unverified requester, even the ping to the target is no longer than the
-        // request.
+        // §4.6: attach no rumours for an unverified requester, so that a forged request cannot
+        // cause a ping that is longer than the request.
         cx.out.answer(table.destination(slot), Plane::Datagram, Body::Ping { seq, target });
     }
 }

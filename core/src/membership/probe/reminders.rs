@@ -13,10 +13,11 @@ use crate::membership::shared::outbox::Body;
 use crate::membership::table::ring::Slot;
 use crate::time::Instant;
 
-/// The maximum number of reminders sent in one step of a roll call.
+/// The maximum number of reminders (pings that inform a suspect of its suspicion) sent at once.
+/// Further ones wait for the interval that `step` returns.
 const REMINDERS_PER_STEP: usize = 128;
 
-/// The scheduled reminders.
+/// The schedule of the pings that inform suspects of their suspicion, so that they can refute it.
 #[derive(Debug, Default)]
 pub(crate) struct Reminders {
     scheduled: BTreeSet<(Instant, NodeId)>,

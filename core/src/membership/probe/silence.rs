@@ -19,8 +19,9 @@ use core::time::Duration;
 use crate::membership::Config;
 use crate::time::Instant;
 
-/// The most other members that a node suspects without a witness. Each of them must refute after a
-/// short cut of this one node, which would flood a large cluster with gossip.
+/// The maximum number of other members for which a node that hears none of them suspects them all.
+/// If the node was only briefly disconnected, every member must then refute. That would flood a
+/// larger cluster with gossip.
 pub(crate) const MEMBERS_MAX: usize = 16;
 
 /// The next action of a node that goes on hearing no member.
@@ -36,7 +37,8 @@ pub enum SilenceStep {
     DeclareDead,
 }
 
-/// The timer of the time since the last payload of any live member.
+/// A timer that runs while no payload arrives from any live member. In three steps, it makes the
+/// node ping all members, suspect them, and declare them dead.
 #[derive(Debug, Default)]
 pub(crate) struct Silence {
     step: SilenceStep,
@@ -54,8 +56,8 @@ impl Silence {
         self.due
     }
 
-    /// Starts over, as when a member is heard. A node is probed once in each `probe_interval`, so a
-    /// healthy cluster never reaches the first step.
+    /// Restarts the timer, for example because a member's payload has arrived. In a healthy cluster
+    /// the timer never expires, because some member probes this node in each `probe_interval`.
     #[inline]
     pub(crate) fn restart(&mut self, now: Instant, config: &Config) {
         self.step = SilenceStep::CallRoll;
@@ -70,7 +72,8 @@ impl Silence {
         }
     }
 
-    /// Records that all members are suspected. They have the minimum time of a suspicion.
+    /// Records that all members are suspected. They have `suspicion_min` to refute before they are
+    /// declared dead.
     pub(crate) fn handle_suspected(&mut self, now: Instant, config: &Config) {
         self.step = SilenceStep::DeclareDead;
         self.due = now + config.suspicion_min();

@@ -16,14 +16,17 @@ use crate::membership::table::ring::Slot;
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
-/// A node is starved if a timer is late by `probe_timeout_max` divided by this number.
+/// A node counts as starved (short of CPU) if a timer is late by more than `probe_timeout_max`
+/// divided by this number.
 const LATENESS_DIVISOR: u32 = 5;
 
-/// The most other members among which a node never counts as starved. Their suspicions cost little,
-/// and few others would accuse a silent member in its place.
+/// A node with at most this many other members never delays accusations for lack of CPU. In so
+/// small a cluster, false suspicions cost little, and few other nodes could make the accusation
+/// instead.
 const FEW: usize = 16;
 
-/// The local node's recent lateness, and the accusation that it has delayed.
+/// Tracks whether the local node is starved (short of CPU), and which accusation it has delayed for
+/// that reason.
 #[derive(Debug, Default)]
 pub(crate) struct Starvation {
     /// The time until which the node counts as starved.
@@ -33,7 +36,8 @@ pub(crate) struct Starvation {
 }
 
 impl Starvation {
-    /// Records that a timer has run this `late` on a node that has so many `others` as members.
+    /// Marks the node as starved (short of CPU) if a timer fired too late. `late` is the timer's
+    /// delay, and `others` is the number of other members.
     #[inline]
     pub(crate) fn handle_timer(
         &mut self,
@@ -48,7 +52,8 @@ impl Starvation {
         }
     }
 
-    /// Records that the probe of `run`, which `began` then, has failed. Returns whether to accuse.
+    /// Records a failed probe of `run` that started at `began`. Returns `true` if the member should
+    /// be accused now, and `false` if the accusation is delayed.
     pub(crate) fn handle_failed(
         &mut self,
         now: Instant,
@@ -68,7 +73,8 @@ impl Starvation {
         self.silent.take_if(|(silent, _)| *silent == run);
     }
 
-    /// Returns whether a probe that fails `at` this time accuses no member yet.
+    /// Returns whether the accusation is delayed if a probe fails at the time `at`. It is delayed
+    /// while this node is short of CPU, for at most `pause_forgiven`.
     pub(crate) fn delays(&self, at: Instant, config: &Config) -> bool {
         at < self.until && self.silent.is_none_or(|(_, since)| at < since + config.pause_forgiven)
     }
@@ -78,7 +84,8 @@ impl Starvation {
         self.silent.is_some()
     }
 
-    /// Returns the member to probe again, in place of the next one. Forgets it if it is gone.
+    /// Returns the member whose accusation is delayed, to be probed again instead of the next
+    /// regular target. Drops the accusation if that member is no longer live.
     pub(crate) fn probe_again(&mut self, table: &Table) -> Option<Slot> {
         let slot = table.find_live(self.silent?.0);
         self.silent.take_if(|_| slot.is_none());

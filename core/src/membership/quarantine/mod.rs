@@ -40,8 +40,8 @@ const WITNESSES: usize = 2;
 /// withdraw for a flapping link.
 const FLAPS_WITHIN: u32 = 300;
 /// The number of consecutive answered probes that end a first quarantine (a node's voluntary
-/// absence while its link is bad). It is more than fit into the good half of a link that is bad for
-/// 20 s in every 40.
+/// absence while its link is bad). A link that alternates between 20 s good and 20 s bad does not
+/// reach this number.
 const ANSWERS: u32 = 30;
 /// The maximum number of times that repeated quarantines (absences for a bad link) double the
 /// answered probes needed to return. The resulting 960 probes take 16 minutes in the preset `lan`.
@@ -49,8 +49,8 @@ const DOUBLINGS_MAX: u32 = 5;
 /// The number of probe intervals without hearing any member after which a node ends its quarantine
 /// (absence for a bad link), to try its link again.
 const SILENCE_MAX: u32 = ANSWERS << DOUBLINGS_MAX;
-/// The number of probe intervals after a quarantine (absence for a bad link) from which the next
-/// one needs only `ANSWERS` answered probes to end, not a doubled number.
+/// The number of probe intervals after which a past quarantine (absence for a bad link) is
+/// forgotten. The next one then ends after `ANSWERS` answered probes, not a doubled number.
 const FORGIVEN_AFTER: u32 = 3_600;
 
 /// The current time, cluster size and timeouts, passed with each input to `Fitness`, which judges
@@ -269,8 +269,9 @@ impl Fitness {
     /// Handles a failed probe that began at `since`. In quarantine, restarts the count of answered
     /// probes. Otherwise starts a link check, if a member was heard since then.
     ///
-    /// A node that hears nothing must not check: its pings would keep the others from accusing it,
-    /// and only they know that it is heard (§4.3.6).
+    /// A node that receives nothing must not start a check. The other members would take its pings
+    /// as signs of life and not accuse it (§4.3.6). Only they can detect that its link works in one
+    /// direction.
     pub(crate) fn missed(&mut self, inputs: FitnessInputs, since: Instant) {
         if let Some(missing) = &mut self.missing {
             *missing = self.wanted;

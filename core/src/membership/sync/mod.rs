@@ -40,8 +40,8 @@ use crate::membership::{EXCHANGES_MAX, TRANSFERS_MAX};
 use crate::time::{Instant, nanos};
 use crate::wire::datagram::{BUCKETS, encode};
 
-/// How much earlier than the local node an unknown member must have started, to have to answer a
-/// ping before it is admitted (§4.9.13). Nodes that start together do not check each other.
+/// An unknown member that started more than this long before the local node must answer a ping
+/// before it is admitted (§4.9.13). Nodes that start together do not check each other.
 const STALE_AFTER: Duration = Duration::from_secs(30);
 
 /// The state of table synchronisation: the node's open requests (exchanges), the tables that it is
@@ -128,14 +128,16 @@ impl AntiEntropy {
         }
     }
 
-    /// Begins a resync after the loss of the last member. The node may be cut off, and miss runs
-    /// that come and go meanwhile (§4.7.2).
+    /// Makes the next exchanges request whole tables, because the last other member is gone. This
+    /// node may be cut off, and would then lack the tombstones of members that join and depart
+    /// meanwhile (§4.7.2).
     pub(crate) const fn handle_isolated(&mut self) {
         self.tombstones.begin_resync();
     }
 
-    /// Begins a resync if the member `id`, which was unknown, shows that this node may lack
-    /// tombstones (§4.7.2). Its first exchange is due now, unless the node has completed none.
+    /// Makes the next exchanges request whole tables if the newly discovered member `id` shows that
+    /// this node may lack tombstones (§4.7.2). The next exchange is then due at once, unless the
+    /// node has never completed one.
     pub(crate) fn handle_older_member(&mut self, cx: &Context<'_>, id: NodeId) {
         if self.tombstones.handle_member(cx.table, id) && self.tombstones.has_completed() {
             (self.due, self.interval) = (Some(cx.now), cx.config.sync_interval_min);
@@ -322,9 +324,11 @@ impl AntiEntropy {
         }
     }
 
-    /// Returns the hash of each bucket of the member table, for a peer to compare. Hashes cover
-    /// only live members, so a node inverts them to receive every bucket with its dead and left
-    /// members (§4.7.2). A joiner gets all buckets anyway.
+    /// Returns the hash of each bucket of the member table, for a peer to compare.
+    ///
+    /// The hashes cover only live members, so they cannot reveal missing tombstones. A node that
+    /// may lack some inverts its hashes. Every bucket then differs, and the peer sends them all
+    /// (§4.7.2). A joiner gets all buckets anyway.
     pub(crate) fn digest(&self, table: &Table, is_joining: bool) -> [u64; BUCKETS] {
         let wants_all = !is_joining && self.tombstones.wants_all(table);
         table.digest().map(|bucket| if wants_all { !bucket } else { bucket })
@@ -433,7 +437,7 @@ struct Ending {
     /// `Stats::updates_applied` when the exchange began. A rise means that the table has changed.
     updates_at_start: u64,
     peer: NodeId,
-    /// Whether the answer had every bucket.
+    /// Whether the peer's answer covered its whole member table.
     is_whole: bool,
 }
 

@@ -10,8 +10,8 @@ use crate::membership::table::{LOCAL, Table};
 /// the first peer may be new itself, or of a release that gives joiners no tombstones.
 const FIRST_EXCHANGES: u8 = 2;
 
-/// The number of answers after which a resync ends without the oldest member, which may be
-/// unreachable.
+/// The maximum number of answered exchanges in a resync (a series of requests for whole tables). A
+/// resync normally ends when the oldest member answers, but that member may be unreachable.
 const RESYNC_ANSWERS_MAX: u8 = 8;
 
 /// Whether this node may still lack tombstones that its peers have. It asks for whole tables in its
@@ -22,7 +22,8 @@ pub(super) struct TombstoneSync {
     /// The number of this node's exchanges that were answered completely, up to
     /// [`FIRST_EXCHANGES`].
     completed: u8,
-    /// The answers that are left of a resync, or 0 if there is none.
+    /// The number of further answers after which the resync ends at the latest; 0 if no resync is
+    /// running.
     answers_left: u8,
     /// Whether the resync's last request was meant for the oldest member.
     has_asked_oldest: bool,
@@ -34,8 +35,8 @@ impl TombstoneSync {
         self.completed > 0
     }
 
-    /// Returns whether the next request is for the whole table. A large cluster that is forming
-    /// cannot afford that for its nodes' first exchanges.
+    /// Returns whether the next request is for the whole table. In a large cluster, being new is
+    /// not reason enough: such requests from all nodes would cost too much while the cluster forms.
     pub(super) fn wants_all(&self, table: &Table) -> bool {
         match is_large(table) {
             true => self.answers_left > 0 && self.has_completed(),
@@ -43,8 +44,9 @@ impl TombstoneSync {
         }
     }
 
-    /// Begins a resync if the member `id`, which was unknown, is the oldest. The node's earlier
-    /// peers did not know it, so they may lack its tombstones too. Returns whether it began one.
+    /// Begins a resync (a series of requests for whole tables) if the newly discovered member `id`
+    /// is the oldest, and returns whether it did. The peers asked so far did not know that member,
+    /// so they may also lack the tombstones that it holds.
     pub(super) fn handle_member(&mut self, table: &Table, id: NodeId) -> bool {
         let begins = oldest(table).is_some_and(|it| table.get(it).id == id);
         if begins {
@@ -61,11 +63,13 @@ impl TombstoneSync {
     /// Returns the member to ask in the next regular exchange, or `None` for a random one.
     pub(super) fn next_peer(&mut self, table: &Table) -> Option<Slot> {
         self.has_asked_oldest = self.answers_left > 0 && !self.has_asked_oldest;
-        // Before the first answer, the oldest member may be a seed that has just said it is busy.
+        // Ask a random member until one exchange has completed. Until then, the oldest member may
+        // be a seed that has just answered that it is busy.
         if self.has_asked_oldest && self.has_completed() { oldest(table) } else { None }
     }
 
-    /// Counts the complete answer of `peer`, which `is_whole` if it had every bucket.
+    /// Counts a completed exchange with `peer`, which may end the resync. `is_whole` says whether
+    /// the answer covered the peer's whole table.
     pub(super) fn handle_answer(&mut self, table: &Table, peer: NodeId, is_whole: bool) {
         let ends_resync = self.answers_left > 0
             && (is_whole || !self.has_completed())
@@ -75,8 +79,9 @@ impl TombstoneSync {
     }
 }
 
-/// Returns the live member that started first, unless that is this node. Returns `None` for a large
-/// table, in which any member will do: nearly all are older than the few that restarted together.
+/// Returns the live member that started first, and so probably has the most tombstones. Returns
+/// `None` if that is this node, or if the table is large. In a large cluster few members restart
+/// together, so a random member is nearly always old enough.
 fn oldest(table: &Table) -> Option<Slot> {
     if is_large(table) {
         return None;

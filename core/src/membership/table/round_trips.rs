@@ -10,8 +10,9 @@ use crate::time::Instant;
 /// quarter of its value plus this. A busy host delays its acks by this much.
 const NOISE_MICROS: u32 = 500;
 
-/// The minimum time, multiplied by the number of members, between two member lists published only
-/// for new round-trip times. That is ten seconds for 10,000 members, and almost nothing for three.
+/// Limits how often the member list is published only because round-trip times have changed. The
+/// minimum interval is this time multiplied by the number of members: ten seconds for 10,000
+/// members, and almost nothing for three.
 const QUIET_PER_MEMBER: Duration = Duration::from_millis(1);
 
 /// The smoothed round-trip times to all members, indexed by slot, at eight bytes per member.

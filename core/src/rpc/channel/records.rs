@@ -120,8 +120,9 @@ impl<T> Records<T> {
         }
     }
 
-    /// Returns the token for a new record of the sender `origin`. It changes with every eviction,
-    /// so a sender whose numbers were evicted never gets its earlier token.
+    /// Returns the token that identifies a new record of the sender `origin`. The token depends on
+    /// the count of evicted records. So a sender whose record was evicted gets a different token,
+    /// and can tell that its message numbers were forgotten.
     fn new_token(&self, origin: Origin) -> Token {
         let words = [origin.id.get(), origin.nonce, origin.to.get(), self.evictions];
         Token(words.into_iter().fold(self.seed, |hash, word| mix(mix(hash) ^ word)))

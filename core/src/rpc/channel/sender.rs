@@ -330,7 +330,9 @@ impl Channel {
                     self.window.handle_sent(now.mono, number);
                 }
                 Err(RequestError::Full | RequestError::GoingAway) => return false,
-                // The receiver can skip a number only when all before it are settled.
+                // This message cannot be sent. Report it as lost only once it is the oldest,
+                // because the receiver cannot skip its number while earlier messages are
+                // outstanding.
                 Err(_) if label.is_oldest => self.lose(1, Loss::Unfit),
                 Err(_) => return false,
             }
@@ -385,7 +387,8 @@ impl Channel {
         if self.resend_at.take_if(|at| *at <= now).is_some() {
             self.kept.rewind();
         }
-        // An unused reservation is not the receiver's fault, so its expiry counts as progress.
+        // A sender that has not used its reserved capacity in time loses it. That counts as
+        // progress of the channel, because the receiver did not cause the delay.
         if self.senders.lapse(now) {
             self.moved_at = now;
         }

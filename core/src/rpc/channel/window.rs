@@ -14,12 +14,12 @@ const WINDOW_MIN: u64 = MAILBOX_WINDOW as u64;
 /// The largest window in bytes, as for a stream. It is a quarter of what a mailbox may hold.
 const WINDOW_MAX: u64 = 4 * WINDOW_MIN;
 
-/// A window of twice the bytes that the receiver settles in one round trip. It times one message
-/// after another, from its sending to its receipt.
+/// A channel's flow-control window, sized to twice the bytes that the receiver acknowledges in one
+/// round trip. One message at a time is timed, from sending until its acknowledgement.
 #[derive(Debug)]
 pub(super) struct Window {
     len: u64,
-    /// The shortest time that a message has taken.
+    /// The shortest measured time from sending a message to its acknowledgement.
     round_trip: Duration,
     timed: Option<Timed>,
 }
@@ -28,7 +28,7 @@ pub(super) struct Window {
 struct Timed {
     number: u64,
     sent_at: Instant,
-    /// The bytes that have been settled since.
+    /// The bytes that the receiver has acknowledged since `sent_at`.
     settled_len: u64,
 }
 
@@ -49,7 +49,8 @@ impl Window {
         self.timed.get_or_insert(Timed { number, sent_at: now, settled_len: 0 });
     }
 
-    /// Records a receipt that settles `len` more bytes, and all numbers below `settled`.
+    /// Records an acknowledgement of all messages with numbers below `settled`, which covers `len`
+    /// new bytes. Resizes the window if the timed message is among them.
     pub(super) fn handle_receipt(&mut self, now: Instant, settled: u64, len: u64) {
         let Some(timed) = &mut self.timed else { return };
         timed.settled_len += len;

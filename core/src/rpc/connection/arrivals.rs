@@ -178,7 +178,8 @@ impl Connection {
         let is_late = deadline.is_some_and(|at| at <= now.mono);
         let (body, attachments) =
             split(charged(body, charge), &extension.parts).ok_or(BAD_PARTS)?;
-        // A late numbered message is still delivered, so that the driver refuses it in sequence.
+        // An expired message with a sequence number still goes to the driver, which must refuse it
+        // in order with the other messages of its channel.
         let label = self.reports.label_of(header, extension.number);
         let is_kept = !(is_late && label.is_none()
             || self.away.refuses()

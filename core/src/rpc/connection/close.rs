@@ -53,8 +53,8 @@ impl Connection {
         if self.is_closed() {
             return;
         }
-        // A driver that does not move calls can retry unary ones, but its waiting streams must stay
-        // here.
+        // If the driver does not move unsent calls to the replacing connection, waiting streams
+        // stay on this one. Waiting unary calls fail, because the driver can retry those.
         let keeps_streams = self.away.is_only_replaced() && !self.unsent.is_enabled;
         let status = Status::unsent(Code::Unavailable, "the connection is going away");
         while let Some(call) = self.pending.pop(&self.calls, keeps_streams) {

@@ -339,7 +339,8 @@ impl Connection {
             receiver.rest();
         } else if self.heartbeat.is_due(now.mono, self.stats.bytes_in, &self.config)
             && self.frame_buffer.len() == 0
-            // An older peer may have dropped its socket already, and any byte would reset it.
+            // Send no heartbeat to a peer of an older release, which has no channels. It may have
+            // closed its socket already, and any byte would then reset the connection.
             && self.has_channels()
         {
             self.frame_buffer.plain(FrameHeader::new(Kind::Pong, 0), &[]);

@@ -155,7 +155,8 @@ impl Connection {
         if was_established && self.away.is_only_replaced() {
             request.outlast_dials(self.pings.last_received + self.config.drain_timeout);
         } else if was_established && request.dials != Dials::Never {
-            // One end leaves, or distrusts the other, so a failed dial is final.
+            // One of the two nodes is leaving or distrusts the other. Repeated dials would not
+            // help, so the call fails with the first failed dial.
             request.dials = Dials::NoneYet;
         }
         let has_dial_failed = !was_established && status.code != Code::PeerGone;

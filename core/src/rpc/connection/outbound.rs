@@ -218,8 +218,8 @@ impl Connection {
     ) {
         self.stats.chunks_out += 1;
         let owner = of.into();
-        // A chunk may join the small messages only while the frame buffer is short. Otherwise it
-        // waits for its flow's turn.
+        // A chunk goes straight into the frame buffer only while that buffer is short. Otherwise it
+        // waits in its call's send queue.
         let is_next =
             self.frame_buffer.len() < self.config.fragment_len && !self.scheduler.has(owner);
         let chunk = Outgoing {

@@ -30,7 +30,8 @@ use crate::time::{Instant, Now};
 /// request. They are served round-robin, so no call waits behind one that needs another resource.
 const QUEUES_OF_LEVEL: usize = 8;
 
-/// The number of queues that each isolated service has, and that all other services share.
+/// The number of queues in one set. Each isolated service (one that may use only a share of the
+/// peer's capacity) has its own set, and all other services share one.
 const QUEUES_OF_SET: usize = QUEUES_OF_LEVEL * LEVELS;
 
 /// The number and the bytes of one caller's waiting calls.
@@ -202,8 +203,9 @@ impl PendingCalls {
     /// Puts the opened calls `first` into their queues, in order and ahead of all calls that wait
     /// there.
     pub(crate) fn put_first(&mut self, first: impl Iterator<Item = CallId>, calls: &Calls) {
-        // A call that was passed over is still listed by age, so it is queued again too. Entries
-        // that occur twice are skipped once their call has begun.
+        // The old queues may still list a call that `overload` has deferred. Such a call is queued
+        // here, and again when its deferral ends. That is harmless: the second entry is skipped
+        // once the call has begun.
         let queues = mem::take(&mut self.queues);
         let later = queues.iter().flat_map(|queue| queue.waiters.iter()).map(|waiter| waiter.call);
         first.chain(later).for_each(|call| self.enqueue(call, calls));
@@ -311,7 +313,8 @@ impl PendingCalls {
                 queue.stalled_since = may_stall.then(|| stalled_since.unwrap_or(now));
                 continue;
             }
-            // A call that waits alone delays no other, and there is nothing to learn from it.
+            // Skip the overload check for the only waiting call. That call delays no other, and its
+            // outcome says nothing about overload.
             let verdict = match self.count {
                 1 => Verdict::Begin,
                 _ => {
@@ -340,8 +343,9 @@ impl PendingCalls {
         None
     }
 
-    /// Returns the earliest time at which a waiting call may have to be refused, because the
-    /// capacity that it needs may never be freed, or to return to its queue (§5.12.2, §5.12.12).
+    /// Returns the earliest timer of the waiting calls. At that time, either a call may be refused
+    /// because the capacity that it needs may never be freed (§5.12.2), or a call that `overload`
+    /// has deferred returns to its queue (§5.12.12).
     pub(crate) fn next_at(&self) -> Option<Instant> {
         let stalls = self.queues.iter().filter_map(|queue| queue.ends_at(self.stall_max));
         stalls.chain(self.overload.next_at()).min()
@@ -364,7 +368,8 @@ impl PendingCalls {
         }
     }
 
-    /// Puts the calls that were passed over back into their queues, if that is due by `until`.
+    /// Puts the calls that `overload` has deferred back into their queues, if their deferral ends
+    /// by `until`.
     pub(crate) fn requeue(&mut self, until: Instant, calls: &Calls) {
         while let Some(call) = self.overload.pop_passed_over(until) {
             self.enqueue(call, calls);

@@ -10,8 +10,8 @@ use core::time::Duration;
 
 use crate::time::Instant;
 
-/// The most consumed bytes for which a receiver holds back credit. They are missing from the
-/// sender's next round trip.
+/// The number of consumed bytes at which a receiver grants new credit at the latest. Until the
+/// grant, the sender cannot use that part of the window.
 const UNGRANTED_MAX: u64 = 128 * 1024;
 
 /// The receiver's state of a flow-control window. All counts are in bytes.

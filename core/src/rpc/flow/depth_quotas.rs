@@ -31,11 +31,12 @@ pub(crate) struct Class {
     pub(crate) charge: u32,
     /// Bytes that the peer reserves for the caller's chunks; 0 if the caller sends none.
     pub(crate) reserve: u32,
-    /// The call's service, if that must leave capacity for other services (§5.12.13).
+    /// The call's service, if it is *isolated*: it may use only a share of the peer's capacity, so
+    /// that other services are not blocked (§5.12.13).
     pub(crate) isolated: Option<ServiceHash>,
 }
 
-/// The hash of a service's name. Two services with one hash only share their quota.
+/// The hash of a service's name. A collision is harmless: the two services then share one quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ServiceHash(NonZeroU32);
 
@@ -172,8 +173,9 @@ impl DepthQuotas {
         }
     }
 
-    /// Blocks a call to an isolated service unless it would fit even if the service's open calls
-    /// counted twice. So the service leaves as much of each resource free as it uses (§5.12.13).
+    /// Returns `ServiceShare` if the call would exceed the share of the peer's capacity that
+    /// `service` may use. The check counts the service's open calls twice, so the service leaves as
+    /// much of each resource free as it uses (§5.12.13).
     #[cold]
     fn blocked_by_share(
         &self,
@@ -187,9 +189,11 @@ impl DepthQuotas {
         self.all.plus(used).blocked_by(own, limits, class).and(Some(BlockedBy::ServiceShare))
     }
 
-    /// Returns whether a call could wait forever for the resource `blocked_by`. That is so if it
-    /// would not fit even after all calls nested in at least as many handlers had ended, other than
-    /// streams without a deadline.
+    /// Returns whether a call could wait forever for the resource `blocked_by`.
+    ///
+    /// Only calls that are nested in at least as many handlers are sure to end, and of those not
+    /// the streams without a deadline. The result is `true` if the capacity that they free would
+    /// not be enough.
     pub(crate) fn may_stall(
         &self,
         limits: CallLimits,

@@ -151,8 +151,9 @@ impl HandlerQueue {
         find(&self.entries, call).map(|entry| entry.admission)
     }
 
-    /// Takes the next waiting call out of `waiters`. It is not judged if it has found a free place
-    /// at once, or if all others were passed over too.
+    /// Dequeues the next waiting call, and decides whether it can still finish in time. A lone call
+    /// that has only just arrived begins without that check. If the queue is empty, a call that
+    /// `overload` has deferred begins, also without the check.
     fn judge_next(&mut self, now: Instant) -> Option<(CallId, Verdict)> {
         let is_waiting = |call| is_waiting(&self.entries, call);
         let Some((waiter, _)) = self.waiters.next(is_waiting) else {
@@ -175,7 +176,8 @@ impl HandlerQueue {
     fn enqueue(&mut self, call: CallId) {
         let Some(entry) = find(&self.entries, call) else { return };
         self.waiters.push(Waiter { call, caller: entry.peer.get(), since: entry.wait.since });
-        // Cancelled calls must not add up while all handlers hang.
+        // Remove the entries of cancelled calls, which would otherwise accumulate while all
+        // handlers hang.
         if self.waiters.len() > 2 * self.waiting + 64 {
             self.waiters.sweep(|call| is_waiting(&self.entries, call));
         }

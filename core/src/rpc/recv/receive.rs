@@ -383,8 +383,9 @@ impl Receiver {
         header: FrameHeader,
     ) -> Result<Option<FrameHeader>, CloseReason> {
         let aborted = self.reassembly.abort(header)?;
-        // §5.7.3: a full pool allows large initial buffers. Without this, each header followed by
-        // an abort could allocate one.
+        // §5.7.3: empty the pool, because its size raises the limit on a body's initial buffer.
+        // Otherwise a peer could cause one large allocation after another by sending only headers
+        // and aborts.
         self.pool.clear();
         self.pass_over(header);
         Ok(aborted)

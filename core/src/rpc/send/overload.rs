@@ -15,25 +15,28 @@ use crate::rpc::flow::depth_quotas::Class;
 use crate::rpc::types::ids::CallId;
 use crate::time::Instant;
 
-/// A call may always wait for its timeout divided by this number. So some calls begin however long
-/// answers have taken, and show when they are quick again.
+/// The expected duration of a call is ignored until the call has waited for its timeout divided by
+/// this number. So some calls begin even after very slow answers, and reveal when the peer is fast
+/// again.
 const WAIT_DIVISOR: u32 = 10;
 
-/// The number of answers over which their duration is averaged.
+/// The number of answers in the moving average of the time that a method's calls need.
 const AVERAGED_ANSWERS: u32 = 16;
 
-/// The number of answers that outweigh one miss of a call that had little time. So a method loses
-/// at most about a ninth of its calls that way.
+/// The weight of a missed deadline, in answers, if the call's wait had left it little time. Such
+/// misses outweigh the answers, and so lead to refusals, once they exceed about one call in nine.
 const TIGHT_MISS_WEIGHT: u32 = 8;
 
-/// The most answers that are needed to end a streak of failures.
+/// The upper limit of `Streak::surplus`. This many answers in a row end any streak of failures.
 const SURPLUS_MAX: u32 = 1_024;
 
-/// The time for which outcomes are remembered after the calls that had to wait should have
-/// ended. Refusals can empty a queue whose callers fill it again at once.
+/// How long the measurements are kept after the expected end of the last call that had to wait. An
+/// empty queue does not show that the overload is over: refusals can empty it, and callers then
+/// refill it at once.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 
-/// The durations of the calls that had to wait, by method.
+/// Decides which waiting calls can no longer finish in time. For that, it measures per method how
+/// long calls take after their wait.
 #[derive(Debug, Default)]
 pub(crate) struct Overload {
     methods: BTreeMap<MethodHash, Method>,
@@ -51,14 +54,14 @@ pub(crate) struct Overload {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct MethodHash(u64);
 
-/// The properties of a waiting call by which it is judged.
+/// The properties of a waiting call that decide whether it can still finish in time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wait {
     method: MethodHash,
     pub(crate) since: Instant,
     pub(crate) timeout: Option<Duration>,
     is_streaming: bool,
-    /// Whether the call is for a service that limits its handlers.
+    /// Whether the call is for a service that limits how many of its handlers run at once.
     is_limited: bool,
     /// The round trip to the caller, if the call waits at its server.
     round_trip: Option<Duration>,
@@ -80,15 +83,15 @@ struct Method {
     needs: Option<Duration>,
     /// The shortest time that an answer has taken after its call's wait.
     quickest: Option<Duration>,
-    /// Whether calls have run out of time because of their wait. Until then, a call is left out
-    /// only if it has less time than `quickest`.
+    /// Whether calls have missed their deadlines because they had to wait. If so, a call must have
+    /// the time `needs` left in order to begin. Otherwise `quickest` is enough.
     has_missed: bool,
     misses: Streak,
     /// The streak of calls that were cancelled at about `cancel_age`.
     cancels: Streak,
     cancel_age: Duration,
-    /// The age at which callers cancel these calls. It reveals a timeout around the call, which the
-    /// request does not state.
+    /// The age at which callers usually cancel these calls, if there is one. It reveals an *outer
+    /// timeout*: one that the caller's code applies to the call, but the request does not state.
     outer_timeout: Option<Duration>,
 }
 
@@ -114,8 +117,8 @@ pub(crate) enum Verdict {
     Begin,
     /// The call would miss its deadline, so it fails now.
     Refuse,
-    /// The call's caller would cancel it before its answer, so later calls go first. That is only a
-    /// guess, and the call returns to its queue if it is not cancelled.
+    /// The call is deferred and later calls go first, because its caller will probably cancel it
+    /// before the answer arrives. If the caller does not, the call returns to its queue.
     PassOver,
 }
 
@@ -149,7 +152,8 @@ impl Overload {
         if waiting.timeout.is_some_and(is_too_late) {
             return Verdict::Refuse;
         }
-        // A stream holds its memory by now, which a later one may need.
+        // Never defer a stream. It has already reserved memory for its receive window, and would
+        // keep that memory from the streams behind it.
         let outer_timeout = method.outer_timeout.filter(|_| !waiting.is_streaming);
         if let Some(timeout) = outer_timeout.filter(|it| is_too_late(*it)) {
             self.passed_over.push(Reverse((waiting.since + clearly_after(timeout), call)));
@@ -190,8 +194,8 @@ impl Overload {
         self.passed_over.peek().map(|&Reverse((at, _))| at)
     }
 
-    /// Removes a call that was passed over and returns to its queue by `until`. The call may have
-    /// ended.
+    /// Removes and returns the next deferred call that is due to return to its queue by `until`.
+    /// The call may have ended.
     pub(crate) fn pop_passed_over(&mut self, until: Instant) -> Option<CallId> {
         self.next_at().filter(|&at| at <= until)?;
         self.passed_over.pop().map(|Reverse((_, call))| call)
@@ -227,8 +231,9 @@ impl Wait {
         }
     }
 
-    /// Returns the part of `timeout` that the call can use. A server does not learn that an answer
-    /// has arrived too late, so it keeps the round trip and a margin.
+    /// Returns the part of `timeout` that is available for waiting and handling. At the caller,
+    /// that is all of it. A server subtracts the round trip and a margin of one sixteenth, because
+    /// it cannot observe whether its answers reach the caller in time.
     pub(crate) fn usable(self, timeout: Duration) -> Duration {
         self.round_trip.map_or(timeout, |it| (timeout - timeout / 16).saturating_sub(it))
     }
@@ -247,7 +252,8 @@ impl Method {
         waited > timeout / WAIT_DIVISOR && Some(timeout.saturating_sub(waited)) < needs
     }
 
-    /// Records an answer to a call that is `age` old, and that `took` this long after its wait.
+    /// Records an answered call. `age` is the time since the call was made, and `took` is the time
+    /// since it left the queue.
     fn handle_answer(&mut self, age: Duration, took: Duration) {
         self.quickest = Some(self.quickest.map_or(took, |quickest| quickest.min(took)));
         let sample = with_margin(took);
@@ -258,14 +264,16 @@ impl Method {
         self.cancels.handle_answer();
     }
 
-    /// Records a call that ran out of time at `age`, although it `had` this long after its wait.
+    /// Records a call that ran out of time (a miss). `age` is the time since the call was made, and
+    /// `had` is the time since it left the queue.
     ///
-    /// Some calls hang, and a peer may pause. So misses count only once they have outweighed the
-    /// answers for a while: for one round of calls if their time was tight, and otherwise for a
-    /// whole timeout, which shows that calls have become slower.
+    /// Single misses prove nothing, because a call may hang or a peer may pause. So `needs` rises
+    /// only after misses have outweighed answers for some time. That time is `had` if the wait left
+    /// the call little time. Otherwise it is `age`, a whole timeout, which shows that calls have
+    /// become slower.
     fn handle_miss(&mut self, now: Instant, age: Duration, had: Duration) {
         if self.has_missed && had.is_zero() {
-            // The call has never begun, perhaps because it was passed over.
+            // The call never began, so it says nothing about the time that calls need.
             return;
         }
         let was_tight = self.needs.is_none_or(|needs| had <= needs + needs / 4);
@@ -276,16 +284,19 @@ impl Method {
         }
     }
 
-    /// Records that a call has lived to be `age` old, which refutes a shorter outer timeout.
+    /// Forgets `outer_timeout` if a call has reached a clearly greater `age` without being
+    /// cancelled, which shows that the estimate is wrong.
     fn handle_age(&mut self, age: Duration) {
         self.outer_timeout.take_if(|timeout| age >= clearly_after(*timeout));
     }
 
-    /// Counts a call that was cancelled at `age`. That age is an outer timeout once such cancels
-    /// have outnumbered the answers for a quarter of it. Dropping one batch takes no time.
+    /// Counts a call that was cancelled at `age`. Sets `outer_timeout` to `age` once cancels at
+    /// about that age have outnumbered the answers for longer than `age / 4`. So a caller that
+    /// cancels a whole batch at one moment is not mistaken for a timeout.
     fn count_cancel(&mut self, now: Instant, age: Duration) {
         if !is_about(age, self.cancel_age) {
-            // An earlier cancel for some other reason does not interrupt a recent streak.
+            // Ignore the cancel of a younger call while the streak of cancels is recent. That
+            // cancel probably has another cause than the timeout.
             let is_recent = self.cancels.length(now).is_some_and(|it| it < self.cancel_age);
             if age < self.cancel_age && is_recent {
                 return;
@@ -318,8 +329,9 @@ impl Streak {
     }
 }
 
-/// Returns how much of its `time` a call may wait for a limited service. The rest is for the
-/// handler, for the caller's own work after it, or for an attempt at another member.
+/// Returns how much of its timeout `time` a call may spend waiting for a service that limits its
+/// concurrent handlers. The rest is for the handler, for the caller's own work afterwards, or for
+/// an attempt at another member.
 pub(crate) fn limited_wait_max(time: Duration) -> Duration {
     time / 2
 }

@@ -91,8 +91,9 @@ impl WaitQueue {
         }
     }
 
-    /// Dequeues `waiter`, which must be its caller's oldest call. That caller keeps its turn, or it
-    /// would get no call through once all of its oldest ones are too late.
+    /// Dequeues `waiter`, which must be its caller's oldest call, but keeps that caller's place in
+    /// the rotation. Otherwise a caller with a backlog would spend every turn on a call that is too
+    /// late, and none of its calls would begin.
     pub(crate) fn skip(&mut self, waiter: Waiter) {
         self.pop_of(waiter.caller);
     }

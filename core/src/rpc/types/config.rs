@@ -306,7 +306,8 @@ impl Config {
     /// Names the first field that is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let (clamped, default) = (self.clamped(), Self::default());
-        // A field that is left at its default grows with the fields on which its range depends.
+        // A field that is left at its default is never an error. If other fields raise its minimum,
+        // `clamped` raises the field too.
         let wrong = RANGES
             .iter()
             .find(|it| !(it.is_equal)(self, &clamped) && !(it.is_equal)(self, &default));

@@ -29,10 +29,11 @@ pub(crate) fn content_len(body_len: usize, attachments: &[Bytes]) -> usize {
 }
 
 impl Content {
-    /// Collects `body` and `attachments` for sending. An empty body goes at once to `trash` (the
-    /// buffers that the driver drops outside its locks), and empty attachments are not cloned.
-    /// `take` might never move them to `trash`, so their owner would be dropped under the driver's
-    /// lock.
+    /// Collects `body` and `attachments` for sending.
+    ///
+    /// Empty buffers are not stored: an empty body goes to `trash` at once, and empty attachments
+    /// are not cloned. `take` might never move a stored one to `trash`. It would then be dropped
+    /// under the driver's lock, and dropping a buffer may run user code.
     pub(crate) fn new(body: Body<'_>, attachments: &[Bytes], trash: &mut Trash) -> Self {
         let mut parts = SmallVec::with_capacity(1 + attachments.len());
         if body.is_empty() {

@@ -44,9 +44,11 @@ pub(crate) struct FrameBuffer {
     is_resting: bool,
 }
 
-/// An estimate, within a factor of two, of the unsent bytes of one class of frames. It needs no
-/// list of frames: bytes queued before the offset `mark` count until the stream has been sent up to
-/// `mark`.
+/// An estimate, within a factor of two, of the unsent bytes of one class of frames, such as gossip.
+///
+/// Two counters replace a list of frames. `older` counts the bytes queued before the stream offset
+/// `mark`, and `newer` counts those queued after it. Once the stream has been sent up to `mark`,
+/// `newer` replaces `older`, and `mark` moves to the end of the queue.
 #[derive(Debug, Default)]
 struct Unsent {
     older: usize,

@@ -51,7 +51,7 @@ pub(super) struct CrashCheck {
     is_alone: bool,
     /// The other nodes that watch the member for a crash, each with its vote if it has voted.
     votes: SmallVec<[(Observer, Option<Vote>); 8]>,
-    /// Whether the local node has accused the member before the other watchers.
+    /// Whether the local node has sent the other watchers its vote that the member has crashed.
     is_accusing: bool,
     /// The time at which the lack of a verdict is reported; set with the accusation.
     undecided_at: Option<Instant>,
@@ -134,7 +134,8 @@ impl CrashCheck {
 
     pub(super) fn take_vote(&mut self, observer: Observer, vote: Vote, out: &mut Vec<Effect>) {
         if vote == Vote::Dead && self.has_lost && !self.is_accused() {
-            // Dials accepted before the accuser was refused do not contradict the accusation.
+            // Forget this node's accepted dials. They may be older than the accuser's refused dial,
+            // so they do not show that the member is still running.
             self.accepted_pause = None;
         }
         let known = self.votes.iter_mut().find(|(known, _)| known.id == observer.id);
@@ -197,10 +198,12 @@ impl CrashCheck {
         true
     }
 
-    /// Returns whether the process may still be ending although a dial was just accepted, so that
-    /// it is worth dialling again. False after a refused dial. From the second accepted dial on,
-    /// also false unless the node lost its own connection and no other watcher accuses the member:
-    /// an accuser waits for this node's vote.
+    /// Returns whether to dial again after an accepted dial, because an exiting process may not
+    /// have closed its listener yet. Returns `false` once a dial has been refused.
+    ///
+    /// The first accepted dial is repeated. Later ones are repeated only if this node lost its own
+    /// connection and no other watcher accuses the member. Further dials would delay the vote for
+    /// which an accuser waits.
     fn may_be_ending(&self) -> bool {
         !self.is_refused() && (self.accepted_pause.is_none() || self.has_lost && !self.is_accused())
     }
@@ -265,7 +268,8 @@ impl CrashCheck {
         if self.votes.iter().any(|(_, vote)| *vote == Some(Vote::Alive)) {
             return true;
         }
-        // An observer that does not vote may be beyond a partition, together with the member.
+        // Wait for all votes. A watcher that has not voted may be on the other side of a partition,
+        // and the member may be alive there too.
         if self.votes.iter().any(|(_, vote)| vote.is_none()) {
             return false;
         }
@@ -281,7 +285,8 @@ impl CrashCheck {
         is_dead
     }
 
-    /// Emits the observers' verdict, in which `others` accuse the member too.
+    /// Queues the actions that declare the member dead and announce its crash. `others` are its
+    /// accusers apart from the local node.
     fn declare_dead(
         &self,
         inputs: RefusalInputs,

@@ -17,8 +17,8 @@ impl OutboundChannels {
     /// number of all one-way messages that it has started or dropped, and `dropped` counts the new
     /// drops.
     ///
-    /// The peer does not say which messages it dropped. So every mailbox with newly acknowledged
-    /// messages assumes that up to `dropped` of them were.
+    /// The peer does not say which messages it dropped. So every mailbox counts up to `dropped` of
+    /// its newly acknowledged messages as dropped.
     pub(crate) fn settle_counted(&mut self, settled: u64, dropped: u64) {
         let count = self.counted.partition_point(|&(number, _)| number < settled);
         let mut blamed = BTreeMap::<MailboxId, u64>::new();
