@@ -39,7 +39,7 @@ fn a_vanished_host_is_known_by_its_silence_and_a_killed_process_by_its_kernel() 
     let known = end_nodes(&start, 12, &[Ending::Vanished, Ending::Killed], 2);
     let [vanished, killed] = &known[..] else { panic!("a list for each ending: {known:?}") };
     assert_eq!((vanished.len(), killed.len()), (2, 2));
-    // `Config::lan` forgives a pause of 8 s.
+    // `Config::lan` tolerates a pause of 8 s, so no death is declared sooner.
     assert!(vanished.iter().all(|known| known.half > 8.0 && known.all < 11.0), "{vanished:?}");
     assert!(killed.iter().all(|known| known.half > 0.0 && known.all < 0.2), "{killed:?}");
 }

@@ -20,7 +20,7 @@ fn json(output: &Output) -> Value {
     serde_json::from_str(&text).expect("JSON")
 }
 
-/// A folder of this test's own, gone with it.
+/// A temporary folder for one test, which is removed on drop.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -37,7 +37,7 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        // What is left is in the system's folder for it.
+        // Ignore an error, which only leaves files in the system's temporary folder.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }

@@ -138,10 +138,11 @@ fn the_order_of_claims_about_runs_does_not_matter_if_each_has_details() {
     }
 }
 
-/// The protocol has two exceptions, which also show that the tests above can fail.
+/// Checks the two cases in which the protocol depends on the order of claims. They also show that
+/// the tests above can fail.
 #[test]
 fn where_the_order_matters() {
-    // §4.5.1: the death of a live member is doubted, but not that of an unknown one.
+    // §4.5.1: a claim of death makes a live member suspect, but an unknown member dead.
     let dead = Claim { age: Some(1), ..claim(EPOCH, 0, State::Dead) };
     let beliefs = beliefs_in_any_order(&empty_model(true), &[claim(EPOCH, 0, State::Alive), dead]);
     let states: Vec<State> = beliefs.iter().map(|belief| belief.2).collect();

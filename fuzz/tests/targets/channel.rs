@@ -13,7 +13,7 @@ fn s5_6_2_a_message_begins_once_and_in_order_or_its_loss_is_reported() {
     for seed in 0..300 {
         let mut rng = Rng::new(seed);
         let story: Vec<u8> = (0..200).flat_map(|_| rng.next_u64().to_le_bytes()).collect();
-        // Shown if it fails.
+        // The test harness shows this line if the seed fails.
         println!("story {seed}");
         let it = channel::run(&story);
         let reached = [it.begun, it.copies, it.drops, it.lost];

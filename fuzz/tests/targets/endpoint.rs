@@ -6,14 +6,15 @@
 use chinwag_core::rng::Rng;
 use chinwag_fuzz::endpoint;
 
-/// Runs stories of one kind, and returns how many reached each of the rules that are counted.
+/// Runs `count` random inputs of one `kind`. Returns in how many of them each of the counters
+/// `superseded`, `wrong_peers`, `displaced` and `answers` rose.
 fn stories(kind: u8, count: u64, words: usize) -> [u64; 4] {
     let _turn = crate::turn();
     let mut sums = [0; 4];
     for seed in 0..count {
         let mut rng = Rng::new(seed);
         let story = (0..words).flat_map(|_| rng.next_u64().to_le_bytes());
-        // Shown if it fails.
+        // The test harness shows this line if the seed fails.
         println!("story {seed}");
         let it = endpoint::run(&[kind].into_iter().chain(story).collect::<Vec<_>>());
         let reached = [it.superseded, it.wrong_peers, it.displaced, it.answers];

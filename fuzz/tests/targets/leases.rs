@@ -16,7 +16,7 @@ fn search(count: u64, mut schedule: impl FnMut(&mut Rng)) {
     #[expect(clippy::disallowed_methods, reason = "it only lengthens the search")]
     let count = std::env::var("LEASES_SEEDS").map_or(count, |it| it.parse().expect("a number"));
     for seed in 0..count {
-        // Shown if it fails.
+        // The test harness shows this line if the seed fails.
         println!("seed {seed}");
         schedule(&mut Rng::new(seed));
     }
@@ -64,7 +64,7 @@ fn an_outage_of_all_nodes_loses_no_state() {
         let ranking = shuffled(rng, ALL);
         let mut world = boot(good_clocks(rng), THREE, &ranking);
         world.may_lose = false;
-        // The lease can be older than the runs of the voters.
+        // Restart some voters, so that the lease is older than their current runs.
         for voter in shuffled(rng, [0, 1, 2]).into_iter().filter(|voter| *voter != ranking[0]) {
             if rng.below(2) == 0 {
                 world.restart(voter, THREE);
@@ -72,7 +72,7 @@ fn an_outage_of_all_nodes_loses_no_state() {
             }
         }
         if rng.below(2) == 0 {
-            // A hand-over is under way, and the heir does not get the voters' answers.
+            // A hand-over is under way, and the next holder does not get the voters' answers.
             world.pass(ranking[0], ranking[1]);
             world.exchange(Links::from_node(ranking[1]), Links(0));
         }
@@ -91,8 +91,8 @@ fn an_outage_of_all_nodes_loses_no_state() {
     });
 }
 
-/// Node 3 holds, and node 4 follows it by the votes of `a` and `b`. Then `b` may forget that, and
-/// node 3 reaches only `b` and `c`.
+/// Node 3 holds the slots, and node 4 takes them over with the votes of `a` and `b`. Then `b` may
+/// restart and forget its vote, and node 3 reaches only the voters `b` and `c`.
 #[test]
 #[ignore = "slow"]
 fn state_reaches_only_the_next_lease() {
@@ -156,8 +156,9 @@ fn wrong_clocks_and_a_suspend_give_no_second_holder() {
     });
 }
 
-/// Some nodes restart with other voters, and hear their fellows. Then the network parts them from
-/// the rest, and the best node of each side restarts, so that it knows only what its voters say.
+/// Some nodes restart with a new list of voters while the network works. Then a partition separates
+/// them from the rest. The highest-ranked node of each side usually restarts too, and then knows
+/// only what the voters on its side report.
 #[test]
 #[ignore = "slow"]
 fn a_partition_during_a_change_of_the_voters_gives_no_second_holder() {

@@ -9,7 +9,8 @@ mod tls_stream;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Keeps the other tests from running: some targets measure the heap of the whole process.
+/// Returns a guard that keeps the other tests from running, because some targets measure the heap
+/// of the whole process.
 fn turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)

@@ -6,7 +6,7 @@ use std::panic::catch_unwind;
 use chinwag::{AddServiceError, Node};
 use chinwag_sim::{World, check_bytes, secs};
 
-/// A story that holds as long as nothing is chosen but what is benign.
+/// Runs a simulated test that passes only if `bytes` make each `World::choose` return 0.
 fn story(bytes: &[u8]) {
     check_bytes(bytes, |world: World| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;

@@ -10,7 +10,8 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// One test for all targets and not one for each, because each needs the process for itself.
+/// Replays the saved seeds and crashes of all targets. It is a single test, because two targets
+/// must not run in one process at the same time.
 #[test]
 #[ignore = "slow"]
 fn what_is_kept_is_survived() {
@@ -20,14 +21,14 @@ fn what_is_kept_is_survived() {
         assert!(!seeds.is_empty(), "{target} has seeds");
         let crashes = kept::crashes(root(), target).expect("readable crashes");
         for input in seeds.into_iter().chain(crashes) {
-            // Shown if it fails.
+            // The test harness shows this line if the input fails.
             println!("{}", input.origin);
             run(&input.bytes);
         }
     }
 }
 
-/// The histories of `store_merge`, on files: a database keeps what memory keeps.
+/// Runs saved inputs of `store_merge` with `RedbStorage` in place of the in-memory storage.
 #[test]
 #[ignore = "slow"]
 fn a_file_keeps_what_memory_keeps() {
@@ -45,14 +46,14 @@ fn a_file_keeps_what_memory_keeps() {
     }
 }
 
-/// A target that is not in the list is not replayed, and one without a program is not fuzzed.
+/// A target that is not in `TARGETS` is not replayed, and one without a program is not fuzzed.
 #[test]
 fn every_target_has_a_program() {
     let _turn = crate::turn();
     let programs = root().join("fuzz_targets");
     let named = |target: &str| programs.join(format!("{target}.rs")).is_file();
     assert!(TARGETS.iter().all(|(target, _)| named(target)));
-    // Beside them there is `counters`, which two of them share.
+    // The extra entry is the module `counters`, which is shared between programs.
     assert_eq!(fs::read_dir(&programs).expect("a readable folder").count(), TARGETS.len() + 1);
 }
 

@@ -4,7 +4,7 @@
 use chinwag_core::rng::Rng;
 use chinwag_fuzz::{allocated, tls_stream};
 
-/// Bytes of one story.
+/// The approximate length of the longest random input, in bytes.
 const STORY_LEN: usize = 240;
 const STORIES: u64 = 300;
 
@@ -17,7 +17,7 @@ fn s5_13_whatever_a_peer_sends_it_is_read_refused_or_an_end() {
         let mut rng = Rng::new(seed);
         let words = 2 + rng.below_u64(STORY_LEN as u64 / 8);
         let story: Vec<u8> = (0..words).flat_map(|_| rng.next_u64().to_le_bytes()).collect();
-        // Shown if it fails.
+        // The test harness shows this line if the seed fails.
         println!("story {seed}");
         let reached = tls_stream::run(&story, allocated);
         whole += u64::from(reached.read > 0 && !reached.is_changed);

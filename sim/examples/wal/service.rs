@@ -9,7 +9,7 @@ use chinwag_sim::disk::{Disk, File};
 use chinwag_sim::fault::HostFault;
 use chinwag_sim::{World, millis, secs};
 
-/// How far an entry has come when it is acknowledged. Only `Sync` is right.
+/// The step of a write after which an entry is acknowledged. Only `Sync` survives every crash.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Durability {
     Buffer,

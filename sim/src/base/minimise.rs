@@ -49,12 +49,13 @@ pub struct Minimised<S, T> {
 pub(crate) struct TimeLimit<W> {
     elapsed: Box<dyn Fn() -> Duration>,
     output: W,
-    /// The time at which the next line is due, or `None` after the last line.
+    /// The time at which the next progress line is due, or `None` after the last line.
     line_at: Option<Duration>,
 }
 
 impl TimeLimit<std::io::Stderr> {
-    /// Starts the limit on the real clock. Its lines bypass the harness's capture of output.
+    /// Starts the time limit on the real clock. Progress lines go straight to standard error, so
+    /// that the test harness does not capture them.
     #[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "a person is waiting")]
     pub(crate) fn start() -> Self {
         let start = std::time::Instant::now();

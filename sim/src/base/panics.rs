@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind, set_hook, take_hook};
 use std::sync::Once;
 
-/// Parts of the messages with which tokio panics when a story misuses it, each with its remedy.
+/// Parts of the messages with which tokio panics when a test misuses it, each with its remedy.
 const TOKIO_REMEDIES: [(&str, &str); 3] = [
     (
         "there is no reactor running",

@@ -55,7 +55,8 @@ macro_rules! simulate_system {
     };
 }
 
-/// The number of clock readings in one poll after which each takes a microsecond.
+/// The number of clock readings in one poll that take no time. Each further reading advances the
+/// clock by a microsecond, so that a loop that waits for the clock ends.
 const FREE_READINGS: u32 = 10_000;
 
 thread_local! {
@@ -69,10 +70,10 @@ thread_local! {
 #[derive(Debug)]
 pub struct System {
     seed: u64,
-    /// The host whose code runs, or `None` for the story.
+    /// The host whose code is running, or `None` while the test function itself runs.
     current: Option<u32>,
     now: Now,
-    /// The clock readings since the engine last entered a host.
+    /// The number of clock readings since the last call of `enter`.
     readings: u32,
     hosts: BTreeMap<Option<u32>, Host>,
 }
@@ -90,7 +91,8 @@ impl System {
         if !IS_SIMULATED.get() {
             return None;
         }
-        // The lock and the allocator may call libc too.
+        // Switch the simulation off meanwhile: the lock and the allocator may call libc, which
+        // would enter this function again.
         unsimulated(|| SYSTEM.try_with(|it| Some(act(&mut lock(it.borrow().as_ref()?)))).ok()?)
     }
 
@@ -137,7 +139,8 @@ impl System {
     }
 }
 
-/// Runs `work` with the system of a new run, if the program has the macro.
+/// Runs `work` with simulated clocks and randomness from `seed`. If the binary does not invoke
+/// `simulate_system!`, `work` gets the real ones.
 pub(crate) fn simulated<T>(seed: u64, work: impl FnOnce() -> T) -> T {
     SYSTEM.set(Some(Arc::new(Mutex::new(System::new(seed)))));
     with_flag(overrides::are_linked(), work)
@@ -167,7 +170,8 @@ pub(crate) fn enter(host: Option<u32>, now: impl FnOnce() -> Now) {
         system.current = host;
         system.now = now();
         system.readings = 0;
-        // Allocate now, because an allocator may read the clock under its own lock.
+        // Create the host's entry now. An allocator may read the clock while it holds its own lock,
+        // so a clock reading must not allocate.
         system.host();
     });
 }
@@ -183,7 +187,7 @@ pub(crate) fn at_zero<T>(work: impl FnOnce() -> T) -> T {
     done
 }
 
-/// Returns a function that makes another thread share this thread's system.
+/// Returns a function that makes another thread share this thread's simulated `System`.
 #[cfg(runs_tokio)]
 pub(crate) fn inherit() -> impl Fn() {
     let system = SYSTEM.with_borrow(Clone::clone);

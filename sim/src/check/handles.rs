@@ -44,7 +44,8 @@ impl<T> Drop for ValueGuard<T> {
 /// The process to which a value belongs.
 struct Process {
     node: WeakNode,
-    /// The epoch when `boot` returned. It rises later if the process has started on a late clock.
+    /// The node's epoch when `boot` returned, for use once the node is dropped. A running node is
+    /// asked instead, because it may raise its epoch if it started with its clock set back.
     epoch: Epoch,
 }
 

@@ -134,7 +134,8 @@ impl Test {
         if !chance.is_empty() {
             writeln!(text, "  by chance it needs: {}", chance.join(", ")).expect(TAKES_ALL);
         }
-        // Leave out the version where it changes nothing.
+        // The token's suffix `.v2` only affects packet loss that the test has scheduled itself.
+        // Omit it if the run has no such loss.
         let is_v2 = input.token.is_v2 && outcome.has_own_loss();
         let token = Token { is_v2, ..input.token.clone() };
         // `--nocapture` shows the message of a replay that passes, which the harness would hide.

@@ -81,7 +81,8 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
 
 /// Repeats the run of a token, and panics with its report if it fails.
 fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
-    // The search has filled the lazy statics before it printed the token. See `first_failing`.
+    // The first run in a process initialises lazy statics, which can change the order of hash maps
+    // (see `first_failing`). The token came from a later run, so do a silent run first.
     let silent = || with_default(NoSubscriber::new(), || quietly(|| run_story_here(input, story)));
     let first = overrides::are_linked().then(|| isolated(silent));
     let outcome = isolated(|| run_story(input, story));
@@ -106,7 +107,7 @@ fn examine(test: &Test, seed: u64, first: &Failed, story: &BoxedStory<'_>) {
         isolated(|| quietly(|| run_story(&input, story)))
     };
     if first.is_of_blocking_job() {
-        // Each run would wait for the job again, in real time.
+        // Do not rerun the seed: each run would wait for the blocking job again, in real time.
         return test.report_without_trace(seed, first);
     }
     let what = first.clone().what();
@@ -207,8 +208,9 @@ fn first_failing(
         let failed = outcome.failed.or_else(|| {
             let mut hash = outcome.hash;
             let mut again = twice.holds(seed - seeds.start).then(run)?;
-            // Each new `HashMap` increments its thread's key. So a lazy static with a map changes
-            // the order of all later maps, but only in the run that fills it.
+            // Each new `HashMap` increments its thread's hash key. A run that initialises a lazy
+            // static with a map therefore has a different order in all its later maps. To rule that
+            // out, compare the second run with a third.
             if again.hash != hash && again.failed.is_none() && overrides::are_linked() {
                 hash = again.hash;
                 again = run();

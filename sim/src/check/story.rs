@@ -62,7 +62,8 @@ pub(super) fn run_story<F: Future<Output = ()>>(
     if !overrides::are_linked() {
         return run_story_here(input, story);
     }
-    // std and rand draw their keys once for each thread.
+    // Use a new thread: `HashMap` and `rand` seed themselves only once per thread, and must do so
+    // from this run's seed.
     let set_quietness = inherit_quietness();
     isolated(move || {
         set_quietness();
@@ -245,7 +246,8 @@ impl<'a> StoryRun<'a> {
         }
     }
 
-    /// Says why the test seems to hang. It bypasses the harness's capture of output.
+    /// Prints a warning that a busy loop makes the test seem to hang. The warning bypasses the
+    /// harness's capture of output.
     fn warn_of_busy_loop(&self) {
         _ = writeln!(
             std::io::stderr(),
@@ -256,9 +258,9 @@ impl<'a> StoryRun<'a> {
         );
     }
 
-    /// Fails if a tokio task has panicked or blocked the world. After a turn that `has_passed`,
-    /// also fails if tokio was misused: a handler's panic is caught, and would look like a failed
-    /// call.
+    /// Fails if a tokio task has panicked, or a blocking job has not ended. If the last step found
+    /// no other failure (`has_passed`), also fails if tokio has panicked over a misuse. Such a
+    /// panic in a handler is caught, and would otherwise look like a failed call.
     fn check_tokio(&mut self, has_passed: bool) -> Check {
         let owner =
             |host: Option<u32>| host.map_or("the test".into(), |host| format!("node {host}"));
@@ -308,7 +310,8 @@ impl<'a> StoryRun<'a> {
         Ok(false)
     }
 
-    /// Returns the failure of a wait. The tasks follow a colon, so that shrinking ignores them.
+    /// Returns the violation for a test that has waited too long. The waiting tasks are listed
+    /// after a colon, because shrinking compares only the text before the colon.
     fn stuck(&self, reason: &str) -> Violation {
         let tasks = self.cluster.engine.describe_waiting_tasks();
         Violation { oracle: "test", detail: format!("{reason}: {tasks}") }
@@ -463,7 +466,8 @@ impl<'a> StoryRun<'a> {
     }
 }
 
-/// Returns the part of `fault` that can happen to a program, whose builder the world cannot change.
+/// Adapts `fault` to a host whose program builds its own node. Removes the effects that need a
+/// change to the node's builder, and returns `None` if the whole fault needs one.
 fn without_builder(fault: &Fault) -> Option<Fault> {
     match *fault {
         Fault::Twin { .. } | Fault::Foreign(_) => None,
@@ -478,7 +482,8 @@ mod tests {
     use crate::check::secs;
     use crate::fault::{FAMILIES, ODD_FAMILIES};
 
-    /// This is a unit test because only those shorten `BLOCKS_MAX`.
+    /// This test is inside the crate, because `cfg(test)` cuts the wait for a blocking job
+    /// (`BLOCKS_MAX`) from a minute to a second.
     #[test]
     #[ignore = "slow"]
     fn a_blocking_job_that_waits_for_the_world_fails_after_one_run() {

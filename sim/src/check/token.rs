@@ -143,8 +143,9 @@ pub(super) struct Token {
     pub(super) kept: Option<Vec<KeptFault>>,
     /// The sources of randomness that are switched off.
     pub(super) calm: Vec<Chance>,
-    /// Whether the test's own losses have their exact odds. In the shrunk tokens of releases up to
-    /// 0.1.4, they delay streams as those of a swarm do.
+    /// Whether packet loss that the test schedules hits TCP segments with exactly the given odds.
+    /// It is false for shrunk tokens of releases up to 0.1.4, where such loss causes the longer
+    /// stream delays of a swarm (random fault plan).
     pub(super) is_v2: bool,
 }
 

@@ -65,7 +65,7 @@ pub(super) struct Orders {
     pub(super) calm: bool,
     /// The tasks that wait for a check of convergence.
     pub(super) look_waiters: Vec<Waker>,
-    /// The result of the last such check, or `None` if one is wanted.
+    /// The result of the last check of convergence, or `None` if a new check is wanted.
     pub(super) look: Option<Look>,
     pub(super) wants_tokio: bool,
     preempts_tasks: bool,
@@ -150,7 +150,7 @@ impl World {
     #[cfg(feature = "tokio")]
     pub async fn use_tokio(&self) {
         assert!(!self.has_cluster(), "`World::use_tokio` comes before `World::cluster`");
-        // The simulator polls the story again at once, inside its new runtime.
+        // The simulator polls the test again at once, inside the test's new tokio runtime.
         poll_fn(|cx| {
             if self.orders(|orders| std::mem::replace(&mut orders.wants_tokio, true)) {
                 return Poll::Ready(());

@@ -19,8 +19,8 @@ use crate::network::{AddressBook, FIRST_PORT};
 /// The interval between two checks for convergence, in nanoseconds.
 const LOOK_EVERY: u64 = 100_000_000;
 
-/// The probe intervals for which a node that hears nobody stays in quarantine: 960 of silence,
-/// which it checks every 30 (`docs/protocol.md` §4.16.3).
+/// The most probe intervals for which a node that receives nothing stays in quarantine. It waits
+/// for 960 intervals of silence, and checks for that every 30 (`docs/protocol.md` §4.16.3).
 const SILENT_QUARANTINE_MAX: u32 = 990;
 
 /// A simulated cluster of bare state machines or of whole nodes, as the convergence checks need it.

@@ -141,9 +141,9 @@ impl Deaths {
         self.judge_links();
     }
 
-    /// Marks both ends of a cut in `links` as affected by a fault, so that their deaths are
-    /// accepted, if fewer than four nodes run or the cut has no relay. Runs when a fault begins or a
-    /// node's state changes.
+    /// Finds the cuts in `links` that can cause a false death: those without a relay, or all of
+    /// them if fewer than four nodes run. Marks their ends as affected by a fault, so that their
+    /// deaths are accepted. Runs when a fault begins or a node's state changes.
     fn judge_links(&mut self) {
         if self.links.is_empty() {
             return;
@@ -158,9 +158,9 @@ impl Deaths {
         }
     }
 
-    /// Returns whether a third node runs that is neither silenced nor cut off from one of `ends`
-    /// `during` this time. Without one, neither an indirect probe nor a refutation need arrive
-    /// (`docs/protocol.md` §4.3.4, §4.5).
+    /// Returns whether a third node can relay between `ends` in the time range `during`: it runs,
+    /// is not silenced, and is cut off from neither end. Without a relay, indirect probes and
+    /// refutations may be lost (`docs/protocol.md` §4.3.4, §4.5).
     fn has_relay(&self, ends: [u32; 2], during: &Range<u64>) -> bool {
         let overlaps = |other: &Range<u64>| other.start < during.end && during.start < other.end;
         let is_cut = |one, other| {
@@ -182,7 +182,7 @@ impl Deaths {
         during: &Range<u64>,
     ) {
         for node in nodes {
-            // A story's fault between nodes may name a host that does not exist.
+            // A test's fault between nodes may name a host that does not exist.
             let Some(silenced) = self.silenced.get_mut(node as usize) else { continue };
             silenced.push(during.clone());
             self.has_lost_address[node as usize] |= matches!(family, "take_over" | "host_moves");

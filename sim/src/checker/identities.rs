@@ -40,7 +40,7 @@ impl Identities {
         self.duplicates.contains(&id)
     }
 
-    /// Returns whether the world has chosen all ids: each is then its host plus one.
+    /// Returns whether no program has chosen an id. Each node's id is then its host's index plus 1.
     pub(super) fn is_empty(&self) -> bool {
         self.indices.is_empty()
     }
@@ -53,7 +53,7 @@ impl Identities {
         self.newest.get(&host).copied()
     }
 
-    /// Returns whether `host`, on which `member` has run, has had a node with another id since.
+    /// Returns whether a node with another id has started on `host` since `member` ran there.
     pub(crate) fn is_replaced(&self, host: u32, member: &Member) -> bool {
         self.newest(host).is_some_and(|id| id != member.id)
     }

@@ -28,8 +28,8 @@ fn with_dc(mut member: Member) -> Member {
     member
 }
 
-/// Three nodes of which node 1 has begun epoch 5, incarnations 0 to 3, and epoch 6; node 0 looks at
-/// it.
+/// Returns the oracle for three nodes. Node 1 has reached incarnation 3 in epoch 5, and has then
+/// begun epoch 6. The tests use node 0 as the observer.
 fn views() -> Views {
     let mut views = Views::new(3, false);
     for (refutations, (epoch, incarnation)) in (0..).zip([(5, 0), (5, 3), (6, 0)]) {
@@ -175,7 +175,8 @@ fn deaths_without_a_long_enough_suspicion_are_caught() {
     }
 }
 
-/// A member's own word that it is in quarantine needs no suspicion, unless quarantine is off.
+/// A member that announces its own quarantine may be declared dead without a suspicion, but only if
+/// quarantine is enabled.
 #[test]
 fn quarantine_is_caught_where_it_is_off() {
     let mut dead = member(1, 5, 0, State::Dead);
@@ -335,8 +336,8 @@ fn deaths_of_the_living_are_caught_unless_a_fault_excuses_them() {
     assert_eq!(deaths.detections().next().and_then(|detection| detection.first), Some(5));
 }
 
-/// One blocked link excuses nobody while two others can be asked, and its ends once they cannot,
-/// also if they go afterwards.
+/// One cut link does not justify a false death while two other nodes can relay probes. It does once
+/// one of those nodes is gone, whether that happens before or after the cut.
 #[test]
 fn accuracy_excuses_a_blocked_link_where_there_is_nobody_to_ask() {
     let edge = Fault::Cut { from: vec![0], to: vec![1], one_way: true };
@@ -374,7 +375,8 @@ fn accuracy_excuses_blocked_links_only_when_no_healthy_relay_is_left() {
     }
 }
 
-/// No fault excuses that a running member dies by refusal, but for one that gives its address away.
+/// A running member must not be declared dead for refusing connections. `Deaths::refused` lists the
+/// exceptions.
 #[test]
 fn whoever_runs_does_not_die_by_refusal() {
     let refused = |truth, epoch, faults: &[Fault]| {

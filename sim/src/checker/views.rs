@@ -155,7 +155,7 @@ impl Views {
         self.details.resize(subjects, Vec::new());
     }
 
-    /// Returns the subject that stands for the newest id of `node`.
+    /// Returns the index under which the oracle tracks the newest node id on the host `node`.
     pub(super) fn subject_on(&self, node: u32) -> u32 {
         self.identities.newest(node).and_then(|id| self.index(id)).unwrap_or(node)
     }

@@ -281,7 +281,8 @@ impl Fault {
             }
             Self::Cut { .. } | Self::Flap { .. } => true,
             Self::Crash { .. } | Self::RestartBehind { .. } => true,
-            // This excuses only the replaced process. The node whose id is copied stays a member.
+            // These faults justify only the death of the replaced process. The node whose id is
+            // copied must stay a member.
             Self::Twin { .. } | Self::Foreign(_) => true,
             Self::FullPause(_) | Self::IoBlock(_) | Self::SlowReader { .. } => true,
             Self::Clock { drift_ppm, .. } => drift_ppm.abs() > 1_000,

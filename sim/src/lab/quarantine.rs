@@ -224,8 +224,9 @@ mod tests {
 
     const SPAN: Duration = Duration::from_secs(90);
 
-    /// §4.16: exactly the members with bad links go out, soon, and stay out while the links are
-    /// bad. One that is cut off both ways is let back in once, because it may have been an outage.
+    /// §4.16: only the members with bad links go into quarantine, and they stay there while the
+    /// links are bad. A member that is cut off in both directions returns once, because the cause
+    /// may have been an outage.
     #[test]
     #[ignore = "slow"]
     fn s4_16_members_with_bad_links_go_out_and_stay_out() {
@@ -238,7 +239,7 @@ mod tests {
         }
     }
 
-    /// §4.16.1, §4.16.2: nobody goes who is no worse than the others.
+    /// §4.16.1, §4.16.2: a member is not quarantined if its links are no worse than the others'.
     #[test]
     #[ignore = "slow"]
     fn s4_16_1_trouble_that_all_have_puts_nobody_out() {

@@ -35,7 +35,8 @@ pub const LATENCY_JITTER: Duration = Duration::from_micros(250);
 /// The delay before a lost stream segment is retransmitted (TCP's usual minimum). It doubles with
 /// each further loss.
 pub(crate) const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
-/// The bytes per second for which TCP's window grows on a link without a limit: 1 Gbit/s.
+/// The bandwidth that is assumed when sizing the TCP window of an unlimited link, in bytes per
+/// second (1 Gbit/s).
 const BANDWIDTH_USUAL: u32 = 125_000_000;
 /// The most entries in a per-link table. In a larger network, links share entries, which changes
 /// only the random choices that they get.
@@ -472,7 +473,8 @@ impl Network {
     /// Returns the bytes that the link from `from` to `to` carries in one round trip.
     pub(crate) fn bandwidth_delay_product(&self, from: u32, to: u32) -> usize {
         let (there, back) = (self.quality(from, to), self.quality(to, from));
-        // Without the usual jitter, the product of a local link fits into the initial window.
+        // Subtract the jitter that every link has, so that the result for a local link fits into
+        // the initial TCP window.
         let latency = |way: Quality| (way.delay + way.jitter - LATENCY_JITTER).as_nanos();
         let bandwidth = u128::from(there.bandwidth.unwrap_or(BANDWIDTH_USUAL));
         let len = bandwidth * (latency(there) + latency(back)) / 1_000_000_000;

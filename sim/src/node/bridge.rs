@@ -63,15 +63,16 @@ impl Owner {
 /// The reason for entering a runtime, which decides whether a tokio task runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Entry {
-    /// A poll of the story, or a callback such as `boot`.
+    /// A poll of the test's own future, or a callback such as `boot`.
     Call,
-    /// A poll of this task of the engine, which may be the pump.
+    /// A poll of this task of the engine. It may be the pump, which runs a process's tokio tasks.
     Task(TaskId),
-    /// A poll of the story's pump. It is no task of the engine, because the story has no host.
+    /// A poll that runs one of the test's own tokio tasks. It has no `TaskId`, because each task of
+    /// the engine belongs to a host, and the test has none.
     StoryPump,
 }
 
-/// A failure of tokio code, which ends the run. A `host` of `None` means the story.
+/// A failure of tokio code, which ends the run. A `host` of `None` means the test itself.
 pub(crate) enum TokioFailure {
     Panic {
         host: Option<u32>,
@@ -86,7 +87,7 @@ pub(crate) enum TokioFailure {
 /// The tokio runtimes of one world.
 pub(super) struct Bridge {
     world: Arc<Inner>,
-    /// The runtimes of living processes by host, and that of the story under `None`.
+    /// The runtimes of living processes by host, and that of the test itself under `None`.
     runtimes: BTreeMap<Option<u32>, Attached>,
     pub(super) failure: Option<TokioFailure>,
 }
@@ -99,8 +100,8 @@ impl Bridge {
         Self { world: world.clone(), runtimes: [(None, story)].into(), failure: None }
     }
 
-    /// Runs `work` in the runtime of the story or of the living process on `host`, and then the
-    /// blocking jobs that it has queued.
+    /// Runs `work` in the runtime of the living process on `host`, or of the test for `None`. Then
+    /// runs the blocking jobs that `work` has queued.
     pub(super) fn enter<T>(
         &mut self,
         host: Option<u32>,
@@ -145,8 +146,7 @@ impl Bridge {
         self.runtimes.iter().flat_map(|(host, runtime)| runtime.event_loop.waiting_tasks(*host))
     }
 
-    /// Removes the runtime of `host`. Dropping it drops its tasks, in an order that does not
-    /// repeat.
+    /// Removes the runtime of `host`. Dropping it drops its tasks in a nondeterministic order.
     pub(super) fn remove(&mut self, host: Option<u32>) -> Option<EventLoop> {
         self.runtimes.remove(&host).map(|runtime| runtime.event_loop)
     }

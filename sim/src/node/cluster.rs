@@ -111,7 +111,7 @@ struct Operated {
     port_offset: u16,
     /// The number of the fault that ended the process. The process restarts when that fault ends.
     crashed_by: Option<usize>,
-    /// The same for a process without a node. The host then comes back without one.
+    /// Like `crashed_by`, for a process that had no node. The host then restarts without a node.
     crashed_without_node_by: Option<usize>,
     persisted: Timestamp,
     keeps_clock: bool,

@@ -18,7 +18,7 @@ const ROOM_MAX: u32 = 64;
 const GOOD_SYNCS_MAX: u32 = 3;
 /// The most writes and syncs that succeed between arming a power cut and the cut itself.
 const FUSE_MAX: u32 = 15;
-/// The longest time of a slow sync. It outlasts any story, and sums of it do not overflow.
+/// The longest time of a slow sync. It outlasts any test, and sums of it do not overflow.
 const SYNC_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// The kind of a disk operation.

@@ -247,8 +247,8 @@ impl Engine {
         turn
     }
 
-    /// Runs one tokio task of the story, if one is ready. Returns whether the story has work at
-    /// this instant, so that time must not jump to the next event.
+    /// Runs one of the test's own tokio tasks, if one is ready. Returns whether the test has work
+    /// at this instant, in which case time must not jump to the next event.
     fn pump_story(&self) -> bool {
         let is_due = self.inner.wakeups.take_story_pump();
         if is_due {
@@ -302,8 +302,9 @@ impl Engine {
         }
     }
 
-    /// Drops the tokio runtime of `host`, if it has one. Its tasks end in an order that does not
-    /// repeat. So their sockets must be closed already, and the tasks that they wake are sorted.
+    /// Drops the tokio runtime of `host`, if it has one. tokio drops its tasks in a
+    /// nondeterministic order, which must not affect the run. The caller must therefore close their
+    /// sockets first, and this function sorts the wake-ups that the drops cause.
     pub(super) fn end_tokio(&self, host: Option<u32>) {
         if let Some(runtime) = self.bridge.get().and_then(|bridge| lock(bridge).remove(host)) {
             self.discard_dead(host, runtime);

@@ -43,7 +43,8 @@ impl Virtual {
         is_there(&self.world.state(), self.host, self.process)
     }
 
-    /// Records that the process has tasks or sockets beside those of its node, which are no leaks.
+    /// Records that the process has tasks or sockets beside those of its node, so that they are not
+    /// reported as leaks.
     pub(crate) fn share(&self) {
         self.world.state().host_state(self.host).is_shared = true;
     }
@@ -139,8 +140,9 @@ impl Runtime for Virtual {
         let state = self.world.state();
         let is_alive = is_there(&state, self.host, self.process);
         if state.uses_tokio {
-            // A `tokio::spawn` in a handler or a `Drop` must not reach the runtime of another
-            // owner.
+            // Allow inline work only in this process's own tokio runtime. Otherwise a
+            // `tokio::spawn` in a handler or a `Drop` would spawn on the runtime of another process
+            // or of the test.
             return match Owner::current() {
                 // The panic of an inline handler would count as a panic of the calling task.
                 Some(_) if is_in_tokio_task() => false,

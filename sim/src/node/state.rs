@@ -37,8 +37,8 @@ const POLLS_AT_ONCE_MAX: u32 = 100_000;
 const NEVER: u64 = 1 << 62;
 /// The chance that a task runs ahead of one that was woken earlier, in millionths.
 const SCHEDULE_ODDS: u32 = 150_000;
-/// The chance that a poll is preempted, if the story has asked for that, and the latest operation
-/// at which it then yields.
+/// The chance that a poll is preempted, if the test has enabled preemption. The task then yields at
+/// one of its first `most` tokio operations.
 const PREEMPTION_ODDS: Odds = Odds { per_million: 300_000, most: 6 };
 
 /// An event in the simulator's queue, handled when its time comes.
@@ -317,8 +317,8 @@ impl State {
         }
     }
 
-    /// Draws the operation at which the next poll of a task of `host`, or of the story, yields. It
-    /// is 0 for none. These draws are a sequence of their own, beside those of `pick`.
+    /// Draws the number of the tokio operation at which the next polled task of `host` yields, or 0
+    /// for no preemption. `None` means the test itself. These draws do not affect those of `pick`.
     pub(super) fn draw_preemption(&mut self, host: Option<u32>) -> u32 {
         let who = host.unwrap_or(u32::MAX);
         if self.preempts_tasks { self.choose(Site::Schedule, who, 1, PREEMPTION_ODDS) } else { 0 }

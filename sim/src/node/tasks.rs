@@ -70,8 +70,8 @@ impl Wakeups {
         self.outside.get().map(String::as_str)
     }
 
-    /// Lets other threads call wakers during `wait`. The run still repeats if one thread works at a
-    /// time.
+    /// Lets other threads call wakers during `wait`. The run stays deterministic if only one thread
+    /// works at a time.
     pub(super) fn allow_other_threads<T>(&self, wait: impl FnOnce() -> T) -> T {
         self.allows_other_threads.store(true, Ordering::SeqCst);
         let done = wait();
@@ -162,7 +162,7 @@ impl Wake for StoryPumpWaker {
 pub(crate) enum Origin {
     Driver(&'static Location<'static>),
     User(&'static Location<'static>),
-    /// The [bridge](super::bridge), whose pump stands for the tokio tasks of a process.
+    /// The [bridge](super::bridge), which spawns one task per process to run its tokio tasks.
     Pump,
 }
 
@@ -372,7 +372,7 @@ impl Tasks {
         of_users.map(|task_waker| Unended(Arc::downgrade(task_waker), task_waker.name())).collect()
     }
 
-    /// Returns the same tasks as [`Tasks::of_users`], for the report of a stuck story.
+    /// Returns the same tasks as [`Tasks::of_users`], for the report of a stuck test.
     pub(super) fn waiting(&self) -> Vec<WaitingTask> {
         let waiting = |slot: &Slot| {
             let task = slot.task.as_ref()?;

@@ -51,7 +51,7 @@ struct InFlight {
     packet: Packet,
     /// The time at which the link has the bandwidth to transmit the packet.
     leaves_at: u64,
-    /// The time from then until it arrives, including its retransmissions so far.
+    /// The time from `leaves_at` until the packet arrives, including its retransmissions so far.
     takes: u64,
     losses: u32,
 }
@@ -115,8 +115,8 @@ impl Pipe {
         self.window_growth = growth.min(window_max - WINDOW);
     }
 
-    /// Discards the stream from its first byte that is still in the send buffer: one whose packet
-    /// has not left, or one beyond the half of the window that stands for the receive buffer.
+    /// Discards the stream from its first byte that is still in the send buffer. A byte is there if
+    /// its packet has not left, or if it does not fit into the receive buffer (half of the window).
     fn discard_unsent(&mut self, has_left: impl Fn(&InFlight) -> bool) {
         let receive_buffer = (WINDOW + self.window_growth) / 2;
         let mut room = receive_buffer.checked_sub(self.unread.len());

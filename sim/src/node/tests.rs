@@ -136,7 +136,8 @@ fn what_a_blocked_host_sends_waits_and_so_does_what_it_is_sent() {
     });
 }
 
-/// Its host says so, or is silent until it is back; then it knows nothing of the connection.
+/// After a kill, the host closes the connection at once. After a power cut, the host is silent
+/// until it restarts, and then resets the connection.
 #[test]
 fn a_process_that_dies_leaves_nothing_behind() {
     for sends_reset in [true, false] {
@@ -287,7 +288,7 @@ fn a_slow_reader_reads_all_in_the_end() {
     });
 }
 
-/// One run is one order of things; another seed, another order.
+/// The same seed runs tasks in the same order, and another seed in a different order.
 #[test]
 fn a_seed_is_an_order() {
     let of = |seed| {

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::Location;
 use std::time::Duration;
 
-/// The most places that a report lists.
+/// The most spawn locations that a report lists.
 const PLACES_MAX: usize = 20;
 
 /// An unfinished task.
 #[derive(Clone, Copy)]
 pub(super) struct WaitingTask {
-    /// The task's host, or `None` for a task of the story.
+    /// The task's host, or `None` for a task of the test itself.
     pub(super) host: Option<u32>,
     pub(super) spawned_at: &'static Location<'static>,
     /// The true time of the task's last poll, in nanoseconds.

@@ -18,7 +18,8 @@ impl World {
                 let answer = WorldEvent::Seeds(node, host.generation);
                 return self.queue.push(self.now + nanos(after), answer);
             }
-            // Treat the seeds as one name, which resolves as the first seed's name would.
+            // These faults replace the whole list of seed addresses with the answer for a single
+            // name, so resolve only the first name.
             Some(Answers::Changing | Answers::Foreign) => 1,
             _ => names.len(),
         };

@@ -28,9 +28,9 @@ use crate::checker::{Check, Violation};
 use crate::fault::{Fault, Plan, Timed};
 use crate::protocol::World;
 
-/// The size of the largest cluster for which the times are promised.
+/// The size of the largest cluster for which the detection times are promised.
 const NODES_MAX: usize = 17;
-/// The size from which only its own members watch the connections of a data centre.
+/// The least size of a data centre whose connections are watched only by its own members.
 const CENTER_MIN: usize = 3;
 /// The longest time between two deaths that do not happen together.
 const GAP_MAX: Duration = Duration::from_secs(1);
@@ -57,8 +57,9 @@ struct Loss {
     gap: u64,
 }
 
-/// Returns whether the times are promised for `config`, after `plan`. They rely on roll calls, on a
-/// suspicion that one witness makes short, and on a cluster that is calm.
+/// Returns whether the detection times in the module's table apply to `config` after `plan`. They
+/// require roll calls, suspicions that need at most one confirmation to reach their shortest
+/// timeout, and no fault that still disturbs healthy nodes.
 pub(super) fn is_promised(config: &Config, plan: &Plan) -> bool {
     let calls_roll = config.nacks && config.indirect_probes > 0 && !config.probes_as_published;
     calls_roll && config.confirmations <= 1 && plan.faults.iter().all(leaves_calm)
@@ -107,7 +108,7 @@ pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
 
 /// Runs until the nodes' timeouts no longer reflect past faults.
 fn settle(world: &mut World, config: &Config) -> Check {
-    // A node skips as many turns as its awareness score, which falls by one with each probe.
+    // A node skips as many probe intervals as its awareness score, which falls by one per probe.
     let skipped: u32 = (1..=u32::from(world.awareness_max())).sum();
     world.run_until(world.now() + nanos(config.probe_interval * (SETTLES_IN_PROBES + skipped)))
 }
@@ -142,7 +143,8 @@ fn time_allowed(world: &World, config: &Config, losses: &[Loss]) -> u64 {
     nanos(config.pause_forgiven + intervals * config.probe_interval)
 }
 
-/// Returns whether `losses` are all members of a data centre that watches only itself.
+/// Returns whether `losses` include a whole data centre of at least `CENTER_MIN` nodes. No survivor
+/// watches the connections of such a data centre.
 fn loses_center(world: &World, losses: &[Loss]) -> bool {
     let mut centers: BTreeMap<String, Vec<u32>> = BTreeMap::new();
     for (node, view) in world.well_views() {

@@ -230,7 +230,8 @@ fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut Ru
     outcome.applied = world.network.applied_by_family();
     outcome.tape = world.choices.take_tape();
     outcome.conclude(std::mem::take(&mut world.trace), &mut world, ended);
-    // The deaths that the oracle adds are no part of the scenario, unless they fail it.
+    // `detection::check` stops further nodes after the scenario has ended. Leave that phase out of
+    // the results, unless the run has failed.
     if outcome.failure.is_none() {
         outcome.virtual_nanos = healed_at;
         outcome.tally = healed_tally;

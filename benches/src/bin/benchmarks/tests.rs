@@ -92,7 +92,7 @@ fn a_plot_has_every_group_and_contender_and_says_that_it_is_logarithmic() {
     for text in ["Pings", "ns; lower is better, logarithmic", "chinwag", "other", "4,000"] {
         assert!(svg.contains(text), "{text}: {svg}");
     }
-    // Ground, two swatches, four bars.
+    // The rectangles are the background, two swatches of the legend, and four bars.
     assert_eq!(svg.matches("<rect").count(), 7, "{svg}");
 }
 

@@ -52,8 +52,8 @@ macro_rules! __override_libc {
     )+};
 }
 
-/// Returns libc's own function `$name`, which must have the type `$type`. The cache is no
-/// `OnceLock`, because waiting for one calls `syscall`.
+/// Returns libc's own function `$name`, which must have the type `$type`. The address is not cached
+/// in a `OnceLock`, because waiting for one calls the overridden `syscall`.
 macro_rules! original {
     ($name:literal as $type:ty) => {{
         static ADDRESS: AtomicPtr<c_void> = AtomicPtr::new(std::ptr::null_mut());
@@ -65,7 +65,8 @@ macro_rules! original {
     }};
 }
 
-/// Returns whether the program has the macro.
+/// Returns whether the binary invokes `simulate_system!`. It finds out by reading the clock: the
+/// override of `clock_gettime` sets `ARE_LINKED`.
 #[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "the reading is not used")]
 pub(crate) fn are_linked() -> bool {
     unsimulated(std::time::Instant::now);
@@ -241,7 +242,7 @@ unsafe fn fill(bytes: *mut u8, len: usize) -> Option<isize> {
     })
 }
 
-/// In a run, returns how long a wait for `time` lasts. That must be null or valid for reads.
+/// In a run, returns how long a wait for `time` lasts. `time` must be null or valid for reads.
 unsafe fn span_of(time: *const timespec, clock: c_int, is_deadline: bool) -> Option<Duration> {
     let now = read(clock)?;
     // SAFETY: The caller vouches for the pointer.

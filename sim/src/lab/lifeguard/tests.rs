@@ -6,8 +6,9 @@ fn row<'a>(rows: &'a [(&'static str, Row)], wanted: &str) -> &'a Row {
     &rows.iter().find(|(name, _)| *name == wanted).expect("a configuration").1
 }
 
-/// The margins are far inside what two seeds each of neighbouring combinations give: Buddy 87 to 92
-/// % of SWIM, LHA-Probe 9 to 12 %, LHA-Suspicion 1 to 3 %, Lifeguard 0.
+/// The asserted ratios leave a wide margin. With similar parameters and two seeds each, the false
+/// positives relative to SWIM are 87 to 92% for Buddy, 9 to 12% for LHA-Probe, 1 to 3% for
+/// LHA-Suspicion, and 0 for Lifeguard.
 #[test]
 #[ignore = "slow"]
 fn false_positives_fall_in_the_published_order() {
@@ -35,7 +36,8 @@ fn false_positives_fall_in_the_published_order() {
     assert!(ours.false_positives * 100 < swim, "{} of {swim}", ours.false_positives);
     for (name, row) in &rows {
         assert_eq!((row.runs, row.missed, row.first.len(), row.last.len()), (1, 0, 8, 8), "{name}");
-        // The shortest suspicion of 128 members, alpha 4 or 5, and a few probes before it.
+        // Detection takes a few probes plus the shortest suspicion, which lasts 4 or 5 times
+        // log10(128) probe intervals.
         let median = at(&row.first, 50).expect("slow members are found");
         assert!((8.0..16.0).contains(&median), "{name}: {median}");
         assert!(row.first <= row.last, "{name}");

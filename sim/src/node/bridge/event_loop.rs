@@ -18,7 +18,8 @@ use crate::base::pool::{isolated, lock};
 use crate::base::system;
 use crate::node::waiting::WaitingTask;
 
-/// A seeded tokio runtime whose clock, tasks and blocking jobs advance only when it is told so.
+/// A seeded tokio runtime whose clock, tasks and blocking jobs advance only when the engine drives
+/// them.
 pub(crate) struct EventLoop {
     /// The runtime, which is `None` only during `drop`.
     runtime: Option<event_loop::EventLoop>,
@@ -64,15 +65,17 @@ impl EventLoop {
                 limit_budget(&task_yields_at);
             })
             .on_work_available(move || lock(&woken).iter().for_each(Waker::wake_by_ref))
-            // A task that ends after a panic has most likely ended by it. `unhandled_panic` would
-            // be exact, but loses the message, and drops all tasks while their sockets are open.
+            // Attribute the latest panic to the task that ends next. tokio's `unhandled_panic`
+            // option would be exact, but it loses the message, and drops all tasks while their
+            // sockets are open.
             .on_task_terminate(move |task| {
                 lock(&activity_at_end).record_end(task);
                 if let Some(panic) = panics::take_last() {
                     lock(&first_panic).get_or_insert(panic);
                 }
             });
-        // tokio's clock starts at std's reading, and `tick` then adds all of the host's time.
+        // tokio's clock starts at the reading of `std::time::Instant`. Make that reading zero,
+        // because the first `tick` adds all the time that has passed on the host.
         let runtime = system::at_zero(|| builder.build_event_loop())
             .expect("a runtime without I/O needs nothing from the system");
         let metrics = runtime.handle().metrics();
@@ -134,7 +137,7 @@ impl EventLoop {
     pub(crate) fn tick<T>(&mut self, now: Instant, tasks: usize, work: impl FnOnce() -> T) -> T {
         let passed = now.since(std::mem::replace(&mut self.now, now));
         if tasks > 0 {
-            // An earlier panic that was caught is not that of the task.
+            // Forget any earlier caught panic, so that it is not attributed to the next task.
             panics::take_last();
         }
         let (_, done) = self.runtime().tick_with(tasks, || {
@@ -182,7 +185,8 @@ impl EventLoop {
 
 impl Drop for EventLoop {
     fn drop(&mut self) {
-        // The gate's end wakes the runtime from another thread, which the engine must not see.
+        // Remove the waker first. Dropping `gate` ends a job on the blocking thread, and the engine
+        // would report the resulting wake-up as one from outside the simulation.
         lock(&self.waker).take();
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
@@ -213,10 +217,11 @@ impl Activity {
     }
 }
 
-/// Makes a runtime that has shut down the current one, until the result is dropped. Code outside of
-/// living processes finds that runtime, so a `tokio::spawn` in a `Drop` neither panics nor runs.
+/// Enters a tokio runtime that has already shut down, until the result is dropped. Code outside of
+/// living processes runs in it, so that a `tokio::spawn` in a `Drop` neither panics nor runs.
 pub(crate) fn enter_ended_runtime() -> impl Sized {
-    // It is built on another thread, where its maps do not change the order of the run's maps.
+    // Build the runtime on another thread. Each `HashMap` created on this thread would change the
+    // iteration order of the run's later maps.
     static ENDED: LazyLock<Handle> = LazyLock::new(|| {
         isolated(|| {
             let runtime =
@@ -234,7 +239,8 @@ pub(crate) fn is_in_tokio_task() -> bool {
     tokio::task::try_id().is_some()
 }
 
-/// Leaves the current task a cooperative budget only for the operations before `operation`.
+/// Reduces the current task's cooperative budget, so that the task yields at its tokio operation
+/// number `operation`. Does nothing for 0.
 fn limit_budget(operation: &AtomicU32) {
     let Some(left) = operation.swap(0, Relaxed).checked_sub(1) else { return };
     let mut units = Vec::new();
@@ -243,7 +249,8 @@ fn limit_budget(operation: &AtomicU32) {
             units.push(unit);
         }
     }
-    // The budget cannot be read or set. But a unit that is dropped without progress returns to it.
+    // tokio has no way to set the budget, so the loop above has taken all its units. Give `left` of
+    // them back, by dropping them without `made_progress`.
     for (unit, returned) in units.into_iter().rev().zip(0..) {
         if returned >= left {
             unit.made_progress();

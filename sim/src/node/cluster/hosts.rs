@@ -16,8 +16,8 @@ impl Cluster {
         self.add_fault(timed);
     }
 
-    /// Calls [`Cluster::schedule`] for a fault that a test names itself. Its losses are as likely
-    /// as it says, without the long delays of a swarm.
+    /// Calls [`Cluster::schedule`] for a fault that a test names itself. TCP segments are lost with
+    /// exactly the fault's odds, without the longer delays that randomly drawn faults cause.
     pub(crate) fn schedule_with_exact_loss(&mut self, scheduled: Scheduled) {
         self.engine.with(|state| state.network.exact_losses.insert(self.plan.faults.len()));
         self.schedule(scheduled);
@@ -56,13 +56,14 @@ impl Cluster {
         }
         for node in (0..self.hosts()).rev().take(self.spare_hosts).filter_map(staying) {
             for seed in (0..self.hosts()).filter_map(staying).take(SEEDS as usize) {
-                // It fails only if the node has ended.
+                // `add_seed` fails only if the node has ended.
                 _ = node.add_seed(seed.advertised_addr().to_string());
             }
         }
     }
 
-    /// Warns if `host`, which has lost power, keeps files where that has no effect.
+    /// Warns if `host`, which has lost power, has used `tokio::fs`. A simulated power cut does not
+    /// affect real files.
     pub(super) fn warn_of_real_disk(&self, host: u32) {
         let mut state = self.engine.inner().state();
         if state.host_state(host).has_used_real_disk {

@@ -25,7 +25,7 @@ impl Cluster {
     }
 
     pub(super) fn start_program(&self, host: u32, program: Program) {
-        // The program's own tasks and sockets are no leaks of its node.
+        // Do not report the program's own tasks and sockets as leaks of its node.
         self.engine.with(|state| state.host_state(host).is_shared = true);
         self.spawn(host, async move { Post::ProgramFailed(program(host).await) });
     }
@@ -49,7 +49,7 @@ impl Cluster {
         ensure(is_ending, "start", || format!("the program on host {host} fails: {error}"))
     }
 
-    /// Puts the members that the last poll on `host` has started under the oracles.
+    /// Registers with the oracles the nodes that the program on `host` started in its last poll.
     pub(super) fn take_started_members(&mut self, host: u32) -> Check {
         let members = std::mem::take(&mut self.engine.inner().state().started_members);
         for member in members {

@@ -80,7 +80,7 @@ impl Cluster {
     fn shut_down_without_node(&mut self, host: u32) -> Check {
         self.end_program(host);
         let Some(node) = self.sites[host as usize].left_node.take() else { return Ok(()) };
-        // Tasks that are still ending are no leaks.
+        // Check for leaks only if the shutdown is complete. Until then, tasks may still be ending.
         if pin!(node.shutdown()).poll(&mut Context::from_waker(Waker::noop())).is_ready() {
             self.nothing_is_left(host)?;
         }

@@ -8,7 +8,7 @@ fn create(files: &mut Files, path: &str, bytes: &[u8]) -> FileId {
     id
 }
 
-/// What `path` may hold after `work` and a power cut, over many seeds.
+/// Returns the contents that `path` can have after `work` and a power cut, over many seeds.
 fn outcomes(path: &str, work: impl Fn(&mut Files)) -> BTreeSet<Option<Vec<u8>>> {
     let outcome = |seed| {
         let (mut files, mut choices, mut nth) = (Files::default(), Seeded::new(seed), 0);

@@ -36,7 +36,7 @@ fn sound_calls_pass() {
         let mut pieces = Pieces::new(ledger, 5, 2);
         (0..2).for_each(|number| pieces.takes(5, number, true));
         pieces.are_all();
-        // One that ended early, and was not reported to be whole.
+        // A stream may end early, as long as `are_all` does not report it as complete.
         Pieces::new(ledger, 6, 2).takes(6, 0, true);
     });
     assert_eq!(found, None);
@@ -118,7 +118,8 @@ fn chunks_that_are_not_those_that_were_sent_are_caught() {
 
 const SECOND: u64 = 1_000_000_000;
 
-/// What the books catch when they are looked at every second for half a minute.
+/// Calls `story` and checks the ledger once per second for 30 s. Returns the name of the first
+/// violated oracle. Host 9 counts as unhealthy.
 fn watched(clear_since: Option<u64>, mut story: impl FnMut(&Ledger, u64)) -> Option<&'static str> {
     let ledger = Ledger::default();
     let mut seconds = 0..30;
@@ -146,7 +147,7 @@ fn a_call_that_does_not_move_is_caught_unless_something_disturbs_it() {
         )
     };
     assert_eq!(stands(0), (Some("progress"), None, None));
-    // Its caller stands still itself.
+    // Host 9 is unhealthy, so its calls need not make progress.
     assert_eq!(stands(9), (None, None, None));
 }
 
@@ -200,7 +201,8 @@ fn a_call_reaches_a_run_that_its_caller_has_held_since_it_was_begun() {
     assert_eq!(reaches(&[Some(4), Some(5)], &[Some(6)], 6), None);
     assert_eq!(reaches(&[Some(4), Some(5)], &[Some(6)], 4), Some("who_is_reached"));
     assert_eq!(reaches(&[Some(5)], &[], 6), Some("who_is_reached"));
-    // A process that has moved from one epoch to another is reached by whoever holds either.
+    // If a process raises its epoch without a restart, a caller that knows the old epoch may still
+    // reach it.
     let moves = |starts_anew: bool| {
         caught(|ledger| {
             ledger.holds(1, 1, Some(5));
@@ -214,7 +216,7 @@ fn a_call_reaches_a_run_that_its_caller_has_held_since_it_was_begun() {
         })
     };
     assert_eq!((moves(false), moves(true)), (None, Some("who_is_reached")));
-    // While no run is held, any may be reached.
+    // While the caller's view has no entry for the node, the call may reach any epoch.
     assert_eq!(reaches(&[], &[], 6), None);
     assert_eq!(reaches(&[Some(5)], &[None], 6), None);
     assert_eq!(reaches(&[None, Some(5)], &[], 6), Some("who_is_reached"));

@@ -3,8 +3,8 @@ use crate::checker::mutant::{Defect, Mutant};
 use crate::fault::Fault;
 use crate::search::run::run;
 
-/// A machine that takes nothing any more from one that it has ever declared dead, in clusters of
-/// five under the swarm.
+/// Returns a failing scenario of five nodes with many random faults, and its outcome. The nodes
+/// have the defect `NeverForgives`: they ignore every member that they have once declared dead.
 fn planted() -> (Scenario, RunOutcome) {
     let mutant = Some(Mutant { defect: Defect::NeverForgives, node: None, since: 0 });
     let of = |seed| Scenario { seed, mutant, ..Scenario::default() };

@@ -64,7 +64,8 @@ impl Browser {
         self.session = attached["sessionId"].as_str().map(ToOwned::to_owned);
         // From now on, an error on the page fails the test.
         self.call("Runtime.enable", json!({})).await;
-        // This returns when the page has replaced the blank one, which would abort an evaluation.
+        // This call returns once the page has replaced the blank one. An evaluation that began
+        // earlier would be aborted.
         self.call("Page.navigate", json!({ "url": url })).await;
     }
 

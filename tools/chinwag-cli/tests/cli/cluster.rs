@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// A timeout that is long enough for a busy host.
 pub(crate) const GENEROUS: Duration = Duration::from_secs(60);
 
-/// The option that makes the tool wait almost as long.
+/// The option that makes the tool wait almost as long as `GENEROUS`.
 pub(crate) const PATIENT: [&str; 2] = ["--timeout", "50s"];
 
 /// Returns settings under which a node waits for the hello of a tool that gets no CPU time.
@@ -40,7 +40,8 @@ impl Cluster {
         Self { nodes: Vec::new(), folder, secret }
     }
 
-    /// Nodes 1 to 3, which see each other. With a secret they take the tool's commands.
+    /// Starts nodes 1 to 3, and waits until they see each other. If `is_secured`, they have a
+    /// secret, and so accept the tool's commands.
     pub(crate) async fn start(is_secured: bool, admin: Option<Admin>) -> Self {
         let mut cluster = Self::empty(is_secured);
         for id in 1..=3 {
@@ -71,7 +72,7 @@ impl Cluster {
         node.start().await.expect("a free port")
     }
 
-    /// The tool with these arguments, for this cluster.
+    /// Returns a command that runs the tool with `args` against this cluster.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = tool(args);
         let seed = self.nodes[0].local_addr().to_string();

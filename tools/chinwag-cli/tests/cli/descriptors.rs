@@ -21,7 +21,7 @@ fn with_64_descriptors(tool: &std::process::Command) -> Command {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_hundred_members_are_listed_with_64_descriptors() {
-    // The nodes are in this process, and connect to each other.
+    // Raise this process's limit on descriptors, because all nodes and their connections are in it.
     let limit = getrlimit(Resource::Nofile);
     let _best_effort = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     let cluster = fleet(100, false).await;

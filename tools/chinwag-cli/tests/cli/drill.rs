@@ -121,7 +121,8 @@ async fn each_outage_is_named_and_fires_its_alerts() {
     }
     parts_are(&queues, HEALTHY_FOUR).await;
     alerts_are(&queues, &[]).await;
-    // A second cluster beside this one would starve both on a small host.
+    // These checks reuse the cluster. As separate tests they would start a second one, and a small
+    // host lacks the CPU time for both.
     an_orderly_rollout_fires_no_alert(&mut queues).await;
     the_death_of_all_nodes_is_critical(&mut queues).await;
 }
@@ -233,7 +234,8 @@ async fn an_orderly_rollout_fires_no_alert(queues: &mut Queues) {
     check(&history, &[]).await.unwrap_or_else(|why| panic!("{why}"));
 }
 
-/// Returns the metrics once the nodes agree. A passing moment must not be stretched to minutes.
+/// Waits for a scrape that fires no alert, and returns it. Callers repeat a scrape for minutes of
+/// Prometheus's time, so it must not show a brief disagreement between the nodes.
 async fn settled(queues: &Queues) -> Scrape {
     eventually(async || {
         let history = [(queues.scrape().await, 150)];

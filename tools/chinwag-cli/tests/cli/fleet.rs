@@ -77,7 +77,7 @@ async fn metadata_forges_no_row() {
 
 /// Stands in for `Admin` on one node.
 enum Stand {
-    /// Counts the questions, and answers none.
+    /// Counts the requests, and answers none.
     Hung(Arc<AtomicUsize>),
     /// Remembers a death that no other node knows of.
     Witness,
@@ -98,7 +98,7 @@ impl Stand {
         std::future::pending().await
     }
 
-    /// Returns a cluster of three pods, of which the last has this in place of `Admin`.
+    /// Returns a cluster of three pods, of which the last runs `self` in place of `Admin`.
     async fn in_a_fleet(self, is_secured: bool) -> Cluster {
         let cluster = fleet(3, is_secured).await;
         assert!(cluster.nodes[2].remove_service::<Administration>());

@@ -32,7 +32,8 @@ async fn the_voters_and_the_holders_are_listed() {
     let rows: Vec<Vec<&str>> = table.lines().map(|row| row.split_whitespace().collect()).collect();
     assert_eq!(rows[4][..3], ["9", "-", "silent"], "{table}");
     assert_eq!((rows.len(), &rows[9][..2]), (10, &["jobs", "1"][..]), "{table}");
-    // A host that stalls for most of a term loses the lease.
+    // Check the holder only if the lease is still held. A test host that stalls for most of a term
+    // loses it.
     if lease.is_held() {
         assert_eq!((&lines[4]["holder"], &lines[4]["token"]), (&json!(1), &json!(lease.token())));
         assert_eq!(rows[7], ["boss", "0", "db-1", &lease.token().to_string()], "{table}");

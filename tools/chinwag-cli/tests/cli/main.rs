@@ -74,7 +74,8 @@ async fn questions_are_answered() {
     let echo = methods.iter().find(|method| method["service"] == "echo").expect("it was called");
     assert_eq!((&echo["calls"], &echo["is_inbound"]), (&2.into(), &true.into()));
 
-    // Node 1 has had the extension since before node 3 started. The others may join before it.
+    // Node 1 is sure to have recorded the join of node 3, because its `Admin` extension was added
+    // before node 3 started.
     let seen = cluster.json(&["why", "3"]).await;
     assert!(
         seen.iter().any(|event| event["seen_by"] == 1 && event["event"] == "joined"),

@@ -26,7 +26,7 @@ async fn a_paused_member_is_awaited_as_a_seed_and_as_a_target() {
     let (resume, paused) = mpsc::channel::<()>();
     apart.spawn(async move { paused.recv() });
     let pause = async move {
-        // `ping` ignores the failure of its first question, so the pause must outlast two.
+        // `ping` ignores the failure of its first request, so the pause must outlast two timeouts.
         sleep(2 * FOLLOW_TIMEOUT + Duration::from_secs(1)).await;
         drop(resume);
     };

@@ -1,6 +1,6 @@
 use super::*;
 
-/// A frame as `docs/protocol.md` §5.2.1 has it.
+/// Encodes a frame as `docs/protocol.md` §5.2.1 specifies.
 fn frame(kind: u8, flags: u8, call: u32, method: u16, code: u16, parts: (&[u8], &[u8])) -> Vec<u8> {
     let (extension, body) = parts;
     let mut out = Vec::new();
@@ -34,7 +34,8 @@ fn name(service: &str, method: &str) -> Vec<u8> {
     frame(5, 0, 0, 0, 0, (&[], &body))
 }
 
-/// What each side sends: a caller that puts, gets, and says something long, and its server.
+/// Returns the bytes that a caller sends, and those of its server. The caller sends `kv.put`,
+/// `kv.get` and a fragmented message, among other frames.
 fn talk() -> [Vec<u8>; 2] {
     let there = [
         hello(),
@@ -42,7 +43,7 @@ fn talk() -> [Vec<u8>; 2] {
         frame(1, 0, 3, 0, 0, (&[9; 17], &[8; 33])),
         name("kv", "get"),
         frame(1, 0, 1 << 14 | 4, 1, 0, (&[9; 16], &[])),
-        // A long one on lane 2, in two pieces.
+        // A message whose body follows in two fragments on lane 2.
         frame(2, MORE | 2 << 5, 0, 0, 0, (&[9; 16], &[8; 24])),
         frame(7, 0, 5, 0, 0, (&[], &[])),
         frame(17, 2 << 5, 0, 0, 0, (&[], &[8; 16])),
@@ -108,7 +109,7 @@ fn what_is_no_such_stream_has_no_frames() {
     let mut frames = Frames::new(1, 0, 1);
     assert_eq!(frames.read(0, b"GET / HTTP/1.1\r\nhost: x\r\n\r\n"), []);
     assert_eq!(frames.read(0, &hello()), [], "nor later");
-    // A name that says it is longer than any, and text that is none.
+    // The frame that names a method is too long, and its name is not UTF-8.
     let mut frames = Frames::new(1, 0, 1);
     let mut long = frame(5, 0, 0, 0, 0, (&[], &[0xff; 2_000]));
     long.extend(frame(7, 0, 0, 0, 0, (&[], &[])));

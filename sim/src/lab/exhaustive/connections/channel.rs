@@ -144,8 +144,8 @@ pub(super) struct ChannelReceiver {
     labels: VecDeque<Option<Label>>,
     /// The number of the last message that was dropped as if for lack of memory.
     dropped: Option<u64>,
-    /// Whether that message has not come again yet. Receipts for started handlers are delayed
-    /// meanwhile, so that the sender also repeats messages that were taken.
+    /// Whether the message `dropped` has yet to arrive again. Receipts for started handlers are
+    /// delayed meanwhile, so that the sender also repeats messages that were accepted.
     awaits_repeat: bool,
 }
 

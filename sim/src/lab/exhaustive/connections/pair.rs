@@ -20,8 +20,8 @@ use super::stories::{Ask, Ends, Story};
 use super::summary::{Act, EndSummary, PipeSummary, Summary, next_timer};
 use crate::base::clock::HostClock;
 
-/// The most attempts of an `Ask::Stubborn` call, which is retried when it fails. Fewer waits for
-/// capacity than this can time out within the search's time limit.
+/// The most attempts of an `Ask::Stubborn` call, which is retried when it fails. The search reaches
+/// its time limit before this many attempts can time out waiting for capacity.
 const ASKS_MAX: u8 = 6;
 
 /// The state of the simulated application at one end: its open calls and its handlers.

@@ -3,7 +3,8 @@
 
 use super::*;
 
-/// §5.12.10: stories that are small enough are searched to their end, of the others a part.
+/// §5.12.10: searches each scenario of calls up to `states_max` states. That covers the small
+/// scenarios completely, and the others in part.
 #[test]
 #[ignore = "slow"]
 fn no_order_of_any_story_gets_stuck() {
@@ -34,7 +35,6 @@ fn the_story_of_each_rule_is_searched_to_its_end() {
     }
 }
 
-/// A search repeats to the state.
 #[test]
 #[ignore = "slow"]
 fn a_search_is_the_same_again() {
@@ -44,7 +44,8 @@ fn a_search_is_the_same_again() {
     assert_eq!((one.states, one.steps, one.merged), (other.states, other.steps, other.merged));
 }
 
-/// The search trusts steps that it has seen before. Random ways show that it may.
+/// The search caches the result of each step. This test compares the cached results with those of
+/// the real state machines, along random paths.
 #[test]
 #[ignore = "slow"]
 fn a_remembered_step_is_what_the_machines_do() {

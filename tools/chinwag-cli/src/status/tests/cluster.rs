@@ -27,7 +27,8 @@ pub(super) const HANGS: DiskFault = DiskFault::SlowSyncs(Duration::MAX);
 /// The timeout of a write, and of the tool.
 const TIMEOUT: Duration = secs(5);
 
-/// A text. A command appends this many bytes, so that a small entry can make a large snapshot.
+/// A Raft state machine that holds a text. Each command is a number of bytes to append, so that a
+/// small entry can make a large snapshot.
 #[derive(Default)]
 pub(super) struct Filler(String);
 
@@ -56,7 +57,7 @@ impl StateMachine for Filler {
     }
 }
 
-/// The parts on one voter.
+/// One voter's handles of Raft and of the store.
 #[derive(Clone)]
 pub(super) struct Voter {
     pub(super) raft: Replicated<Filler>,
@@ -71,7 +72,8 @@ struct Writes {
     latest: BTreeMap<&'static str, (Duration, Duration)>,
 }
 
-/// Voters on the first hosts, and one more node that runs no part. The tool runs beside that node.
+/// A cluster whose first hosts are voters of three *parts*: the leases, Raft and the store. One
+/// more node runs no part, and the tool runs on its host.
 pub(super) struct Cluster {
     pub(super) world: World,
     pub(super) voters: u32,
@@ -81,7 +83,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the nodes, and waits until all parts are whole. No client writes yet.
+    /// Starts the nodes, and waits until every part has all its voters. No client writes yet.
     pub(super) async fn start(world: &World, voters: u32, settings: Settings) -> Self {
         let writes = Arc::<Mutex<Writes>>::default();
         let host = Host { world: world.clone(), voters, settings, writes: writes.clone() };
@@ -164,7 +166,8 @@ impl Verdict {
         self.parts.iter().find(|it| it.name == name).expect("a node reports it")
     }
 
-    /// Returns the voters of the part that do not count.
+    /// Returns the voters of the part `name` (leases, Raft or store) that `status` does not count
+    /// as answering.
     pub(super) fn missing(&self, name: &str) -> Ids {
         &self.part(name).voters() - &self.part(name).answering
     }
@@ -208,7 +211,7 @@ impl Host {
             let documents = documents.clone();
             async move { documents.put("key", "value", Consistency::Quorum).await.is_ok() }
         });
-        // The write of the leases is to win one.
+        // Leases have no write operation, so winning an election counts as a successful write.
         let election = leases.elect(&format!("of node {}", node.id()))?;
         let runtime = node.runtime();
         self.keep_writing(&node, LEASES, move || {

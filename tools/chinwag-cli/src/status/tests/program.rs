@@ -12,9 +12,10 @@ use futures_util::future::join_all;
 
 use super::cluster::{Cluster, HANGS, PARTS};
 
-/// The age of the latest fault from which `status` must be right.
+/// The time after the latest fault by which `status` must report the true state.
 const NOTICED_WITHIN: Duration = secs(15);
-/// The longest time for which a part may serve nobody while `status` calls it sound.
+/// The longest time for which the leases, Raft or the store may serve no write while `status` still
+/// succeeds.
 const OUTAGE_MAX: Duration = secs(20);
 const ROUNDS: u32 = 2;
 
@@ -33,7 +34,8 @@ fn status_is_right_under_hung_disks_cut_links_and_stops() {
             world.run_for(NOTICED_WITHIN).await;
             check_outages(&cluster).await;
             if !stop_if_allowed(&cluster).await {
-                // An outage that began with the faults is not 20 s old yet.
+                // An outage that began with the faults is not `OUTAGE_MAX` old yet. Wait until it
+                // would be, and check again.
                 part_without_write(&cluster, OUTAGE_MAX + secs(5) - NOTICED_WITHIN).await;
                 check_outages(&cluster).await;
             }
@@ -50,7 +52,8 @@ async fn draw_fault(cluster: &Cluster) {
     let Cluster { world, voters, .. } = cluster;
     let host = world.choose(*voters);
     let other = (host + 1 + world.choose(voters - 1)) % voters;
-    // A short fault causes elections and leaves replicas behind while the others last.
+    // One fault in four is short. It causes elections and lagging replicas while the other faults
+    // are still active.
     let at = match world.choose(4) {
         0 => world.now_goes_wrong().lasting(secs(3)),
         _ => world.now_goes_wrong(),
@@ -72,7 +75,8 @@ fn stop(world: &World, host: u32) {
     }
 }
 
-/// Checks the first rule with one of the stops that `status` allows. Returns whether there was one.
+/// Stops a random voter that `status --without` allows to stop, and checks that every part serves a
+/// write within `OUTAGE_MAX`. Returns `false` if no stop is allowed.
 async fn stop_if_allowed(cluster: &Cluster) -> bool {
     let world = &cluster.world;
     let running = (0..cluster.voters).filter(|host| world.node(*host).is_some());
@@ -101,7 +105,7 @@ async fn part_without_write(cluster: &Cluster, time: Duration) -> Option<&'stati
     }
 }
 
-/// Checks the second rule.
+/// Checks that `status` fails if a part has served no write for `OUTAGE_MAX`.
 async fn check_outages(cluster: &Cluster) {
     let asked = cluster.world.now();
     let status = cluster.status(&[]).await;

@@ -61,8 +61,9 @@ fn a_voter_whose_disk_hangs_is_missing_until_the_disk_returns() {
     });
 }
 
-/// `ChinwagMajorityLost` takes the best count of a leader or a ready node. The second seed leaves
-/// the leader's disk working, so that its count of the store matters.
+/// The alert `ChinwagMajorityLost` uses the highest count of answering voters that a leader or a
+/// ready node reports. With the second seed the leader's disk keeps working, so the alert also
+/// depends on the leader's count of the store's voters.
 #[test]
 #[ignore = "slow"]
 fn status_fails_and_the_gauges_show_no_majority_while_most_disks_hang() {

@@ -40,7 +40,8 @@ impl Queues {
         if HAS_FAULTS {
             compile_faults(&folder.path().join("faults.so"));
         }
-        // Linux gives other sockets the address 127.0.0.1, so none takes a port during a restart.
+        // On Linux, other sockets use 127.0.0.1. With an address of its own, a node cannot lose its
+        // port to one of them during a restart.
         let ip = if cfg!(target_os = "linux") { "127.0.0.3" } else { "127.0.0.1" };
         let free = IDS.map(|_| [(); 2].map(|()| TcpListener::bind((ip, 0)).expect("a port")));
         let addrs = free.map(|pair| pair.map(|it| it.local_addr().expect("bound")));
@@ -82,7 +83,7 @@ impl Queues {
         fs::write(self.faults_of(id).join("disk"), "").expect("written");
     }
 
-    /// Drops all that these two nodes send to each other, until [`Queues::end_faults`] of both.
+    /// Drops all traffic between two nodes, until [`Queues::end_faults`] is called for both.
     pub(super) fn cut_link(&self, one: usize, other: usize) {
         for (from, to) in [(one, other), (other, one)] {
             let port = self.addrs[to - 1][0].port().to_string();
@@ -108,7 +109,7 @@ impl Queues {
         .await
     }
 
-    /// Returns the tool with these arguments, for this cluster.
+    /// Returns a command that runs the tool with `args` against this cluster.
     pub(super) fn tool(&self, args: &[&str]) -> Command {
         let mut command = tool(args);
         command.args(["--seed", &self.seeds(), "--cluster", "queue"]).args(PATIENT);

@@ -54,8 +54,9 @@ pub(super) fn promtool() -> Command {
     Command::new(env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into()))
 }
 
-/// Lets each scrape of `history` last its number of seconds. Fails unless exactly the `expected`
-/// alerts fire at some time. Each is a name without `Chinwag`, and its part or condition, if any.
+/// Evaluates the alert rules on `history`, in which each scrape lasts the given seconds. Fails
+/// unless exactly the `expected` alerts fire at some time. An alert is written as its name without
+/// the prefix `Chinwag`, followed by its part or condition, if any.
 pub(super) async fn check(history: &[(Scrape, usize)], expected: &[&str]) -> Result<(), String> {
     let all: BTreeSet<_> = history.iter().flat_map(|(scrape, _)| scrape.0.keys()).collect();
     let input = all.into_iter().map(|series| {
