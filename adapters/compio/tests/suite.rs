@@ -24,7 +24,7 @@ struct OnCompio {
 }
 
 impl OnCompio {
-    /// Without a driver, on the best one that the system has.
+    /// Creates a host on compio's I/O `driver`. With `None`, compio picks the best one available.
     fn new(driver: Option<DriverType>) -> Self {
         let mut proactor = ProactorBuilder::new();
         if let Some(driver) = driver {
@@ -76,7 +76,7 @@ fn the_best_driver_is_io_uring_where_the_system_has_it() {
     assert!(OnCompio::new(Some(DriverType::Poll)).executor.driver_type().is_polling());
 }
 
-/// Its `SendWrapper`s panic on any other thread.
+/// A service that panics if it is used or dropped outside the thread that created it.
 struct Local(SendWrapper<Rc<Cell<u32>>>);
 
 impl Service for Local {

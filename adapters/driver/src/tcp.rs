@@ -18,12 +18,12 @@ pub fn limit_tcp_backoff(stream: &impl AsFd) {
     const TCP_RTO_MAX_MS: libc::c_int = 44;
     /// The lowest limit that the kernel accepts.
     const BACKOFF_MAX_MS: libc::c_int = 1_000;
-    /// The time after which Linux gives up by default. It derives that time from the limit above,
-    /// and would now give up after 15 s.
+    /// The default time after which Linux closes a connection with unacknowledged data. It is set
+    /// explicitly, because Linux would otherwise derive 15 s from `BACKOFF_MAX_MS`.
     const UNACKNOWLEDGED_MAX_MS: libc::c_int = 15 * 60 * 1_000;
 
     if set_option(stream.as_fd(), TCP_RTO_MAX_MS, BACKOFF_MAX_MS) {
-        // Each kernel that has the first option has this one too.
+        // The result is ignored: every kernel with `TCP_RTO_MAX_MS` also has `TCP_USER_TIMEOUT`.
         set_option(stream.as_fd(), libc::TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_MS);
     }
 }

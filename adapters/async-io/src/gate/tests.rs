@@ -13,13 +13,13 @@ impl Wake for Task {
     }
 }
 
-/// One direction of a socket with so many bytes in it, and a reactor that is asked about it.
+/// A fake of one direction of a socket, and of the reactor that reports its readiness.
 #[derive(Default)]
 struct World {
     bytes: Cell<usize>,
     tries: Cell<usize>,
     asked: RefCell<Option<Waker>>,
-    /// Whether the reactor has noticed something that was taken meanwhile.
+    /// Whether the reactor will report readiness for bytes that have already been read.
     is_stale: Cell<bool>,
 }
 
@@ -99,7 +99,7 @@ fn what_comes_while_the_reactor_is_asked_is_not_missed() {
         tries.set(tries.get() + 1);
         if tries.get() == 1 { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(7) }
     };
-    // The reactor's thread is faster than this one.
+    // Simulate a reactor thread that wakes the task before `poll_ready` has returned.
     let poll_ready = |cx: &mut Context<'_>| {
         cx.waker().wake_by_ref();
         Poll::Pending

@@ -8,7 +8,8 @@ use chinwag_async_std::chinwag::Node;
 use chinwag_conformance::probe::{PATIENCE, Probe, echo, patient, sees};
 use chinwag_conformance::tools::Tally;
 
-/// What the three tell each other: where the first is, and who has got how far.
+/// The state that the three nodes share: the address of node 1, and how many nodes have finished
+/// each step.
 #[derive(Default)]
 struct Board {
     seed: Mutex<Option<SocketAddr>>,
@@ -17,7 +18,8 @@ struct Board {
     has_seen_the_leave: Tally,
 }
 
-/// Where one story fails, the others no longer wait for it.
+/// A guard that marks all steps as finished if its thread panics, so that the other nodes do not
+/// wait for ever.
 struct ReleaseOnDrop<'a>(&'a Board);
 
 impl Drop for ReleaseOnDrop<'_> {
@@ -30,7 +32,7 @@ impl Drop for ReleaseOnDrop<'_> {
     }
 }
 
-/// Each node's story. Node 3 leaves when everybody has called everybody.
+/// Runs one node's part of the test. Node 3 leaves once every node has called every node.
 async fn live(node: Node, board: &Board) {
     let id = node.id().get();
     node.add_service(Probe::default()).expect("added");
@@ -40,7 +42,7 @@ async fn live(node: Node, board: &Board) {
     }
     sees(&node, 2).await;
     for peer in 1..=3 {
-        // The peer is there, and adds its service as soon as it has started.
+        // Retry, because the peer may have joined before it has added its service.
         while let Err(status) = echo(&node, peer).await {
             assert_eq!(
                 status.code,
@@ -62,7 +64,7 @@ async fn live(node: Node, board: &Board) {
         assert_eq!(echo(&node, 3 - id).await, Ok((id, 3 - id)));
         board.has_seen_the_leave.add();
     }
-    // Nobody else goes before everybody has seen the one that left.
+    // Nodes 1 and 2 keep running until both have seen node 3 leave.
     board.has_seen_the_leave.reaches(2).await;
 }
 

@@ -104,7 +104,8 @@ impl Runtime for Faulty {
             now.mono = earlier(now.mono, Duration::from_millis(1));
         }
         if self.shared.has(Fault::StarvesOthers) {
-            // Each reading takes a second, so that the case reaches its bound at once.
+            // Each reading advances the clock by a second, so that the test case reaches its time
+            // limit without a real wait.
             now.mono =
                 now.mono + Duration::from_secs(self.shared.count.fetch_add(1, Ordering::SeqCst));
         }
@@ -135,7 +136,8 @@ impl Runtime for Faulty {
         if self.shared.has(Fault::WakersOwnTasks) {
             task = owned_by_wakers(task);
         }
-        // A task that held its executor would keep it from ending.
+        // Give the task a different executor. A reference to its own executor would keep that
+        // executor from being dropped.
         let runtime = Self { inner: Smol::new(), shared: self.shared.clone() };
         self.inner.spawn(Box::pin(Task { task, runtime }));
     }

@@ -119,7 +119,7 @@ impl WorkGuard {
         self.await_turn(GuardKind::Last, is_turn).await;
     }
 
-    /// Returns whether a late guard keeps the last guards from acting.
+    /// Returns whether guards of the kind `Last` must still wait for a guard of the kind `Late`.
     fn awaits_late_guard(&self, guards: &GuardTable) -> bool {
         guards.summary().late && !self.0.life.leave.has_reached(Phase::GuardsEnded)
     }

@@ -14,12 +14,12 @@ use crate::base::streak::Streak;
 use crate::base::sync::{WaitList, lock};
 
 pub(crate) struct Leave {
-    /// A copy of the drain's phase, which calls read without a lock.
+    /// A copy of the phase of `LeaveState::drain`, so that calls can read the phase without a lock.
     phase: AtomicU8,
     state: Mutex<LeaveState>,
     /// The wakers of the futures that wait for a phase.
     pub(super) listeners: WaitList,
-    /// The polls of those futures that were ready.
+    /// Counts the ready polls of `Leaving` futures, so that a loop over one yields now and then.
     pub(super) ready_polls: Streak,
     /// The wakers of the futures that also wait for guards, handlers, calls or connections.
     pub(crate) waiters: WaitList,
@@ -49,7 +49,7 @@ impl Leave {
         self.phase.load(Ordering::SeqCst) >= phase as u8
     }
 
-    /// Runs `work` under the lock, and publishes the phase. It wakes no future.
+    /// Runs `work` under the lock, then copies the drain's phase to `phase`. Wakes no future.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut LeaveState) -> T) -> T {
         let mut state = lock(&self.state);
         let result = work(&mut state);
@@ -77,7 +77,8 @@ impl Leave {
         self.waiters.wake_all();
     }
 
-    /// Tells an announced leave that a handler, a call or a connection may have ended.
+    /// Wakes `waiters` if the leave has been announced. Call this when a handler, a call or a
+    /// connection may have ended.
     #[inline]
     pub(crate) fn notice_work(&self) {
         if self.has_reached(Phase::Announced) {
@@ -91,7 +92,8 @@ impl Leave {
         self.waiters.wake_all();
     }
 
-    /// Waits until `is_done` returns `true`. It is asked whenever the leave or its work changes.
+    /// Waits until `is_done` returns `true`. Calls `is_done` again whenever the leave or its
+    /// unfinished work changes.
     pub(crate) async fn wait_until(&self, is_done: impl Fn() -> bool) {
         let mut registration = self.waiters.registration();
         poll_fn(|cx| {
@@ -123,16 +125,20 @@ impl LeaveReport {
 pub(crate) enum GuardKind {
     /// A leave guard delays the announcement.
     Leave,
-    /// A work guard delays the announcement, and then counts like a handler.
+    /// A work guard delays the announcement. After that, the leave waits for the guard as it does
+    /// for a running handler.
     Work,
-    /// A work guard that a handler has taken during the leave only counts like a handler. Steady
-    /// calls would otherwise delay the announcement that stops them.
+    /// A work guard that a handler has taken during the leave. The leave waits for it as for a
+    /// running handler, but is announced regardless. Otherwise a steady flow of calls would delay
+    /// the announcement that stops those calls.
     OfHandler,
     /// A work guard that waits for the handlers delays only the end of the leave.
     AfterHandlers,
-    /// The same for one that also waits for the guards of the kinds above.
+    /// Like `AfterHandlers`, but the holder also waits for the work guards of the kinds above
+    /// (`WorkGuard::drained_late`).
     Late,
-    /// Like `AfterHandlers`, but it also waits for the late guards.
+    /// Like `AfterHandlers`, but the holder also waits for the `Late` guards
+    /// (`WorkGuard::drained_last`).
     Last,
 }
 

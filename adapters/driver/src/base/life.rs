@@ -14,7 +14,7 @@ use crate::base::sync::{Registration, WaitList};
 /// A node's leave, its end, and the count of its running tasks.
 pub(crate) struct Life {
     pub(crate) leave: Leave,
-    /// Whether the leaving node has no member that keeps its view current.
+    /// Whether the node is leaving, and no member sends it updates of the member list.
     is_view_stale: AtomicBool,
     is_closed: AtomicBool,
     /// The reason for an abrupt end, set before `is_closed`. It stays unset if the node is shut
@@ -27,7 +27,8 @@ pub(crate) struct Life {
     /// The wakers of the tasks to cancel when the node ends
     /// ([`OwnedTask`](crate::base::owned_task::OwnedTask)).
     pub(crate) owned: WaitList,
-    /// Operations that have ended without a wait, other than calls.
+    /// Counts operations that completed without waiting, so that a loop of them yields now and
+    /// then. Calls have their own count, `NodeState::quick_calls`.
     pub(crate) quick_results: Streak,
 }
 
@@ -63,8 +64,9 @@ impl Life {
         self.leave.has_reached(phase) || self.is_closed()
     }
 
-    /// Returns whether the node leaves and does not learn which members are gone. Its calls then
-    /// wait for no redial, which would delay the leave (`docs/protocol.md` §5.9.5).
+    /// Returns whether the node is leaving and no longer learns which members are gone. Its calls
+    /// then do not wait for a redial, because that would delay the leave (`docs/protocol.md`
+    /// §5.9.5).
     pub(crate) fn is_view_stale(&self) -> bool {
         self.is_view_stale.load(Ordering::SeqCst)
     }

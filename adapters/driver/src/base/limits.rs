@@ -64,8 +64,9 @@ pub const MAILBOX_LEN_MAX: usize = 16 * 1024 * 1024;
 pub const MAILBOX_STALL_MAX: Duration = Duration::from_secs(30);
 
 /// The minimum time between two receipts (acknowledgements to the sender) while a mailbox runs a
-/// backlog of short handlers. Every receipt lets the sender refill the mailbox. Between receipts it
-/// can empty, so that further handlers start directly in the connection's task.
+/// backlog of short handlers. Every receipt lets the sender send more messages, so frequent
+/// receipts would keep the mailbox from emptying. Only when the mailbox is empty can further
+/// handlers start directly in the connection's task.
 pub(crate) const RECEIPT_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The longest time for which [guards](crate::Node::leave_guard) delay the announcement of a leave.
@@ -105,8 +106,8 @@ pub const LONG_BATCH: Duration = Duration::from_millis(1);
 #[doc(hidden)]
 pub const UNTIMED_MAX: u32 = 8;
 
-/// The maximum number of idle tasks that one connection keeps for reuse by later handlers. As many
-/// again may be about to get a handler. Each task holds under a kilobyte.
+/// The maximum number of idle tasks that one connection keeps for reuse by later handlers. The
+/// connection may hold the same number again in `Tasks::spares`. Each task holds under a kilobyte.
 pub(crate) const IDLE_TASKS_MAX: usize = 128;
 
 /// The minimum interval at which a connection ends its idle handler tasks. At this rate, spawning

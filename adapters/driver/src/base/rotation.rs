@@ -5,15 +5,18 @@ use std::sync::Arc;
 use arc_swap::ArcSwapOption;
 use chinwag_core::select::Topology;
 
-/// A cached part of a topology. Its cursors advance independently, and survive changes of the view.
+/// A cached subset of a `Topology` (the members, grouped for selection). The subset has its own
+/// round-robin cursors, which survive changes of the view.
 ///
-/// A reader that finds the cache outdated replaces it without a lock, so that a user's condition
-/// never runs under one. If a race leaves an older version here, the next reader replaces it again.
+/// A reader that finds the cache outdated replaces it without a lock, so that a user's member
+/// filter never runs under a lock. If a race leaves an older version here, the next reader replaces
+/// it again.
 #[derive(Debug, Default)]
 pub(crate) struct Rotation(ArcSwapOption<Topology>);
 
 impl Rotation {
-    /// Returns the part for the version of `all`. If that is new, `derive` gets the earlier part.
+    /// Returns the cached subset if it has the same version as `all`. Otherwise calls `derive` with
+    /// the outdated subset, if any, and caches and returns the result.
     pub(crate) fn of(
         &self,
         all: &Topology,
@@ -30,7 +33,7 @@ impl Rotation {
     }
 }
 
-/// The rotations of one method's balanced calls.
+/// The round-robin state of one method's balanced calls, without and with the local node.
 #[derive(Debug, Default)]
 pub(crate) struct MethodRotations {
     others: Rotation,
@@ -38,7 +41,7 @@ pub(crate) struct MethodRotations {
 }
 
 impl MethodRotations {
-    /// Returns `all` with the method's own cursors.
+    /// Returns the members of `all` as a topology with this method's own round-robin cursors.
     pub(crate) fn of(&self, all: &Topology, includes_local: bool) -> Arc<Topology> {
         match includes_local {
             true => self.including_local.of(all, |before| all.including_local(before)),

@@ -49,7 +49,7 @@ pub(crate) struct NodeState {
     pub(crate) budget: Arc<rpc::Budget>,
     /// The number of pending handlers of peers' calls, over all connections.
     handlers: AtomicUsize,
-    /// How many of them are [background streams](crate::StreamHandler::IS_BACKGROUND).
+    /// The number of `handlers` that are [background streams](crate::StreamHandler::IS_BACKGROUND).
     background_handlers: AtomicUsize,
     handlers_max: usize,
     /// A random number sent in every hello. Peers use it to find their record of this node's
@@ -180,7 +180,8 @@ impl NodeState {
 
     /// Returns whether a peer's call is being handled, other than a background stream.
     pub(crate) fn is_handling_calls(&self) -> bool {
-        // In this order, a background stream that ends meanwhile hides no other handler.
+        // Read `handlers` first. In the opposite order, a background stream that ends between the
+        // two reads would be subtracted twice, and another running handler could be missed.
         let all = self.handlers.load(Ordering::SeqCst);
         all > self.background_handlers.load(Ordering::SeqCst)
     }

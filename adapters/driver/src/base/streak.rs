@@ -49,8 +49,8 @@ impl Streak {
     }
 }
 
-/// Awaits `attempt`, and yields once if it fails. It is for the start of a node, which has no
-/// [`Streak`] yet.
+/// Awaits `attempt`, and yields once if it fails, so that a retry loop does not block the thread.
+/// This is for the start of a node, which has no [`Streak`] yet.
 pub(crate) async fn yield_on_error<T, E>(
     attempt: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {

@@ -50,7 +50,8 @@ pub(crate) struct SharedView {
     has_selected: AtomicBool,
     /// The lock held while the topology is rebuilt, so that each one derives from its predecessor.
     topology_writer: Mutex<()>,
-    /// Counts how often watches have reported the node's end.
+    /// Counts the polls in which a watch reports the node's end, so that a loop over an ended watch
+    /// yields now and then.
     ends: Arc<Streak>,
     watches: Arc<Mutex<Watches>>,
 }

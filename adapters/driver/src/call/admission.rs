@@ -12,18 +12,21 @@ use crate::base::leave::GuardKind;
 use crate::base::runtime::Alarm;
 
 impl Target {
-    /// Returns whether a new call must wait: the node is drained, and no handler makes the call.
+    /// Returns whether a new call must wait. It must if the leaving node has finished its accepted
+    /// work, unless a handler makes the call.
     #[inline(always)]
     pub(super) fn holds_back_calls(&self) -> bool {
         self.shared.node.life.leave.has_reached(Phase::Drained) && self.may_be_held_back()
     }
 
-    /// Returns whether a new one-way message must wait. A message to this node is work, so it is
-    /// held back earlier than a call: while the leave has no other work that could need it.
+    /// Returns whether a new one-way message must wait because the node is leaving. The rule for
+    /// calls applies. A message to this node itself would prolong the drain, so it also waits
+    /// during the drain, unless a call's handler or a work guard's holder could need the message.
     #[inline(always)]
     pub(super) fn holds_back_messages(&self) -> bool {
         let node = &self.shared.node;
-        // Guards from the handlers of these messages do not count: they would admit ever more.
+        // `OfHandler` guards do not count. The handler of each admitted message could take one,
+        // which would admit further messages without end.
         let has_work_guard =
             || node.life.leave.with(|state| state.guards.latest(GuardKind::Work)).is_some();
         let prolongs_the_drain = || {
@@ -43,7 +46,8 @@ impl Target {
         self.depth_now() == 0 && !life.has_reached_or_ended(Phase::Left)
     }
 
-    /// Waits while `is_held_back`. Fails if the leave, the node or the call's time ends first.
+    /// Waits while `is_held_back` returns `true`. Fails if the leave ends, the node ends, or the
+    /// call's deadline passes first.
     #[cold]
     pub(super) async fn await_admission(
         &self,

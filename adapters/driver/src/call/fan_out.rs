@@ -112,7 +112,8 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
-        // The result can be known without any answer, as when no reply is needed.
+        // This function can return without waiting, for example if `needed` is 0. Yield now and
+        // then, so that a loop of such fan-outs does not block the thread.
         self.target.shared.node.life.quick_results.extend().await;
         let mut error = FanOutError { needed, answered: Vec::new(), failures: Vec::new() };
         let mut calls = match self.begin_method::<M>(request) {

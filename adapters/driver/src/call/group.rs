@@ -25,7 +25,7 @@ pub struct Group {
 struct Parts {
     is_in: Box<dyn Fn(&Member) -> bool + Send + Sync>,
     members: Rotation,
-    /// The rotations of balanced calls, by service and method.
+    /// The round-robin state of balanced calls within this group, by service and method.
     by_method: ByName<ByName<MethodRotations>>,
 }
 

@@ -6,8 +6,8 @@ use chinwag_core::time::Now;
 
 use super::target::Target;
 
-/// Returns the members that others have declared dead because they did not answer. A member in
-/// quarantine is its own observer, and is left out.
+/// Returns the members that others have declared dead because they did not answer. Omits a member
+/// that has declared itself dead because of its bad link (quarantine, `docs/protocol.md` §4.16).
 pub(crate) fn silent_members(view: &Snapshot) -> impl Iterator<Item = &Member> {
     view.gone().iter().map(|it| &it.member).filter(|member| {
         let is_by_silence = |death: &Death| {
@@ -19,8 +19,9 @@ pub(crate) fn silent_members(view: &Snapshot) -> impl Iterator<Item = &Member> {
 }
 
 impl Target {
-    /// Lets a guest dial its peer in the background, if that has died by silence. The dial names no
-    /// id, so calls fail at once until the peer has answered.
+    /// If this node is a guest and the peer was declared dead for not answering, dials the peer in
+    /// the background. The dial names only the address, so calls to the peer's id do not wait for
+    /// it. They fail at once until the peer has answered.
     pub(super) fn dial_if_silent(&self, now: Now, view: &Snapshot) {
         if self.shared.node.is_guest
             && let Some(member) = silent_members(view).find(|member| member.id == self.peer)

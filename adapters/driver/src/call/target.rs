@@ -38,8 +38,8 @@ use crate::stats::counters::Role;
 use crate::stats::interceptor::{CallInfo, Entered};
 use crate::stats::meter::{Measured, Meter};
 
-/// The depth that urgent calls claim. From it on, a call may use all room of its connection
-/// (`docs/protocol.md` §5.12.2).
+/// The nesting depth that urgent calls declare. A call of at least this depth may use the whole
+/// capacity of its connection (`docs/protocol.md` §5.12.2).
 const URGENT_DEPTH: u8 = 7;
 
 /// The untyped part of a client: the peer to call, and the options for its calls.
@@ -363,8 +363,8 @@ impl Target {
             return Err(self.not_a_member(members.members().len()));
         };
         if self.shared.node.life.is_view_stale() && self.shared.links.is_backing_off(now, to) {
-            // This leaving node does not learn which members are gone. Successive calls that each
-            // wait for the next dial would delay its leave.
+            // Fail at once. This leaving node does not learn which members are gone, and its leave
+            // would be delayed if one call after another waited for the next dial.
             let peer = self.peer;
             let why = format!("node {peer} could not be connected to, and this node is leaving");
             return Err(Status::unsent(Code::Unavailable, why));

@@ -53,7 +53,7 @@ pub(crate) struct Link {
     /// The wakers of futures that wait until the link takes no new calls. The link's task wakes
     /// them.
     pub(super) listeners: WaitList,
-    /// The polls of those futures that were ready.
+    /// Counts the ready polls of `Replaced` futures, so that a loop over one yields now and then.
     pub(super) replaced_polls: Streak,
 }
 
@@ -195,7 +195,8 @@ impl Link {
         Ok(())
     }
 
-    /// Has the connection replaced unless something arrives on it soon (docs/protocol.md §5.8.3).
+    /// Tells the link's task to replace the connection unless the peer sends something soon
+    /// (docs/protocol.md §5.8.3).
     pub(crate) fn watch_for_silence(&self, now: Now) {
         self.state.lock().silence.expect_answer(now.mono);
         self.task_waker.wake();

@@ -52,7 +52,8 @@ impl End {
             Self::Local(end) => end.poll_send(cx, body, attachments),
         };
         match sent {
-            // Nothing was sent, so the poll after a yield fails in the same way.
+            // Yield now and then, so that a loop of failing sends does not block the thread. The
+            // error is not lost: nothing was sent, so the next poll fails in the same way.
             Poll::Ready(Err(status)) => self.incoming().poll_cooperate(cx).map(|()| Err(status)),
             sent => sent,
         }
@@ -143,8 +144,8 @@ impl<B: Body> Incoming<B> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Chunk<B>, Status>>> {
-        // No sender finishes a direction that has no chunks. Reading it to its end would wait for
-        // the call to end, while the call waits for the reader.
+        // If the method has no chunks in this direction, report the end at once. No sender finishes
+        // such a direction, so the reader and the call would wait for each other to end.
         if !B::IS_CHUNK {
             return self.end.incoming().poll_cooperate(cx).map(|()| None);
         }

@@ -60,8 +60,8 @@ impl RemoteEnd {
         let mut waker = Some(waker);
         let (sent, link) = self.with_state(|state, stream| {
             let sent = state.machine.send(now, stream, sent_as(body), attachments);
-            // The state machine may have ended the call, or set it aside to move, before the port
-            // is told. The port wakes this sender once it is told.
+            // The state machine may have ended the call, or set it aside to move to another link,
+            // before the link's task has updated the `Port`. Wait: that update wakes this sender.
             let is_unreported =
                 matches!(sent, Err(StreamError::Ended)) && state.ports.get(stream).is_some();
             if is_unreported || matches!(sent, Err(StreamError::Blocked)) {

@@ -350,7 +350,8 @@ impl Links {
         let local = self.node.hello();
         let wrong = self.table(|table| {
             let wrong = table.handle_hello(now.mono, link.id(), &local, peer).err();
-            // Refuse under the table's lock, so that a later route to this link undoes the refusal.
+            // Call `refuse_calls` under the table's lock. If the table later routes calls to this
+            // link, its `accept_calls` is then sure to come after the refusal.
             wrong.filter(|wrong| !wrong.may_gossip || link.refuse_calls())
         });
         if let Some(wrong) = wrong {

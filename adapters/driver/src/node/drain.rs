@@ -18,7 +18,8 @@ use crate::serve::shared::Shared;
 /// The maximum number of guard names in one warning.
 const LOGGED_NAMES_MAX: usize = 16;
 
-/// Gives the drain a `cause` to leave. The first cause starts the task that drives it.
+/// Begins a leave by calling `cause` on the `Drain` state machine. If the node was not leaving yet,
+/// also spawns the task that drives the leave.
 pub(super) fn begin(shared: &Arc<Shared>, cause: fn(&mut Drain, Instant)) {
     let (life, now) = (&shared.node.life, shared.node.runtime.now().mono);
     if life.is_closed() {
@@ -31,7 +32,7 @@ pub(super) fn begin(shared: &Arc<Shared>, cause: fn(&mut Drain, Instant)) {
     });
     life.leave.wake_all();
     if is_first {
-        // Without guards, the leave is announced before the caller goes on.
+        // If no guard is held, this announces the leave before `begin` returns.
         advance(shared, Phase::Announced);
         OwnedTask::spawn(&shared.node, Box::pin(run(shared.clone())));
     }
@@ -77,12 +78,14 @@ fn advance(shared: &Shared, goal: Phase) -> Option<Instant> {
             idle_at = links.cancel_idle_subscriptions(now);
             work = open_work(shared);
         }
-        // The end of the node drops its work, which must not count as finished.
+        // A node that ends drops its unfinished work. Stop here, so that the leave does not take
+        // that work for finished.
         if node.life.is_closed() {
             break;
         }
         let (phase, timeout) = node.life.leave.with(|state| {
-            // Since the report, a handler on another thread may have taken a guard and ended.
+            // Read the guards again under the lock. Since `open_work` ran, a handler on another
+            // thread may have taken a guard and ended.
             let guards = state.guards.summary();
             work.guards.with_handlers |= guards.with_handlers;
             work.guards.after_handlers |= guards.after_handlers;
@@ -116,7 +119,8 @@ fn enter(shared: &Shared, now: Now, phase: Phase) {
             let warning = "`drain_timeout` has passed, and work guards are still held";
             warn_of_guards(shared, &kinds, warning);
         }
-        // Calls, guards and the listener act on the other phases when they read them.
+        // The other phases need no action here. Calls, guards and the listener read the phase
+        // themselves.
         _ => {}
     }
     shared.node.life.leave.wake_all();
@@ -134,7 +138,8 @@ fn open_work(shared: &Shared) -> OpenWork {
     let mut work = OpenWork::default();
     work.guards = node.life.leave.guards();
     note_calls(&mut work);
-    // The end of every call leads here, so the connections are scanned only after the last one.
+    // This function runs whenever a call ends. To keep that cheap, it scans the connections only
+    // when no call or handler is left.
     let is_guarded = work.guards.with_handlers && !node.life.leave.has_reached(Phase::Drained);
     if !work.has_handlers && !work.has_calls && !is_guarded {
         work.connections = links.progress_of_close();
@@ -152,7 +157,8 @@ fn open_work(shared: &Shared) -> OpenWork {
 /// Returns whether a peer's call or any one-way message is accepted and not yet handled.
 pub(super) fn has_handlers(Shared { node, links, .. }: &Shared) -> bool {
     let is_handling = || node.is_handling_calls() || node.one_ways_in.is_busy();
-    // The last test sees the requests that have become handlers during the scan.
+    // Check `is_handling` again, because a request's handler may have started while
+    // `is_dispatching` scanned the links.
     is_handling() || links.is_dispatching() || is_handling()
 }
 
@@ -163,7 +169,7 @@ fn has_calls(Shared { node, links, .. }: &Shared) -> bool {
 /// Logs `warning` with the names of the guards of these kinds, if any is held.
 fn warn_of_guards(shared: &Shared, kinds: &[GuardKind], warning: &str) {
     let held = shared.node.life.leave.with(|state| state.guards.count_by_name(kinds));
-    // After an eviction, the holders have had no time to act.
+    // Do not warn after an eviction, which gives the guards' holders no time to finish.
     if held.is_empty() || shared.membership(|it| it.is_evicted()) == Some(true) {
         return;
     }

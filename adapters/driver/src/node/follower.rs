@@ -24,8 +24,9 @@ use crate::node::start_error::StartError;
 use crate::serve::guests::Follow;
 use crate::serve::shared::Shared;
 
-/// The wait for each further seed once one has answered that has not joined. It is short, because
-/// the other seeds of a cluster's first node may all be silent.
+/// The timeout for each further seed, after a seed that has not joined a cluster has answered. It
+/// is short, because the seed that answered may be the cluster's first node, with no other seed
+/// running yet.
 const BETTER_SEED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The updater of a guest's member list, which a member streams to it. It runs inside `connect`
@@ -34,7 +35,8 @@ pub(super) struct Follower {
     shared: Arc<Shared>,
     view: View,
     rng: Rng,
-    /// Whether the last chunk said that its source is joining or cut off.
+    /// Whether the member that streams the list was joining or cut off, according to its last
+    /// chunk.
     is_source_isolated: bool,
 }
 
@@ -71,9 +73,9 @@ impl Follower {
         }
     }
 
-    /// Reads the source's stream to its end. While the source is joining, cut off or in a minority,
-    /// it also looks for a better one, and returns as soon as it has one (`docs/protocol.md`
-    /// §5.15.6, §5.15.8).
+    /// Applies the updates from `stream`, and returns `None` when it ends. While the sending member
+    /// is joining, cut off or in a minority, also searches for a better member to follow, and
+    /// returns that member's id as soon as one is found (`docs/protocol.md` §5.15.6, §5.15.8).
     async fn read(&mut self, stream: &mut StreamCall<Follow>) -> Option<NodeId> {
         let shared = self.shared.clone();
         let silent_majority = || sources::silent_majority(&shared.view.members());
@@ -199,10 +201,11 @@ impl Follower {
         None
     }
 
-    /// Takes the view of `offer`, and returns the stream of its changes.
+    /// Applies the member list that a member has sent in its `Offer`, and returns the stream of
+    /// that member's further updates.
     fn accept(&mut self, Offer { member, chunks, stream, .. }: Offer) -> StreamCall<Follow> {
         for chunk in chunks {
-            // The offer has decoded each chunk already.
+            // The result is ignored, because each chunk was already decoded to build the `Offer`.
             _ = self.apply(&chunk);
         }
         tracing::debug!(target: "chinwag::guest", local = %self.shared.node.id, %member, "follows");

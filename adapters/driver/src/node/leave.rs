@@ -85,7 +85,8 @@ impl Node {
     pub fn work_guard(&self, name: impl Into<String>) -> Result<WorkGuard, LeaveGuardError> {
         let (shared, name) = (self.shared(), name.into());
         let life = &shared.node.life;
-        // The leave does not wait for the node's calls to itself, which may never stop.
+        // During a leave, a handler gets a guard only if the leave still waits for handlers or
+        // peers. The leave does not wait for the node's calls to itself, which may never stop.
         let is_awaited = || {
             !life.leave.has_reached(Phase::Announced)
                 || drain::has_handlers(shared)

@@ -14,10 +14,12 @@ use crate::base::runtime::Alarm;
 use crate::node::sources::{self, MEMBERS_TRIED_MAX};
 use crate::serve::shared::Shared;
 
-/// The wait before the first member is asked. A leave with nothing to finish is over by then.
+/// The delay before a leaving node first asks a member for the member list. A leave with no work to
+/// finish ends sooner, and so never asks.
 const FOLLOW_AFTER: Duration = Duration::from_millis(100);
 
-/// Follows one member after another. It never returns.
+/// Keeps a leaving node's view current by streaming the member list from another member. Switches
+/// members whenever the stream ends, and never returns.
 pub(super) async fn keep_current(shared: &Arc<Shared>) {
     let (life, runtime) = (&shared.node.life, &*shared.node.runtime);
     if shared.membership(|it| it.is_evicted() || it.is_cut_off()) == Some(true) {
@@ -41,7 +43,7 @@ pub(super) async fn keep_current(shared: &Arc<Shared>) {
     }
 }
 
-/// Returns a few members in random order, without those whose dials have just failed.
+/// Returns a few members, starting at a random one. Omits those whose dials have just failed.
 fn candidates(shared: &Shared, rng: &mut Rng) -> Vec<NodeId> {
     let (view, now) = (shared.view.members(), shared.node.runtime.now());
     let all = view.members().iter().map(|it| (it.id, Destination::new(it.addr, Some(it.id))));
@@ -52,7 +54,8 @@ fn candidates(shared: &Shared, rng: &mut Rng) -> Vec<NodeId> {
     members
 }
 
-/// Applies the chunks of `member` while it is fit to be a source. Returns whether it was.
+/// Applies the member list updates from `member` until its stream ends, or it reports that it is
+/// joining or cut off. Returns `false` if `member` could not be followed at all.
 async fn follow(shared: &Arc<Shared>, view: &mut LeaverView, member: NodeId) -> bool {
     let Ok((mut stream, mut chunk)) = sources::open_fit(shared, member).await else { return false };
     shared.node.life.set_view_stale(false);

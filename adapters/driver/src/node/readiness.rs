@@ -14,7 +14,8 @@ use crate::stats::condition::{Condition, ConditionStatus};
 use crate::stats::health::Health;
 use crate::stats::part::Parts;
 
-/// The time between two looks at the health, whose certificate states change without an event.
+/// The interval at which the node's health is polled. Polling is needed because no event reports a
+/// change of the certificate's state.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The health of a node and its unmet conditions, from [`Node::readiness`]. Its `Display` is

@@ -112,8 +112,8 @@ impl UdpBindError {
     }
 }
 
-/// Names the protocol and the remedy. For the usual causes it omits the system's text, which a
-/// report of the error's sources would repeat.
+/// Returns the message for a failed bind, with the protocol (TCP or UDP) and the remedy. For the
+/// usual causes it omits the operating system's text, which is already in the error's source.
 fn explain_bind(error: &io::Error) -> String {
     let is_udp = error.get_ref().is_some_and(|inner| inner.is::<UdpBindError>());
     let protocol = if is_udp { "UDP" } else { "TCP" };

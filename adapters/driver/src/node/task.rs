@@ -305,7 +305,8 @@ impl NodeTask {
         }
     }
 
-    /// Has the connection to `member` replaced if it stays silent, as it does after lost packets.
+    /// Tells the link to `member` to replace its connection unless the member sends something soon.
+    /// A connection can stall after lost packets.
     fn watch_for_silence(&self, member: NodeId) {
         if let Some(link) = self.shared.links.find(member) {
             link.watch_for_silence(self.shared.node.runtime.now());
@@ -317,7 +318,8 @@ impl NodeTask {
             let mut endpoint = endpoint(&self.shared);
             self.events.extend(std::iter::from_fn(|| endpoint.poll_event()));
             let membership = endpoint.membership();
-            // Once the leave is acknowledged, the view comes from another member.
+            // Once the leave is acknowledged, this task publishes no more snapshots. `leaver_view`
+            // then gets the view from another member.
             let is_new = membership.version() != self.published
                 && self.shared.node.life.leave.report().is_none();
             is_new.then(|| membership.snapshot())

@@ -196,8 +196,8 @@ impl InboundCalls {
         }
     }
 
-    /// Returns whether a call may come from a handler that serves a call of this node
-    /// (docs/protocol.md §5.9.5).
+    /// Returns whether an inbound call may be a call back: the peer makes it from a handler, while
+    /// this node has a call open to that peer (docs/protocol.md §5.9.5).
     #[cold]
     fn is_call_back(&self, depth: u8) -> bool {
         let is_served =

@@ -24,13 +24,14 @@ use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::registry::{About, Endpoint};
 use crate::serve::shared::SharedRef;
 
-/// The least bytes with which a waiting call counts, as any waiting handler does against `held_max`.
+/// The minimum number of bytes charged for a waiting call. Any pending handler is charged the same
+/// amount against `held_max`.
 const WAITING_LEN_MIN: usize = 16 * 1024;
 
 /// The queue that all methods of one service share, and the wakers of its waiting calls.
 pub(crate) struct HandlerLimit {
     queue: Mutex<HandlerQueue>,
-    /// The wakers, by the slot of their call's id.
+    /// The wakers of the waiting calls, keyed by `CallId::slot`.
     waiting: WaitList,
     /// The bytes of the waiting calls.
     waiting_len: AtomicUsize,
@@ -46,7 +47,7 @@ pub(super) struct Place {
     is_finished: bool,
 }
 
-/// A method whose calls wait for a place before their handler begins.
+/// A method of a service with `handlers_max`. Its calls wait in `limit` until a handler may start.
 pub(super) struct Limited {
     pub(super) method: Arc<dyn Endpoint>,
     pub(super) limit: Arc<HandlerLimit>,
@@ -116,7 +117,8 @@ impl Place {
         })
     }
 
-    /// Waits like [`Place::decided`], and tells the queue of the call's timeout and of a leave.
+    /// Waits like [`Place::decided`], and also runs the call's timer for the queue. If the node
+    /// announces a leave, shortens the call's time to the leave's deadline.
     async fn decided_in_time(&self, node: &NodeState) {
         let (limit, runtime, call) = (&self.limit, &*self.runtime, self.call);
         let (mut alarm, mut decided) = (Alarm::new(runtime), self.decided());
@@ -139,7 +141,8 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        // The slot is this call's own only until the call leaves the queue.
+        // Remove the waker first. Once the call has left the queue, another call may reuse its
+        // slot.
         self.limit.waiting.remove(self.call.slot() as u64);
         let leave = if self.is_finished { HandlerQueue::finish } else { HandlerQueue::cancel };
         self.limit.change(&*self.runtime, |queue, now| leave(queue, now, self.call));
@@ -147,7 +150,8 @@ impl Drop for Place {
 }
 
 impl Limited {
-    /// Waits for a place for a call of `peer` that has `len` bytes.
+    /// Waits until the handler for a call from `peer` may start, or the call is refused. `len` is
+    /// the size of the request in bytes.
     async fn admit(
         &self,
         shared: &SharedRef,
@@ -159,7 +163,8 @@ impl Limited {
         let refusal = |why| {
             let text =
                 format!("{service:?} runs as many handlers as it may (`handlers_max`), {why}");
-            // A retry after `Unavailable` is not charged to the caller's retry budget.
+            // A leaving node refuses with `Unavailable`, so that the caller can try another member
+            // without spending its retry budget.
             let is_leaving = node.life.leave.has_reached(Phase::Announced);
             Status::never_ran(if is_leaving { Code::Unavailable } else { Code::Overloaded }, text)
         };
@@ -189,7 +194,7 @@ impl Endpoint for Limited {
         end: Option<End>,
     ) -> BoxFuture<Answer> {
         if request.is_one_way {
-            // The message has waited for its place in its mailbox.
+            // A one-way message has already waited for the handler limit, while in its mailbox.
             return self.method.clone().begin(shared, caller, request, body, end);
         }
         let (shared, caller) = (shared.clone(), *caller);

@@ -195,8 +195,9 @@ impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
         let future = Box::write(place, async move {
             let result = match M::Request::receive(body) {
                 Ok(request) => {
-                    // The first poll has shown the mailbox that the message is not refused. Yield,
-                    // so that the long handler continues in a task of its own.
+                    // The mailbox polls a one-way handler once, to learn whether the message is
+                    // refused. That is now decided. Yield, so that a long handler runs in its own
+                    // task.
                     let is_apart = <S as Handler<M>>::IS_LONG && !<S as Handler<M>>::IS_SERIAL;
                     if is_apart && cx.is_one_way() {
                         yield_now().await;
@@ -296,7 +297,8 @@ pub(crate) struct Registry {
     /// The lock that serializes changes of `services`. Its value is `true` once the node has shut
     /// down.
     writer: Mutex<bool>,
-    /// The value of each service, by its name. Its methods keep it alive.
+    /// The instance of each service, by the service's name. The references are weak, because the
+    /// service's registered methods own the instance.
     instances: Mutex<BTreeMap<&'static str, Weak<dyn Any + Send + Sync>>>,
     meters: Meters,
     /// The node's task scope, through which a service's drop is moved to the node's thread.

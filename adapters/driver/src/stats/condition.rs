@@ -140,7 +140,7 @@ impl Conditions {
         Self { table: Mutex::new(table), waiters: WaitList::default() }
     }
 
-    /// Adds a condition that waits, in place of an earlier one of this name.
+    /// Adds a condition in the state `Waiting`. It replaces any earlier condition of this name.
     pub(crate) fn add(self: &Arc<Self>, name: String) -> Condition {
         let key = Arc::<str>::from(&*name);
         let (state, reason) = (ConditionState::Waiting, "it is starting".to_owned());
@@ -163,7 +163,8 @@ impl Conditions {
         lock(&self.table).entries.contains_key(name)
     }
 
-    /// Returns the refusal for a call that needs the condition `name`, if one is due.
+    /// Checks a call that needs the condition `name`. Fails with `Unavailable` if there is no such
+    /// condition, or if it has been unmet for too long in its current outage.
     pub(crate) fn check(&self, name: &str) -> Result<(), Status> {
         let table = lock(&self.table);
         let reason = match table.entries.get(name) {

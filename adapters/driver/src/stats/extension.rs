@@ -91,9 +91,10 @@ pub(crate) struct ExtensionMetrics(Mutex<BTreeMap<&'static str, Added>>);
 #[derive(Debug)]
 struct Added {
     metric: ExtensionMetric,
-    /// The value of a metric without labels, which stays as long as the node.
+    /// The value of a metric without labels. It is kept for as long as the node exists.
     plain: Option<Arc<AtomicU64>>,
-    /// The values of a metric with labels. Each ends with its handles.
+    /// The values of a metric with labels, one for each set of labels. A value is no longer
+    /// reported once the last `Counter` or `Gauge` that refers to it is dropped.
     series: BTreeMap<BTreeMap<&'static str, String>, Weak<AtomicU64>>,
 }
 

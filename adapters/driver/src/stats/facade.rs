@@ -25,7 +25,8 @@ pub(crate) struct Facade {
     described: BTreeSet<&'static str>,
     /// The value of each counter at the last export, by name and labels.
     counted: BTreeMap<(&'static str, Vec<Label>), u64>,
-    /// The gauges of the last export. A recorder cannot remove one that has ended, so it gets NaN.
+    /// The gauges of the last export. A recorder cannot remove a gauge, so one that is missing from
+    /// the next export is set to NaN.
     gauges: BTreeSet<(&'static str, Vec<Label>)>,
     /// The count of each latency bucket at the last export, by role, service and method.
     recorded: BTreeMap<(Role, &'static str, &'static str), BTreeMap<Duration, u64>>,

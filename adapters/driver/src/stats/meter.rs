@@ -27,7 +27,7 @@ pub(crate) struct Meter {
     errors: [Count; CODES],
     /// The recent balanced calls to each member.
     pub(crate) balancer: Mutex<Balancer>,
-    /// The rotations of balanced calls that are not restricted to a group.
+    /// The round-robin state of the balanced calls that are not restricted to a group.
     pub(crate) rotations: MethodRotations,
 }
 

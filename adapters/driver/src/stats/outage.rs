@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use chinwag_core::time::Instant;
 
-/// The time for which a condition may be unmet before calls are refused. An election is shorter.
+/// The time for which a condition may be unmet before calls are refused. It is longer than a leader
+/// election takes, so that an election causes no refusals.
 const UNMET_MAX: Duration = Duration::from_secs(5);
 
-/// The time for which a condition must be met to end an outage. A bad link lets a condition recover
-/// for a few seconds at a time.
+/// The time for which a condition must stay met to end an outage. Shorter recoveries do not count,
+/// because a bad network link lets a condition recover for a few seconds at a time.
 const MET_MIN: Duration = Duration::from_secs(5);
 
 /// The recent history of one condition.
@@ -36,7 +37,8 @@ impl Outage {
 
     pub(crate) fn handle_state(&mut self, now: Instant, is_met: bool) {
         let (phase, unmet) = match (self.phase, is_met) {
-            // A long start is no outage, or a node would refuse calls just after `Node::ready`.
+            // The time spent starting does not count as an outage. Otherwise a node that was slow
+            // to start would refuse calls just after `Node::ready` returns.
             (Phase::Starting, true) => (Phase::Met, Duration::ZERO),
             (Phase::Unmet, true) => (Phase::Met, self.unmet_time(now)),
             (Phase::Met, false) => (Phase::Unmet, self.unmet_time(now)),

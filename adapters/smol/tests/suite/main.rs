@@ -8,7 +8,7 @@ use chinwag_conformance::{Host, Story};
 use chinwag_smol::{Runtime, Smol};
 use smol::Executor;
 
-/// An executor on the story's own thread.
+/// An executor that runs on the test's own thread.
 struct Own(Arc<Executor<'static>>);
 
 impl Host for Own {

@@ -6,10 +6,12 @@ use chinwag_tokio::chinwag::{Guest, Node};
 
 use crate::common::{ALLOCATED, alone, runtime};
 
-/// The number of visitors that fill the node's caches and tombstones before memory is measured.
+/// The number of visitors (short-lived peers) that fill the node's caches and tombstones before
+/// memory is measured.
 const WARM_UP: u64 = 400;
 const VISITORS: u64 = 1_000;
-/// The most that the process may grow per visitor, in bytes. A buffer that grows once fits into it.
+/// The most that the process may grow per visitor, in bytes. It is above zero to allow for a buffer
+/// that grows once during the measurement.
 const LEN_MAX: u64 = 64;
 
 async fn start(id: u64, seeds: &[String]) -> Node {

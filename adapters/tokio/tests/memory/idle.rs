@@ -19,7 +19,8 @@ const CONNECTIONS: usize = 1_000;
 /// The most that one connection may cost, both ends together.
 const LEN_MAX: usize = 20 * 1_024;
 
-/// The other end: machine and socket, without a task.
+/// The peer's end of a connection: a state machine and a socket, which the test drives without a
+/// task.
 struct Peer {
     stream: TcpStream,
     machine: Connection,

@@ -127,8 +127,8 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
         let headers = || Headers::new().with("k", &[1; 8_000]).expect("they fit");
         for _ in 0..SMALL {
             ask(Request { headers: headers(), ..hold(100) });
-            // These two fill the buffer and fail at once, so only the held request keeps it
-            // allocated.
+            // These two requests fill the rest of the node's read buffer and fail at once. The held
+            // request above is then all that keeps the buffer allocated.
             for _ in 0..2 {
                 ask(Request { method: "nothing", ..hold(8_000) });
             }
@@ -146,7 +146,7 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
                 while peer.machine.send(dialing.runtime.now(), stream, chunk(), &[]).is_ok() {}
             }
         };
-        // Nine of the large ones fit.
+        // Nine of the large requests fit into the request budget.
         let held = STREAMS + SMALL + 9 + ONE_WAYS;
         let filled = settle(&mut peers, &dialing, &flow, held, fill);
         tokio::time::timeout(4 * PATIENCE, filled).await.expect("the peer fills what it can");

@@ -26,7 +26,7 @@ pub(crate) fn on_threads(story: impl Future<Output = ()>) {
     runtime.expect("a runtime").block_on(in_time(story));
 }
 
-/// A story that hangs fails, and the next one gets its turn.
+/// Runs `story` with a time limit, so that a test that hangs fails and the next test can run.
 pub(crate) async fn in_time(story: impl Future<Output = ()>) {
     let _watchdog = Watchdog::start();
     tokio::time::timeout(10 * PATIENCE, story).await.expect("the story ends");

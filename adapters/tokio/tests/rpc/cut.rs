@@ -98,8 +98,8 @@ fn a_cut_connection_loses_what_was_on_it_and_nothing_else() {
         let (plan, work) = (Plan::new(), Work::default());
         let inner = Arc::new(Tokio::new(tokio::runtime::Handle::current()));
         let runtime: Arc<dyn Runtime> = Arc::new(Cutting { inner, plan: plan.clone() });
-        // Lifelines are off. A node redials them at once, so it would never be without a
-        // connection.
+        // `refusals: false` turns off the connections that a node keeps open to detect crashes. A
+        // node redials those at once, so it would never be without a connection.
         let config = Config { refusals: false, ..patient() };
         let rpc = rpc::Config::default();
         let one = start_on(runtime.clone(), config.clone(), 1, &[], rpc.clone()).await;
@@ -131,8 +131,8 @@ fn a_cut_connection_loses_what_was_on_it_and_nothing_else() {
                 break;
             }
         }
-        // Two hellos, a method's name and a message for each of the calls and answers, fragments
-        // and chunks.
+        // Each frame is cut in two ways. The frames are two hellos, the methods' names, the
+        // requests and answers, and their fragments and chunks.
         assert!(cuts > 2 * 25, "only {cuts} cuts");
         drop((two, script.client));
         for Ended { number, result } in script.ended {

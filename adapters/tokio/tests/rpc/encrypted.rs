@@ -339,8 +339,9 @@ async fn keys_change_under_load_and_no_call_fails() {
             assert_eq!(security.remove(old), Err(RemoveKeyError::Key(KeyError::InUse(old))));
             security.use_key(new).expect("installed");
         }
-        // A request that is unread on an old connection when its key is removed is sent again, but
-        // not ten times in a row. The second call from now is on a new connection.
+        // Wait for two more answers per caller: the second is sure to use a new connection. A
+        // request that is unread on an old connection when its key is removed is sent again, but it
+        // would run out of attempts if that happened in every rotation.
         for calls in &answered {
             let wanted = calls.count() + 2;
             eventually("calls go on", || calls.count() >= wanted).await;
@@ -424,7 +425,7 @@ async fn s5_14_4_nodes_with_certificates_meet_and_read_them_again() {
         security.reload_certificates().expect("they are good")
     };
     assert!(!reload(&one), "they are the same files");
-    // Another authority, and certificates by it.
+    // Replace all files with those of another certificate authority.
     let other = Authority::with_root(200, "whispers", 1..=2);
     for name in ["roots.pem", "revoked.pem", "1.pem", "1.key", "2.pem", "2.key"] {
         std::fs::copy(other.path(name), authority.path(name)).expect("copied");

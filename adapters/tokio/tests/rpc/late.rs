@@ -9,7 +9,7 @@ use chinwag_tokio::Tokio;
 use chinwag_tokio::chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
 use chinwag_tokio::protocol::time::{Instant, Now};
 
-/// A runtime or a timer, and how late it is.
+/// A wrapper of a runtime or a timer that makes timers fire late by the given duration.
 pub(crate) struct Late<T>(pub(crate) T, pub(crate) Duration);
 
 impl Runtime for Late<Tokio> {

@@ -72,7 +72,7 @@ where
         assert_eq!(result.is_ok(), has_run);
         result.err().inspect(|status| assert_refused(status, "the request has", "taker.take"));
     }
-    // The file that a test checks in agrees with the wire.
+    // The texts for the layout file must be equal exactly if the call is accepted.
     assert_eq!(layouts_text::<Taker<Old>>() == layouts_text::<Taker<New>>(), has_run);
     has_run
 }
@@ -199,7 +199,8 @@ table! { changes_that_keep_the_archive_are_harmless, true:
 #[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
 pub(crate) struct Foreign(u64);
 
-/// One build of a service, in which each part has the given element.
+/// Defines one version of a service in the module `$build`, with the given element types for its
+/// request, reply, chunks and error.
 macro_rules! build {
     ($build:ident: $request:ty, $reply:ty, $incoming:ty, $outgoing:ty, $error:ty) => {
         #[allow(dead_code)]

@@ -131,8 +131,9 @@ fn a_handler_that_turns_out_to_be_long_does_again() {
     });
 }
 
-/// Slow calls of a method that was short arrive together. Only the first one runs in place: the
-/// others wait for each other, and could not end one after the other.
+/// Slow calls arrive in one batch, for a method that has been fast so far. Only the first may run
+/// in the connection's task. The other handlers wait for each other, so they finish only if each
+/// gets its own task.
 #[test]
 fn a_batch_that_turns_out_to_be_long_is_spread_over_tasks() {
     story(|client, gate| async move {
@@ -140,7 +141,7 @@ fn a_batch_that_turns_out_to_be_long_is_spread_over_tasks() {
             client.call(&Block(0)).await.expect("answered");
         }
         let until = *lock(&gate.0.0) + 4;
-        // From one task of the runtime, so that they are written together.
+        // Make all calls from one task of the runtime, so that they are written together.
         let together = tokio::spawn(async move {
             let call = async |until| client.call(&Block(until)).await.map(drop);
             tokio::try_join!(call(SLOW), call(until), call(until), call(until))

@@ -13,20 +13,20 @@ use tokio::sync::watch;
 
 use crate::common::lock;
 
-/// Where to cut.
+/// The point in the traffic at which the proxy closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Cut {
-    /// Frames that go through before, in both directions and over all connections together. A
-    /// hello is one.
+    /// The number of frames forwarded before the cut, over both directions and all connections. A
+    /// hello counts as one frame.
     pub(crate) frames: usize,
     /// Whether half of the next frame goes through too.
     pub(crate) is_in_the_middle: bool,
 }
 
-/// What the proxies of one story share.
+/// The schedule of cuts, which all proxies of one test share.
 pub(crate) struct Plan {
     state: Mutex<State>,
-    /// Counts up whenever everything that is open is to be cut.
+    /// A counter that is incremented to cut all open connections.
     cuts: watch::Sender<u64>,
 }
 
@@ -72,7 +72,8 @@ impl Plan {
         }
     }
 
-    /// Carries bytes between the two until either ends, or it is cut. Then both are dropped.
+    /// Forwards bytes between `near` and `far` until either closes or the connection is cut. Then
+    /// drops both sockets.
     async fn relay(&self, near: TcpStream, far: TcpStream) {
         let mut cuts = self.cuts.subscribe();
         let (near_read, near_write) = near.into_split();

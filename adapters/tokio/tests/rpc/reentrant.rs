@@ -207,7 +207,7 @@ fn owning(node: &Node, peer: u64) -> Client<Owning> {
     node.client::<Owning>(peer).timeout(PATIENCE)
 }
 
-/// Waits until so many values have called the nodes.
+/// Waits until `count` values have called the nodes.
 async fn have_poked(nodes: &Nodes, count: usize) {
     let runtime = Tokio::new(tokio::runtime::Handle::current());
     eventually(&runtime, || nodes.count() >= count).await;
@@ -404,7 +404,7 @@ fn wakers_are_cloned_dropped_and_woken_where_nothing_is_locked() {
                     poked(&nodes, echo.next()).await.expect("a chunk").expect("well");
                 }
                 poked(&nodes, echo.reply()).await.expect("answered");
-                // A reader and a writer that wait, again and again, and are given up.
+                // Cancel a read and several sends while they wait.
                 let mut idle = client.open_with::<Echo>(&Raw::default(), &[]).await.expect("open");
                 let wait = Duration::from_millis(1);
                 drop(tokio::time::timeout(wait, poked(&nodes, idle.next())).await);

@@ -201,7 +201,8 @@ mod endings {
         abort_right_after_the_join(Duration::ZERO);
     }
 
-    /// §4.15.1: a node finds out at once whom it observes, and does not wait for a timer.
+    /// §4.15.1: a node chooses the members that it watches for crashes as soon as it has joined,
+    /// without waiting for a timer.
     #[test]
     #[cfg_attr(not(unix), ignore = "Windows takes 2 s to refuse a connection")]
     fn late_timers_do_not_hide_an_abort_right_after_the_join() {
@@ -213,7 +214,8 @@ mod endings {
             let mut nodes = Vec::new();
             for id in 1..=3 {
                 let runtime = Arc::new(Late(Tokio::new(Handle::current()), timers_late_by));
-                // A node that a busy host has paused would drop its evidence.
+                // Turn off the pause guard. With it, a node that a busy host has paused would
+                // discard its evidence of the crash.
                 let config = Config { pause_guard: false, ..Config::lan() };
                 let seeds = Vec::from_iter(&nodes);
                 nodes.push(start_on(runtime, config, id, &seeds, rpc::Config::default()).await);

@@ -84,13 +84,13 @@ async fn errors_come_back_as_they_were_from_members_with_the_role() {
         all.expect("they meet");
     }
 
-    // A balanced call passes over a member whose dial is slow.
+    // Connect to both shops first, because a balanced call skips a member whose dial is slow.
     for shop in [2, 3] {
         let client = front.client::<Shop>(shop).timeout(Duration::from_secs(60));
         client.call(&Buy { articles: 0 }).await.expect("it is there");
     }
 
-    // Only members with the role are called, and own keys.
+    // Only members with the role `shop` get the group's calls and own its keys.
     let shops = front.group(|member| member.has("role", "shop"));
     let client = front.balanced::<Shop>().among(&shops);
     let mut served = Vec::new();
@@ -105,7 +105,8 @@ async fn errors_come_back_as_they_were_from_members_with_the_role() {
     assert_eq!(owners, [2.into(), 3.into()]);
     assert!(shops.owners("bread", 3).is_err());
 
-    // Over a connection, and through another handler, which answers with `?`.
+    // The typed error reaches a direct caller, and also passes through another handler that
+    // forwards it with `?`.
     let direct = front.client::<Shop>(2).call(&Buy { articles: 2 }).await.expect_err("sold out");
     assert_eq!((direct.code, &*direct.message), (Code::AppError, "2 articles are sold out"));
     assert_eq!(direct.app_error(), Some(sold_out(2)));

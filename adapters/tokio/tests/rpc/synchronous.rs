@@ -46,7 +46,7 @@ fn call_before_and_after_a_sleep(
         while !server.connections().is_empty() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        // The socket closes a moment after it has left that list.
+        // The socket closes a moment after the connection disappears from `server.connections()`.
         tokio::time::sleep(Duration::from_secs(1)).await;
     };
     of_server.block_on(server.runtime().timeout(PATIENCE, closed)).expect("the server gives up");

@@ -14,7 +14,8 @@ use tokio::task::JoinSet;
 
 use crate::common::{in_time, lock, start};
 
-/// Waits until the door has been opened so many times. The reply is the number of its polls.
+/// A request whose handler waits until `Door::opened` reaches the given count. The reply is the
+/// number of times that the handler was polled.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 struct Enter(u32);
 
@@ -62,7 +63,8 @@ async fn nodes() -> ([Node; 2], Client<Door>, Arc<Door>) {
     ([one, two], client, door)
 }
 
-/// Lets `count` handlers wait at once, and then end. Returns the polls of each.
+/// Makes `count` calls, waits until all their handlers have started, and then lets them finish.
+/// Returns how often each handler was polled.
 async fn wait_together(client: &Client<Door>, door: &Door, count: usize) -> Vec<u32> {
     let (arrived, turn) = (door.arrived.count(), door.opened.count() + 1);
     let mut calls = JoinSet::new();
@@ -83,7 +85,8 @@ async fn waiting_handlers_share_few_tasks_and_are_not_polled_for_the_move() {
         for _ in 0..200 {
             polls.extend(wait_together(&client, &door, 4).await);
         }
-        // Idle tasks are ended now and then, and a new task polls its handler once more.
+        // The bounds are loose, because idle tasks are stopped now and then, and a handler that
+        // needs a new task is polled a third time.
         let tasks = lock(&door.tasks).len();
         let twice = polls.iter().filter(|&&polls| polls == 2).count();
         assert!(tasks <= polls.len() / 2 && twice >= polls.len() / 2, "{tasks} tasks, {polls:?}");

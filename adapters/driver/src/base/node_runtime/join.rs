@@ -49,7 +49,8 @@ impl<T> Future for JoinHandle<T> {
             return Poll::Pending;
         }
         if self.life.is_closed() {
-            // Every new task ends at once now, and a loop of them must yield.
+            // After the node has ended, every new task ends at once. Yield now and then, so that a
+            // loop that spawns and awaits tasks does not block the thread.
             ready!(self.life.quick_results.poll_extend(cx));
         }
         let result = lock(&self.joined.result).take();

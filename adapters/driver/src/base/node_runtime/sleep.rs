@@ -49,7 +49,8 @@ impl Future for Sleep {
         let Self { alarm, deadline, has_waited, life } = &mut *self;
         let alarm = alarm.get_mut().unwrap_or_else(PoisonError::into_inner);
         let polled = match alarm.poll(cx, Some(*deadline)) {
-            // A loop of sleeps whose deadlines have passed must yield too.
+            // The deadline had already passed. Yield now and then, so that a loop of such sleeps
+            // does not block the thread.
             Poll::Ready(()) if !*has_waited => life.quick_results.poll_extend(cx),
             polled => polled,
         };

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-/// Returns the source address of the route to `to`, or the stable address that stands for a
-/// temporary one. Connecting a UDP socket sends nothing.
+/// Returns the source address of the route to `to`. A temporary IPv6 address is replaced by its
+/// stable counterpart. The route is found by connecting a UDP socket, which sends nothing.
 pub(super) fn source_ip(to: SocketAddr) -> io::Result<IpAddr> {
     let to = SocketAddr::new(to.ip().to_canonical(), to.port());
     let any: IpAddr = match to {
@@ -17,7 +17,8 @@ pub(super) fn source_ip(to: SocketAddr) -> io::Result<IpAddr> {
     Ok(Ipv6Table::of_host().stable(socket.local_addr()?.ip()))
 }
 
-/// Returns the addresses of the interfaces that are up, with stable ones for temporary ones.
+/// Returns the addresses of the interfaces that are up. Each temporary IPv6 address is replaced by
+/// its stable counterpart.
 pub(super) fn ips() -> io::Result<Vec<IpAddr>> {
     let (interfaces, table) = (if_addrs::get_if_addrs()?.into_iter(), Ipv6Table::of_host());
     let up = interfaces.filter(if_addrs::Interface::is_oper_up);
@@ -38,7 +39,8 @@ struct Ipv6Row {
 
 impl Ipv6Table {
     const TEMPORARY: u32 = 0x01;
-    /// The address is a duplicate, deprecated, or not yet checked for duplicates.
+    /// The flags that mark an address as a duplicate, as deprecated, or as not yet checked for
+    /// duplicates.
     const UNUSABLE: u32 = 0x08 | 0x20 | 0x40;
 
     fn of_host() -> Self {

@@ -63,7 +63,8 @@ pub struct Certificates {
     revoked: Option<PathBuf>,
     domain: String,
     pub(super) is_transitional: bool,
-    /// Whether a guest has looked for its id in the certificate, and found none.
+    /// Whether a guest has tried to take its id from the certificate, and found none. The error
+    /// about the certificate's name then asks for any node id, not for a particular one.
     pub(super) takes_any_id: bool,
 }
 

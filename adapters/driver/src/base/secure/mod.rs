@@ -142,8 +142,9 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
-    /// Returns the node id that the configured certificate names in `cluster`, if there is one.
-    /// The caller takes that id, so errors demand no particular one from then on.
+    /// Returns the node id that the configured certificate names in `cluster`, for the caller to
+    /// use as its own. If there is none, the later error about the certificate's name asks for any
+    /// node id, not for a particular one.
     pub(crate) fn certified_id(&mut self, cluster: &str) -> Option<NodeId> {
         let certificates = self.certificates.as_mut()?;
         let id = certificates.id(cluster);

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The number of letters and digits in a row from which a file name may be a secret, even a cut
-/// one.
+/// A file name with at least this many consecutive letters and digits may be a secret, or a part of
+/// one, that was given in place of a path.
 const SECRET_LEN_MIN: usize = 32;
 
 /// Returns the path and the error to report for a file that could not be used.

@@ -126,7 +126,8 @@ impl Session {
             match self.read_record(&mut buf[filled..]) {
                 Ok(len @ 1..) => filled += len,
                 Err(error) if filled == 0 => return Err(error),
-                // The next call finds the same end, or the same error.
+                // Return the bytes read so far. The next call of `read` gets the same end of stream
+                // or the same error again.
                 _ => break,
             }
         }

@@ -118,7 +118,8 @@ impl ChannelTask {
             match carrier {
                 Carrier::Connection(_) => Want::News,
                 _ if channel.is_idle() => Want::Nothing,
-                // The connection was replaced, and may never deliver its messages (§5.8.3).
+                // A newer connection has replaced the channel's own, which may never deliver the
+                // messages sent on it (§5.8.3). Move to the newer one.
                 Carrier::None if is_connected => Want::Link,
                 _ if channel.needs_connection(carrier, is_link_open) => Want::Link,
                 _ => Want::News,

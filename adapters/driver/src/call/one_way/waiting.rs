@@ -35,7 +35,7 @@ pub(super) enum Offer {
     NoMailbox,
 }
 
-/// The result of a send's first step on a connected shared channel.
+/// The result of `enter`: the shared channel has accepted the message, or the sender must wait.
 pub(super) enum Entry {
     Accepted,
     /// The sender has a place in the queue of senders.
@@ -209,8 +209,9 @@ impl Target {
             has_parked: false,
             is_behind: false,
         };
-        // The tasks that share a client usually run in the order in which they have yielded. They
-        // then need not wake each other, and their messages share one write.
+        // Yield once before waiting. Tasks that share a client usually resume in the order in which
+        // they yielded, which is their order in the queue. They then need not wake each other, and
+        // their messages share one write to the socket.
         yield_now().await;
         if !shared_channel.called.has_reached(ticket.due_at()) {
             // Wake the shared channel's task, which must expire the capacity reserved for earlier

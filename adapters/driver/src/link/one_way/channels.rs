@@ -37,7 +37,8 @@ impl SharedChannels {
         mailbox: MailboxId,
         work: impl FnOnce(&Arc<SharedChannel>) -> Option<R>,
     ) -> Option<R> {
-        // A range with one bound searches the tree once.
+        // The lower bound is checked separately, because a range with both bounds would search the
+        // tree twice.
         let (all, runs) = (self.by_address.load(), all_runs(peer, mailbox));
         work(all.range(..=runs.end()).next_back().filter(|(at, _)| *at >= runs.start())?.1)
     }

@@ -106,7 +106,8 @@ impl Ports {
         }
     }
 
-    /// Returns the open subscriptions of this node.
+    /// Returns this node's open subscriptions: outbound calls without a deadline that only read
+    /// chunks.
     pub(in crate::link) fn subscriptions(&self) -> impl Iterator<Item = &(StreamRef, Arc<Port>)> {
         self.ours.iter().flatten().filter(|(_, port)| port.read_at.is_some())
     }
@@ -122,8 +123,9 @@ impl Ports {
         latest.map(|(_, port)| port).or_else(|| self.displaced.remove(&of))
     }
 
-    /// Removes and ends the port of a finished call. If it is the peer's call and no handler holds
-    /// the stream, discards the unread chunks and returns their credit for the caller to release.
+    /// Removes the `Port` of a finished call, and ends its stream. If the call is inbound and no
+    /// handler holds the stream, also discards the unread chunks. Returns the receive credit of the
+    /// discarded chunks, which the caller of this function must release.
     #[must_use]
     pub(in crate::link) fn end(
         &mut self,
@@ -133,7 +135,8 @@ impl Ports {
     ) -> Vec<Held> {
         let Some(port) = self.remove(of) else { return Vec::new() };
         port.end(status, wakers);
-        // For an outbound call, the `RemoteEnd` may not exist yet. Its drop releases the chunks.
+        // The chunks of an outbound call are kept, because its `RemoteEnd` may not have been
+        // created yet. Dropping that `RemoteEnd` releases them.
         let is_unclaimed =
             matches!(of, StreamRef::Inbound(_)) && port.ends.load(Ordering::SeqCst) == 0;
         if is_unclaimed { port.incoming.abandon() } else { Vec::new() }
@@ -165,7 +168,8 @@ impl Ports {
     ) -> Result<(), Held> {
         let (Some(port), woken) = (self.get(of), wakers.len()) else { return Err(arrival.held) };
         port.incoming.push(arrival, wakers).map_err(|arrival| arrival.held)?;
-        // A leave may look at the port before the woken reader runs.
+        // If a reader was waiting, count the chunk as read now. Otherwise a leave could cancel the
+        // stream as idle before the woken reader runs.
         if wakers.len() > woken {
             port.note_read(now);
         }

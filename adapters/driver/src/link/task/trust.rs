@@ -75,8 +75,8 @@ impl TrustCheck {
         }
     }
 
-    /// Records it if a member has shut this node out because its present certificate is revoked.
-    /// The node would otherwise learn that only from its next dial.
+    /// Checks whether a member has closed `link` because this node's current certificate is
+    /// revoked, and records that. The node would otherwise learn of it only from its next dial.
     pub(super) fn hear_go_away(&self, now: Now, link: &Link) {
         let is_revoked = link.state.lock().machine.shut_out_by_peer() == Some(Distrust::Revoked);
         if is_revoked && !self.is_outdated && link.peer().is_some_and(|peer| !peer.is_guest) {

@@ -5,7 +5,7 @@ use chinwag_core::endpoint::Report;
 use super::*;
 use crate::base::limits::{BACKOFF_MAX, EARLY_ENDS_FREE, IDLE_MAX, WORKED_AFTER};
 
-/// Where the first side finds the second one.
+/// Returns the destination at which the first node of a `Pair` dials the second.
 fn second() -> Destination {
     Destination::new(addr(2), Some(NodeId::new(2)))
 }
@@ -17,7 +17,7 @@ fn s4_15_1_a_lifeline_stays_however_long_it_is_idle() {
     let links = &pair.sides[0].links;
     for (wanted, count) in [(&[second()][..], 1), (&[], 0)] {
         assert!(links.table(|it| it.keep(pair.runtime.now().mono, wanted)), "all are connected");
-        // In steps, so that keepalives are answered.
+        // Advance the time in steps, so that keepalives are answered.
         for _ in 0..2 * IDLE_MAX.as_secs() {
             pair.runtime.advance(Duration::from_secs(1));
             pair.runtime.run();
@@ -57,13 +57,14 @@ fn s5_9_5_what_waits_for_a_peer_that_has_left_is_written_before_the_go_away() {
     );
 }
 
-/// A handler may have given its stream to another task, which would wait for ever.
+/// A handler may have given its stream to another task. That task would wait for ever if the stream
+/// did not fail.
 #[test]
 fn the_streams_of_handlers_fail_with_their_connection() {
     let pair =
         Pair::new([(); 2].map(|()| rpc::Config { in_flight_max: 1, ..rpc::Config::default() }));
     let link = pair.connect();
-    // Both have the only slot, so the second displaces the first.
+    // Both streams use the connection's only call slot, so the second displaces the first.
     let streams = [(); 2].map(|()| (pair.open(&link).2.stream, Arc::<Port>::default()));
     let mut ports = Ports::default();
     streams.iter().for_each(|(of, port)| ports.open(*of, port.clone()));

@@ -5,7 +5,8 @@ use std::future::poll_fn;
 use super::*;
 use crate::base::limits::BACKOFF_MAX;
 
-/// A pair with one slot, which a call has taken. The first side holds the second as a member.
+/// Returns a pair, its link, and a call that occupies the link's only call slot. The first node
+/// knows the second as a member.
 fn full() -> (Pair, Arc<Link>, Call) {
     let one_slot = rpc::Config { in_flight_max: 1, ..rpc::Config::default() };
     let pair = Pair::new([rpc::Config::default(), one_slot]);
@@ -63,7 +64,8 @@ fn both_ends_of_a_moved_stream_follow_it() {
     link.give_way(pair.runtime.now());
     answer_dial(&pair, true);
     let theirs = lock(&pair.sides[1].answerer.ends).pop().expect("it is open");
-    // More than a window, so credit has to reach the right link.
+    // The chunks exceed the flow-control window, so sending stalls unless credit is returned on the
+    // new link.
     let chunk = Bytes::from(vec![7; 60_000]);
     for (from, to) in [(&ours, &theirs), (&theirs, &ours)].repeat(10) {
         assert_eq!(pair.runtime.block_on(poll_fn(|cx| from.poll_send(cx, &chunk, &[]))), Ok(()));

@@ -58,8 +58,9 @@ fn fragile_parts(survey: &Survey) -> [(&Tally, &'static str); 7] {
 
 /// Compares the surveys of a value and of its decoded `copy`. Fails if JSON has changed a part.
 fn compare(sent: &Survey, mut copy: Survey) -> Result<(), CodecError> {
-    // JSON never drops map entries, so the type itself has dropped them. That does not cover a map
-    // that is missing entirely: a flattened `Option` becomes `None` if its keys cannot be read.
+    // Ignore lost map entries. JSON never drops any, so the type's own serde code has dropped them.
+    // A map that is missing entirely is not ignored: a flattened `Option` becomes `None` if its
+    // keys cannot be read.
     if sent.has_only_lost_entries(&copy) {
         copy.odd_keys = sent.odd_keys;
     }

@@ -3,7 +3,8 @@
 
 use super::*;
 
-/// A type before a change and after it, and whether the fingerprints differ.
+/// Checks a table. Each row has a type before and after a change, and whether the two fingerprints
+/// must differ.
 macro_rules! changes {
     ($($why:literal: $before:tt => $after:tt, $is_seen:literal;)*) => {$(
         {

@@ -37,7 +37,8 @@ struct Blob {
 #[derive(rkyv::Archive, rkyv::Serialize)]
 struct Unit;
 
-/// A chain of boxes: a depth bomb when long.
+/// A linked list of boxes. A long one would overflow the stack of a validator without a depth
+/// limit.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 #[rkyv(serialize_bounds(
     __S: rkyv::ser::Writer + rkyv::ser::Allocator,
@@ -119,8 +120,8 @@ fn encoded<T: Payload>(value: &T) -> Vec<u8> {
     value.encode().expect("encodes").to_vec()
 }
 
-/// Every truncation at both ends and every bit flip: refused, or valid and readable to the last
-/// byte.
+/// Truncates the archive of `value` at both ends in every way, and flips each bit. Each result must
+/// be refused, or else be valid and readable to the last byte.
 fn survives_damage<T: Payload<Archived: Walk>>(value: &T) {
     let good = encoded(value);
     let whole = View::<T>::new(aligned(&good)).expect("valid bytes are accepted").walk();

@@ -26,7 +26,7 @@ use crate::node::builder::{Builder, OnRuntime};
 use crate::node::handle::Node;
 use crate::node::start_error::StartError;
 
-/// A node, and the machine of the one other member, which the test drives.
+/// A node, and the membership state machine of the only other member, which the test drives.
 struct Pair {
     runtime: Arc<FakeRuntime>,
     node: Node,
@@ -135,7 +135,7 @@ impl Pair {
 
 const STEP: Duration = Duration::from_millis(10);
 
-/// How many steps after a ping a member that does not answer is suspected.
+/// Returns the number of steps from an unanswered ping until the other member is suspected.
 fn steps_to_a_suspicion() -> usize {
     let mut pair = Pair::new();
     pair.run_to_a_ping();
@@ -322,8 +322,8 @@ fn a_provider_that_fails_is_asked_again() {
     assert_eq!(node.stats().lookups_failed, asked as u64);
 }
 
-/// A look-up that ends without an answer, as by a panic of a provider, leaves a failure, so that
-/// its name is looked up again.
+/// A look-up that ends without an answer, for example because its provider panics, counts as
+/// failed. The seed is then looked up again.
 #[test]
 fn a_look_up_that_panics_is_one_that_failed() {
     let runtime = Arc::<FakeRuntime>::default();

@@ -114,7 +114,8 @@ impl Mailboxes {
         mut received: ReceivedRequest,
         confirm: Confirm,
     ) -> bool {
-        // A large body has a buffer of its own, and is charged to the request budget.
+        // Only a small body is charged to the mailbox. A large body has a buffer of its own, which
+        // is charged to the connection's request budget.
         let is_small = received.len() <= COPY_LEN_MAX;
         let name = method.name();
         let mut len = LETTER_HELD + name.service.len() + name.method.len();
@@ -210,8 +211,9 @@ impl Queue {
 }
 
 impl Confirm {
-    /// Returns `false` if `other` refers to a link and `self`, that of the previous queued message,
-    /// does not refer to the same one. The new message is then charged for that link's memory.
+    /// Compares the `Confirm` of the previous queued message (`self`) with that of a new one
+    /// (`other`). Returns `false` if `other` refers to a link that `self` does not. The new message
+    /// is then charged for that link's memory.
     fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Count(one), Self::Count(other)) => one.ptr_eq(other),

@@ -201,7 +201,9 @@ impl HandlerStarter {
             registration.register(cx.waker());
             if handlers.have_room() { Poll::Ready(()) } else { Poll::Pending }
         });
-        // A mailbox at its own limit gains nothing when other senders' handlers end.
+        // The end of any one-way handler on the node counts as progress, but only while this
+        // mailbox is below its own limits. At those limits, only its own handlers can free capacity
+        // for it.
         let progress = || handlers.have_own_room().then(|| handlers.all.ended.load(SeqCst));
         let holder = || match handlers.busiest().filter(|_| !handlers.have_own_room()) {
             Some(((service, method), count)) => {

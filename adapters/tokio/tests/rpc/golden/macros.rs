@@ -142,7 +142,7 @@ fn the_arguments_keep_their_meaning_and_messages_their_bytes() {
 #[test]
 fn layouts_keep_their_hashes_and_their_file() {
     let file = golden("344bef83/shop.layouts");
-    // First, because `check_layouts` writes its file when the environment says so.
+    // Read the file first, because `check_layouts` overwrites it if `CHINWAG_WRITE_LAYOUTS` is set.
     let recorded = std::fs::read_to_string(&file).expect("golden");
     assert_eq!(layouts_text::<ShopService>().expect("a service"), recorded);
     check_layouts::<ShopService>(file).expect("nothing has changed");

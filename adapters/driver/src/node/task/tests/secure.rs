@@ -20,7 +20,7 @@ fn started(seed: u8, mode: SecurityMode) -> Node {
     started_on(&Arc::default(), 1, seed, mode)
 }
 
-/// The same for node `id`, on this runtime.
+/// Starts node `id` on `runtime` with the secret `seed`.
 fn started_on(runtime: &Arc<FakeRuntime>, id: u16, seed: u8, mode: SecurityMode) -> Node {
     let listen: SocketAddr = ([10, 0, 0, 1], id).into();
     let start = Node::builder(u64::from(id), listen).cluster("test");
