@@ -44,8 +44,8 @@ pub(crate) struct SharedCpu {
     runnable: BTreeSet<(Duration, u16)>,
     /// The virtual run time of the last scheduled process. Sleeping earns no credit beyond it.
     used_min: Duration,
-    /// The greatest virtual run time. An idle CPU raises `used_min` to it, so processes start
-    /// equal.
+    /// The greatest virtual run time. When the CPU is idle, `used_min` rises to this value, so that
+    /// earlier use of the CPU no longer counts against any process.
     used_max: Duration,
 }
 

@@ -59,8 +59,7 @@ fn one_quick_refusal_does_not_cancel_a_pre_vote() {
     });
 }
 
-/// If the read returned the remaining entries, openraft would send them as if they followed entry
-/// 0.
+/// If the read returned the later entries, openraft would send them as if they followed entry 0.
 #[test]
 fn a_read_for_a_follower_that_a_purge_has_overtaken_returns_nothing() {
     check(0..1, |world| async move {

@@ -119,8 +119,8 @@ fn nothing_is_left_of_a_store_whose_node_was_shut_down() {
     });
 }
 
-/// The node keeps running meanwhile. No write is lost, and the other replicas count the reopened
-/// one.
+/// A store is closed and reopened while its node keeps running. No write is lost, and the other
+/// replicas count the reopened one.
 #[test]
 #[ignore = "slow"]
 fn a_store_is_closed_and_opened_again() {

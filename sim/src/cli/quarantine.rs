@@ -26,7 +26,7 @@ pub(super) struct QuarantineArgs {
     /// Decides everything that is left to chance
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Runs for each row and size of the second table; 0 for none
+    /// Runs per case of the experiment in which all members have network trouble; 0 skips it
     #[arg(long, default_value_t = 20)]
     runs: u64,
     /// local, fast, lan or wan

@@ -38,8 +38,8 @@ const STREAM_TIMEOUT: u64 = 3_000_000_000;
 const STREAM_RETRY: u64 = 200_000_000;
 /// Nanoseconds after which a proxy resets a connection that carries data to a host that is down.
 const PROXY_RESETS_AFTER: u64 = 5_000_000;
-/// The largest cluster in which the oracles compare a node's whole snapshot at every view change.
-/// In larger ones, they do so once in `(nodes / SNAPSHOT_EVERY_UP_TO)²` changes.
+/// Limits how often the oracles compare a node's whole snapshot: once in `(nodes /
+/// SNAPSHOT_EVERY_UP_TO)²` view changes, and at every change in small clusters.
 const SNAPSHOT_EVERY_UP_TO: usize = 16;
 
 /// The parameters of a simulated cluster at protocol level.

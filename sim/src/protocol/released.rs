@@ -20,7 +20,8 @@ pub type Burial = DeclaredDeath;
 #[deprecated(note = "use `EVENT_NAMES`")]
 pub const TOLD: [&str; 8] = EVENT_NAMES;
 
-/// Keeps `world.views` and `world.deaths` working, which are fields of the oracles.
+/// Lets older programs write `world.views` and `world.deaths`, although those fields now belong to
+/// `Oracles`.
 ///
 /// ```
 /// use chinwag_sim::checker::{deaths::Deaths, views::Views};

@@ -202,7 +202,8 @@ fn writes_go_on_when_the_target_of_a_transfer_is_killed() {
     });
 }
 
-/// The leave begins before the transfer arrives, or in the second seed during the election.
+/// With seed 0, the target begins to leave before the leadership transfer reaches it. With seed 1,
+/// it begins during the election that the transfer causes.
 #[test]
 #[ignore = "slow"]
 fn no_write_fails_when_the_target_of_a_transfer_leaves() {

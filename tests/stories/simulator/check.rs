@@ -88,8 +88,8 @@ fn a_bug_in_a_service_is_found_and_its_seed_repeats_it() {
     let panic = failed.expect_err("found");
     let text = panic.downcast_ref::<String>().expect("words");
     assert!(text.contains("a number was drawn twice"), "{text}");
-    // The bug needs no fault and no random choice, so shrinking removes them all. Every seed fails,
-    // so the shrinker has no passing seed to show whether the test relies on a fault's effect.
+    // The bug needs no fault and no random choice, so shrinking removes them all. The shrinker
+    // would keep a fault that a passing seed relies on, but here every seed fails.
     assert!(!text.contains("it needs: "), "{text}");
     assert!(text.contains(".none.calm-") && text.contains(" cargo test"), "{text}");
     let page = text

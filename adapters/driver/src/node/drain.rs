@@ -148,7 +148,8 @@ fn open_work(shared: &Shared) -> OpenWork {
         let round_trip_max = view.members().members().iter().filter_map(|it| it.rtt).max();
         work.round_trip_max = round_trip_max.unwrap_or_default();
         work.is_cut_off = shared.is_cut_off();
-        // A request may have arrived during the scan, just before its sender's `GoAway`.
+        // Check for calls again. While the connections were scanned, a peer may have sent a last
+        // request and then its `GoAway`, after which the leave no longer waits for that peer.
         note_calls(&mut work);
     }
     work

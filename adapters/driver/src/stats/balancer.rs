@@ -127,7 +127,8 @@ impl Balancer {
         use Outcome::{Abandoned, Failure, OpaqueReply, Refusal, Success, Unanswered};
         let Some(record) = self.members.get_mut(&call.0) else { return };
         record.open -= 1;
-        // The wait doubles with each failed trial. An unanswered one may be an idle long poll.
+        // The wait for the next trial call is as long as the member has been failing, so it doubles
+        // with each failed trial. A timeout does not count: the call may be an idle long poll.
         record.failing_since = record.failing_since.or(Some(now)).filter(|_| outcome == Failure);
         let wait = now.since(record.failing_since.unwrap_or(now));
         record.trial_at = Some(now + wait.clamp(TRIAL_WAIT_MIN, TRIAL_WAIT_MAX));

@@ -559,8 +559,8 @@ pub(crate) struct Check {
     /// The time at which unanswered pings expire. While `is_waiting`, the time of the next attempt
     /// to decide.
     pub(crate) deadline: Instant,
-    /// Whether the claim waits for its rival in the member table, which was silent and is now
-    /// suspected, to refute or die.
+    /// Whether the decision is postponed. The claim conflicts with a member in the table, which did
+    /// not answer and is now suspected. The check waits until that member refutes or dies.
     pub(crate) is_waiting: bool,
     /// Whether the claimed address needs no ping over a connection: it has had one, or is the local
     /// node's own.

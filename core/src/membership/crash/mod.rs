@@ -296,7 +296,7 @@ impl CrashDetector {
                 Effect::PassOn(id) => {
                     self.pass_on(cx, id, true);
                     // A further member may have crashed together with all nodes that watch it, so
-                    // that no node accuses it. That is possible only if the table has three other
+                    // that no node accuses it. That is possible only with at least three other
                     // live members: that member, its second watcher, and the second accuser in the
                     // present verdict.
                     if (3..=FEW).contains(&table.live_count()) {

@@ -58,8 +58,8 @@ impl Reconnect {
         self.arm(cx);
         for draw in 0..cx.table.dead_count().div_ceil(DEAD_PER_DRAW).min(DRAWS_MAX) {
             let Some(slot) = cx.table.random_dead(cx.rng) else { return };
-            // Draws after the first ping only members that may be beyond a partition. A single draw
-            // would rarely find those among many members that are really dead.
+            // After the first draw, a member is pinged only if it may be beyond a partition. A
+            // single draw would rarely find such a member among many that are really dead.
             if (draw == 0 || may_be_split_off(cx, slot)) && is_tried(cx, slot) {
                 let seq =
                     cx.expect_ack(cx.table.run(slot), Purpose::Reconnect, Instant::FAR_FUTURE);

@@ -186,8 +186,8 @@ impl Membership {
                 let is_stranger = self.claims.table().find(claim.run.id).is_none();
                 self.apply(now, &claim.update(), via);
                 if is_stranger && via == Via::Decided {
-                    // Exchange tables soon: claims about other unknown members may have been
-                    // refused at `CHECKS_MAX`.
+                    // Exchange tables with the new member soon. Only `CHECKS_MAX` claims can be
+                    // checked at once, so claims about other unknown members may have been dropped.
                     self.carry_out_one(now, Effect::SyncSoon(claim.run.id));
                 }
                 // If applying the claim opened another check, the requester waits for that one.
@@ -336,7 +336,8 @@ impl Membership {
     pub(super) fn announce_planes(&mut self, now: Now) {
         let is_blocked = self.out.streams.is_blocked;
         self.out.emit(if is_blocked { Event::DatagramsBlocked } else { Event::DatagramsRestored });
-        // This fails only after a leave, when no member sends to this node any more.
+        // Set the same metadata again, because `set_metadata` adds whether datagrams are blocked.
+        // It fails only after a leave, when the members no longer need to know.
         _ = self.set_metadata(now, self.claims.table().local().metadata.clone());
     }
 

@@ -21,11 +21,11 @@ const EVEN: u32 = 80;
 /// The number of pings sent together at the end of a check of the local network link. They detect a
 /// link that has just recovered.
 const LAST: u32 = 16;
-/// The total number of pings in a check of the local network link. One in 25 is answered at 80 %
-/// loss each way, one in 4 at 50 %, and one in 3 at 40 %.
+/// The total number of pings in a check of the local network link.
 pub(crate) const PINGS: u32 = EVEN + LAST;
-/// The number of acks that show a good link: over a tenth of the pings. At 80 % loss, a bad link
-/// passes once in 200 checks. A good one fails once in 5,000 at 50 % loss, and never at 40 %.
+/// The number of acks that show a good link: over a tenth of the pings. A bad link, with 80 % loss
+/// each way, gets an ack for one ping in 25, and passes once in 200 checks. A link with 50 % loss
+/// gets one in 4, and fails once in 5,000 checks. With 40 % loss, it practically never fails.
 pub(crate) const ANSWERS_GOOD: u32 = 10;
 /// The number of distinct accusers needed to judge the local link bad. A single accuser's own link
 /// may be the bad one.

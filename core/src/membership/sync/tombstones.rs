@@ -35,8 +35,9 @@ impl TombstoneSync {
         self.completed > 0
     }
 
-    /// Returns whether the next request is for the whole table. In a large cluster, being new is
-    /// not reason enough: such requests from all nodes would cost too much while the cluster forms.
+    /// Returns whether the next request is for the whole table. A new node asks for it in its first
+    /// exchanges, except in a large cluster, where that would cost too much while the cluster
+    /// forms.
     pub(super) fn wants_all(&self, table: &Table) -> bool {
         match is_large(table) {
             true => self.answers_left > 0 && self.has_completed(),

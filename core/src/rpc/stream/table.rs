@@ -364,8 +364,9 @@ impl Streams {
             return;
         };
         let window = reader.inflow.window();
-        // While the window is below the configured size, allow the reader twice the time to count
-        // as fast. A window of one or two chunks takes at least two round trips to consume.
+        // While the window is below the configured size, a reader counts as fast even if it needs
+        // twice the usual time. A window of one or two chunks takes at least two round trips to
+        // consume.
         let (wanted, trip) = match window < self.window.into() {
             true => {
                 (self.window.into(), Some(FIRST_TRIP_MIN.max(2 * round_trip.unwrap_or_default())))

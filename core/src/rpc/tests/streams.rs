@@ -157,7 +157,7 @@ fn s5_11_3_chunks_of_a_call_whose_request_waits_do_not_go() {
     assert!(pair.a.number_of(deep).is_some(), "calls of handlers have the last slot");
     pair.pump();
     events(&mut pair.b);
-    // One ends, and the next request begins, and with it its stream.
+    // Answering one call frees a slot. The first waiting call takes it, and its stream can send.
     pair.b.respond(now, id, Ok(Body::EMPTY)).expect("open");
     pair.pump();
     let at_a = events(&mut pair.a);

@@ -42,7 +42,8 @@ macro_rules! __override_libc {
         };
     };
     ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)+) => {$(
-        // Stable Rust cannot define `syscall` as variadic, which this lint may come to demand.
+        // This lint may one day demand that `syscall` be variadic, as it is in libc. Stable Rust
+        // cannot define a variadic function.
         #[allow(unknown_lints, invalid_runtime_symbol_definitions)]
         #[unsafe(no_mangle)]
         unsafe extern "C" fn $name($($argument: $type),*) -> $result {

@@ -177,8 +177,9 @@ impl Checker<'_> {
         if is_late && is_impatient && self.has_timed_out(flush) {
             return true;
         }
-        // Messages accepted before `since` are no excuse. Any loss among them was already reported,
-        // either to this client or before this client was created.
+        // `since` is the start of the last successful flush that this client made, or that ended
+        // before this client was created. The loss of an older message was already reported, so it
+        // does not justify a failure of this flush.
         let since = channel
             .flushes
             .iter()

@@ -65,8 +65,9 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    /// Records that an attempt at `member` begins now. Calls that are bound to their member, as by
-    /// a key, may differ from those of other members, and so are not recorded.
+    /// Tells the balancer that an attempt at `member` begins now. Returns `None` if the selector
+    /// binds calls to members, for example by key. Members then get different work, so their
+    /// results cannot be compared.
     pub(super) fn observe(&self, member: NodeId) -> Option<Observation<'_>> {
         self.with_selector(|selector| selector.allows_ejection()).then(|| {
             let (since, view) = (self.now(), self.shared.view.topology());

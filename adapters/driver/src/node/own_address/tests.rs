@@ -35,7 +35,7 @@ fn start(listen: &str, ips: &[&str], seeds: &[&str]) -> (String, u64) {
 
 const ONE_NETWORK: &[&str] = &["127.0.0.1", "10.0.0.1", "fd00::1", "fe80::1"];
 const TWO_NETWORKS: &[&str] = &["127.0.0.1", "10.0.0.1", "172.17.0.1", "fd00::1"];
-/// A pod of an IPv6 cluster, whose only IPv4 address is valid on its own host.
+/// The addresses of a pod in an IPv6 cluster. Other hosts cannot reach its link-local IPv4 address.
 const POD: &[&str] = &["127.0.0.1", "169.254.172.9", "fd00::1", "fe80::1"];
 
 #[test]

@@ -244,7 +244,7 @@ impl Handler<Fetch> for Dripping {
     }
 }
 
-/// PROTOCOL.md §6.4.5.
+/// PROTOCOL.md §6.4.5: an exchange ends even if the peer always has another document.
 #[test]
 #[ignore = "slow"]
 fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {

@@ -48,9 +48,9 @@ struct App {
     heard: u8,
     /// Whether the connection's task is idle and cannot write. Dropping a message does not wake it.
     is_asleep: bool,
-    /// Whether a refused call counts as a failure. `has_failed` records that, or a one-way message
-    /// that was rejected or out of order.
+    /// Whether a failed call or a lost one-way message counts as a failure of the scenario.
     is_strict: bool,
+    /// Whether a one-way message was rejected or out of order, or a call failed under `is_strict`.
     has_failed: bool,
     /// The ends of the channels to and from the peer, if the connection carries them.
     sender: Option<ChannelSender>,
