@@ -8,8 +8,9 @@ use chinwag_core::time::Now;
 use super::target::Target;
 
 impl Target {
-    /// Lets a guest dial its peer in the background, if that has died by silence. The dial names no
-    /// id, so calls fail at once until the peer has answered.
+    /// If this node is a guest and the peer was declared dead for not answering, dials the peer in
+    /// the background. The dial names only the address, so calls to the peer's id do not wait for
+    /// it. They fail at once until the peer has answered.
     pub(super) fn dial_if_silent(&self, now: Now, view: &Snapshot) {
         if self.shared.node.is_guest
             && let Some(member) = silent_members(view).find(|member| member.id == self.peer)
