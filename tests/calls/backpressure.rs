@@ -31,8 +31,8 @@ fn a_slow_loop_gets_every_answer(width: usize) {
     });
 }
 
-/// On a link of 100 Mbit/s, on which 48 answers take eight seconds. The small call has the same
-/// method and the default timeout, and is made while they travel.
+/// Checks that a small call is answered within a second while `count` large answers of the same
+/// method are sent. The link carries 100 Mbit/s, so 48 answers take eight seconds.
 fn a_small_call_passes_large_answers(count: usize) {
     check(0..1, |world| async move {
         let (nodes, worker) = cluster(&world, 2).await;
@@ -185,7 +185,8 @@ fn s5_12_10_saturated_chains_of_depth_six_are_answered() {
         [(400, 0, Via::Context), (400, 0, Via::Node), (8, 290 * KIB, Via::Node)]
     {
         check(0..1, |world| async move {
-            // Each of the seven depths has slots of its own from 512 on.
+            // Allow 512 calls in flight, which is enough to give each of the seven call depths its
+            // own slots.
             let limits =
                 |it: Builder<_>| it.rpc(rpc::Config { in_flight_max: 512, ..small_limits() });
             let (nodes, _) = cluster_with(&world, 2, limits).await;

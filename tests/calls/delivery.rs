@@ -72,7 +72,7 @@ fn waiting_sends_outlast_a_key_rotation() {
     check(0..2, |world| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
         let client = nodes[0].client::<Worker>(2);
-        // These fill the queue, so that the later sends wait during all three steps.
+        // Fill the queue, so that the later sends wait during the whole key rotation.
         for number in 0..600 {
             client.request::<Step>(&bulky(number)).send_one_way().expect("queued");
         }
@@ -82,7 +82,7 @@ fn waiting_sends_outlast_a_key_rotation() {
     });
 }
 
-/// The queue takes longer than `drain_timeout`.
+/// Handling the queued messages takes longer than the `drain_timeout` of a replaced connection.
 #[test]
 #[ignore = "slow"]
 fn s5_6_3_order_holds_while_connections_are_replaced() {
@@ -199,7 +199,8 @@ fn guests_send(count: u64, configure: Configure, plan: fn() -> Plan) {
         let (nodes, worker) = cluster_with(&world, 2, configure).await;
         let mut guests = Vec::new();
         for index in 0..count {
-            // A node limits the connections of strangers from one host.
+            // Spread the guests over two hosts, because a node limits the connections of
+            // non-members from each host.
             guests.push(guest(&world, u32::from(index % 2 == 1), &nodes[1]).await);
         }
         let senders = (0..).zip(&guests).map(|(topic, guest)| {

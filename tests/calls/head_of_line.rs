@@ -125,7 +125,7 @@ fn large_messages_leave_others_their_share() {
             noisy.put(&zeros(16_000_000)).await?;
         }
     });
-    // An answer waits for the one that is under way.
+    // Allow more time for a large answer, which must wait for the 16 MB answer that is being sent.
     let limits = |idle: Times| Times { large_answer: millis(1_500), ..idle.shared() };
     beside((1, millis(300)), limits, |noisy, _| async move {
         loop {

@@ -44,7 +44,7 @@ fn pool(connections: usize) -> Arc<Pool> {
     Arc::new(Pool(Semaphore::new(connections), AtomicU64::new(0)))
 }
 
-/// The same pool, for whose connections the handlers wait themselves.
+/// A variant of [`Pool`] whose handlers wait for a free connection instead of failing.
 struct Unlimited(Semaphore);
 
 #[service(name = "pool")]

@@ -204,7 +204,8 @@ fn a_send_that_loses_a_race_has_sent_nothing() {
             let mut send = pin!(client.send(&message));
             let sent = match (&mut send).now_or_never() {
                 Some(sent) => Some(sent),
-                // The other branch is busy while the window opens, and then wins.
+                // Imitate a `select!` whose other branch wins: `send` is not polled while the
+                // window opens, and is then dropped.
                 None if lost_races % 2 == 0 => nodes[0].sleep(millis(15)).map(|()| None).await,
                 None => match select(pin!(tick), send).await {
                     Either::Left(_) => None,

@@ -63,7 +63,8 @@ async fn disconnected_pair(
     world: &World,
     configure: fn(Builder<OnRuntime>, u32) -> Builder<OnRuntime>,
 ) -> (Vec<Node>, Worker) {
-    // Membership then does not use the connection, like most connections of a large cluster.
+    // Keep membership from using the connection, so that it becomes idle. Most connections of a
+    // large cluster are idle in the same way.
     let config = Config { refusals: false, sync_interval: secs(3_600), ..Config::lan() };
     let (nodes, worker) = cluster_of(world, 2, config, configure).await;
     while nodes[0].stats().connections > 0 {

@@ -188,7 +188,7 @@ fn ten_thousand_long_polls_or_idle_subscriptions_do_not_block_the_call_that_wake
         let (client, is_poll) = (|| nodes[0].client(2), world.seed() % 2 == 0);
         let waits = (0..10_000).map(|_| wait(WorkerClient(client().without_timeout()), is_poll));
         let waits = spawn_all(&nodes[0], waits);
-        // This is longer than any timer.
+        // Wait longer than any timer of the connection, to show that no timer ends the calls.
         world.run_for(secs(100)).await;
         WorkerClient(client()).wake().await.expect("answered");
         assert_all_ok(waits.await);
@@ -260,7 +260,8 @@ impl Locking {
     }
 }
 
-/// The first rule: a handler waits only for its own calls and streams, or for work that ends.
+/// Breaks a rule of `docs/rpc.md`: a handler may wait only for its own calls and streams, or for
+/// work that ends.
 #[test]
 #[ignore = "slow"]
 fn a_lock_that_is_held_across_a_call_that_needs_it_waits_for_ever() {
@@ -274,7 +275,8 @@ fn a_lock_that_is_held_across_a_call_that_needs_it_waits_for_ever() {
     });
 }
 
-/// The second rule: reading never waits for writing. A caller that breaks it delays no other.
+/// Breaks a rule of `docs/rpc.md`: reading a stream must never wait for writing it. The caller
+/// hangs, but delays no other caller.
 #[test]
 #[ignore = "slow"]
 fn a_caller_that_reads_after_it_has_sent_all_waits_for_ever_and_alone() {
@@ -286,7 +288,8 @@ fn a_caller_that_reads_after_it_has_sent_all_waits_for_ever_and_alone() {
     });
 }
 
-/// The second rule: the owner of the receiving half reads it to its end or drops it.
+/// Breaks a rule of `docs/rpc.md`: the owner of a stream's receiving half must read it to its end
+/// or drop it.
 #[test]
 #[ignore = "slow"]
 fn chunks_that_are_kept_unread_stop_their_sender_and_a_dropped_call_ends_it() {

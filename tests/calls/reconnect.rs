@@ -137,7 +137,8 @@ fn s5_13_5_a_rotation_loses_no_kind_of_call() {
                     keys.use_key(new).expect("installed");
                     world.run_for(millis(world.choose(200).into())).await;
                 }
-                // Data under the old key has to arrive first (`docs/security.md`).
+                // Let the data that was sent under the old key arrive before that key is removed
+                // (`docs/security.md`).
                 world.run_for(secs(1)).await;
                 for keys in keys {
                     while keys.remove(old).is_err() {

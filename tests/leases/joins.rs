@@ -136,7 +136,8 @@ fn the_only_node_of_an_election_keeps_state_that_it_takes_late() {
     });
 }
 
-/// The node's program can then save the state.
+/// No other node can take the state. The last node must still get it, so that its program can save
+/// it.
 #[test]
 fn the_last_node_gets_its_inherited_state_also_after_it_has_withdrawn() {
     check(0..1, |world| async move {
@@ -155,7 +156,8 @@ fn the_last_node_gets_its_inherited_state_also_after_it_has_withdrawn() {
     });
 }
 
-/// The holder of a slot can then rank third or lower.
+/// While several joiners wait, a slot's holder can be third or lower in the ranking of nodes for
+/// that slot. Calls must still find the holder.
 #[test]
 #[ignore = "slow"]
 fn calls_find_the_holders_while_many_joiners_wait_for_their_slots() {

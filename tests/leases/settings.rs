@@ -109,7 +109,8 @@ fn a_node_that_lists_only_itself_takes_no_slot_and_says_why() {
     });
 }
 
-/// No old voter would learn of the new list, and the new voters would forget the old one.
+/// An update that replaces all voters is unsafe: no old voter would learn of the new list, and the
+/// new voters would forget the old list.
 #[test]
 #[ignore = "slow"]
 fn an_update_that_keeps_no_voter_is_never_ready_and_takes_no_slot() {
@@ -130,7 +131,8 @@ fn an_update_that_keeps_no_voter_is_never_ready_and_takes_no_slot() {
     });
 }
 
-/// The others learn its list from its answers, and then need its grant too.
+/// Node 3 lists only itself as a voter. The other nodes learn that list from its answers, and then
+/// need its grant too.
 #[test]
 #[ignore = "slow"]
 fn a_voter_that_lists_only_itself_gives_no_second_holder() {
@@ -216,7 +218,8 @@ fn a_voter_that_lists_strangers_hurts_only_itself() {
     });
 }
 
-/// Such a list works, so the others must respect it for as long as its voter may run.
+/// Node 3 restarts with a wrong list of voters, whose majority needs node 3. That list can grant
+/// leases, so the other nodes must respect it for as long as node 3 may run.
 #[test]
 #[ignore = "slow"]
 fn an_eviction_ends_the_outage_after_a_voter_that_its_wrong_list_needs() {

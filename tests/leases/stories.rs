@@ -67,7 +67,7 @@ fn a_slot_has_a_new_holder_soon_after_a_leave_a_kill_and_a_lost_host() {
     });
 }
 
-/// The figures of the guide.
+/// Checks the failover times and the pauses that the docs of `term` give for a term of 500 ms.
 #[test]
 #[ignore = "slow"]
 fn a_short_term_gives_a_quick_failover_and_forgives_only_short_pauses() {
@@ -212,7 +212,7 @@ fn a_node_withdraws_and_returns_and_an_observer_only_routes() {
     });
 }
 
-/// This traffic does not depend on the size of the cluster. A voter's grows with it.
+/// A competitor's traffic does not depend on the size of the cluster, so five nodes are enough.
 #[test]
 fn an_idle_competitor_sends_the_voters_under_300_bytes_a_second() {
     check(0..1, |world| async move {

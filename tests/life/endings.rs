@@ -59,7 +59,7 @@ impl Handles {
                         subscription.next().await;
                     }
                 }
-                // These do not wait on a running node.
+                // The remaining operations return at once while the node runs.
                 9 => _ = keyspace.scan(.., 1).await,
                 10 => _ = registry.flush().await,
                 11 => _ = topics.ready().await,

@@ -83,7 +83,8 @@ async fn with_early_guard(world: &World) -> (Vec<Node>, Vec<Parts>, WorkGuard) {
     (nodes, parts, guard)
 }
 
-/// Such a guard may close what the store's storage needs.
+/// A guard that was taken before the extensions must act last, because its owner may close a
+/// resource that the store's storage needs.
 #[test]
 #[ignore = "slow"]
 fn a_guard_from_before_the_extensions_acts_after_them() {
@@ -148,7 +149,7 @@ fn an_early_guard_that_keeps_a_lease_acts_before_the_extensions_end() {
     });
 }
 
-/// A released program may hold its lease in `main` while it leaves.
+/// A program written for an earlier release may hold its lease in `main` while its node leaves.
 #[test]
 fn a_lease_whose_user_ignores_its_end_holds_a_leave_for_five_seconds() {
     check(0..1, |world| async move {

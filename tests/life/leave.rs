@@ -15,7 +15,7 @@ use futures_util::future::join;
 
 use crate::cluster::{bare, in_last_handler, time_of_leave, with_extensions};
 
-/// Among three the leaver stays a voter, and among four it has given up its vote.
+/// With three replicas, the leaving replica stays a voter. With four, it has given up its vote.
 #[test]
 #[ignore = "slow"]
 fn an_open_handler_writes_and_reads_the_store_at_quorum() {

@@ -51,7 +51,8 @@ fn a_replica_that_has_lost_its_disk_elects_no_leader_that_lacks_a_write() {
     });
 }
 
-/// As above, but the replica is admitted just before the leader dies, and has copied nothing yet.
+/// Only the leader and one follower have a write. That follower loses its disk, and is admitted
+/// again just before the leader dies, but has copied nothing yet.
 #[test]
 #[ignore = "slow"]
 fn an_admitted_replica_elects_no_leader_below_its_floor() {

@@ -74,7 +74,7 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
 
     let first = leader().await.expect("the group forms");
     if world.seed() % 2 == 1 {
-        // On such links, the leader has several batches in flight.
+        // Delay the links, so that the leader has several batches in flight.
         world.now_goes_wrong().delay(millis(30), millis(15));
     }
     world

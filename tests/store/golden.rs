@@ -154,8 +154,8 @@ async fn an_agreed_roster_keeps_its_meaning() {
     }
 }
 
-/// The file is that of the test above. Only the mark `v1.keepers` says that replicas 4 and 5 have
-/// handed over, and that replica 6 has not.
+/// In the recorded file, only the mark `v1.keepers` says that replicas 4 and 5 have handed over,
+/// and that replica 6 has not.
 #[tokio::test]
 async fn the_keepers_of_bfe90230_keep_their_meaning() {
     let ((_folder, storage), node) = (open("bfe90230").await, start(1, None).await);

@@ -82,7 +82,7 @@ fn a_replica_that_closes_at_once_does_not_hold_up_one_that_starts() {
             second.close().await;
         };
         let (begun, keyspace) = (world.now(), deployment.keyspace(0));
-        // The write may count the second replica, and then fail.
+        // Ignore the result: the write fails if `All` counts the replica that is closing.
         let (_written, ()) = zip(keyspace.put(1, "x", All), close).await;
         assert!(world.now() < begun + secs(5), "it took {:?}", world.now() - begun);
     });

@@ -242,7 +242,8 @@ fn giving_up_a_site_by_retire_loses_nothing() {
             deployment.store(host).retire().await.expect("others stay");
             deployment.down([host], End::Crash).await;
         }
-        // `All` asks every replica that still seems live.
+        // Wait until host 0 has noticed both crashes, because `All` asks every replica that still
+        // seems live.
         deployment.sees(0, 2).await;
         assert_eq!(found(&deployment, 0, 1_000, All).await, 1_000);
         assert_eq!(deployment.store(0).pending_hand_overs(), []);

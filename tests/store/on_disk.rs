@@ -118,7 +118,8 @@ fn a_file_holds_what_its_replica_has_acknowledged_whatever_befalls_its_host() {
         // A storage whose disk has failed has to be opened again. That checks each file, too.
         for host in 0..HOSTS {
             let node = world.restart(host).await;
-            // The swarm may have moved every node away from the port that the seeds name.
+            // Add host 0's current address as a seed. The random faults may have moved every node
+            // away from the port that the original seeds name.
             let first = world.node(0).expect("it has restarted").advertised_addr();
             node.add_seed(first.to_string()).expect("it runs");
         }

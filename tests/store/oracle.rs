@@ -64,7 +64,8 @@ pub(crate) struct UserLog {
     reads: BTreeSet<(u64, Bytes)>,
     /// For each key, the greatest version that was acknowledged at `Quorum` or `All`.
     promised: BTreeMap<u64, Version>,
-    /// For each read at these levels: its key, the version that it had to see, and the one it saw.
+    /// For each read at `Quorum` or `All`: its key, the version that it had to see, and the version
+    /// that it saw.
     looked: Vec<(u64, Version, Option<Version>)>,
 }
 

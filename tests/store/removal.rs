@@ -67,7 +67,7 @@ fn replicas_that_died_over_the_years_do_not_count() {
     });
 }
 
-/// The replica is down during the leave, or while the new one catches up.
+/// Host 5 replaces host 1. Host 0 is down either while host 1 leaves, or while host 5 catches up.
 #[test]
 #[ignore = "slow"]
 fn a_replica_that_misses_a_replacement_learns_of_it_at_once() {

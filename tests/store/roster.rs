@@ -91,7 +91,8 @@ fn shrinking_loses_no_write_while_a_minority_is_behind() {
     }
 }
 
-/// As above, with `leave` and `forget`. The leave does not wait for the slow link.
+/// Hosts 0 and 1 have missed the writes, and get them over a slow link. Meanwhile other replicas
+/// leave and are forgotten. A leave does not wait for the slow link.
 #[test]
 #[ignore = "slow"]
 fn leaving_and_forgetting_loses_no_write_while_a_minority_is_behind() {
@@ -127,7 +128,8 @@ fn of_two_halves_that_start_apart_at_most_one_writes() {
     check(0..4, |world| async move {
         let shape = Shape { configure: |it| it.replicas_at_least(3), ..Shape::new(4, 4) };
         let deployment = Deployment::start(&world, shape).await;
-        // Each half sees a leave of the other one.
+        // The halves will be hosts 0 and 1, and hosts 2 and 3. Alternate the leaves, so that each
+        // half sees a replica of the other half leave.
         for host in [0, 2, 1, 3] {
             world.at(world.now() + millis(world.seed() * 40 * u64::from(host % 2))).leave(host);
         }

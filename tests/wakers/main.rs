@@ -147,7 +147,8 @@ fn a_task_misses_no_change_under_a_mutex() {
     ];
     for change in ways {
         model(move |shared, task| {
-            // This sets the flag, so that the other thread could read a stale "notified".
+            // `mute` marks the task as notified. The other thread could read that stale value after
+            // `begin`, and skip its wake-up.
             shared.task_waker.mute();
             let thread = shared.spawn(move |shared| (0..2).for_each(|_| change(shared)));
             shared.task_waker.begin(task.poll());

@@ -63,7 +63,8 @@ mod encrypted_on_polling {
     });
 }
 
-/// Otherwise the two suites above would run on the same driver.
+/// The suite runs on compio's best driver and on its polling driver. This test checks that the two
+/// differ where the system has `io_uring`.
 #[test]
 fn the_best_driver_is_io_uring_where_the_system_has_it() {
     let has_io_uring = ProactorBuilder::new()

@@ -85,7 +85,8 @@ impl Table {
 
 #[test]
 fn s4_9_5_the_later_run_stays_then_the_lower_diallers_then_the_newer() {
-    // The local id; whether the first connection is dialled; both runs; whether the first stays.
+    // Each row has a description, the local id, whether this node dials the first connection, the
+    // peer's epoch on each of the two connections, and whether the first connection stays.
     for (why, local, is_dialed, epochs, stays) in [
         ("the later run of the peer", 1, true, [5, 6], false),
         ("the later run, although it came first", 1, false, [6, 5], true),
@@ -219,7 +220,8 @@ fn s5_7_8_the_stranger_that_is_idle_longest_gives_way_and_no_member_does() {
     table.publish(&Event::Joined(member(5)));
     let of_member = table.accept(2, &hello(2, 5));
     let strangers = [10, 11, 12, 13, 14, 15, 16, 17].map(|id| table.accept(id, &hello(id, 5)));
-    // The member is idle longest, then the first stranger, which is busy, then the second.
+    // Older connections have been idle for longer. The oldest is a member's and `strangers[0]` is
+    // busy, so `strangers[1]` must be closed.
     let idle_since = |id: ConnectionId| (id != strangers[0]).then(|| Instant::from_nanos(id.0));
     let mut knock = |at| table.handle_accepted(at, Some(addr(99)), idle_since);
     assert_eq!(knock(NOW + STRANGER_IDLE_MIN), Err(NoConnection::TooMany));

@@ -200,7 +200,8 @@ fn one_of_each_other_data_centre_and_then_more_as_datacakes_tests_expect() {
     let on = seen_from("dc-1");
     assert_eq!(spread(&on, Consistency::Three), [node(0, 1), node(0, 2), node(2, 0)]);
     assert_eq!(spread(&on, Consistency::Two), [node(0, 1), node(2, 0)]);
-    // Both other data centres have two: which one gives a second member is a matter of turns.
+    // `Three` takes two members from one of the other data centres. Both have enough members, so
+    // the rotation decides which data centre gives two.
     let on = seen_from("dc-2");
     let shape =
         |picks: &[NodeId]| [0, 1, 2].map(|dc| picks.iter().filter(|id| dc_of(**id) == dc).count());

@@ -15,7 +15,8 @@ use super::record::{Group, Record, Trouble};
 
 /// How long a handler of a flood, a batch or a probe takes.
 pub(super) const HOLD: Duration = secs(1);
-/// How long a flood lasts. A queue that only grows yields nothing from about half of it on.
+/// How long a flood of calls lasts. If the queue of calls only grew, every call in about the second
+/// half of this time would time out.
 pub(super) const FLOOD: Duration = secs(20);
 
 /// A caller and its peer. Each method is one task of the caller's process.

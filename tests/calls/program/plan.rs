@@ -81,7 +81,7 @@ pub(super) enum Incident {
     Leave {
         host: Host,
     },
-    /// The same, while more messages are queued for the node than its window holds.
+    /// A node leaves and starts again, while more messages are queued for it than its window holds.
     LeaveWithQueue {
         host: Host,
     },
@@ -284,7 +284,8 @@ impl Plan {
                 gap: dice.pick(&[Duration::ZERO, millis(20)]),
             },
             9 => Incident::Backlog { to: dice.below(NODES) },
-            // A node with little memory has no slots for patient calls.
+            // Replace `Polls` by a key rotation, because a node with little memory has no separate
+            // slots for long polls.
             _ if self.few_slots().is_none() && self.held_max.is_some() => Incident::Rotation,
             _ if self.few_slots().is_none() => Incident::Polls { pair: dice.pair() },
             10 => Incident::Batch { pair: dice.pair() },

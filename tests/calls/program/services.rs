@@ -173,7 +173,8 @@ impl Quick {
     }
 }
 
-/// It is written without the macro, so that the program covers both forms.
+/// The service that handles `SlowJob`. It implements `Service` by hand, so that the program covers
+/// services with and without the `#[service]` macro.
 pub(super) struct Slow(Instance);
 
 impl Service for Slow {

@@ -51,7 +51,7 @@ impl ClusterExtension for Settings {
             return Ok(Present(node.add_extension(present::Leases::voters(self.0)).await?));
         }
         let leases = node.add_extension(released::Leases::voters(self.0)).await?;
-        // The release has no condition of its own.
+        // The released extension registers no readiness condition, so add one here.
         let (condition, own) = (node.condition("leases"), leases.clone());
         node.spawn(async move { _ = own.ready().await.map(|()| condition.set_ready()) });
         Ok(Released(leases))

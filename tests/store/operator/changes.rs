@@ -159,7 +159,8 @@ impl Operator {
         let deployment = &self.deployment;
         let voter = self.some(1)[0];
         let host = self.unused.get();
-        // A write of the users would make the replica known to the voters first.
+        // Pause the users. Their writes would make the new replica known to the voters before it is
+        // cut off.
         self.are_users_paused.set(true);
         self.site_users.note_disorder();
         self.add(1).await;

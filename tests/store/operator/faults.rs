@@ -29,7 +29,8 @@ impl Operator {
         // Some oracles check these two changes only in episodes with no fault but delays.
         let stays_calm =
             matches!(change, Change::Forget | Change::StopSite) && self.draw(&[true, false, false]);
-        // The guide lets the operator forget every voter only while all disks are there.
+        // `NewIds` gets only delays. It forgets every voter, which the guide allows only while all
+        // disks are available.
         let kinds: &[Fault] = match stays_calm || change == Change::NewIds {
             true => &[Fault::Delay],
             false => &[Fault::Split, Fault::PowerCut, Fault::Delay, Fault::Backlog],

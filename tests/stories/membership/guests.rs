@@ -61,7 +61,7 @@ fn s5_15_5_guests_follow_another_member_when_their_own_is_gone() {
         let died: Vec<_> = died.filter(|event| matches!(event, Event::Died(_))).collect();
         assert_eq!(died.len(), 1, "{died:?}");
         agrees(&guest, &nodes[3]).await;
-        // The guest's host is cut off with its node, which is alone then.
+        // Cut off the guest's host, so that the guest can reach only the node on that host.
         world.now_goes_wrong().lasting(secs(30)).partition([3], [1, 2]);
         world.run_for(secs(20)).await;
         let one = guest.balanced::<Named>().timeout(secs(5)).call(&Who).await;
@@ -94,7 +94,7 @@ fn s5_15_2_guests_find_the_members_again_and_disturb_nobody() {
         let rpc = chinwag::protocol::rpc::Config::default();
         world.run_for(rpc.keepalive_idle + rpc.keepalive_timeout).await;
         for (host, guest) in &guests {
-            // A crash of the host is the guest's end.
+            // Skip a guest whose host has crashed, because the guest has ended with it.
             let node = world.node(*host).filter(|node| node.epoch() == epochs[*host as usize]);
             if let Some(node) = node {
                 agrees(guest, &node).await;

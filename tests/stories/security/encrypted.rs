@@ -73,8 +73,8 @@ fn s2_9_each_datagram_is_read_once() {
     });
 }
 
-/// The other nodes see its timestamps as more than a minute old, so they trust each of its sessions
-/// only after an ack has proven it fresh.
+/// The timestamps of host 2 seem more than a minute old to the other nodes. So they trust each of
+/// its sessions only after an ack has proven that session fresh.
 #[test]
 #[ignore = "slow"]
 fn s2_9_a_node_whose_clock_is_ten_minutes_behind_is_a_member() {

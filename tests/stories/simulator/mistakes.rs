@@ -294,7 +294,8 @@ fn a_panic_of_a_services_end_is_reported() {
     assert_says(&text, &["seed 0 fails: test: its file is still open", "mistakes.rs:"]);
 }
 
-/// The warnings bypass the capture of output, so a child process prints them.
+/// The warnings bypass the test harness's output capture, so the test runs itself in a child
+/// process to read them.
 #[test]
 fn a_fault_that_cannot_happen_gets_a_warning() {
     type Case = (&'static str, fn(&World));

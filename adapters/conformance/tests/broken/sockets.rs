@@ -96,7 +96,7 @@ impl UdpSocket for Udp {
             ready!(self.place.poll(&self.shared, cx, |cx| inner.poll_send_to(cx, datagram, to)));
         self.has_ended = match self.shared.fault {
             Fault::EndsOnError => sent.is_err(),
-            // If the port can be bound, it was closed.
+            // Try to bind the destination port. If that works, the datagram went to a closed port.
             Fault::EndsOnClosedPort => std::net::UdpSocket::bind(to).is_ok(),
             _ => false,
         };

@@ -189,7 +189,8 @@ fn a_service_that_panics_in_its_drop_does_not_stop_the_shutdown() {
     assert_eq!(Arc::strong_count(&owned), 1, "the tasks of the node have ended");
 }
 
-/// Otherwise a loop of such calls would keep its thread, and the shutdown would wait for ever.
+/// If calls that end at once never yielded, a loop of them would keep its thread, and the node's
+/// shutdown would wait for ever.
 #[test]
 fn calls_that_end_at_once_yield_now_and_then() {
     let runtime = Arc::<FakeRuntime>::default();

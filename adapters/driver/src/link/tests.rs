@@ -400,7 +400,8 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
     assert_eq!(dropped.load(std::sync::atomic::Ordering::SeqCst), 10);
 }
 
-/// The leave can look from another thread, after the link's task has parsed both frames.
+/// A leave can check for open work from another thread, after the link's task has parsed the
+/// message and the go-away, but before it has delivered the message.
 #[test]
 fn a_leave_waits_for_a_message_that_arrives_together_with_the_go_away() {
     let pair = Pair::default();
@@ -479,7 +480,7 @@ fn a_dial_that_ends_elsewhere_backs_off() {
     assert!(lock(&pair.runtime.dialed).is_empty(), "the next dial waits");
 }
 
-/// Each call would dial again otherwise.
+/// Without the backoff, each call would dial the wrong member again.
 #[test]
 fn a_dial_that_reaches_another_member_has_failed_and_backs_off() {
     let pair = Pair::default();

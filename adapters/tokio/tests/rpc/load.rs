@@ -38,7 +38,7 @@ fn a_hundred_thousand_calls_at_once_all_end_well() {
     });
 }
 
-/// Such handlers delay neither other calls nor the node's shutdown.
+/// Handlers that never return delay neither other calls nor the node's shutdown.
 #[test]
 fn handlers_that_never_return_hold_nobody_up() {
     on_threads(async {

@@ -29,7 +29,7 @@ struct Count {
 trait Counter {
     async fn add(&self, add: View<Add>) -> Result<u64, Status>;
 
-    /// A name that `Client` has too.
+    /// This method deliberately has the same name as `Client::send`.
     #[method(one_way, serial)]
     async fn send(&self, note: View<Note>);
 

@@ -40,7 +40,7 @@ async fn a_lone_node_is_ready_whatever_its_member_file_holds() {
     let path = folder.path().join("members");
     let first = builder(1).member_file(&path).start().await.expect("started");
     assert!(first.health().is_ready(), "there is no file yet");
-    // Its port stays bound, and nobody answers there.
+    // The listener stands for a former member: its port stays bound, but it never answers.
     let former = std::net::TcpListener::bind("127.0.0.1:0").expect("bound");
     std::fs::write(&path, format!("{}\n", former.local_addr().expect("bound"))).expect("written");
     first.shutdown().await;

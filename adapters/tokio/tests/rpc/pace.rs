@@ -14,7 +14,8 @@ use crate::common::{in_time, lock, start};
 #[message(name = "block")]
 struct Block(u64);
 
-/// The count with which a handler waits for nobody, but blocks its thread for 20 ms.
+/// A special count for [`Block`]. The handler blocks its thread for 20 ms instead of waiting for
+/// other handlers.
 const SLOW: u64 = u64::MAX;
 
 /// Like [`Block`], but its handler is declared as long.

@@ -462,7 +462,8 @@ fn s4_9_11_who_has_moved_itself_declares_nobody_dead() {
     assert!(!deaths(&net).iter().any(|&(who, _)| who == 4));
 }
 
-/// The leaver's view comes from another member by then, which reports the death too (§5.9.5).
+/// A node that has left need not report the death itself. It gets its view from another member by
+/// then, and that member reports the death (§5.9.5).
 #[test]
 fn s4_11_a_dial_that_ends_after_the_leave_declares_no_death() {
     for (seed, wait) in (0..).zip([100, 200, 400, 500]) {

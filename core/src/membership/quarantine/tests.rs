@@ -95,7 +95,7 @@ fn s4_16_1_the_word_of_a_node_itself_is_no_accusation() {
         let now = net.clock();
         let machine = &mut net.hosts[BAD].machine;
         let inputs = FitnessInputs::of(now.mono, &machine.config, &machine.claims);
-        // No ping of the check is answered, but others are heard.
+        // Leave every ping of the link check unanswered, while the node still hears other members.
         let step = loop {
             let step = machine.fitness.next(inputs);
             if step != Some(Step::Ping) {
@@ -281,7 +281,7 @@ fn s4_16_1_a_node_checks_its_link_when_nobody_answers_it_although_it_hears_other
         }
         fitness.missed(inputs(4, 5), at(2));
         assert_eq!(fitness.due().is_some(), begins, "{heard:?}");
-        // Accusations that it has refuted before count, too.
+        // Accusations count towards a quarantine even if the node has already refuted them.
         fitness.accused(inputs(4, 5), false, &ids(&[1, 2]));
         let step = begins.then_some(Step::Withdraw(Cause::Lossy));
         assert_eq!(pass(&mut fitness, inputs(4, 5), 1), step);

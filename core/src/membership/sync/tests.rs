@@ -114,7 +114,7 @@ fn two_restarted_apart(seed: u64, leavers: Range<usize>) -> Net {
     net
 }
 
-/// §4.7.2: the same beside more than 128 survivors.
+/// §4.7.2: nodes that restart together get the tombstones even if more than 128 members survive.
 #[test]
 #[ignore = "slow"]
 fn nodes_that_restart_together_get_the_tombstones_of_a_large_cluster() {
@@ -262,7 +262,8 @@ fn a_resync_asks_for_the_whole_of_a_large_table() {
 /// differences.
 #[test]
 fn a_finer_digest_is_sent_where_differences_are_expected() {
-    // An older member would begin a resync (§4.7.2).
+    // Give the 200 members the node's own epoch. If one were older, the node would ask for the
+    // whole table (§4.7.2).
     let mut net = two_and_200_members(|own| own);
     let machine = &mut net.hosts[0].machine;
     for (interval, is_sent) in
@@ -314,7 +315,7 @@ fn exchanges_move_only_what_differs() {
     }));
 }
 
-/// §4.7.3: with whole digests, it would be 105 bytes.
+/// §4.7.3: if each table request had a whole digest, a node would send 105 bytes a second.
 #[test]
 #[ignore = "slow"]
 fn a_node_at_rest_among_32_sends_less_than_95_bytes_a_second() {

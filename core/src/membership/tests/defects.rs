@@ -117,8 +117,8 @@ fn d5_a_later_suspicion_has_its_own_timer() {
     };
     let first = suspect(&mut forge, 0);
     net.inject(0, addr(1), &first);
-    // n = 3, one confirmation expected: it comes from the node's own probe, so the timer is at its
-    // minimum of 7.25 s.
+    // Among three nodes, a suspicion expects one confirmation. Node 0's own failed probe gives it,
+    // so the suspicion lasts the minimum of 7.25 s.
     net.run_for(secs(5));
     assert_eq!(net.hosts[0].machine.get(subject.id).unwrap().state, State::Suspect);
     let alive = forge.alive(subject.id, subject.epoch, Incarnation::new(1), addr(2));
@@ -213,8 +213,8 @@ fn d8_a_forgotten_member_is_not_revived_by_stale_word() {
     assert!(net.hosts[0].machine.get(NodeId::new(99)).is_some());
 }
 
-/// §4.9.4, the other half: a member that was away for longer than its tombstone lives, and does
-/// live, comes back.
+/// §4.9.4: a live member that was unreachable for longer than `tombstone_lifetime` is admitted
+/// again.
 #[test]
 fn d8_a_forgotten_member_that_answers_is_taken() {
     let config = Config { tombstone_lifetime: secs(60), ..Config::lan() };

@@ -54,7 +54,7 @@ struct Payload {
 pub(crate) enum Notice {
     /// The connection to this peer was reset without a go-away.
     Lost(StreamPeer),
-    /// The same, by an orderly close instead of a reset.
+    /// The connection to this peer was closed in an orderly way, but without a go-away.
     Closed(StreamPeer),
     /// The result of a dial to this address.
     Dialed(SocketAddr, Dialed),

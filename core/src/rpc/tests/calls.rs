@@ -264,7 +264,8 @@ fn s5_5_1_a_failure_that_claims_to_be_code_0_stays_a_failure() {
 #[test]
 fn s5_5_2_messages_are_cut_and_repaired() {
     let mut pair = Pair::connected();
-    // The cut falls between two characters, or into one.
+    // The prefix shifts the two-byte characters, so the length limit falls between two characters
+    // in one case, and inside a character in the other.
     for start in ["", "x"] {
         let (_, inbound) = pair.call(b"x");
         let long = format!("{start}{}", "ä".repeat(1_000));

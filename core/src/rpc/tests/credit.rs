@@ -325,7 +325,7 @@ fn s5_12_2_a_call_behind_a_shallower_one_waits_no_longer_than_it_may_and_was_nev
 #[test]
 fn s5_12_2_the_wait_for_room_begins_with_the_peers_hello() {
     let mut pair = Pair::with(Config::default(), Config { in_flight_max: 1, ..Config::default() });
-    // The first has the slot, and may keep it for ever.
+    // Open two streams. The first gets the only slot and never ends, so the second has to wait.
     for _ in 0..2 {
         let endless = Request { shape: Shape::CLIENT_STREAMING, ..request(b"x") };
         pair.a.request(pair.now, endless).expect("taken");

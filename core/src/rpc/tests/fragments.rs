@@ -95,7 +95,8 @@ fn s5_3_5_too_many_attachments_are_refused_by_their_sender_and_end_the_connectio
         lens.iter().for_each(|len| table.extend_from_slice(&len.to_le_bytes()));
         table
     };
-    // A body of 40 bytes: 20 (32 with its padding) and 8.
+    // Each table gives the lengths of the parts of a 40-byte body. The lengths 20 and 8 are valid,
+    // because 20 is padded to 32.
     let cases = [
         (table(1, &[20, 8]), true),
         (table(0, &[]), true),

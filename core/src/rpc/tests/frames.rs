@@ -23,8 +23,8 @@ fn s5_2_1_headers_are_as_specified_and_round_trip() {
     }
 }
 
-/// A stream from A to B with every kind of frame; the second has a large body too. B has made three
-/// calls.
+/// Returns the bytes that A sends to B, with every kind of frame and the bodies in `large`. Also
+/// returns a function that creates a fresh B, which has made three calls.
 fn script(large: &[&[u8]]) -> (Vec<u8>, impl Fn() -> End + use<>) {
     let fresh_b = || {
         let mut b = connection(2, Config::default());

@@ -63,7 +63,8 @@ fn s5_7_1_what_waited_for_the_hello_meets_the_peers_limits_then() {
     assert_eq!((ids.len(), pair.a.number_of(waits)), (1, None), "it waits for room");
     pair.b.respond(pair.now, ids[0], Ok(Body::EMPTY)).expect("open");
     pair.pump();
-    // Queues take turns, and that of large requests is next.
+    // The wait queues take turns, and the queue of large requests is next. So `beyond` fails before
+    // `waits` is sent.
     let all = responses(events(&mut pair.a));
     let [(first, Ok(_)), (call, Err(status))] = &all[..] else { panic!("{all:?}") };
     assert_eq!((*first, *call, status.code), (fits, beyond, Code::TooLarge));

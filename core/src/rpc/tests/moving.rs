@@ -197,7 +197,7 @@ fn s5_8_1_a_side_that_only_receives_is_not_silent_unless_its_peer_is_old() {
         let (_, id) = pair.call(b"");
         pair.b.respond(pair.now, id, Ok(Body::Owned(vec![0; 500_000].into()))).expect("open");
         let mut silence = Duration::ZERO;
-        // Ten kilobytes a second, and the server's pings wait behind them.
+        // Deliver the answer at 10 kB a second. The server's pings wait behind it.
         for bytes in drain(&mut pair.b, pair.now).chunks(10_000) {
             pair.now = later(pair.now, SECOND);
             deliver(&mut pair.a, pair.now, bytes, usize::MAX);

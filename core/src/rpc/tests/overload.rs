@@ -39,8 +39,8 @@ fn s5_12_12_items_that_hang_fail_no_other_item_of_their_batch() {
     }
 }
 
-/// The first case has a queue of old calls before any is answered. In the second, a batch that has
-/// fitted no longer does.
+/// In the first case, all handlers hang at first, so old calls queue up. In the second, handlers
+/// become three times slower, so a load that the peer could serve becomes an overload.
 #[test]
 fn s5_12_12_successes_return_after_handlers_have_hung_or_become_slower() {
     let hanging =

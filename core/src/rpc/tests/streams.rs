@@ -166,7 +166,8 @@ fn s5_11_3_chunks_of_a_call_whose_request_waits_do_not_go() {
         "once, and only it: {at_a:?}"
     );
     let id = inbound_ids(&events(&mut pair.b))[0];
-    // The one after it was finished before it began.
+    // Free a slot for the last stream. It was finished while it waited, so its end must follow its
+    // request at once.
     pair.b.respond(now, id, Ok(Body::EMPTY)).expect("open");
     pair.pump();
     let at_b = events(&mut pair.b);

@@ -61,7 +61,8 @@ fn s2_8_no_two_sessions_share_a_salt() {
 
 #[test]
 fn s2_9_a_later_stamp_of_a_proven_run_begins_a_session_whatever_the_clocks_say() {
-    // The sender is behind; or the receiver was ahead when it started.
+    // In the first case, the sender's clock is behind. In the second, the receiver's clock was
+    // ahead when the receiver started.
     for (started, ahead) in [(0, 120), (5_000, 0)] {
         let (mut one, mut two) = (node(1, 0), node(2, started));
         let withheld = of_run(&mut one, 1, 2, 5);

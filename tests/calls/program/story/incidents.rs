@@ -144,7 +144,8 @@ impl<S: Stage> Story<'_, S> {
     /// ones.
     async fn take_step(&self, keyring: Keyring, step: impl Fn(&Party) -> bool) -> Result<(), Hang> {
         *self.stage.cast().keyring() = keyring;
-        // A process that has read the last keyring has started by then.
+        // Let any process that has read the previous keyring finish its start, so that `step`
+        // reaches it too.
         self.stage.sleep(millis(1)).await;
         let parties = || (0..=GUEST).filter_map(|host| self.stage.party(host));
         self.wait_until(|| parties().filter(|party| !step(party)).count() == 0).await

@@ -71,7 +71,7 @@ async fn every_kind_of_call_takes_every_codec() {
     for node in [&two, &three] {
         node.add_service(Mirror).expect("added");
     }
-    // serde_json reads this number inexactly unless it is asked not to.
+    // `serde_json` reads this number exactly only with its feature `float_roundtrip`.
     let tree = Tree::Branch(Box::new(Tree::Leaf(1.071_566_039_146_582_6e-75)));
     let list = List { rest: Some(Box::default()), text: "a".into() };
     let (mirror, any) = (MirrorClient(one.client(2)), MirrorClient(one.balanced()));

@@ -324,7 +324,8 @@ fn the_report_of_a_stuck_story_names_the_tasks_that_wait() {
     assert_says(&text, &["by node 0, idle since 2.00"]);
 }
 
-/// The warnings bypass the capture of output, so a child process prints them.
+/// The warnings bypass the test harness's output capture, so the test runs itself in a child
+/// process to read them.
 #[test]
 fn the_real_disk_and_faults_of_the_builder_get_warnings() {
     if !is_replay() {

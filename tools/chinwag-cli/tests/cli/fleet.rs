@@ -140,7 +140,8 @@ async fn a_member_that_hangs_is_asked_once() {
     let asked = Arc::<AtomicUsize>::default();
     let cluster = Stand::Hung(asked.clone()).in_a_fleet(false).await;
     let seed = cluster.nodes[0].local_addr().to_string();
-    // A busy host can keep the seed from answering within so short a timeout.
+    // Retry while the tool reaches no member (exit code 3). On a busy host, the seed may not answer
+    // within 2 s.
     let connected = async {
         loop {
             let members = tool(&["members", "-s", &seed, "--cluster", "shop", "--timeout", "2s"]);

@@ -50,7 +50,7 @@ fn a_node_on_all_interfaces_advertises_the_source_of_its_route_to_the_seeds() {
         ("[::]:7", TWO_NETWORKS, &["both:1"], "10.0.0.1:7"),
         ("0.0.0.0:7", TWO_NETWORKS, &["localhost:1", "db.LOCALHOST.:1"], "127.0.0.1:7"),
         ("0.0.0.0:7", POD, &["169.254.172.2:1"], "169.254.172.9:7"),
-        // Without a route, the host's only address will do.
+        // Without a route to a seed, the node advertises the host's only usable address.
         ("0.0.0.0:7", ONE_NETWORK, &[], "10.0.0.1:7"),
         ("0.0.0.0:7", ONE_NETWORK, &["unknown:1", "myself:1"], "10.0.0.1:7"),
         ("0.0.0.0:7", ONE_NETWORK, &["myself:1"], "10.0.0.1:7"),

@@ -297,7 +297,7 @@ fn seeds_come_and_go_while_the_node_runs() {
     assert!(dialed(&runtime).contains(&"10.0.0.2:2".into()), "it is tried again");
     assert!(node.remove_seed("10.0.0.2:2"));
     assert!(!node.remove_seed("10.0.0.2:2"), "it is not there any more");
-    // A dial that waits after a failure is still made.
+    // A dial to the removed seed may still wait for its backoff. Let it happen, and discard it.
     pass(&runtime, 10);
     dialed(&runtime);
     pass(&runtime, 60);

@@ -53,7 +53,7 @@ fn detection(net: &mut Net) -> Duration {
     net.now.since(since)
 }
 
-/// Row o: nonexistent members that share one address.
+/// Forges a claim about a nonexistent member. All such members share one address.
 fn phantom(net: &Net, number: usize) -> (SocketAddr, Vec<u8>) {
     let mut forge = Forge::of(net, 1);
     let phantom = NodeId::new(1_000 + number as u64);
@@ -61,14 +61,14 @@ fn phantom(net: &Net, number: usize) -> (SocketAddr, Vec<u8>) {
     (addr(900), forge.alive(phantom, Epoch::new(1), Incarnation::ZERO, addr(901)))
 }
 
-/// Row n: another run of a member, each time at another address.
+/// Forges a claim about a later run of node 2, each time at another address.
 fn rival(net: &Net, number: usize) -> (SocketAddr, Vec<u8>) {
     let mut forge = Forge::of(net, 1);
     let later = Epoch::new(net.hosts[2].machine.local().epoch.get() + 1 + number as u64);
     (addr(900), forge.alive(id(2), later, Incarnation::ZERO, addr(1_000 + number)))
 }
 
-/// Row m: a broadcast of a member under a number that is far ahead.
+/// Forges a broadcast of node 2 with a sequence number that is far ahead.
 fn broadcast(net: &Net, number: usize) -> (SocketAddr, Vec<u8>) {
     let origin = net.hosts[2].machine.local();
     let run = Run { id: origin.id, epoch: origin.epoch };

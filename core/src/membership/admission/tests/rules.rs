@@ -118,7 +118,8 @@ fn foreign_clusters_are_not_heard() {
         .iter()
         .filter(|(_, event)| matches!(event, Event::ForeignCluster { .. }));
     assert_eq!(reports.count(), 1);
-    // A stream's hello carries the name; the port of a dialler is new every time.
+    // A hello carries the foreign cluster's name, so the event has it too. Each dial comes from a
+    // new port, so a cluster is reported once by its name, and not once for each address.
     let (one, other) = (addr(50), addr(51));
     for from in [one, other] {
         net.with(0, |machine, now| machine.handle_foreign_hello(now, from, "another"));

@@ -123,7 +123,7 @@ fn confirmations_shrink_it_by_the_logarithm() {
         assert!(is_near(one.lasts(), wanted), "C = {c}: {:?}, not {wanted:?}", one.lasts());
     }
     assert_eq!(one.lasts(), config.suspicion_min());
-    // The same in numbers: 48, 28, 16.3, 8 s.
+    // A suspicion that begins with one to four accusers lasts 48, 28, 16.3 and 8 s.
     for (accusers, millis) in [(1, 48_000), (2, 28_000), (3, 16_301), (4, 8_000)] {
         let one = One::new(&config, 100, &ids(1..=accusers));
         assert!(is_near(one.lasts(), millis * MS), "{accusers} at once: {:?}", one.lasts());

@@ -319,7 +319,8 @@ fn an_unreachable_member_is_reported_once() {
     assert_eq!(reported.count(), 1);
 }
 
-/// The other observers have received the vote `Dead`, and could still act on it.
+/// An accuser that hears from the member again must send the vote `Alive`. The other observers
+/// could otherwise still act on its earlier vote `Dead`.
 #[test]
 fn whoever_takes_its_accusation_back_says_so_to_everybody() {
     let mut bench = Bench::new();

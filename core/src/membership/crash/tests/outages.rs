@@ -64,8 +64,9 @@ fn s4_15_10_a_third_of_a_large_cluster_is_known_within_two_seconds() {
     }
 }
 
-/// Only a large data centre observes its own members, and these also observe a small one's. So a
-/// member can die with all its observers, while each of those gets a verdict.
+/// The members of a large data centre observe each other, and also the members of a small data
+/// centre. So a member can be killed with all its observers, while each of those observers still
+/// has live observers that detect its death.
 #[test]
 fn s4_15_10_a_member_that_is_killed_with_all_its_observers_is_known_within_two_seconds() {
     for [one, other] in [[1, 3], [1, 4], [1, 5], [3, 4], [3, 5], [4, 5]] {

@@ -67,7 +67,8 @@ fn s4_17_the_last_node_stays_cut_off_unless_the_hosts_of_the_others_refuse() {
         net.silent.extend([addr(1), addr(2)].into_iter().filter(|_| is_silent));
         net.crash(1);
         net.crash(2);
-        // A seed that is no member refuses in both cases.
+        // Address 9 stands for a seed that is not a member. Its refusal must not affect whether the
+        // node counts as cut off.
         net.run_for(secs(5));
         net.with(0, |machine, now| machine.handle_refused(now, addr(9)));
         assert!(net.run_until(secs(120), |net| !net.hosts[0].machine.is_joined()));
@@ -98,7 +99,7 @@ fn s4_9_1_nodes_that_restart_with_each_others_address_are_let_in_at_once() {
         net.crash(4);
         net.crash(5);
         net.run_for(millis(200));
-        // Each joins through another member.
+        // The two hosts restart with each other's ids, and join through different seeds.
         net.start_as(4, id(5), addr(4), Epoch::at(net.clock().wall), &[0]);
         net.run_for(millis(400 * seed));
         net.start_as(5, id(4), addr(5), Epoch::at(net.clock().wall), &[1]);

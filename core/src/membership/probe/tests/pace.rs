@@ -41,7 +41,7 @@ fn clocks_that_differ_delay_a_ping_by_as_much() {
     for own in 1..=NODES {
         let mut order = Order::default();
         (1..=NODES).filter(|&slot| slot != own).for_each(|slot| order.insert(slot));
-        // Up to 400 ms behind.
+        // Each node's wall clock is behind by a different time, of up to 400 ms.
         let now = at(0, 100_000 - u64::from(own) * 20);
         for turn in 100..150 {
             let probed = order.probed(id_of(own), turn, id_of).unwrap();

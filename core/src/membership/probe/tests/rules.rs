@@ -195,7 +195,7 @@ fn meeting_somebody_after_a_long_time_alone_is_no_pause() {
     assert!(net.is_converged());
     let (stats, awareness) = (net.hosts[0].machine.stats(), net.hosts[0].machine.awareness());
     assert_eq!((stats.pauses, awareness), (0, 0));
-    // The same for a node that was left alone while its probe was under way.
+    // A node that was left alone while its probe was under way must not count a pause either.
     net.crash(1);
     net.run_for(secs(3_600));
     assert_eq!(net.hosts[0].machine.live_count(), 0);

@@ -199,7 +199,7 @@ impl Run {
             let later = self.running.split_off(&(time + MS));
             let answer = vec![0; self.load.answer_len];
             for id in core::mem::replace(&mut self.running, later).into_values().flatten() {
-                // Its caller may have given up.
+                // Ignore the error, because the caller may have cancelled the call.
                 _ = self.pair.b.respond(now, id, Ok(answer[..].into()));
             }
             let (Pair { a, b, .. }, [there, back]) = (&mut self.pair, &mut self.lines);

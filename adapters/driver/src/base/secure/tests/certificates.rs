@@ -209,7 +209,7 @@ fn s5_14_2_every_list_of_an_issuer_counts() {
     }
 }
 
-/// A root that is replaced often keeps its name.
+/// A new root certificate often has the same name as the root that it replaces.
 #[test]
 fn s5_14_2_roots_of_one_name_have_lists_of_their_own() {
     let (old, new) = (Authority::new("one"), Authority::new("one"));
