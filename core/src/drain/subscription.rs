@@ -16,7 +16,7 @@ const BACKLOG_LEN_MIN: usize = 32 * 1024;
 /// is idle.
 #[derive(Clone, Copy, Debug)]
 pub struct Subscription {
-    /// The time at which the application last read from it.
+    /// The time at which it was opened, or the application last read from it.
     pub read_at: Instant,
     /// The bytes that have arrived, and that the application has not read.
     pub unread_len: usize,

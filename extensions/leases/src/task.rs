@@ -102,7 +102,7 @@ impl Task {
         let set = self.set.clone();
         let mut effects = Effects::default();
         let shared = &set.shared;
-        let is_leaving = set.shared.is_leaving();
+        let is_leaving = shared.is_leaving();
         let mut state = set.state();
         let now = shared.runtime.now();
         let was_stalled = state.holder.is_stalled();
@@ -268,7 +268,6 @@ impl Task {
             warn!(target: LOG, %local, name, count, first, "leases are lost: {how}");
         }
         if effects.has_stalled {
-            let why = self.describe_replies();
             warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
         }
         if effects.has_unused_lease {
@@ -289,7 +288,7 @@ impl Task {
             self.asking_since = Some(now + shared.term.0 * 12);
             let local = shared.runtime.id();
             let why = self.describe_replies();
-            warn!(target: LOG, %local, name, count, "no lease is granted: {why}");
+            warn!(target: LOG, %local, name, count, "no lease is granted: {}", self.describe_replies());
         }
     }
 

@@ -85,12 +85,13 @@ impl Link {
     fn cancel_idle_subscriptions(&self, now: Now) -> Option<Instant> {
         let mut state = self.state.lock();
         let mut wakers = Vec::new();
+        let awaits_go_away = awaits_go_away(&state);
         let idle_times = state.ports.subscriptions().filter_map(|(stream, port)| {
             let subscription = Subscription {
                 unread_len: port.incoming.unread_len(),
                 read_at: port.read_at()?,
                 has_partial_message: state.has_partial_message,
-                awaits_go_away: awaits_go_away(&state),
+                awaits_go_away,
             };
             Some((*stream, subscription.idle_at()?))
         });

@@ -79,7 +79,7 @@ impl Membership {
         let was_confirmed = roll_call::is_confirmed(&context!(self, now), slot);
         self.change_claims(now, |claims, inputs| claims.accuse(inputs, slot, witnesses));
         if !was_confirmed && !witnesses.is_empty() {
-            self.send_to_small_cluster(now, slot);
+            self.send_to_small_cluster(now, self.claims.table().get(slot).id);
         }
     }
 
@@ -125,6 +125,10 @@ impl Membership {
                 let wait = self.prober.answer_wait(&self.config);
                 self.checks.ask_predecessor(&mut cx, wait, member);
             }
+        }
+        if let Event::Recovered(member) = &event {
+            // The member may not know every node that suspects it, such as a recent joiner.
+            self.send_to_small_cluster(now, member.id);
         }
         if matches!(event, Event::Suspected(_) | Event::Recovered(_) | Event::Died(_)) {
             self.push(now);

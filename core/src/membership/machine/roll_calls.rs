@@ -3,6 +3,7 @@
 
 use alloc::vec::Vec;
 
+use crate::id::NodeId;
 use crate::membership::Membership;
 use crate::membership::probe::roll_call;
 use crate::membership::probe::silence::{self, SilenceStep};
@@ -24,13 +25,12 @@ impl Membership {
         }
     }
 
-    /// Sends the record of `suspect` to every member, if the cluster is small. Gossip goes to a few
+    /// Sends the record of `id` to every member, if the cluster is small. Gossip goes to a few
     /// random members, which may all be dead (§4.18.4).
-    pub(super) fn send_to_small_cluster(&mut self, now: Now, suspect: Slot) {
+    pub(super) fn send_to_small_cluster(&mut self, now: Now, id: NodeId) {
         if self.live_count() > silence::MEMBERS_MAX {
             return;
         }
-        let id = self.claims.table().get(suspect).id;
         for slot in self.live_slots() {
             context!(self, now).send_alone(slot, Body::Claim(id));
         }
@@ -61,8 +61,8 @@ impl Membership {
         }
     }
 
-    /// Calls the roll if a member has joined a small cluster while others are silent. The joiner may
-    /// be the first witness that this node has (§4.18.6).
+    /// Calls the roll if a member has joined a small cluster while others are silent. The joiner
+    /// may be the first witness that this node has (§4.18.6).
     pub(super) fn call_roll_with_new_witness(&mut self, now: Now) {
         let misses_answers = self.roll_call.is_running() || self.claims.suspicions().len() > 0;
         if misses_answers && self.live_count() <= silence::MEMBERS_MAX && self.may_call_roll(now) {

@@ -91,7 +91,7 @@ fn failure(survey: &Survey, parts: &[Part]) -> Option<String> {
         (!parts.is_empty()).then(|| format!("{parts} {verdict}"))
     }));
     // One of the two groups may serve, but it lacks the writes of the other.
-    let split = titles(survey.split_groups().into_iter());
+    let split = titles(survey.split_groups());
     if !split.is_empty() {
         sentences.push(format!("there are two groups of {split}, with different data"));
     }

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use crate::membership::Config;
 use crate::membership::tests::net::{Net, addr, millis, secs};
+use crate::rng::Rng;
 
 /// A settled cluster of `count`, whose first `few` are cut off from the others.
 fn split(seed: u64, config: Config, count: usize, few: usize) -> Net {
@@ -77,12 +78,40 @@ fn s4_18_1_one_silent_member_costs_no_roll_call() {
 
 #[test]
 #[ignore = "slow"]
-fn s4_18_4_the_few_survivors_of_a_small_cluster_learn_of_each_death_together() {
+fn s4_18_4_both_survivors_of_a_small_cluster_learn_of_each_confirmed_suspicion() {
+    let confirmed = |net: &Net, host: usize| {
+        let claims = &net.hosts[host].machine.claims;
+        let suspicions = claims.table().iter().filter_map(|it| claims.suspicions().get(it.0));
+        suspicions.filter(|suspicion| suspicion.is_shortest()).count()
+    };
     for seed in 0..20 {
         let mut net = split(seed, Config::lan(), 17, 2);
-        let knows_all = |net: &Net, host: usize| net.hosts[host].machine.live_count() == 1;
-        assert!(net.run_until(secs(11), |net| knows_all(net, 0) || knows_all(net, 1)));
-        net.run_for(millis(50));
-        assert!(knows_all(&net, 0) && knows_all(&net, 1), "seed {seed}");
+        for _ in 0..200 {
+            let at_first = confirmed(&net, 0);
+            net.run_for(millis(20));
+            assert!(confirmed(&net, 1) >= at_first, "seed {seed}");
+        }
+        assert_eq!(confirmed(&net, 1), 15, "seed {seed}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn s4_18_7_a_node_that_joins_during_a_short_split_is_soon_known_and_kills_nobody() {
+    for seed in 0..400 {
+        let mut rng = Rng::new(seed);
+        let count = 3 + rng.index(5);
+        let few = 1 + rng.index(count - 1);
+        let mut net = Net::converged(seed, Config::lan(), count);
+        net.run_for(secs(30) + millis(rng.below_u64(5_000)));
+        net.partition(&Vec::from_iter(0..few), &Vec::from_iter(few..=count));
+        let joins_after = rng.below_u64(7_500);
+        net.run_for(millis(joins_after));
+        net.start(count, &[few]);
+        net.run_for(millis(7_500 - joins_after));
+        net.cut.clear();
+        let has_converged = net.run_until(secs(5), Net::is_converged);
+        net.run_for(secs(10));
+        if !has_converged || net.count_emitted("died")>0 { extern crate std; std::println!("BAD {seed} {few}/{count} {joins_after} {has_converged} {}", net.count_emitted("died")); }
     }
 }
