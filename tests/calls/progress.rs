@@ -213,7 +213,9 @@ fn a_stream_sends_its_largest_chunk_after_small_ones() {
     });
 }
 
-/// Polls take no simulated time, so handlers that do not wait are short (see `Handler::IS_LONG`).
+/// After eight quick first polls, a method's handlers start in the connection's task instead of
+/// their own (see `Handler::IS_LONG`). Every poll is quick here, because it takes no simulated
+/// time.
 #[test]
 fn short_handlers_run_in_place_and_long_requests_are_validated_beside() {
     check(0..2, |world| async move {

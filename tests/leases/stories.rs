@@ -67,7 +67,8 @@ fn a_slot_has_a_new_holder_soon_after_a_leave_a_kill_and_a_lost_host() {
     });
 }
 
-/// Checks the failover times and the pauses that the docs of `term` give for a term of 500 ms.
+/// Checks what the docs of `term` promise for a term of 500 ms: how long a failover takes, and how
+/// long a holder may pause without losing its lease.
 #[test]
 #[ignore = "slow"]
 fn a_short_term_gives_a_quick_failover_and_forgives_only_short_pauses() {

@@ -98,7 +98,9 @@ fn an_old_vote_with_the_commit_of_a_later_term_is_refused() {
     });
 }
 
-/// The first seed confirms the entry by a snapshot that is skipped, and the second by a heartbeat.
+/// While the follower still syncs an entry, the leader sends a snapshot that ends at that entry
+/// (seed 0) or a heartbeat (seed 1). A reply to either confirms the entry, so it must wait for the
+/// sync.
 #[test]
 fn an_entry_is_confirmed_only_when_it_is_synced() {
     check(0..2, |world| async move {

@@ -30,7 +30,8 @@ const ROOM: u8 = 19;
 const IN_FRAGMENTS: u8 = 0x10;
 /// The flag of a hello that offers channels, and has a nonce after the name.
 const HAS_CHANNELS: u8 = 4;
-/// The flags of a hello that a release has: a guest, reports of room, and channels.
+/// The hello flags that released versions know: the sender is a guest (1), supports capacity
+/// reports (2), or offers channels. Other flags are masked out before the comparison.
 const HELLO_FLAGS: u8 = 1 | 2 | HAS_CHANNELS;
 
 const PARTS: [CallPart; 5] =

@@ -74,7 +74,8 @@ impl<T> Handles<T> {
         drop(old);
     }
 
-    /// Stores the value of a program until the result is dropped.
+    /// Stores the value that the program on `host` has returned from its start. Dropping the
+    /// returned guard drops the value.
     pub(super) fn put_until_dropped(&self, host: u32, value: T) -> ValueGuard<T> {
         lock(&self.by_host).insert(host, Entry { process: None, value: Some(value) });
         ValueGuard { handles: self.clone(), host }

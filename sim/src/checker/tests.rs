@@ -385,8 +385,8 @@ fn whoever_runs_does_not_die_by_refusal() {
         (0..4).for_each(|node| deaths.epoch(node, epoch));
         deaths.is(1, truth);
         for (number, fault) in (0..).zip(faults) {
-            // Each fault overlaps the next fault by a second, and ends long before any later fault
-            // begins.
+            // Each fault overlaps the next fault by a second, and ends long before the one after
+            // that begins.
             let at = number * 60_000_000_000;
             let timed = Timed { at, until: at + 61_000_000_000, fault: fault.clone() };
             deaths.fault(&timed, false);

@@ -144,7 +144,8 @@ impl Runtime for Virtual {
             // `tokio::spawn` in a handler or a `Drop` would spawn on the runtime of another process
             // or of the test.
             return match Owner::current() {
-                // The panic of an inline handler would count as a panic of the calling task.
+                // Never run a handler inline in a task that tokio has spawned. If the handler
+                // panicked, that would count as a panic of the calling task.
                 Some(_) if is_in_tokio_task() => false,
                 Some(Owner::Process(current)) => is_alive && current.host == self.host,
                 Some(Owner::Story) => false,

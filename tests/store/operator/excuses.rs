@@ -21,7 +21,8 @@ pub(super) struct Excuses {
     /// The latest time at which each host ran, and all running replicas saw it. A host that is
     /// given up has none until it runs again.
     seen_at: BTreeMap<u32, Duration>,
-    /// The hosts whose writes may be lost (see `Operator::give_up`), and that have not voted since.
+    /// The hosts that no longer count as holders of writes (see `Operator::give_up`). A host counts
+    /// again once all replicas see it as ready, or once its disk is replaced.
     given_up: BTreeSet<u32>,
     /// The origin of the roster on each storage, by the storage's id.
     origins: BTreeMap<u64, u64>,

@@ -377,7 +377,7 @@ impl Receiver {
     }
 
     /// Consumes a `Fragment` frame with the abort flag, and discards the partial message. Returns
-    /// that message's header, or `None` if it was being skipped.
+    /// that message's header, or `None` if its fragments were already being discarded on arrival.
     pub(crate) fn abort(
         &mut self,
         header: FrameHeader,

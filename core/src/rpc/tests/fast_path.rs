@@ -81,7 +81,8 @@ fn requests_and_answers_are_written_alike_both_ways() {
     }
 }
 
-/// A longer extension forces the general path. A repeated call number causes a refusal in the
+/// Reads the same frames on the fast path, with a 16-byte header extension, and on the general
+/// path, with an 18-byte one. Some requests repeat a call number, so that they are refused in the
 /// middle of a batch.
 #[test]
 #[ignore = "slow"]

@@ -69,7 +69,7 @@ fn s5_12_9_the_worst_peers_together_hold_the_nodes_budget_and_no_more() {
         let large: usize = bodies.filter(|&len| len > 8_192).sum();
         assert!(node.held() <= node_max && large <= node.held(), "{large} of {node_max} are held");
         if node_max <= 3 << 20 {
-            // The peers send several times more than so small a budget holds, so it must be almost
+            // The peers send enough to fill this small budget several times, so it must be almost
             // full.
             assert!(node.held() > node_max - 210_000, "{} of {node_max} are used", node.held());
         }

@@ -35,7 +35,8 @@ pub(super) struct CrashCheck {
     pub(super) ends: Instant,
     /// Whether the member has answered a ping that was sent after the check began.
     pub(super) has_acked: bool,
-    /// The death to confirm, if the member is a suspect. With it, the verdict needs no votes.
+    /// The death to declare if this check confirms an existing suspicion. If it is set, a refused
+    /// dial and unanswered pings are enough, and the other watchers need not vote.
     pub(super) reported: Option<Arc<Death>>,
     stage: Stage,
     /// The current delay between dials while the member's host accepts them; `None` before the

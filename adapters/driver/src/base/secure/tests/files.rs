@@ -196,7 +196,8 @@ fn a_certificate_that_others_would_refuse_is_named_with_the_cause() {
     authority.revoke(&[], 2_100);
     let careful = authority.certificates("1").revocation_lists(authority.path("revoked.pem"));
     assert_says(&fault(careful.clone()), &["1.pem", "has no revocation list"]);
-    // This is a version 1 revocation list, which `openssl ca -gencrl` writes without a `crlnumber`.
+    // This is a version 1 revocation list. `openssl ca -gencrl` writes that version if its
+    // configuration has no `crlnumber`.
     let version_1 = "-----BEGIN X509 CRL-----
         MIGCMDYwBQYDK2VwMA8xDTALBgNVBAMMBHRlc3QXDTI2MTIyNTIwNTA0NVoXDTI2
         MTIyODIwNTA0NVowBQYDK2VwA0EAfrAx9NqqJAd8y3N0son5l0uOzGLMsV37Lw2u
