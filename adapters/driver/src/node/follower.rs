@@ -169,8 +169,14 @@ impl Follower {
         let mut search_until = None;
         'seeds: for (seed, source) in sources::seeds(&shared, &mut self.rng) {
             let addrs = sources::look_up(runtime, (&seed, &source), &mut self.rng).await;
-            let addrs = match addrs { Ok(addrs) => addrs, Err(why) => { tried.push((seed, why.to_string())); continue; } };
-for addr in addrs {
+            let addrs = match addrs {
+                Ok(addrs) => addrs,
+                Err(why) => {
+                    tried.push((seed, why.to_string()));
+                    continue;
+                }
+            };
+            for addr in addrs {
                 let timeout = if best.is_some() { BETTER_SEED_TIMEOUT } else { FOLLOW_TIMEOUT };
                 match within(runtime, timeout, Offer::at(&shared, addr)).await {
                     Ok(offer) => {

@@ -43,7 +43,7 @@ fn refusal(started: Result<Node, StartError>) -> String {
     let error = started.expect_err("it does not start");
     let text = error.to_string();
     assert_eq!(format!("{error:?}"), text, "what a `main` prints that returns it");
-    // The error's text must include that of its source, except that `Bind` has its own words for it.
+    // The error's text must include that of its source. Only `Bind` has its own words for it.
     if let Some(source) = std::error::Error::source(&error) {
         let is_bind = matches!(error, StartError::Bind { .. });
         assert_eq!(text.contains(&source.to_string()), !is_bind, "{text} / {source}");

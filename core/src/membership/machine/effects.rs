@@ -9,7 +9,7 @@ use crate::membership::admission::{Check, Settled};
 use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
 use crate::membership::crash::Finding;
 use crate::membership::gossip::rumors::Broadcast;
-use crate::membership::probe::roll_call;
+use crate::membership::probe::{roll_call, silence};
 use crate::membership::quarantine::{FitnessInputs, judges_itself};
 use crate::membership::shared::context::context;
 use crate::membership::shared::outbox::{Body, Plane};
@@ -120,15 +120,16 @@ impl Membership {
             cx.out.streams.review(member);
             if matches!(event, Event::Recovered(_)) {
                 self.roll_call.reminders.recovered(&cx);
+                // §4.18.7: each side of a short partition has missed the other's gossip. In a large
+                // cluster, so many exchanges would overload the member.
+                if cx.table.live_count() <= silence::MEMBERS_MAX {
+                    self.sync.soon_with(&mut cx, member.id);
+                }
             }
             if member.addr == cx.table.addr(LOCAL) {
                 let wait = self.prober.answer_wait(&self.config);
                 self.checks.ask_predecessor(&mut cx, wait, member);
             }
-        }
-        if let Event::Recovered(member) = &event {
-            // The member may not know every node that suspects it, such as a recent joiner.
-            self.send_to_small_cluster(now, member.id);
         }
         if matches!(event, Event::Suspected(_) | Event::Recovered(_) | Event::Died(_)) {
             self.push(now);
@@ -254,7 +255,13 @@ impl Membership {
     pub(super) fn carry_out_refusals(&mut self, now: Now) {
         while let Some(finding) = self.crashes.carry_out(&mut context!(self, now)) {
             match finding {
-                Finding::Dead(run, death) => _ = self.declare_dead(now, run, death),
+                Finding::Dead(run, death) => {
+                    // The verdict on a suspect is not passed on over connections (§4.15.10).
+                    let was_suspect = self.get(run.id).is_some_and(|it| it.state == State::Suspect);
+                    if self.declare_dead(now, run, death) && was_suspect {
+                        self.send_to_small_cluster(now, run.id);
+                    }
+                }
                 Finding::PossibleOutage => self.search_for_crashes(now),
             }
         }

@@ -11,7 +11,7 @@ use crate::membership::claims::holder::{Answers, Decision, decide};
 use crate::membership::claims::{ClaimOutcome, Effect};
 use crate::membership::gossip::broadcasts::Verdict;
 use crate::membership::gossip::rumors::Broadcast;
-use crate::membership::probe::{relay, silence};
+use crate::membership::probe::relay;
 use crate::membership::shared::context::context;
 use crate::membership::shared::outbox::{Body, Destination, Intent, Plane};
 use crate::membership::shared::pings::{Ping, Purpose};
@@ -153,13 +153,8 @@ impl Membership {
         if self.crashes.heard(now.mono, speaker) {
             self.carry_out_refusals(now);
         }
-        let has_refuted = self.claims.table().local().rank().life() != lives;
-        if is_accused || has_refuted {
+        if is_accused || self.claims.table().local().rank().life() != lives {
             self.answer_accuser(now, speaker);
-        }
-        // §4.18.7: a node that was out of reach has missed gossip, which is not repeated.
-        if has_refuted && is_member && self.live_count() <= silence::MEMBERS_MAX {
-            self.carry_out_one(now, Effect::SyncSoon(speaker.run.id));
         }
     }
 

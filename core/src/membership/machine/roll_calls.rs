@@ -25,14 +25,18 @@ impl Membership {
         }
     }
 
-    /// Sends the record of `id` to every member, if the cluster is small. Gossip goes to a few
-    /// random members, which may all be dead (§4.18.4).
+    /// Sends the record of `id` to every member by datagram, if the cluster is small. Gossip goes
+    /// to a few random members, which may all be dead (§4.18.4).
     pub(super) fn send_to_small_cluster(&mut self, now: Now, id: NodeId) {
         if self.live_count() > silence::MEMBERS_MAX {
             return;
         }
         for slot in self.live_slots() {
-            context!(self, now).send_alone(slot, Body::Claim(id));
+            let mut cx = context!(self, now);
+            // Over a connection, a reported crash would be believed unchecked (§4.15.5).
+            if !cx.out.streams.is_used(cx.table.get(slot).id) {
+                cx.send_alone(slot, Body::Claim(id));
+            }
         }
     }
 

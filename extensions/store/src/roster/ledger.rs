@@ -234,7 +234,9 @@ impl Ledger {
     /// Marks `node` as having left, if the ledger has an entry for it. A node that was only lost
     /// must have returned in order to leave, so it does not become removed.
     pub(crate) fn note_left(&mut self, node: NodeId) {
-        if let Some(standing) = self.members.get_mut(&node) && !standing.has_left {
+        if let Some(standing) = self.members.get_mut(&node)
+            && !standing.has_left
+        {
             standing.is_lost = false;
             standing.has_left = true;
         }

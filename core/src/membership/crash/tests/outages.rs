@@ -64,6 +64,20 @@ fn s4_15_10_a_third_of_a_large_cluster_is_known_within_two_seconds() {
     }
 }
 
+/// A survivor that observed none of the killed members depends on the verdicts of the others.
+#[test]
+#[ignore = "slow"]
+fn s4_15_10_verdicts_reach_every_survivor_when_gossip_does_not() {
+    for seed in 0..40 {
+        let mut net = settled(seed, Config { retransmit_mult: 1, ..Config::lan() }, 16);
+        let mut rng = Rng::new(seed);
+        let killed = Vec::from_iter((2..16).filter(|_| rng.below(4) > 0));
+        killed.iter().for_each(|&host| net.kill(host));
+        net.run_for(secs(2));
+        assert!(killed.iter().all(|&host| is_known_dead(&net, host)), "seed {seed}");
+    }
+}
+
 /// The members of a large data centre observe each other, and also the members of a small data
 /// centre. So a member can be killed with all its observers, while each of those observers still
 /// has live observers that detect its death.

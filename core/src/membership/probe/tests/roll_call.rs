@@ -84,7 +84,7 @@ fn s4_18_4_both_survivors_of_a_small_cluster_learn_of_each_confirmed_suspicion()
         let suspicions = claims.table().iter().filter_map(|it| claims.suspicions().get(it.0));
         suspicions.filter(|suspicion| suspicion.is_shortest()).count()
     };
-    for seed in 0..20 {
+    for seed in 0..100 {
         let mut net = split(seed, Config::lan(), 17, 2);
         for _ in 0..200 {
             let at_first = confirmed(&net, 0);
@@ -98,20 +98,21 @@ fn s4_18_4_both_survivors_of_a_small_cluster_learn_of_each_confirmed_suspicion()
 #[test]
 #[ignore = "slow"]
 fn s4_18_7_a_node_that_joins_during_a_short_split_is_soon_known_and_kills_nobody() {
-    for seed in 0..400 {
+    for seed in (0..200).chain([1_211]) {
         let mut rng = Rng::new(seed);
         let count = 3 + rng.index(5);
         let few = 1 + rng.index(count - 1);
         let mut net = Net::converged(seed, Config::lan(), count);
-        net.run_for(secs(30) + millis(rng.below_u64(5_000)));
+        net.run_for(secs(10) + millis(rng.below_u64(5_000)));
         net.partition(&Vec::from_iter(0..few), &Vec::from_iter(few..=count));
-        let joins_after = rng.below_u64(7_500);
+        let joins_after = rng.below_u64(if seed % 2 == 0 { 7_500 } else { 2_000 });
         net.run_for(millis(joins_after));
         net.start(count, &[few]);
         net.run_for(millis(7_500 - joins_after));
         net.cut.clear();
-        let has_converged = net.run_until(secs(5), Net::is_converged);
+        // An exchange that began during the split may have to time out first.
+        assert!(net.run_until(secs(8), Net::is_converged), "seed {seed}");
         net.run_for(secs(10));
-        if !has_converged || net.count_emitted("died")>0 { extern crate std; std::println!("BAD {seed} {few}/{count} {joins_after} {has_converged} {}", net.count_emitted("died")); }
+        assert_eq!(net.count_emitted("died"), 0, "seed {seed}");
     }
 }
