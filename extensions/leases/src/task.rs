@@ -268,6 +268,7 @@ impl Task {
             warn!(target: LOG, %local, name, count, first, "leases are lost: {how}");
         }
         if effects.has_stalled {
+            let why = self.describe_replies();
             warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
         }
         if effects.has_unused_lease {
@@ -288,7 +289,7 @@ impl Task {
             self.asking_since = Some(now + shared.term.0 * 12);
             let local = shared.runtime.id();
             let why = self.describe_replies();
-            warn!(target: LOG, %local, name, count, "no lease is granted: {}", self.describe_replies());
+            warn!(target: LOG, %local, name, count, "no lease is granted: {why}");
         }
     }
 
