@@ -142,7 +142,7 @@ impl<S: Service> Balanced<S> {
 
     /// Lets the selector choose this node too, like any member of its data centre. With
     /// [`among`](Balanced::among), the node must be in the group. It changes nothing on a guest.
-    /// A node that has left or stopped is not chosen.
+    /// A node that leaves or is evicted is chosen only until its handlers and guards have ended.
     ///
     /// The default selector prefers other data centres. If there are any, also set the
     /// [selector](Balanced::selector) `Nearest`.
@@ -326,7 +326,7 @@ impl<S: Service> Balanced<S> {
 impl<S> Balanced<S> {
     /// Returns whether a call that begins now may go to this node.
     fn may_choose_local(&self) -> bool {
-        self.includes_local && !self.target.shared.node.life.has_reached_or_ended(Phase::Left)
+        self.includes_local && !self.target.shared.node.life.has_reached_or_ended(Phase::WorkEnded)
     }
 }
 
