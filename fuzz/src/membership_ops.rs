@@ -368,6 +368,9 @@ impl Story {
         }
         while let Some(event) = self.machine.poll_event() {
             self.is_over |= matches!(event, Event::LeaveCompleted { .. });
+            if let Event::Died(member) = &event {
+                self.checks.handle_died(member);
+            }
             if matches!(event, Event::DatagramsBlocked | Event::DatagramsRestored) {
                 self.is_blocked = event == Event::DatagramsBlocked;
                 self.restate_metadata();

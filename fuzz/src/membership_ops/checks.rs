@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chinwag_core::membership::CHECK_TRIES;
+use chinwag_core::membership::{CHECK_TRIES, Cause, Member};
 use chinwag_core::time::Instant;
 
 use super::{Ping, Story, TURNS_MAX};
@@ -44,6 +44,8 @@ pub(super) struct Check {
     pub(super) waits_on: Option<Record>,
     /// Whether a node with another id has reported the claimed run.
     is_reported: bool,
+    /// Whether the machine has replaced the held run while that was still live.
+    is_superseded: bool,
 }
 
 impl Check {
@@ -96,6 +98,14 @@ impl Checks {
             }
         }
         None
+    }
+
+    /// Records that the machine has reported the death of `member`.
+    pub(super) fn handle_died(&mut self, member: &Member) {
+        let cause = member.death.as_ref().map(|death| death.cause);
+        for check in self.0.iter_mut().filter(|check| check.run.0 == member.id.get()) {
+            check.is_superseded = cause == Some(Cause::Superseded);
+        }
     }
 
     /// Extends every check by the length of the node's pause (§4.4.1).
@@ -162,7 +172,8 @@ impl Story {
         // verified addresses and answered probes, which the model lacks, so it follows the machine.
         let is_later = check.held.is_some_and(|held| run.1 > held.run.epoch);
         let in_machine = self.machine.get(run.0.into()).map(|member| member.epoch.get());
-        let skips_wait = check.is_reported && is_later && in_machine == Some(run.1);
+        let is_taken = check.is_superseded && in_machine == Some(run.1);
+        let skips_wait = check.is_reported && is_later && is_taken;
         let verdict = match (self.model.verdict(run, claimed, held), refusing) {
             (Verdict::Waits, _) if skips_wait => Verdict::Taken,
             (Verdict::Waits, Some(_)) if is_later => Verdict::Taken,
@@ -250,6 +261,7 @@ impl Story {
             next_at,
             waits_on: None,
             is_reported: false,
+            is_superseded: false,
         });
     }
 
