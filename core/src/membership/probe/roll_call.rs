@@ -10,7 +10,7 @@
 //! Regular probes find one silent member per second, so the small side of a partition would need
 //! minutes. A roll call accuses a member only with a *witness*: another member that also pinged it
 //! in vain. So its suspicions are confirmed from the start, and the roll call of a node that is
-//! slow accuses no member. [`silence`](super::silence) decides when there is no witness at all.
+//! slow accuses no member. [`silence`] decides when there is no witness at all.
 //!
 //! Rejected alternative: dividing the members among the survivors, which do not know each other
 //! yet.
