@@ -13,7 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
 fn the_guide_quotes_the_panic_of_two_providers_and_its_cure() {
-    let quoted = "Could not automatically determine the process-level CryptoProvider";
+    let quoted = "no process-level CryptoProvider available";
     let panic = catch_unwind(rustls::ClientConfig::builder).expect_err("rustls cannot choose");
     assert!(panic.downcast_ref::<String>().is_some_and(|text| text.contains(quoted)));
     assert!(GUIDE.contains(quoted));

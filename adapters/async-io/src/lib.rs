@@ -138,17 +138,24 @@ struct Alarm {
     timer: async_io::Timer,
 }
 
+impl Alarm {
+    /// Stops the timer by a time that overflows. `Timer::clear` is private in async-io 2.3.
+    fn disarm(&mut self) {
+        self.timer.set_after(Duration::MAX);
+    }
+}
+
 impl Timer for Alarm {
     fn reset(&mut self, deadline: Instant) {
         self.deadline = deadline;
         if deadline == Instant::FAR_FUTURE {
-            self.timer.clear();
+            self.disarm();
             return;
         }
         // Past the end of the system's clock is never.
         match self.origin.checked_add(Duration::from_nanos(deadline.as_nanos())) {
             Some(at) => self.timer.set_at(at),
-            None => self.timer.clear(),
+            None => self.disarm(),
         }
     }
 
