@@ -274,8 +274,8 @@ impl Membership {
         true
     }
 
-    /// Starts probes and table exchanges if the member that was just added is the only other live
-    /// one.
+    /// Handles a member that was just added. It may witness a roll call. If it is the only other
+    /// live one, probes and table exchanges start.
     pub(super) fn end_solitude(&mut self, now: Now) {
         self.call_roll_with_new_witness(now);
         self.silence.restart(now.mono, &self.config);

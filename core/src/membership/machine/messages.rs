@@ -211,6 +211,7 @@ impl Membership {
         let is_admitted =
             !is_refused || self.crashes.admits_claim(now.mono, table, speaker.run.id, update);
         self.apply(now, update, if is_admitted { via } else { Via::Gossip });
+        // §4.9.2: a member that reports another run as alive has admitted it.
         if hearsay.is_none() && update.state == State::Alive && update.id != speaker.run.id {
             self.checks.handle_admitted_elsewhere(Run { id: update.id, epoch: update.epoch });
         }
