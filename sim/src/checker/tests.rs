@@ -399,6 +399,9 @@ fn whoever_runs_does_not_die_by_refusal() {
     assert_eq!(refused(Truth::Up, 5, &pause), "refusal");
     assert_eq!(refused(Truth::Left, 5, &pause), "refusal");
     assert_eq!(refused(Truth::Left, 5, &[Fault::FullPause(0)]), "nothing", "it missed the leave");
+    assert_eq!(refused(Truth::Left, 5, &[Fault::IoBlock(1)]), "nothing", "no leave was sent");
+    assert_eq!(refused(Truth::Left, 5, &[Fault::IoBlock(2)]), "refusal");
+    assert_eq!(refused(Truth::Up, 5, &[Fault::IoBlock(1)]), "refusal");
     assert_eq!(refused(Truth::Down(4), 5, &pause), "nothing");
     assert_eq!(refused(Truth::Up, 6, &pause), "nothing", "an earlier run");
     let quality = crate::fault::Quality { opens_refused: true, ..Default::default() };
