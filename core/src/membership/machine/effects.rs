@@ -9,7 +9,7 @@ use crate::membership::admission::{Check, Settled};
 use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
 use crate::membership::crash::Finding;
 use crate::membership::gossip::rumors::Broadcast;
-use crate::membership::probe::{roll_call, silence};
+use crate::membership::probe::roll_call;
 use crate::membership::quarantine::{FitnessInputs, judges_itself};
 use crate::membership::shared::context::context;
 use crate::membership::shared::outbox::{Body, Plane};
@@ -122,7 +122,7 @@ impl Membership {
                 self.roll_call.reminders.recovered(&cx);
                 // §4.18.7: each side of a short partition has missed the other's gossip. In a large
                 // cluster, so many exchanges would overload the member.
-                if cx.table.live_count() <= silence::MEMBERS_MAX {
+                if cx.table.is_small_cluster() {
                     self.sync.soon_with(&mut cx, member.id);
                 }
             }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use crate::id::NodeId;
 use crate::membership::Membership;
 use crate::membership::probe::roll_call;
-use crate::membership::probe::silence::{self, SilenceStep};
+use crate::membership::probe::silence::SilenceStep;
 use crate::membership::shared::context::context;
 use crate::membership::shared::outbox::Body;
 use crate::membership::table::LOCAL;
@@ -28,7 +28,7 @@ impl Membership {
     /// Sends the record of `id` to every member by datagram, if the cluster is small. Gossip goes
     /// to a few random members, which may all be dead (§4.18.4).
     pub(super) fn send_to_small_cluster(&mut self, now: Now, id: NodeId) {
-        if self.live_count() > silence::MEMBERS_MAX {
+        if !self.claims.table().is_small_cluster() {
             return;
         }
         for slot in self.live_slots() {
@@ -50,7 +50,7 @@ impl Membership {
 
     /// Takes the next step after a time in which no member was heard (§4.18.5).
     pub(super) fn on_silence_due(&mut self, now: Now) {
-        if self.live_count() > silence::MEMBERS_MAX || !self.may_call_roll(now) {
+        if !self.claims.table().is_small_cluster() || !self.may_call_roll(now) {
             return self.silence.restart(now.mono, &self.config);
         }
         match self.silence.step() {
@@ -69,7 +69,7 @@ impl Membership {
     /// may be the first witness that this node has (§4.18.6).
     pub(super) fn call_roll_with_new_witness(&mut self, now: Now) {
         let misses_answers = self.roll_call.is_running() || self.claims.suspicions().len() > 0;
-        if misses_answers && self.live_count() <= silence::MEMBERS_MAX && self.may_call_roll(now) {
+        if misses_answers && self.claims.table().is_small_cluster() && self.may_call_roll(now) {
             self.roll_call.call_everybody(&mut context!(self, now));
         }
     }

@@ -10,7 +10,7 @@
 //! Regular probes find one silent member per second, so the small side of a partition would need
 //! minutes. A roll call accuses a member only with a *witness*: another member that also pinged it
 //! in vain. So its suspicions are confirmed from the start, and the roll call of a node that is
-//! slow accuses no member. [`silence`] decides when there is no witness at all.
+//! slow accuses no member. [`super::silence`] decides when there is no witness at all.
 //!
 //! Rejected alternative: dividing the members among the survivors, which do not know each other
 //! yet.
@@ -21,7 +21,7 @@ use core::time::Duration;
 
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::probe::reminders::Reminders;
-use crate::membership::probe::{Witnesses, silence, whole_millis};
+use crate::membership::probe::{Witnesses, whole_millis};
 use crate::membership::shared::context::Context;
 use crate::membership::shared::outbox::{Body, Intent, Plane};
 use crate::membership::table::ring::Slot;
@@ -346,7 +346,7 @@ impl Roll {
         let mut wanted = match self.scope {
             Scope::Sample { .. } if !self.calls.is_empty() || !self.present.is_empty() => 0,
             // A member outside the sample is accused later, so a small cluster leaves none out.
-            Scope::Sample { .. } if cx.table.live_count() <= silence::MEMBERS_MAX => usize::MAX,
+            Scope::Sample { .. } if cx.table.is_small_cluster() => usize::MAX,
             Scope::Sample { .. } => SAMPLE,
             Scope::Everybody => (cx.table.live_count() / CALLING_STEPS).clamp(least, most),
         };

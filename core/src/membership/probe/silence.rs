@@ -19,11 +19,6 @@ use core::time::Duration;
 use crate::membership::Config;
 use crate::time::Instant;
 
-/// The maximum number of other members for which a node that hears none of them suspects them all.
-/// If the node was only briefly disconnected, every member must then refute. That would flood a
-/// larger cluster with gossip.
-pub(crate) const MEMBERS_MAX: usize = 16;
-
 /// The next action of a node that goes on hearing no member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(not(feature = "fuzzing"), expect(unreachable_pub, reason = "fuzzers see it"))]

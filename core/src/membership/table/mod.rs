@@ -279,6 +279,13 @@ impl Table {
         self.ring.len()
     }
 
+    /// Returns whether at most 16 members other than the local node are live. Only then may a
+    /// node suspect or message all of them at once. That would flood a larger cluster (§4.18).
+    pub(crate) fn is_small_cluster(&self) -> bool {
+        const OTHERS_MAX: usize = 16;
+        self.live_count() <= OTHERS_MAX
+    }
+
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
