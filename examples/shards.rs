@@ -90,7 +90,18 @@ fn read_toml(name: &str) -> Result<config::Config, Box<dyn Error>> {
     if text.contains('\0') {
         return Err("it has zero bytes, as in UTF-32 or a mix with UTF-16; save it as UTF-8".into());
     }
+    // A pipe cannot be read a second time.
+    if Path::new(path).is_file() && has_utf_8_after_utf_16(&std::fs::read(path)?) {
+        return Err("it begins in UTF-16 and ends in another encoding; save it as UTF-8".into());
+    }
     Ok(builder().add_source(config::File::from_str(&text, config::FileFormat::Toml)).build()?)
+}
+
+/// Recognises a line that a shell has appended to a file in UTF-16. Pure UTF-16 has an even length,
+/// and each line feed in it includes a zero byte.
+fn has_utf_8_after_utf_16(bytes: &[u8]) -> bool {
+    let has_utf_16 = bytes.contains(&0);
+    has_utf_16 && (bytes.len() % 2 == 1 || matches!(bytes, [.., 1..=255, b'\n']))
 }
 
 /// The reason why a node rejected a request.

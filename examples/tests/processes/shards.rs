@@ -227,8 +227,20 @@ fn settings_in_utf_16_are_read() {
             assert!(line.starts_with("node 1 is at"), "{line}");
             let line = first_line(&[b"# UTF-8\n", &bytes[..]].concat(), &[]);
             assert!(line.contains("a mix with UTF-16"), "{line}");
+            for appended in ["a = 1\n", "a = 12\n", "a = 1"] {
+                let line = first_line(&[&bytes[..], appended.as_bytes()].concat(), &[]);
+                assert!(line.contains("ends in another encoding"), "{line}");
+            }
         }
     }
+}
+
+#[test]
+fn a_cluster_name_in_latin_1_gets_a_warning() {
+    let (before, after) = SETTINGS.split_once("cluster = \"").expect("it names the cluster");
+    let line =
+        first_line(&[before.as_bytes(), b"cluster = \"\xe9", after.as_bytes()].concat(), &[]);
+    assert!(line.contains("could not be decoded"), "{line}");
 }
 
 #[test]

@@ -115,6 +115,12 @@ pub fn printable(text: &str) -> String {
 /// Returns a warning if a cluster's name has characters that a shell or a file has probably added.
 #[doc(hidden)]
 pub fn cluster_warning(name: &str) -> Option<String> {
+    if name.contains(char::REPLACEMENT_CHARACTER) {
+        return Some(format!(
+            "the cluster name {name:?} has a character that could not be decoded: save the file \
+             that holds it as UTF-8"
+        ));
+    }
     let bare = trim(name).trim_matches(QUOTES);
     (bare != name || name.contains(char::is_control)).then(|| {
         format!(
