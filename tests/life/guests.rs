@@ -1,6 +1,6 @@
-//! A guest leaves a source that is joining or cut off (`docs/protocol.md` §5.15.6).
+//! How a guest chooses its source, and when it moves on (`docs/protocol.md` §5.15.6, §5.15.7).
 
-use chinwag::{Config, Guest, Health, Node};
+use chinwag::{Config, ConnectError, Guest, Health, Node};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::keys::secret;
 use chinwag_tests::life::desk::PeerClient;
@@ -87,7 +87,42 @@ fn silent_seeds_do_not_prolong_the_search_for_one_that_has_joined() {
             world.now()
         };
         let (_guest, answered_at) = join(guest(&world, 0, seeds), first_answer).await;
-        assert!(world.now() - answered_at < secs(8), "{:?}", world.now() - answered_at);
+        assert!(world.now() - answered_at < secs(3), "{:?}", world.now() - answered_at);
+    });
+}
+
+#[test]
+fn two_silent_seeds_delay_a_guest_by_about_a_second() {
+    check(0..8, |world| async move {
+        let nodes = bare(&world, 3).await;
+        world.now_goes_wrong().partition([0], [1, 2]);
+        world.run_for(millis(1)).await;
+        let began = world.now();
+        let seeds = nodes.iter().map(|node| node.advertised_addr().to_string());
+        guest(&world, 0, seeds.collect()).await;
+        let took = world.now() - began;
+        assert!(took < millis(1_200), "the guest connected after {took:?}");
+    });
+}
+
+/// A refusal arrives while the dial of a silent seed is still waiting.
+#[test]
+fn each_seed_fails_with_its_own_reason() {
+    check(0..8, |world| async move {
+        let nodes = bare(&world, 3).await;
+        world.now_goes_wrong().partition([0], [1]);
+        world.run_for(millis(1)).await;
+        let silent = nodes[1].advertised_addr().to_string();
+        let closed = format!("{}:9000", nodes[2].local_addr().ip());
+        let builder = Guest::builder([&silent, &closed, "nowhere:1"]);
+        let Err(ConnectError::Unreachable(tried)) = builder.connect_on(world.runtime(0)).await
+        else {
+            panic!("no seed can be reached");
+        };
+        assert_eq!(tried.len(), 3, "{tried:?}");
+        for (seed, why) in &tried {
+            assert_eq!(why.contains("refused"), *seed == closed, "{tried:?}");
+        }
     });
 }
 

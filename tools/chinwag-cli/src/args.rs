@@ -121,8 +121,8 @@ pub(crate) struct Cluster {
     pub(crate) secrets: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) certificate: Certificate,
-    /// How long a member may take to answer a question; a silent seed gets at least 5s. `evict` and
-    /// `leave` wait a fifth of it for the reports behind their warnings
+    /// How long a member may take to answer. If all seeds are silent, the tool waits at least 5s.
+    /// `evict` and `leave` wait a fifth of it for the reports behind their warnings
     #[arg(
         long,
         global = true,

@@ -233,8 +233,8 @@ pub const ARCHIVES_LEN_MAX: usize = 8 * 1024 * 1024;
 /// most do.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time that a guest waits for a member to connect and send the member list, before it asks
-/// another member. It equals the default `rpc::Config::hello_timeout`.
+/// The time that a guest waits for a member to connect and send the member list. A seed gets it for
+/// each of the two. It equals the default `rpc::Config::hello_timeout`.
 pub const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of concurrent seed lookups. Runtimes resolve names on a thread pool that the

@@ -4,10 +4,9 @@
 
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
-use std::time::Duration;
 
 use chinwag_core::endpoint::{Reach, Table};
-use chinwag_core::guest::sources::{Rank, SilentMajority};
+use chinwag_core::guest::sources::SilentMajority;
 use chinwag_core::guest::{View, is_isolated};
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
@@ -20,15 +19,11 @@ use crate::base::limits::{
 use crate::base::runtime::Alarm;
 use crate::base::sync::first_of;
 use crate::call::stream_call::StreamCall;
+use crate::node::seed_search;
 use crate::node::sources::{self, MEMBERS_TRIED_MAX, Offer, SourceError, within};
 use crate::node::start_error::StartError;
 use crate::serve::guests::Follow;
 use crate::serve::shared::Shared;
-
-/// The timeout for each further seed, after a seed that has not joined a cluster has answered. It
-/// is short, because the seed that answered may be the cluster's first node, with no other seed
-/// running yet.
-const BETTER_SEED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The updater of a guest's member list, which a member streams to it. It runs inside `connect`
 /// until the first list arrives, and then as a background task.
@@ -151,49 +146,11 @@ impl Follower {
         if let Some(stream) = self.follow_any(&hopeful, &mut tried).await {
             return Ok(stream);
         }
-        if let Some(stream) = self.follow_seed(&mut tried).await {
-            return Ok(stream);
+        if let Some(offer) = seed_search::best_offer(&self.shared, &mut self.rng, &mut tried).await
+        {
+            return Ok(self.accept(offer));
         }
         self.follow_any(&unreachable, &mut tried).await.ok_or(ConnectError::Unreachable(tried))
-    }
-
-    /// Follows the first seed that has joined other members, or else the best one that answers.
-    /// Appends each failure to `tried`.
-    async fn follow_seed(
-        &mut self,
-        tried: &mut Vec<(String, String)>,
-    ) -> Option<StreamCall<Follow>> {
-        let shared = self.shared.clone();
-        let mut best = None::<Offer>;
-        let runtime = &*shared.node.runtime;
-        let mut search_until = None;
-        'seeds: for (seed, source) in sources::seeds(&shared, &mut self.rng) {
-            let addrs = sources::look_up(runtime, (&seed, &source), &mut self.rng).await;
-            let addrs = match addrs {
-                Ok(addrs) => addrs,
-                Err(why) => {
-                    tried.push((seed, why.to_string()));
-                    continue;
-                }
-            };
-            for addr in addrs {
-                let timeout = if best.is_some() { BETTER_SEED_TIMEOUT } else { FOLLOW_TIMEOUT };
-                match within(runtime, timeout, Offer::at(&shared, addr)).await {
-                    Ok(offer) => {
-                        best = best.into_iter().chain([offer]).min_by_key(|it| it.candidate.rank());
-                    }
-                    Err(why) => tried.push((addr.to_string(), why.to_string())),
-                }
-                let now = runtime.now().mono;
-                let Some(best) = &best else { continue };
-                if best.candidate.rank() == Rank::Joined
-                    || *search_until.get_or_insert(now + FOLLOW_TIMEOUT) <= now
-                {
-                    break 'seeds;
-                }
-            }
-        }
-        Some(self.accept(best?))
     }
 
     fn may_be_reached(&self, member: NodeId) -> bool {
@@ -278,6 +235,7 @@ mod tests {
     use std::net::SocketAddr;
     use std::pin::pin;
     use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::time::Duration;
 
     use super::*;
     use crate::base::runtime::fake::FakeRuntime;

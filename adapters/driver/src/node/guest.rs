@@ -421,10 +421,10 @@ impl<R> GuestBuilder<R> {
         self.with(|node| node.interceptor(Role::Outbound, interceptor))
     }
 
-    /// Connects to a member, and returns once that member has sent the member list. Seeds are tried
-    /// one at a time, each of their addresses for at most
-    /// [`FOLLOW_TIMEOUT`](crate::limits::FOLLOW_TIMEOUT). A seed that is alone, joining or cut off
-    /// is taken only if no better one answers.
+    /// Connects to a member, and returns once that member has sent the member list. Each address of
+    /// a seed gets [`FOLLOW_TIMEOUT`](crate::limits::FOLLOW_TIMEOUT) to connect, but the next one
+    /// is dialled after half a second. A seed that is alone, joining or cut off is taken only if no
+    /// better one connects within the next 2 s.
     ///
     /// # Errors
     /// See [`ConnectError`].

@@ -26,6 +26,7 @@ mod record;
 mod report;
 #[cfg(feature = "secure")]
 pub(crate) mod security;
+mod seed_search;
 mod seeds;
 pub mod simulated;
 mod sources;

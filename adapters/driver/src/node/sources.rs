@@ -1,9 +1,10 @@
 //! The ways to reach a *source*: a member that sends its view to a guest or to a leaving node
 //! (`docs/protocol.md` §5.15).
 
+use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -67,8 +68,8 @@ pub(super) struct Offer {
 }
 
 impl Offer {
-    pub(super) async fn at(shared: &Arc<Shared>, addr: SocketAddr) -> Result<Self, SourceError> {
-        Self::of(shared, meet(shared, addr).await?).await
+    async fn at(shared: &Arc<Shared>, addr: SocketAddr) -> Result<Self, SourceError> {
+        Self::of(shared, Dialer::new(shared).meet(addr).await?).await
     }
 
     pub(super) async fn of(shared: &Arc<Shared>, member: NodeId) -> Result<Self, SourceError> {
@@ -121,7 +122,7 @@ pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut r
     let mut pause = BACKOFF_MIN;
     let is_fit = async |member| Some(member) != source && open_fit(shared, member).await.is_ok();
     let fit_at = async |addr| {
-        let member = within(runtime, FOLLOW_TIMEOUT, meet(shared, addr)).await.ok()?;
+        let member = within(runtime, FOLLOW_TIMEOUT, Dialer::new(shared).meet(addr)).await.ok()?;
         is_fit(member).await.then_some(member)
     };
     loop {
@@ -135,7 +136,9 @@ pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut r
             }
         }
         for (seed, of) in seeds(shared, &mut rng) {
-            for addr in look_up(runtime, (&seed, &of), &mut rng).await.unwrap_or_default() {
+            let mut addrs = look_up(runtime, &seed, &of).await.unwrap_or_default();
+            rotate(&mut rng, &mut addrs);
+            for addr in addrs {
                 if let Some(member) = fit_at(addr).await {
                     return member;
                 }
@@ -168,34 +171,54 @@ pub(super) fn seeds(shared: &Shared, rng: &mut Rng) -> Vec<(String, Source)> {
     seeds
 }
 
-/// Returns the addresses of a seed, beginning at a random one.
+/// Returns the addresses of a seed.
 pub(super) async fn look_up(
     runtime: &dyn Runtime,
-    (seed, source): (&str, &Source),
-    rng: &mut Rng,
+    seed: &str,
+    source: &Source,
 ) -> Result<Vec<SocketAddr>, SourceError> {
     let addrs = async { source.addresses(runtime, seed).await.map_err(SourceError::Lookup) };
-    let mut addrs = within(runtime, LOOKUP_TIMEOUT, addrs).await?;
-    rotate(rng, &mut addrs);
-    Ok(addrs)
+    within(runtime, LOOKUP_TIMEOUT, addrs).await
 }
 
-/// Connects a guest to whichever member is at `addr`.
-async fn meet(shared: &Shared, addr: SocketAddr) -> Result<NodeId, SourceError> {
-    let Shared { node, links, .. } = shared;
-    let to = Destination::new(addr, None);
-    let link = links.find_or_dial(node.runtime.now(), to).map_err(SourceError::NoConnection)?;
-    poll_fn(|cx| {
-        node.inbox.task_waker.begin(cx.waker());
-        let member = link.peer().map(|peer| peer.id);
-        if let Some(member) = member.filter(|member| links.find(*member).is_some()) {
-            return Poll::Ready(Ok(member));
-        }
-        let mut failures = node.inbox.take().dial_failures.into_iter();
-        let failure = failures.find(|failure| failure.addr == addr);
-        failure.map_or(Poll::Pending, |failure| Poll::Ready(Err(SourceError::Dial(failure.why))))
-    })
-    .await
+/// Connects a guest to addresses. Concurrent dials must share one `Dialer` and one task, because
+/// the guest's inbox reports each failure only once.
+pub(super) struct Dialer<'a> {
+    shared: &'a Shared,
+    /// The reasons of the failed dials that have left the inbox, and that nobody has taken yet.
+    failures: Mutex<BTreeMap<SocketAddr, String>>,
+}
+
+impl<'a> Dialer<'a> {
+    pub(super) fn new(shared: &'a Shared) -> Self {
+        Self { shared, failures: Mutex::default() }
+    }
+
+    /// Connects to whichever member is at `addr`.
+    pub(super) async fn meet(&self, addr: SocketAddr) -> Result<NodeId, SourceError> {
+        let Shared { node, links, .. } = self.shared;
+        // The failure of an earlier dial says nothing about this one.
+        self.take_failure(addr);
+        let to = Destination::new(addr, None);
+        let link = links.find_or_dial(node.runtime.now(), to).map_err(SourceError::NoConnection)?;
+        poll_fn(|cx| {
+            node.inbox.task_waker.begin(cx.waker());
+            let member = link.peer().map(|peer| peer.id);
+            if let Some(member) = member.filter(|member| links.find(*member).is_some()) {
+                return Poll::Ready(Ok(member));
+            }
+            let failure = self.take_failure(addr);
+            failure.map_or(Poll::Pending, |why| Poll::Ready(Err(SourceError::Dial(why))))
+        })
+        .await
+    }
+
+    fn take_failure(&self, addr: SocketAddr) -> Option<String> {
+        let reported = self.shared.node.inbox.take().dial_failures;
+        let mut failures = lock(&self.failures);
+        failures.extend(reported.into_iter().map(|failure| (failure.addr, failure.why)));
+        failures.remove(&addr)
+    }
 }
 
 /// Makes a random element the first, so that followers spread over the members.
