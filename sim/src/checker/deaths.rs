@@ -47,8 +47,6 @@ pub struct Deaths {
     touched_count: usize,
     /// For each node, whether its address was ever taken over, or its host has moved.
     has_lost_address: Vec<bool>,
-    /// For each node, whether its I/O was ever blocked while its timers ran.
-    was_blocked: Vec<bool>,
     /// For each node, the time ranges in which a firewall rejects connections to it, in
     /// nanoseconds.
     rejected: Vec<Vec<Range<u64>>>,
@@ -81,7 +79,6 @@ impl Deaths {
             epochs: vec![0; nodes],
             touched: vec![None; nodes],
             has_lost_address: vec![false; nodes],
-            was_blocked: vec![false; nodes],
             rejected: vec![Vec::new(); nodes],
             silenced: vec![Vec::new(); nodes],
             ..Self::default()
@@ -189,7 +186,6 @@ impl Deaths {
             let Some(silenced) = self.silenced.get_mut(node as usize) else { continue };
             silenced.push(during.clone());
             self.has_lost_address[node as usize] |= matches!(family, "take_over" | "host_moves");
-            self.was_blocked[node as usize] |= family == "io_block";
             let touched = &mut self.touched[node as usize];
             self.touched_count += usize::from(touched.is_none());
             touched.get_or_insert(family);
@@ -296,8 +292,8 @@ impl Deaths {
     /// `refusal` if that run is up or has left, except in these cases:
     ///
     /// - The member's address was taken over by another host, or its host has moved.
-    /// - The member has left, and `observer` may not have heard of that: a fault has affected
-    ///   `observer`, or the member's I/O was blocked, so that its leave could time out unsent.
+    /// - The member has left, and a fault at either node may have kept that from `observer`. Its
+    ///   process has then ended, so its host does refuse.
     /// - At most two nodes run, so no third can vote that the member lives (`docs/protocol.md`
     ///   §4.15.4).
     /// - Two faults overlap: a firewall rejects connections to the member, and another fault makes
@@ -305,7 +301,7 @@ impl Deaths {
     fn refused(&self, observer: u32, subject: u32, epoch: u64) -> Check {
         let truth = self.truth[subject as usize];
         let may_miss_leave =
-            self.touched[observer as usize].is_some() || self.was_blocked[subject as usize];
+            self.touched[observer as usize].is_some() || self.touched[subject as usize].is_some();
         let is_gone = !matches!(truth, Truth::Up | Truth::Left)
             || self.epochs[subject as usize] != epoch
             || self.has_lost_address[subject as usize]

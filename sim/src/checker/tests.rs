@@ -397,7 +397,7 @@ fn whoever_runs_does_not_die_by_refusal() {
     };
     let pause = [Fault::FullPause(1)];
     assert_eq!(refused(Truth::Up, 5, &pause), "refusal");
-    assert_eq!(refused(Truth::Left, 5, &pause), "refusal");
+    assert_eq!(refused(Truth::Left, 5, &[]), "refusal");
     assert_eq!(refused(Truth::Left, 5, &[Fault::FullPause(0)]), "nothing", "it missed the leave");
     assert_eq!(refused(Truth::Left, 5, &[Fault::IoBlock(1)]), "nothing", "no leave was sent");
     assert_eq!(refused(Truth::Left, 5, &[Fault::IoBlock(2)]), "refusal");
