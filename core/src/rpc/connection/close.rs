@@ -144,6 +144,7 @@ impl Connection {
     /// sent.
     #[inline(always)]
     pub(crate) fn close_call(&mut self, call: CallId, open: &Open) -> bool {
+        self.pending.forget(call);
         if open.has_deadline {
             self.deadlines
                 .remove(StreamRef::Call(call), |due| due.is_open(&self.calls, &self.inbound));

@@ -368,6 +368,15 @@ impl PendingCalls {
         }
     }
 
+    /// Removes the record of an ended call. One that fails locally or moves to another connection
+    /// still has a record, because it has no [outcome](Self::handle_outcome).
+    #[inline(always)]
+    pub(crate) fn forget(&mut self, call: CallId) {
+        if self.overload.has_begun_calls() {
+            self.overload.forget(call);
+        }
+    }
+
     /// Puts the calls that `overload` has deferred back into their queues, if their deferral ends
     /// by `until`.
     pub(crate) fn requeue(&mut self, until: Instant, calls: &Calls) {
@@ -423,6 +432,11 @@ impl PendingCalls {
     #[cfg(test)]
     pub(crate) fn queued(&self) -> usize {
         self.queues.iter().map(|queue| queue.waiters.len()).sum()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn overload(&self) -> &Overload {
+        &self.overload
     }
 }
 

@@ -40,9 +40,8 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct Overload {
     methods: BTreeMap<MethodHash, Method>,
-    /// The calls that have left the queue and begun, by their index in the table of calls. An entry
-    /// of an ended call may remain until its index is used again.
-    begun: BTreeMap<u32, (CallId, CallTimes)>,
+    /// The open calls that have left the queue and begun.
+    begun: BTreeMap<CallId, CallTimes>,
     /// The calls that were [passed over](Verdict::PassOver), by the time at which they return to
     /// their queue. Some may have ended since.
     passed_over: BinaryHeap<Reverse<(Instant, CallId)>>,
@@ -159,7 +158,7 @@ impl Overload {
             self.passed_over.push(Reverse((waiting.since + clearly_after(timeout), call)));
             return Verdict::PassOver;
         }
-        self.begun.insert(call.slot, (call, times));
+        self.begun.insert(call, times);
         Verdict::Begin
     }
 
@@ -172,9 +171,9 @@ impl Overload {
         waiting: Option<Wait>,
         outcome: Outcome,
     ) {
-        let begun = self.begun.remove(&call.slot).filter(|(begun, _)| *begun == call);
+        let begun = self.begun.remove(&call);
         let unbegun = waiting.map(|waiting| CallTimes::of(waiting, now));
-        let Some(times) = unbegun.or(begun.map(|(_, times)| times)) else { return };
+        let Some(times) = unbegun.or(begun) else { return };
         let (age, after_wait) = (now.since(times.made_at), now.since(times.begun_at));
         let method = self.methods.entry(times.method).or_default();
         match outcome {
@@ -189,6 +188,11 @@ impl Overload {
         }
     }
 
+    /// Removes the record of an ended call, without learning from it.
+    pub(crate) fn forget(&mut self, call: CallId) {
+        self.begun.remove(&call);
+    }
+
     /// Returns the time at which the next call that was passed over returns to its queue.
     pub(crate) fn next_at(&self) -> Option<Instant> {
         self.passed_over.peek().map(|&Reverse((at, _))| at)
@@ -198,7 +202,17 @@ impl Overload {
     /// The call may have ended.
     pub(crate) fn pop_passed_over(&mut self, until: Instant) -> Option<CallId> {
         self.next_at().filter(|&at| at <= until)?;
-        self.passed_over.pop().map(|Reverse((_, call))| call)
+        let Reverse((_, call)) = self.passed_over.pop()?;
+        if self.passed_over.is_empty() {
+            self.passed_over.shrink_to_fit();
+        }
+        Some(call)
+    }
+
+    /// Returns the number of calls for which memory is allocated.
+    #[cfg(test)]
+    pub(crate) fn allocated(&self) -> usize {
+        self.begun.len() + self.passed_over.capacity()
     }
 }
 

@@ -169,6 +169,24 @@ fn s5_12_12_a_call_that_is_passed_over_and_not_cancelled_succeeds() {
     run.go_on(2);
     run.finish();
     assert_eq!(run.failed().find(|call| call.made_at > SECOND * 6), None);
+    assert_eq!(run.pair.a.pending.overload().allocated(), 0);
+}
+
+/// A busy driver can read an answer before it runs a timer that is due. Each expired call then gets
+/// the free slot in turn, and fails without being sent.
+#[test]
+fn s5_12_12_calls_that_expire_before_their_timer_runs_leave_no_record() {
+    let one_slot = Config { in_flight_max: 1, ..Config::default() };
+    let mut pair = Pair::connected_with(Config::default(), one_slot);
+    let (_, running) = pair.call(b"holds the slot");
+    for _ in 0..100 {
+        pair.a.request(pair.now, within(SECOND, b"")).expect("taken");
+    }
+    pair.now = later(pair.now, SECOND);
+    pair.b.respond(pair.now, running, Ok(Body::EMPTY)).expect("it is open");
+    pair.pump();
+    assert_eq!(responses(events(&mut pair.a)).len(), 101);
+    assert_eq!(pair.a.pending.overload().allocated(), 0);
 }
 
 #[test]

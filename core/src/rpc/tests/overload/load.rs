@@ -118,7 +118,7 @@ pub(super) struct Run {
     pub(super) calls: Vec<Call>,
     /// The last status `Overloaded`.
     pub(super) refusal: Option<Status>,
-    pair: Pair,
+    pub(super) pair: Pair,
     rng: Rng,
     steps: u32,
     open: BTreeMap<CallId, Call>,
