@@ -107,18 +107,26 @@ impl Cluster {
         self.agents.last_mut().expect("it was pushed")
     }
 
-    /// Waits until each agent's events show all other agents with their current epochs, and checks
-    /// that `members` agrees.
+    /// Waits until each agent's events and its answer to `members` both show exactly the other
+    /// agents, with their current epochs. While a view changes, the answer can overtake events.
     pub(crate) async fn converges(&mut self) {
         let runs: BTreeMap<_, _> = self.iter().map(|agent| (agent.id(), agent.epoch())).collect();
         for agent in &mut self.agents {
             let mut others = runs.clone();
             others.remove(&agent.id());
-            within("it sees all others", agent.until(|events| fold(events) == others)).await;
-            let answer = ask(agent, "members").await;
-            let members = answer["members"].as_array().into_iter().flatten();
-            let listed: BTreeMap<_, _> = members.filter_map(run).collect();
-            assert_eq!(listed, fold(agent.events()), "agent {}", agent.id());
+            let converged = async {
+                loop {
+                    agent.until(|events| fold(events) == others).await?;
+                    let answer = agent.ask("members").await?;
+                    let members = answer["members"].as_array().into_iter().flatten();
+                    let listed: BTreeMap<_, _> = members.filter_map(run).collect();
+                    if listed == others && fold(agent.events()) == others {
+                        return Ok(());
+                    }
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+            };
+            within("its events and `members` show all others", converged).await;
         }
     }
 
