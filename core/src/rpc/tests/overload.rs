@@ -189,6 +189,36 @@ fn s5_12_12_calls_that_expire_before_their_timer_runs_leave_no_record() {
     assert_eq!(pair.a.pending.overload().allocated(), 0);
 }
 
+/// Calls are answered, cancelled or expire, in any order, and the caller's timers run late.
+#[test]
+fn s5_12_12_no_order_of_endings_leaves_a_record() {
+    for seed in 0..50 {
+        let mut rng = Rng::new(seed);
+        let few_slots = Config { in_flight_max: 1 + rng.below(4), ..Config::default() };
+        let mut pair = Pair::connected_with(Config::default(), few_slots);
+        let mut calls = Vec::new();
+        for _ in 0..200 {
+            let timeout = MS * (1 + rng.below(100));
+            calls.push(pair.a.request(pair.now, within(timeout, b"")).expect("taken"));
+            pair.now = later(pair.now, MS * rng.below(10));
+            match rng.below(4) {
+                0 => pair.a.handle_timeout(pair.now),
+                1 => _ = pair.a.cancel(pair.now, calls[rng.index(calls.len())]),
+                2 => pair.pump(),
+                _ => {
+                    for id in inbound_ids(&events(&mut pair.b)) {
+                        // Ignore the error, because the caller may have cancelled the call.
+                        _ = pair.b.respond(pair.now, id, Ok(Body::EMPTY));
+                    }
+                }
+            }
+        }
+        pair.pass(SECOND);
+        assert_eq!(pair.a.calls_open(), 0, "seed {seed}");
+        assert_eq!(pair.a.pending.overload().allocated(), 0, "seed {seed}");
+    }
+}
+
 #[test]
 fn s5_12_2_cancelling_a_batch_starts_none_of_its_waiting_calls() {
     let mut pair = Pair::connected();
