@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use chinwag::Bytes;
 use redb::StorageBackend;
 
-use super::open_log::Executor;
+use super::executor::Executor;
 use super::tables::{self, Change, Mark, StoredSnapshot};
 use super::{LogError, RedbLog};
 

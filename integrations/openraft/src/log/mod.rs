@@ -7,6 +7,7 @@
 //! ```
 
 mod error;
+mod executor;
 mod file;
 mod image;
 mod offline;
@@ -26,6 +27,7 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use chinwag::codec::CborCodec;
 use chinwag::{Bytes, Codec};
@@ -35,8 +37,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use self::error::{LogError, LogFault};
+use self::executor::Executor;
 pub(crate) use self::offline::Files;
-use self::open_log::{Executor, OpenLog};
+use self::open_log::OpenLog;
 use self::originals::Originals;
 use self::tables::{Change, Database};
 pub(crate) use self::tables::{Mark, StoredSnapshot};
@@ -129,6 +132,11 @@ impl RedbLog {
     pub(crate) fn running_transaction(&self) -> Option<u64> {
         let (number, is_running) = self.inner.transactions();
         is_running.then_some(number)
+    }
+
+    /// Returns the time that the disk needs for a small transaction, such as a vote.
+    pub(crate) fn sync_time(&self) -> Duration {
+        self.inner.sync_time()
     }
 
     pub(crate) fn mark<T: Serialize + DeserializeOwned>(

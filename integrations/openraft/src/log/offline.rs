@@ -8,7 +8,7 @@ use chinwag_journal::{Head, Medium};
 use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
 
-use super::open_log::Executor;
+use super::executor::Executor;
 use super::tables::{self, Change, Database, Mark, StoredSnapshot};
 use super::{LogError, LogFault, RedbLog, file};
 

@@ -6,45 +6,24 @@ use std::mem::take;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use chinwag::Bytes;
 use tokio::sync::{Notify, oneshot};
 
 use super::error::{LogError, LogFault};
+use super::executor::Executor;
 use super::originals::Originals;
 use super::tables::{self, Change, Database, Mark, Reader, StoredSnapshot};
 use super::tail::Tail;
 
 /// The bytes of entries that may be queued for the disk before `append` waits.
 const QUEUED_LEN_MAX: usize = 16 << 20;
+/// The bytes of entries up to which a transaction takes about as long as that of a vote.
+const SMALL_LEN_MAX: usize = 32 << 10;
 
 /// A callback that runs when a change is on the disk, or has failed.
 type Done = Box<dyn FnOnce(Result<(), LogError>) + Send>;
-
-/// The place where blocking work on a log's file runs.
-pub(super) enum Executor {
-    /// On the threads of `blocking`.
-    Pool,
-    /// In the caller's task.
-    InPlace,
-    /// In a task of the simulated node, which awaits the time that the disk takes.
-    #[cfg(feature = "sim")]
-    Simulated(chinwag_sim::disk::Disk),
-}
-
-impl Executor {
-    pub(super) async fn run<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> T {
-        match self {
-            Self::Pool => blocking::unblock(work).await,
-            Self::InPlace => work(),
-            #[cfg(feature = "sim")]
-            Self::Simulated(disk) => disk.unblock(work).await,
-        }
-    }
-}
 
 /// An open log file, with its recent entries and the queue of changes that are not saved yet.
 pub(super) struct OpenLog {
@@ -70,6 +49,10 @@ struct State {
     /// starts none.
     committed: Option<Bytes>,
     has_writer: bool,
+    /// The number of truncations and purges that were queued.
+    removals: u64,
+    /// The times of the last two small transactions.
+    sync_times: [Duration; 2],
 }
 
 /// The changes of one transaction.
@@ -79,6 +62,7 @@ struct Group {
     changes: Vec<Change>,
     /// The total bytes of the entries in `changes`.
     len: usize,
+    has_snapshot: bool,
     waiters: Vec<Done>,
 }
 
@@ -96,6 +80,8 @@ impl OpenLog {
             queued: Group::default(),
             committed: None,
             has_writer: false,
+            removals: 0,
+            sync_times: [Duration::ZERO; 2],
         };
         Ok(Self {
             path,
@@ -121,6 +107,12 @@ impl OpenLog {
         (state.queued.number, state.has_writer)
     }
 
+    /// Returns the shorter of two measurements, because one stall does not show a slow disk.
+    pub(super) fn sync_time(&self) -> Duration {
+        let [earlier, latest] = self.state().sync_times;
+        earlier.min(latest)
+    }
+
     pub(super) async fn appended(&self, index: u64) {
         loop {
             let has_grown = self.has_grown.notified();
@@ -138,17 +130,19 @@ impl OpenLog {
         range: Range<u64>,
         len_max: usize,
     ) -> Result<Vec<Bytes>, LogError> {
-        let (saved, recent) = {
-            let state = self.open_state()?;
-            let (older, recent) = state.tail.read(&range);
-            // Begin the read transaction under the lock, so that the file and the tail are read at
-            // the same moment.
-            let reader = (!older.is_empty()).then(|| self.reader(&state, older)).transpose()?;
-            (reader.map(|reader| move || reader.entries(len_max)), recent)
-        };
-        let saved = match saved {
-            Some(read) => self.executor.run(read).await.map_err(|fault| self.error(fault))?,
-            None => Vec::new(),
+        let (saved, recent) = loop {
+            let (removals, (older, recent)) = {
+                let state = self.open_state()?;
+                (state.removals, state.tail.read(&range))
+            };
+            if older.is_empty() {
+                break (Vec::new(), recent);
+            }
+            let saved = self.read(older, move |reader| reader.entries(len_max)).await?;
+            // The file is read later than the tail. Only a removal can have changed these entries.
+            if self.state().removals == removals {
+                break (saved, recent);
+            }
         };
         let mut len = 0;
         let fits = |entry: &Bytes| {
@@ -159,15 +153,20 @@ impl OpenLog {
         Ok(saved.into_iter().chain(recent).take_while(fits).collect())
     }
 
-    /// Runs `work` on the executor, with the file as it is now. It sees only the entries with
-    /// these `indices`, and no queued changes.
+    /// Runs `work` on the executor. It sees only the saved entries with these `indices`.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         indices: Range<u64>,
         work: impl FnOnce(Reader) -> Result<T, LogFault> + Send + 'static,
     ) -> Result<T, LogError> {
-        let reader = self.reader(&self.state(), indices)?;
-        self.executor.run(move || work(reader)).await.map_err(|fault| self.error(fault))
+        let database = self.state().database.clone().map_err(|fault| self.error(fault))?;
+        let read = move || {
+            // Even this can wait for the disk: redb holds a lock while it extends the file.
+            let reader = Reader::new(&database, indices)?;
+            drop(database);
+            work(reader)
+        };
+        self.executor.run(read).await.map_err(|fault| self.error(fault))
     }
 
     /// Saves `snapshot` with one transaction for each of its parts, so that entries wait for at
@@ -258,13 +257,6 @@ impl OpenLog {
         database.ok()
     }
 
-    fn reader(&self, state: &State, indices: Range<u64>) -> Result<Reader, LogError> {
-        let database = state.database.as_ref().map_err(LogFault::clone);
-        database
-            .and_then(|database| Reader::new(database, indices))
-            .map_err(|fault| self.error(fault))
-    }
-
     fn open_state(&self) -> Result<MutexGuard<'_, State>, LogError> {
         let state = self.state();
         state.database.as_ref().map_err(|fault| self.error(fault.clone()))?;
@@ -281,6 +273,14 @@ impl OpenLog {
 }
 
 impl State {
+    /// Records that the transaction of `group` has taken `time`, and is on the disk.
+    fn saved(&mut self, group: &Group, time: Duration) {
+        self.tail.saved(group.number);
+        if group.len <= SMALL_LEN_MAX && !group.has_snapshot {
+            self.sync_times = [self.sync_times[1], time];
+        }
+    }
+
     fn queue(&mut self, change: Change) {
         match &change {
             Change::Append(entries) => {
@@ -289,13 +289,17 @@ impl State {
                     self.queued.len += entry.len();
                 }
             }
-            Change::Truncate(start) => self.tail.retain(0..*start),
+            Change::Truncate(start) => {
+                self.removals += 1;
+                self.tail.retain(0..*start);
+            }
             Change::Purge { end, mark } => {
+                self.removals += 1;
                 self.tail.retain(*end..u64::MAX);
                 self.marks.insert(Mark::Purged, mark.clone());
             }
             Change::Mark(mark, value) => drop(self.marks.insert(*mark, value.clone())),
-            Change::SnapshotPart(_) => {}
+            Change::SnapshotPart(_) => self.queued.has_snapshot = true,
         }
         self.queued.changes.push(change);
     }
@@ -310,11 +314,11 @@ struct Writer {
 impl Writer {
     fn start(self) {
         match &self.log.executor {
-            Executor::Pool => blocking::unblock(|| self.run()).detach(),
+            Executor::Pool => blocking::unblock(|| self.run_on_thread()).detach(),
             Executor::InPlace => self.run(),
             #[cfg(feature = "sim")]
             Executor::Simulated(_) => match chinwag::NodeRuntime::try_current() {
-                Some(runtime) => drop(runtime.spawn(self.run_as_task())),
+                Some(runtime) => drop(runtime.spawn(self.run_as_task(runtime.clone()))),
                 None => self.run(),
             },
         }
@@ -322,14 +326,29 @@ impl Writer {
 
     fn run(mut self) {
         while let Some((group, commit)) = self.next_group() {
-            self.finish(group, commit());
+            self.finish(group, commit(), Duration::ZERO);
+        }
+    }
+
+    #[expect(
+        clippy::disallowed_methods,
+        clippy::disallowed_types,
+        reason = "a real disk is timed, on a thread that belongs to no node"
+    )]
+    fn run_on_thread(mut self) {
+        while let Some((group, commit)) = self.next_group() {
+            let began = std::time::Instant::now();
+            let result = commit();
+            self.finish(group, result, began.elapsed());
         }
     }
 
     #[cfg(feature = "sim")]
-    async fn run_as_task(mut self) {
+    async fn run_as_task(mut self, runtime: chinwag::NodeRuntime) {
         while let Some((group, commit)) = self.next_group() {
-            self.finish(group, self.log.executor.run(commit).await);
+            let began = runtime.now().mono;
+            let result = self.log.executor.run(commit).await;
+            self.finish(group, result, runtime.now().mono.since(began));
         }
     }
 
@@ -355,9 +374,9 @@ impl Writer {
         Some((group, commit))
     }
 
-    fn finish(&self, group: Group, result: Result<(), LogFault>) {
+    fn finish(&self, group: Group, result: Result<(), LogFault>, time: Duration) {
         match &result {
-            Ok(()) => self.log.state().tail.saved(group.number),
+            Ok(()) => self.log.state().saved(&group, time),
             Err(fault) => drop(self.log.fail(fault)),
         }
         let result = result.map_err(|fault| self.log.error(fault));
@@ -374,3 +393,6 @@ impl Drop for Writer {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

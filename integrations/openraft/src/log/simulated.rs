@@ -8,8 +8,8 @@ use chinwag_sim::disk::{Disk, File};
 use futures_util::FutureExt as _;
 use redb::StorageBackend;
 
+use super::executor::Executor;
 use super::offline::exists;
-use super::open_log::Executor;
 use super::tables::{self, Change, Database};
 use super::{LogError, LogFault, RedbLog};
 
