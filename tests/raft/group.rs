@@ -24,9 +24,10 @@ impl Group {
     pub(crate) async fn start(world: &World, hosts: usize, settings: Settings) -> Self {
         let own = world.clone();
         let boot = move |node: Node| {
-            let log = RedbLog::open_simulated(&own.disk_of(&node), FILE).expect("it opens");
+            let disk = own.disk_of(&node);
+            let log = RedbLog::open_simulated(&disk, FILE).expect("it opens");
             async move {
-                let map = Map::default();
+                let map = Map::working_on(disk);
                 let started = Replicated::start_with(&node, VOTERS, log, map.clone(), settings);
                 started.await.map(|handle| (handle, map))
             }

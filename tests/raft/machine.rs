@@ -7,20 +7,29 @@ use std::sync::{Arc, Mutex};
 
 use chinwag::NodeRuntime;
 use chinwag_openraft::StateMachine;
+use chinwag_sim::disk::Disk;
 use serde::{Deserialize, Serialize};
 
 /// A map that the test can look into. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct Map(Arc<Mutex<BTreeMap<String, String>>>);
+pub(crate) struct Map {
+    values: Arc<Mutex<BTreeMap<String, String>>>,
+    disk: Option<Disk>,
+}
 
 impl Map {
+    /// Returns an empty map that can apply [`Command::Work`].
+    pub(crate) fn working_on(disk: Disk) -> Self {
+        Self { disk: Some(disk), ..Self::default() }
+    }
+
     /// Returns this replica's value, which may be stale.
     pub(crate) fn get(&self, key: &str) -> Option<String> {
-        self.0.lock().expect("whole").get(key).cloned()
+        self.values.lock().expect("whole").get(key).cloned()
     }
 
     pub(crate) fn clear(&self) {
-        self.0.lock().expect("whole").clear();
+        self.values.lock().expect("whole").clear();
     }
 }
 
@@ -42,6 +51,9 @@ pub(crate) enum Command {
     OnlyOn(u64),
     /// Writes this many bytes to the key `filled`, so that a small entry makes a large state.
     Fill(usize),
+    /// Makes this many disk operations, which block the process if the disk is slow. The key
+    /// `worked` counts these commands.
+    Work(u32),
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -63,7 +75,7 @@ impl StateMachine for Map {
     type Snapshot = BTreeMap<String, String>;
 
     fn apply(&mut self, command: Command) -> Option<String> {
-        let map = || self.0.lock().expect("whole");
+        let map = || self.values.lock().expect("whole");
         match command {
             Command::Put(key, value) => map().insert(key, value),
             Command::Delete(key) => map().remove(&key),
@@ -73,6 +85,12 @@ impl StateMachine for Map {
             Command::OnlyOn(id) if NodeRuntime::current().id().get() != id => None,
             Command::OnlyOn(_) => map().insert("odd".into(), String::new()).and(None),
             Command::Fill(len) => map().insert("filled".into(), "x".repeat(len)).and(None),
+            Command::Work(operations) => {
+                let disk = self.disk.as_ref().expect("the map has a disk");
+                (0..operations).for_each(|_| _ = disk.exists(""));
+                let count = self.get("worked").map_or(0_u32, |it| it.parse().expect("a number"));
+                map().insert("worked".into(), (count + 1).to_string())
+            }
             Command::Panic => panic!("a planted defect"),
         }
     }
@@ -83,10 +101,10 @@ impl StateMachine for Map {
     }
 
     fn snapshot(&self) -> Self::Snapshot {
-        self.0.lock().expect("whole").clone()
+        self.values.lock().expect("whole").clone()
     }
 
     fn restore(&mut self, snapshot: Self::Snapshot) {
-        *self.0.lock().expect("whole") = snapshot;
+        *self.values.lock().expect("whole") = snapshot;
     }
 }

@@ -7,6 +7,7 @@ pub mod keys;
 pub mod life;
 pub mod log;
 pub mod reports;
+pub mod timed_disk;
 pub mod twice;
 
 /// Returns the seeds of a test: `whole` of them if `TEST_ALL_SEEDS` is set, and otherwise `quick`.

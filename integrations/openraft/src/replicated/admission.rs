@@ -60,7 +60,7 @@ impl Applicant<'_> {
         let join_group = |group: Option<u64>| {
             let mut own = answers.clone();
             own.retain(|_, it| it.group().is_none_or(|id| Some(id) == group));
-            join(&own, group)
+            join(self.id, &own, group)
         };
         let attempts = groups.into_iter().map(|id| join_group(Some(id)));
         attempts.reduce(|first, next| first.or(next)).unwrap_or_else(|| join_group(None))
@@ -104,8 +104,12 @@ impl Applicant<'_> {
     }
 }
 
-/// Decides whether the answers of one group suffice to join it.
-fn join(answers: &BTreeMap<u64, Standing>, group: Option<u64>) -> Result<Admission, String> {
+/// Decides whether the answers of one group suffice for the replica `own_id` to join it.
+fn join(
+    own_id: u64,
+    answers: &BTreeMap<u64, Standing>,
+    group: Option<u64>,
+) -> Result<Admission, String> {
     let floor = reach(answers.values());
     // A replica that is still catching up may know only earlier voters.
     let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == floor));
@@ -113,9 +117,11 @@ fn join(answers: &BTreeMap<u64, Standing>, group: Option<u64>) -> Result<Admissi
         let is_admitted = |id: &&u64| answers.get(id).is_some_and(|it| it.progress.is_some());
         let (heard, needed) = (voters.iter().filter(is_admitted).count(), voters.len().div_ceil(2));
         if heard < needed {
+            let awaited = voters.iter().filter(|id| **id != own_id && !is_admitted(id));
+            let awaited: Ids = awaited.copied().collect();
             return Err(format!(
                 "{needed} of the voters {voters:?} to answer with a log, since its own is empty; \
-                 {heard} did"
+                 {heard} did, and the voters {awaited:?} did not"
             ));
         }
     }

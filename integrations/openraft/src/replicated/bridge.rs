@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::{fmt, io};
 
-use chinwag::Bytes;
+use chinwag::{Bytes, NodeRuntime};
 use futures_lite::{Stream, StreamExt};
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::impls::{BoxedErrorSource, InlineBatch, ProgressResponder};
@@ -21,6 +21,7 @@ use openraft::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::apply_timer::ApplyTimer;
 use super::machine::StateMachine;
 use super::shared::Shared;
 use super::snapshots::Summary;
@@ -63,6 +64,8 @@ pub struct Machine<S: StateMachine> {
     log: RedbLog,
     /// The replica that runs this machine, or `None` under [`start`](crate::start).
     replica: Option<Arc<Shared<S>>>,
+    /// Present if `replica` is.
+    timer: Option<ApplyTimer>,
     /// The copy of the state that the replica's next snapshot will save.
     /// It is boxed so that the machine is `Unpin` whatever the type of its snapshots.
     due: Option<Box<SnapshotBuilder<S>>>,
@@ -71,12 +74,13 @@ pub struct Machine<S: StateMachine> {
 impl<S: StateMachine> Machine<S> {
     /// Wraps the state before the first command. openraft restores the snapshot when it starts.
     pub fn new(state: S, log: RedbLog) -> Self {
-        Self { state, applied: Default::default(), log, replica: None, due: None }
+        Self { state, applied: Default::default(), log, replica: None, timer: None, due: None }
     }
 
-    pub(super) fn of_replica(state: S, replica: Arc<Shared<S>>) -> Self {
+    pub(super) fn of_replica(state: S, replica: Arc<Shared<S>>, runtime: NodeRuntime) -> Self {
+        let timer = ApplyTimer::new(runtime, replica.backlog.clone());
         let log = replica.log.clone();
-        Self { replica: Some(replica), ..Self::new(state, log) }
+        Self { replica: Some(replica), timer: Some(timer), ..Self::new(state, log) }
     }
 
     /// Returns this member's state, which may be stale.
@@ -111,7 +115,11 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
         while let Some((entry, responder)) = entries.try_next().await? {
             let output = match entry.payload {
                 EntryPayload::Normal(Proposal(command)) => {
-                    Some(caught("apply", || self.state.apply(command))?)
+                    let apply = || caught("apply", || self.state.apply(command));
+                    Some(match &mut self.timer {
+                        Some(timer) => timer.measure(apply).await?,
+                        None => apply()?,
+                    })
                 }
                 EntryPayload::Membership(voters) => {
                     self.applied.last_membership =

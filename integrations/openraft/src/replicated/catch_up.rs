@@ -4,9 +4,12 @@
 //! sent. So a replica asks the leader, which may be itself, for its last entry. When it has synced
 //! and applied that entry, it has all that was written when it asked. That also shows a disk that
 //! hangs.
+//!
+//! If all disks are slow, every replica lags, and none would serve better than another. So a
+//! replica may be further behind while the leader finishes its own writes slowly.
 
 use std::convert::Infallible;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
@@ -14,6 +17,7 @@ use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Notify;
 
+use super::lock;
 use super::machine::StateMachine;
 use super::peers::Peers;
 use super::service::MemberOf;
@@ -32,19 +36,28 @@ pub(super) struct CatchUp {
     age_max: Duration,
     /// The latest time of which this replica has applied all committed entries.
     complete_at: Mutex<Option<Instant>>,
+    /// The [`lag`](super::wire::Standing::lag) that the leader has last reported.
+    leader_lag: Mutex<Duration>,
     has_leader: Notify,
     has_advanced: Notify,
 }
 
 impl CatchUp {
     pub(super) fn new(silence_max: Duration) -> Self {
-        let (complete_at, has_leader, has_advanced) = Default::default();
-        Self { age_max: silence_max + 2 * ASK_EVERY, complete_at, has_leader, has_advanced }
+        Self {
+            age_max: silence_max + 2 * ASK_EVERY,
+            complete_at: Mutex::default(),
+            leader_lag: Mutex::default(),
+            has_leader: Notify::new(),
+            has_advanced: Notify::new(),
+        }
     }
 
     /// Returns whether the replica has caught up, and has not fallen behind since.
     pub(super) fn is_done(&self, now: Instant) -> bool {
-        self.complete_at().is_some_and(|at| now.since(at) < self.age_max)
+        // The age spans two waits for an entry: the last completed one, and the running one.
+        let shared_lag = lock(&self.leader_lag).saturating_mul(2);
+        self.complete_at().is_some_and(|at| now.since(at).saturating_sub(shared_lag) < self.age_max)
     }
 
     /// Waits until [`CatchUp::is_done`] may have become true. Only one task may wait.
@@ -73,9 +86,18 @@ impl CatchUp {
                     return grid::sleep(&runtime, ASK_EVERY).await;
                 }
                 let mut pause = RETRY_EVERY;
-                if let Some(last) = last_of_leader(member, shared).await {
-                    synced(member, last).await;
-                    applied(member, last).await;
+                if let Some(last) = self.ask_leader(member, shared).await {
+                    let has_entry = async {
+                        synced(member, last).await;
+                        applied(member, last).await;
+                    };
+                    let renew_lag = async {
+                        loop {
+                            grid::sleep(&runtime, ASK_EVERY).await;
+                            self.ask_leader(member, shared).await;
+                        }
+                    };
+                    or(has_entry, renew_lag).await;
                     *self.complete_at() = Some(asked);
                     self.has_advanced.notify_one();
                     pause = ASK_EVERY;
@@ -86,19 +108,23 @@ impl CatchUp {
         }
     }
 
-    fn complete_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.complete_at.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Probes the leader that this replica knows, and records its lag. Returns its last entry, if it
+    /// answers as the leader.
+    async fn ask_leader<S: StateMachine>(
+        &self,
+        member: &MemberOf<S>,
+        shared: &Shared<S>,
+    ) -> Option<Position> {
+        let leader = member.raft.server_metrics().borrow_watched().vote.leader_id.node_id;
+        let answer = Peers::of(member).probe(leader, shared.silence_max).await.ok();
+        let answer = answer.filter(|it| it.leads && it.is_in(shared.identity.saved()));
+        *lock(&self.leader_lag) = answer.as_ref().map_or(Duration::ZERO, |it| it.lag);
+        answer?.progress?.last
     }
-}
 
-/// Returns the last entry of the leader that this replica knows, if it answers as the leader.
-async fn last_of_leader<S: StateMachine>(
-    member: &MemberOf<S>,
-    shared: &Shared<S>,
-) -> Option<Position> {
-    let leader = member.raft.server_metrics().borrow_watched().vote.leader_id.node_id;
-    let answer = Peers::of(member).probe(leader, shared.silence_max).await.ok()?;
-    answer.progress?.last.filter(|_| answer.leads && answer.is_in(shared.identity.saved()))
+    fn complete_at(&self) -> MutexGuard<'_, Option<Instant>> {
+        lock(&self.complete_at)
+    }
 }
 
 /// Waits until `member` has `entry` or a later one on its disk, or openraft has ended.

@@ -10,21 +10,19 @@ use chinwag::{Code, NodeRuntime, Status};
 use futures_lite::future::zip;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftDataMetrics;
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, RaftMetrics, ReadPolicy};
 use tokio::sync::Mutex;
 
-use super::bridge::{Proposal, Types, caught};
+use super::bridge::{Types, caught};
 use super::machine::StateMachine;
 use super::peers::Peers;
 use super::service::MemberOf;
 use super::wire::{Ids, LogId, Outcome, Report};
 use crate::handover::{ASK_TIMEOUT, would_lead};
-use crate::log::{decode, encode};
 
 /// A replica that was the leader when this value was made. It may lose the leadership at any time.
-pub(super) struct Leader<S: StateMachine>(Arc<MemberOf<S>>);
+pub(super) struct Leader<S: StateMachine>(pub(super) Arc<MemberOf<S>>);
 
 impl<S: StateMachine> Leader<S> {
     /// Returns `None` unless the member is the leader, has recent acknowledgements from a majority,
@@ -41,21 +39,6 @@ impl<S: StateMachine> Leader<S> {
             // which gives the group the id that must be saved before any write is accepted.
             && now.last_applied.is_some_and(|last| last.leader_id == now.vote.leader_id);
         leads.then(|| Self(member.clone()))
-    }
-
-    pub(super) async fn write(self, command: S::Command) -> Result<Outcome<S::Output>, Status> {
-        // An entry that the followers cannot decode would block all later ones. The four arrays
-        // nest the command as deep as it is nested in a request to a follower.
-        let nested = [[[[command]]]];
-        if let Err(why) = encode(&nested).and_then(decode::<[[[[S::Command; 1]; 1]; 1]; 1]>) {
-            return Ok(Outcome::Refused(format!("the command cannot be replicated: {why}")));
-        }
-        let [[[[command]]]] = nested;
-        match self.0.raft.client_write(Proposal(command)).await {
-            Ok(written) => Ok(Outcome::Done(written.data.expect("a command has an output"))),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Ok(deposed()),
-            Err(why) => Err(unknown(why)),
-        }
     }
 
     pub(super) async fn read(self, query: S::Query) -> Result<Outcome<S::Answer>, Status> {
@@ -217,7 +200,9 @@ pub(super) async fn query_state<S: StateMachine>(
     // openraft's `with_state_machine` would log an error whenever a caller has given up.
     let (answer, answered) = tokio::sync::oneshot::channel();
     let asked = member.raft.external_state_machine_request(|machine| {
-        let _may_have_given_up = answer.send(caught("query", || machine.state().query(query)));
+        if !answer.is_closed() {
+            let _may_have_given_up = answer.send(caught("query", || machine.state().query(query)));
+        }
         Box::pin(std::future::ready(()))
     });
     let _drops_the_sender_if_stopped = asked.await;
@@ -254,12 +239,12 @@ pub(super) fn unheard_for<S: StateMachine>(
     leader.last_quorum_acked.map_or(Duration::MAX, |at| runtime.now().mono.since(at.on(runtime)))
 }
 
-fn deposed<T>() -> Outcome<T> {
+pub(super) fn deposed<T>() -> Outcome<T> {
     Outcome::NotNow("it is no leader with a majority any more".into())
 }
 
 /// Returns the status for a request whose result the leader does not know. As after any failure of
 /// a handler, the caller sees that the request may have run.
-fn unknown(why: impl Display) -> Status {
+pub(super) fn unknown(why: impl Display) -> Status {
     Status::new(Code::Unavailable, format!("the leader does not know the result: {why}"))
 }

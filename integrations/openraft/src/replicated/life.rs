@@ -198,7 +198,7 @@ impl<S: StateMachine> Life<S> {
         };
         let probe =
             or(shared.catch_up.track(&member, shared), shared.rivals.search(&member, shared));
-        let watch = or(monitor.watch(&member), pause_heartbeats(&member, shared.silence_max));
+        let watch = or(monitor.watch(&member), pause_heartbeats(&member, shared));
         let watch = or(watch, or(shared.stalls.track(&member), pause_ticks(&member)));
         let replica = &self.replica;
         let non_voters =
@@ -218,7 +218,7 @@ impl<S: StateMachine> Life<S> {
         let node = self.node.clone();
         let log = self.log.clone();
         shared.identity.load()?;
-        let machine = Machine::of_replica(state, shared.clone());
+        let machine = Machine::of_replica(state, shared.clone(), node.runtime());
         let floor = floor.map(Into::into);
         let member = MemberOf::start(node, config, log, machine, floor, Some(shared.clone()));
         let member = member.await.map_err(io::Error::other)?;

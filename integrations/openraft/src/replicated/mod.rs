@@ -7,6 +7,7 @@
 //!
 //!   openraft of the leader ~~~> follower: checks the group's identity --> openraft
 //!
+//!   finder: searches for the leader    write, gate, backlog: let writes wait before the log
 //!   snapshots: takes and compares them    rivals: other groups of this name
 //!   catch_up: how far behind the state is    monitor: readiness, metrics and log
 //!   founders: keeps a handle out of the wrong group    non_voters: learners and removed replicas
@@ -14,13 +15,18 @@
 //! ```
 
 mod admission;
+mod apply_timer;
+mod backlog;
 mod backup;
 pub mod bridge;
 mod catch_up;
 mod digest;
+mod disk_watch;
 mod error;
+mod finder;
 mod follower;
 mod founders;
+mod gate;
 #[cfg(test)]
 mod golden;
 mod identity;
@@ -47,9 +53,10 @@ mod stale;
 mod stalls;
 mod ticks;
 mod wire;
+mod write;
 
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use chinwag::{Cbor, Condition, Guest, MetricError, Node, NodeId, Status};
@@ -90,9 +97,10 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// # Monitoring
 ///
 /// A replica adds the condition `raft NAME`, or `raft NAME shard N`, to [`Node::readiness`]. A
-/// voter or learner meets it while it hears a leader and is at most 4 s behind. A replica that ends
-/// with an error makes [`Node::health`] fail. A shard that was moved away or stopped affects
-/// neither.
+/// voter or learner meets it while it hears a leader and is at most 4 s behind. While the leader's
+/// own writes are slow, it may be behind by twice their time more. Any other replica meets it unless
+/// its handle has searched for the leader for 4 s. A replica that ends with an error makes
+/// [`Node::health`] fail. A shard that was moved away or stopped affects neither.
 ///
 /// The metrics `chinwag_raft_group_*` describe each running replica, with the labels `group` and
 /// `shard`. The other `chinwag_raft_*` metrics are sums for the node. Alert on
@@ -163,7 +171,7 @@ impl<S: StateMachine> Replicated<S> {
         let metrics = Metrics::of(node).map_err(invalid)?;
         let would_found = may_found && voters.contains(&node.id().get());
         let founders = Founders::new(if would_found { voters.clone() } else { Ids::new() });
-        let shared = Shared::new(log.clone(), settings, metrics, founders);
+        let shared = Shared::new(node.runtime(), log.clone(), settings, metrics, founders);
         let name = shared.name;
         let series = GroupMetrics::of(node, name).map_err(invalid)?;
         let replica = Arc::new(Replica::<S>::new(run, voters.clone(), shared));
@@ -235,7 +243,7 @@ impl<S: StateMachine> Replicated<S> {
     /// # Errors
     /// If [`Status::may_have_run`] is false, the command is never applied, and you can write it
     /// again. Otherwise it may have been applied, or may be later. The same holds if you drop the
-    /// future.
+    /// future. A write for which a busy leader has found no time fails as `Overloaded`.
     pub async fn write(&self, command: S::Command) -> Result<S::Output, Status> {
         self.router.ask::<Write<S>, _>(&Cbor::new(command), self.timeout).await
     }
@@ -314,4 +322,8 @@ impl<S: StateMachine> fmt::Debug for Replicated<S> {
 
 fn ids(nodes: impl IntoIterator<Item: Into<NodeId>>) -> Ids {
     nodes.into_iter().map(|node| node.into().get()).collect()
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

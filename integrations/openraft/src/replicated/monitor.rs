@@ -12,6 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
 
 use super::bridge::Types;
+use super::disk_watch::{DiskWatch, hung_disk, slow_disk};
 use super::leader::{Leader, behind, unheard_for};
 use super::machine::StateMachine;
 use super::metrics::{GroupMetrics, Sample};
@@ -40,8 +41,7 @@ pub(super) struct Monitor<S> {
     leader: Option<(Ballot, Instant)>,
     /// The voters that this replica has logged as lost since it became the leader.
     lost: Ids,
-    /// Whether the disk hung at the last sample.
-    is_disk_hung: bool,
+    disk: DiskWatch,
     /// The last known epoch of each voter, and the time at which it replaced an earlier one.
     runs: BTreeMap<u64, (Epoch, Option<Instant>)>,
 }
@@ -65,7 +65,7 @@ impl<S: StateMachine> Monitor<S> {
             condition,
             leader: None,
             lost: Ids::new(),
-            is_disk_hung: false,
+            disk: DiskWatch::default(),
             runs: BTreeMap::new(),
         }
     }
@@ -91,7 +91,7 @@ impl<S: StateMachine> Monitor<S> {
         let metrics = member.raft.metrics().borrow_watched().clone();
         let silence_max = self.shared.silence_max;
         self.note_leader(&metrics, now);
-        self.note_disk(now);
+        self.disk.log(&self.shared, now);
         if let Some(view) = member.node.upgrade().map(|node| node.members()) {
             self.note_restarts(&metrics, &view, now);
             self.log_lost_voters(&metrics, &view, now, silence_max);
@@ -122,8 +122,8 @@ impl<S: StateMachine> Monitor<S> {
         let missing = if leads { missing_voters(&metrics, &self.shared, now) } else { voters };
         self.series.set_voters(sets, &missing);
 
-        if self.is_disk_hung {
-            self.condition.set_failed(self.hung_disk());
+        if let Some(hung) = hung_disk(&self.shared, now) {
+            self.condition.set_failed(hung);
         } else if has_leader && let Some(rival) = self.shared.rivals.leader() {
             self.condition.set_failed(rivals::complaint(rival));
         } else if sample.lacks_leader
@@ -132,10 +132,16 @@ impl<S: StateMachine> Monitor<S> {
         {
             self.condition
                 .set_waiting("the group exists without any of the replica's named voters");
+        } else if sample.lacks_leader
+            && let Some(slow) = slow_disk(&self.shared)
+        {
+            self.condition.set_waiting(format!("the replica hears no leader; {slow}"));
         } else if sample.lacks_leader {
             self.condition.set_waiting("the replica hears no leader");
         } else if self.shared.is_learner && !has_leader {
             self.condition.set_waiting("the learner hears no leader");
+        } else if !has_leader && self.shared.finds_no_leader(now) {
+            self.condition.set_waiting("the replica does not vote, and reaches no leader");
         } else if has_leader && !self.shared.catch_up.is_done(now) {
             self.condition.set_waiting(match metrics.state.is_leader() {
                 true => "the replica leads, and waits for its entries to be synced and applied",
@@ -166,26 +172,6 @@ impl<S: StateMachine> Monitor<S> {
         let group = S::NAME;
         let shard = self.shared.name.shard;
         tracing::info!(target: TARGET, group, shard, leader, term, "the group has a leader");
-    }
-
-    /// Logs when the disk begins to hang, and when it works again.
-    fn note_disk(&mut self, now: Instant) {
-        let is_hung = self.shared.is_disk_hung(now);
-        if std::mem::replace(&mut self.is_disk_hung, is_hung) == is_hung {
-            return;
-        }
-        let group = S::NAME;
-        let shard = self.shared.name.shard;
-        if is_hung {
-            let file = self.shared.log.path().display();
-            tracing::warn!(target: TARGET, group, shard, %file, "{}", self.hung_disk());
-        } else {
-            tracing::info!(target: TARGET, group, shard, "the replica's disk works again");
-        }
-    }
-
-    fn hung_disk(&self) -> String {
-        format!("the replica's disk has completed no write for {:?}", self.shared.stalls.stall_max)
     }
 
     fn note_restarts(&mut self, metrics: &RaftMetrics<Types<S>>, view: &Snapshot, now: Instant) {

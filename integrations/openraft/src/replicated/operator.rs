@@ -85,7 +85,10 @@ pub(super) fn missing_voters<S: StateMachine>(
 }
 
 /// Returns the voters that have not answered `leader` within `silence_max`.
-fn silent_voters<S: StateMachine>(leader: &RaftMetrics<Types<S>>, silence_max: Duration) -> Ids {
+pub(super) fn silent_voters<S: StateMachine>(
+    leader: &RaftMetrics<Types<S>>,
+    silence_max: Duration,
+) -> Ids {
     let silence = |id: &u64| Some(leader.heartbeat.as_ref()?.get(id)?.as_ref()?.elapsed());
     let others = leader.membership_config.voter_ids().filter(|id| *id != leader.id);
     others.filter(|id| silence(id).is_none_or(|it| it >= silence_max)).collect()

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use chinwag::{Cbor, Code, Context, Handler, Method, Received, Status};
 use openraft::async_runtime::WatchReceiver;
@@ -16,6 +17,7 @@ use super::wire::{
     Activity, AddLearner, Describe, Ids, LOADING, Outcome, Probe, Progress, Read, SetVoters,
     Standing, Write,
 };
+use super::write::write;
 use crate::member::Member;
 use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
@@ -67,7 +69,8 @@ impl<S: StateMachine> Replica<S> {
         let (shared, standing) = (&self.shared, self.standing(|it| it.clone()));
         let standing = Standing { is_learner: shared.is_learner, ..standing };
         let Some(member) = self.member.get() else { return standing };
-        let leads = Leader::of(member).is_some();
+        let leads = self.leader().is_some();
+        let now = member.node.runtime().now().mono;
         let vote = member.raft.server_metrics().borrow_watched().vote.leader_id.into();
         let last = member.raft.data_metrics().borrow_watched().last_log.map(Into::into);
         let voters = member.raft.server_metrics().borrow_watched().membership_config.clone();
@@ -78,7 +81,8 @@ impl<S: StateMachine> Replica<S> {
             progress: Some(Progress { vote, last, floor, group, committed: shared.committed() }),
             waits_for: String::new(),
             differs: shared.snapshots.differs(),
-            is_catching_up: !leads && !shared.catch_up.is_done(member.node.runtime().now().mono),
+            is_catching_up: !leads && !shared.catch_up.is_done(now),
+            lag: shared.backlog.lag(now),
             activity: Some(Activity {
                 transactions: shared.log.transactions(),
                 received_len: self.received_len.load(Ordering::Relaxed),
@@ -102,6 +106,15 @@ impl<S: StateMachine> Replica<S> {
         })
     }
 
+    /// Returns this replica as the leader, if it takes requests.
+    fn leader(&self) -> Option<Leader<S>> {
+        // The calls for a request would keep the followers from voting, as heartbeats do.
+        if self.shared.is_stepping_aside() {
+            return None;
+        }
+        self.member.get().and_then(Leader::of)
+    }
+
     /// Runs `work` if this replica is the leader, and otherwise answers `Outcome::NotNow`.
     async fn lead<T, F>(
         &self,
@@ -110,7 +123,7 @@ impl<S: StateMachine> Replica<S> {
     where
         F: Future<Output = Result<Outcome<T>, Status>>,
     {
-        match self.member.get().and_then(Leader::of) {
+        match self.leader() {
             Some(leader) => work(leader).await.map(Cbor::new),
             None => Ok(Cbor::new(Outcome::NotNow("it is no leader with a majority".into()))),
         }
@@ -132,6 +145,17 @@ impl<S: StateMachine> Handler<Probe<S>> for Replica<S> {
             self.shared.rivals.probed_by(cx.caller().id.get());
         }
         Ok(self.answer().into())
+    }
+}
+
+impl<S: StateMachine> Handler<Write<S>> for Replica<S> {
+    async fn handle(
+        &self,
+        cx: &Context,
+        command: Cbor<S::Command>,
+    ) -> Result<Cbor<Outcome<S::Output>>, Status> {
+        let remaining = cx.remaining().unwrap_or(Duration::MAX);
+        self.lead(|leader| write(leader, &self.shared, owned(command), remaining)).await
     }
 }
 
@@ -166,7 +190,6 @@ macro_rules! of_leader {
 }
 
 of_leader! {
-    Write => |leader, command| leader.write(owned(command));
     Read => |leader, query| leader.read(owned(query));
     Describe => |leader, _| leader.report();
 }

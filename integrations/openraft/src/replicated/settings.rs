@@ -50,7 +50,8 @@ impl Settings {
     /// to 1.8 s. An explicit 1 s makes that 3 to 4 s, for processes that can pause for over a
     /// second.
     ///
-    /// Without this setting, no leader is elected if a round trip and a sync take over 650 ms.
+    /// Without this setting, no leader is elected if a round trip and a sync take over 650 ms. A
+    /// replica warns if its syncs alone break the limit.
     ///
     /// A voter that has work and makes no progress for five times this, and for at least 5 s, is
     /// reported as missing.
@@ -122,6 +123,12 @@ impl Settings {
     /// election timeouts, and at least `STALL_MIN`.
     pub(super) fn stall_max(self) -> Duration {
         self.election_timeout.unwrap_or(TIMEOUT_DEFAULT).saturating_mul(5).max(STALL_MIN)
+    }
+
+    /// Returns the time that a round trip and a sync may take together: 30 % of the election
+    /// timeout.
+    pub(super) fn sync_time_max(self) -> Duration {
+        self.election_timeout.unwrap_or(TIMEOUT_DEFAULT) / 10 * 3
     }
 
     pub(super) fn config(self, name: &str) -> Result<Config, ReplicaError> {

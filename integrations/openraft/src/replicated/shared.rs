@@ -4,15 +4,18 @@ use std::io;
 use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::Bytes;
 use chinwag::protocol::time::Instant;
+use chinwag::{Bytes, NodeRuntime};
 
+use super::backlog::Backlog;
 use super::catch_up::CatchUp;
 use super::founders::Founders;
+use super::gate::Gate;
 use super::identity::{Claim, Identity};
+use super::lock;
 use super::machine::StateMachine;
 use super::metrics::Metrics;
 use super::name::GroupName;
@@ -37,10 +40,18 @@ pub(super) struct Shared<S> {
     pub(super) catch_up: CatchUp,
     pub(super) rivals: Rivals,
     pub(super) stalls: Stalls,
+    pub(super) backlog: Arc<Backlog>,
+    /// The queue in which writes wait for room in the backlog.
+    pub(super) gate: Arc<Gate>,
+    /// See [`Settings::sync_time_max`].
+    pub(super) sync_time_max: Duration,
     /// See [`Settings::silence_max`].
     pub(super) silence_max: Duration,
     leader_heard: Mutex<Option<Instant>>,
+    /// The time since which the replica's handle has been searching for the leader.
+    search_began: Mutex<Option<Instant>>,
     is_outside: AtomicBool,
+    is_stepping_aside: AtomicBool,
     /// The term of the latest leader that has announced a hand-over to this replica.
     handed_over: AtomicU64,
     machine: PhantomData<fn(S)>,
@@ -48,11 +59,13 @@ pub(super) struct Shared<S> {
 
 impl<S: StateMachine> Shared<S> {
     pub(super) fn new(
+        runtime: NodeRuntime,
         log: RedbLog,
         settings: Settings,
         metrics: Metrics,
         founders: Founders,
     ) -> Self {
+        let backlog = Arc::<Backlog>::default();
         Self {
             name: GroupName::of::<S>(settings.shard),
             is_learner: settings.is_learner,
@@ -64,9 +77,14 @@ impl<S: StateMachine> Shared<S> {
             catch_up: CatchUp::new(settings.silence_max()),
             rivals: Rivals::default(),
             stalls: Stalls::new(settings.stall_max()),
+            gate: Gate::new(runtime, backlog.clone()),
+            backlog,
+            sync_time_max: settings.sync_time_max(),
             silence_max: settings.silence_max(),
             leader_heard: Mutex::default(),
+            search_began: Mutex::default(),
             is_outside: AtomicBool::new(false),
+            is_stepping_aside: AtomicBool::new(false),
             handed_over: AtomicU64::new(0),
             machine: PhantomData,
         }
@@ -91,7 +109,7 @@ impl<S: StateMachine> Shared<S> {
 
     /// Returns the time since this replica has last heard a leader.
     pub(super) fn leader_silence(&self, now: Instant) -> Duration {
-        let heard = *self.leader_heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = *lock(&self.leader_heard);
         heard.map_or(Duration::MAX, |at| now.since(at))
     }
 
@@ -99,6 +117,24 @@ impl<S: StateMachine> Shared<S> {
     /// since. It is never true of a learner.
     pub(super) fn is_outside(&self) -> bool {
         self.is_outside.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the replica's handle has searched for longer than an election takes.
+    pub(super) fn finds_no_leader(&self, now: Instant) -> bool {
+        lock(&self.search_began).is_some_and(|began| now.since(began) >= 2 * self.silence_max)
+    }
+
+    pub(super) fn set_search_began(&self, began: Option<Instant>) {
+        *lock(&self.search_began) = began;
+    }
+
+    /// Returns whether this leader has paused its heartbeats, so that another can be elected.
+    pub(super) fn is_stepping_aside(&self) -> bool {
+        self.is_stepping_aside.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_stepping_aside(&self, is_stepping_aside: bool) {
+        self.is_stepping_aside.store(is_stepping_aside, Ordering::Relaxed);
     }
 
     /// Returns whether the leader of `term` has handed over.
@@ -118,7 +154,7 @@ impl<S: StateMachine> Shared<S> {
         if self.is_outside.swap(false, Ordering::Relaxed) || !self.hears_leader(now) {
             self.catch_up.leader_returned();
         }
-        *self.leader_heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        *lock(&self.leader_heard) = Some(now);
     }
 }
 

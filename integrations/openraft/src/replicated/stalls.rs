@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
@@ -14,6 +14,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::bridge::Types;
 use super::leader::behind;
+use super::lock;
 use super::machine::StateMachine;
 use super::peers::Peers;
 use super::service::MemberOf;
@@ -135,8 +136,4 @@ impl Stalls {
 /// Returns the last entry that the replica `id` has confirmed to `leader`.
 fn confirmed<S: StateMachine>(leader: &RaftMetrics<Types<S>>, id: u64) -> Option<LogId> {
     *leader.replication.as_ref()?.get(&id)?
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

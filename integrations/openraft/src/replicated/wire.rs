@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
+use std::time::Duration;
 
 use chinwag::{Cbor, Method};
 use openraft::impls::leader_id_adv::LeaderId;
@@ -21,6 +22,10 @@ pub(super) enum Outcome<T> {
     /// The request was not run, for this reason. Repeating it would not help.
     Refused(String),
 }
+
+/// The reason in [`Outcome::NotNow`] for a write that has waited until its deadline. Handles compare
+/// the text, so it must not change.
+pub(super) const OVERLOADED: &str = "it gets more writes than it can finish in time";
 
 macro_rules! methods {
     ($($method:ident $name:literal $(if $again:literal)?: $request:ty => $reply:ty;)*) => {$(
@@ -113,6 +118,10 @@ pub(super) struct Standing {
     /// The work of a running replica. Release 0.1.6 does not send it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) activity: Option<Activity>,
+    /// The time that a leader's recent writes have taken from its log into its state. Release 0.1.7
+    /// does not send it.
+    #[serde(default, skip_serializing_if = "Duration::is_zero")]
+    pub(super) lag: Duration,
 }
 
 /// The work of one run of a replica. A greater value shows progress.
@@ -142,8 +151,7 @@ impl Standing {
 
     /// Returns whether the ids for which `counts` is true are a majority of this replica's voters.
     pub(super) fn is_majority(&self, counts: impl Fn(&u64) -> bool) -> bool {
-        let suffices = |set: &Ids| set.iter().filter(|id| counts(id)).count() > set.len() / 2;
-        !self.voters.is_empty() && self.voters.iter().all(suffices)
+        is_majority(&self.voters, counts)
     }
 
     /// Returns an entry up to which a state must reach to hold all that the replica has applied. A
@@ -152,6 +160,12 @@ impl Standing {
         let progress = self.progress?;
         progress.committed.or(progress.last.filter(|_| self.leads))
     }
+}
+
+/// Returns whether the ids for which `counts` is true are a majority of each of the `sets`.
+pub(super) fn is_majority(sets: &[Ids], counts: impl Fn(&u64) -> bool) -> bool {
+    let suffices = |set: &Ids| set.iter().filter(|id| counts(id)).count() > set.len() / 2;
+    !sets.is_empty() && sets.iter().all(suffices)
 }
 
 /// The vote of a replica, the id of its last entry, and its floor (see `Member::floor`).

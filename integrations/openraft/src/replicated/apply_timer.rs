@@ -1,0 +1,50 @@
+//! [`ApplyTimer`]: measures the time of each command, and keeps slow ones from blocking the node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::NodeRuntime;
+use futures_lite::future::yield_now;
+
+use super::backlog::Backlog;
+
+/// The time for which commands may occupy a thread. Heartbeats and replies may need that thread.
+const SLICE: Duration = Duration::from_millis(40);
+/// The pause after a slice. A mere yield would not make the runtime poll its sockets.
+const PAUSE: Duration = Duration::from_micros(100);
+
+/// The clock of one replica's state machine.
+pub(super) struct ApplyTimer {
+    runtime: NodeRuntime,
+    backlog: Arc<Backlog>,
+    /// The time that commands have taken since the last pause.
+    busy: Duration,
+}
+
+impl ApplyTimer {
+    pub(super) fn new(runtime: NodeRuntime, backlog: Arc<Backlog>) -> Self {
+        Self { runtime, backlog, busy: Duration::ZERO }
+    }
+
+    /// Runs `apply`, and records its time. That may include a pause, in which other shards on this
+    /// thread take their turns.
+    pub(super) async fn measure<T>(&mut self, apply: impl FnOnce() -> T) -> T {
+        let began = self.runtime.now().mono;
+        self.backlog.begin_apply(began);
+        let output = apply();
+        let mut now = self.runtime.now().mono;
+        // A simulated clock advances only between polls.
+        if cfg!(feature = "sim") && now == began {
+            yield_now().await;
+            now = self.runtime.now().mono;
+        }
+        self.busy += now.since(began);
+        if self.busy >= SLICE {
+            self.busy = Duration::ZERO;
+            self.runtime.sleep(PAUSE).await;
+            now = self.runtime.now().mono;
+        }
+        self.backlog.record_apply(now.since(began), now);
+        output
+    }
+}

@@ -1,0 +1,294 @@
+//! [`Finder`]: knows the leader of one group, or searches for it.
+//!
+//! All requests of a handle share one search, so their number does not affect the rate of probes.
+//! The search is a task, and so outlives the request that has begun it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use chinwag::Code;
+use chinwag::protocol::time::Instant;
+use futures_lite::future::or;
+use futures_util::future::select_all;
+use tokio::sync::{OnceCell, watch};
+
+use super::founders::Founders;
+use super::lock;
+use super::machine::StateMachine;
+use super::peers::Peers;
+use super::service::Replica;
+use super::wire::{Ids, Standing};
+
+/// The time after its last answer for which a leader gets requests without being probed first. A
+/// write that is sent to a lost host has an unknown result, while a probe costs only a round trip.
+const TRUST_TIME: Duration = Duration::from_secs(1);
+/// The time after which a search for the leader also asks random members, if this node is no voter
+/// and so may know outdated voters.
+const FIRST_ROUND_TIME: Duration = Duration::from_millis(250);
+/// The duration of every other round of the search, and the timeout of a probe.
+pub(super) const ROUND_TIME: Duration = Duration::from_secs(2);
+/// The bounds of [`pause_after`].
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// The pause between two probes of a node while no request waits.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
+
+/// One handle's knowledge of the leader of a group of `S`.
+pub(super) struct Finder<S: StateMachine> {
+    peers: Arc<Peers<S>>,
+    /// The voters that the program passed when it made the handle.
+    pub(super) named: Ids,
+    /// The replica on this node, while it runs.
+    local: Weak<Replica<S>>,
+    pub(super) founders: Arc<Founders>,
+    /// The id of the local replica's group, once it is saved. It outlives the replica.
+    group: Arc<OnceCell<u64>>,
+    known: Mutex<Known>,
+    running: Mutex<Weak<Search>>,
+}
+
+/// One search for the leader. Its task owns it.
+struct Search {
+    began: Instant,
+    /// The result. Each waiting request has a receiver.
+    found: watch::Sender<Option<Found>>,
+    reasons: Mutex<Reasons>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The id of the leader, and the time at which it last answered as the leader.
+    leader: Option<(u64, Instant)>,
+    /// The voters that the last known leader reported.
+    voters: Ids,
+}
+
+/// For each node, the latest reason why it did not serve a request. A timeout error lists them.
+pub(super) type Reasons = BTreeMap<u64, String>;
+
+/// The node that a search has found to lead.
+#[derive(Clone, Copy)]
+pub(super) struct Found {
+    pub(super) leader: u64,
+    /// Whether its group has had none of the handle's [`Founders`]. It is probed for each request.
+    pub(super) is_foreign: bool,
+}
+
+enum Finding {
+    Leader(Found),
+    /// A probed node has reported these voters, and the search did not know all of them.
+    Voters(Ids),
+}
+
+impl<S: StateMachine> Finder<S> {
+    pub(super) fn new(peers: Arc<Peers<S>>, named: Ids, local: Weak<Replica<S>>) -> Self {
+        let shared = local.upgrade().map(|replica| replica.shared.clone());
+        let founders = shared.as_ref().map(|it| it.founders.clone()).unwrap_or_default();
+        let group = shared.map(|it| it.identity.saved.clone()).unwrap_or_default();
+        Self {
+            peers,
+            named,
+            local,
+            founders,
+            group,
+            known: Mutex::default(),
+            running: Mutex::default(),
+        }
+    }
+
+    /// Returns the replica on this node, while it runs.
+    pub(super) fn local(&self) -> Option<Arc<Replica<S>>> {
+        self.local.upgrade()
+    }
+
+    /// Waits until the leader is known. Returns `None` if this node has ended.
+    pub(super) async fn leader(self: &Arc<Self>) -> Option<Found> {
+        if let Some(leader) = self.trusted() {
+            return Some(Found { leader, is_foreign: false });
+        }
+        while !self.peers.runtime.has_ended() {
+            if let Ok(found) = self.join_search().wait_for(Option::is_some).await {
+                return *found;
+            }
+            self.peers.runtime.cooperate().await;
+        }
+        None
+    }
+
+    /// Records that a node has just answered as the leader.
+    pub(super) fn confirm(&self, found: Found) {
+        lock(&self.known).leader = (!found.is_foreign).then(|| (found.leader, self.now()));
+    }
+
+    /// Makes the next request search, unless another leader than `leader` is known already.
+    pub(super) fn forget(&self, leader: u64) {
+        lock(&self.known).leader.take_if(|(known, _)| *known == leader);
+    }
+
+    /// Returns why the running search has found no leader yet.
+    pub(super) fn reasons(&self) -> Reasons {
+        let search = lock(&self.running).upgrade();
+        search.map(|search| lock(&search.reasons).clone()).unwrap_or_default()
+    }
+
+    /// Subscribes to the result of the running search, and starts one if there is none.
+    fn join_search(self: &Arc<Self>) -> watch::Receiver<Option<Found>> {
+        let mut running = lock(&self.running);
+        if let Some(search) = running.upgrade() {
+            return search.found.subscribe();
+        }
+        let (found, receiver) = watch::channel(None);
+        let search = Arc::new(Search { began: self.now(), found, reasons: Mutex::default() });
+        *running = Arc::downgrade(&search);
+        drop(running);
+        self.peers.runtime.spawn(self.clone().run(search));
+        receiver
+    }
+
+    /// Runs `search` until it finds the leader, or is no longer needed.
+    async fn run(self: Arc<Self>, search: Arc<Search>) {
+        let report = |began| {
+            if let Some(replica) = self.dependent_replica() {
+                replica.shared.set_search_began(began);
+            }
+        };
+        let unneeded = async {
+            loop {
+                search.found.closed().await;
+                // Requests with short timeouts must not each begin at the highest rate of probes.
+                self.peers.runtime.sleep(IDLE_PAUSE).await;
+                if search.found.is_closed() && self.dependent_replica().is_none() {
+                    return None;
+                }
+            }
+        };
+        report(Some(search.began));
+        let found = or(self.search(&search), unneeded).await;
+        report(None);
+        search.found.send_replace(found);
+    }
+
+    /// Returns the local replica if a long search makes it unready. Its node may then refuse all
+    /// requests, so the search must go on without them. A shard's replica that does not vote was
+    /// moved away, and stays ready.
+    fn dependent_replica(&self) -> Option<Arc<Replica<S>>> {
+        if self.peers.shard.is_some() { None } else { self.local() }
+    }
+
+    /// Searches until it finds the leader. Returns `None` if this node has ended.
+    async fn search(&self, search: &Search) -> Option<Found> {
+        let (mut voters, mut round_time) = self.first_round();
+        let mut looks_further = !self.peers.sees_any(&voters);
+        while !self.peers.runtime.has_ended() {
+            let sample = if looks_further { self.peers.sample(&voters) } else { Ids::new() };
+            let asked = voters.iter().chain(&sample);
+            let asked: Vec<_> =
+                asked.map(|&id| Box::pin(self.keep_asking(id, &voters, search))).collect();
+            if asked.is_empty() {
+                self.pause(search).await;
+                continue;
+            }
+            let first = async { select_all(asked).await.0 };
+            let finding = self.peers.runtime.timeout(round_time, first).await;
+            match finding {
+                Ok(Finding::Leader(leader)) => return Some(leader),
+                Ok(Finding::Voters(more)) => voters.extend(more),
+                Err(_) => {
+                    looks_further = true;
+                    round_time = ROUND_TIME;
+                }
+            }
+        }
+        None
+    }
+
+    /// Returns the nodes that a search asks first, and the time after which it asks others too.
+    fn first_round(&self) -> (Ids, Duration) {
+        let local = self.local();
+        let logged = local.as_ref().map(|replica| replica.voters()).unwrap_or_default();
+        let with_reported = &logged | &lock(&self.known).voters;
+        if !logged.contains(&self.peers.runtime.id().get()) {
+            (&with_reported | &self.named, FIRST_ROUND_TIME)
+        } else if local.is_some_and(|replica| replica.shared.hears_leader(self.now())) {
+            (logged, ROUND_TIME)
+        } else {
+            // The voters in the log may have been replaced while this replica was down.
+            (with_reported, ROUND_TIME)
+        }
+    }
+
+    /// Probes the node `id` repeatedly, until it is the leader or reports voters that are not in
+    /// `voters`. If it is not in `voters` itself, each probe goes to another random member.
+    async fn keep_asking(&self, mut id: u64, voters: &Ids, search: &Search) -> Finding {
+        loop {
+            if voters.contains(&id) {
+                lock(&search.reasons).entry(id).or_insert_with(|| "it has not answered".into());
+            }
+            let reason = match self.peers.probe(id, ROUND_TIME).await {
+                Ok(standing) if self.is_of_rival(&standing) => "it is in another group".into(),
+                Ok(standing) => {
+                    let theirs = standing.all_voters();
+                    if standing.leads {
+                        let own = self.group.get().copied();
+                        self.founders.observe(&standing, own);
+                        let is_foreign = self.founders.are_missing_from(&theirs)
+                            && (self.founders.are_awaited()
+                                || standing.group().is_some_and(|id| Some(id) != own));
+                        let leader = (!is_foreign).then(|| (id, self.now()));
+                        *lock(&self.known) = Known { leader, voters: theirs };
+                        return Finding::Leader(Found { leader: id, is_foreign });
+                    } else if !theirs.is_subset(voters) {
+                        return Finding::Voters(theirs);
+                    }
+                    match standing.progress {
+                        Some(_) => "it is no leader with a majority".into(),
+                        None => format!("it waits for {}", standing.waits_for),
+                    }
+                }
+                Err(status) if status.code == Code::UnknownService => "it runs no replica".into(),
+                Err(status) => format!("it cannot be reached ({})", status.code),
+            };
+            if voters.contains(&id) {
+                lock(&search.reasons).insert(id, reason);
+            } else {
+                id = self.peers.shuffled(voters).next().unwrap_or(id);
+            }
+            self.pause(search).await;
+            if self.peers.runtime.has_ended() {
+                return Finding::Voters(Ids::new());
+            }
+        }
+    }
+
+    /// Returns whether `standing` is of a group that other voters have founded beside this one.
+    fn is_of_rival(&self, standing: &Standing) -> bool {
+        standing.group().zip(self.group.get().copied()).is_some_and(|(theirs, own)| theirs != own)
+            && self.founders.are_missing_from(&standing.all_voters())
+    }
+
+    fn trusted(&self) -> Option<u64> {
+        let (leader, answered) = lock(&self.known).leader?;
+        (self.now() < answered + TRUST_TIME).then_some(leader)
+    }
+
+    /// Waits until the next probe is due.
+    async fn pause(&self, search: &Search) {
+        let idle_end = self.now() + IDLE_PAUSE;
+        loop {
+            self.peers.runtime.sleep(pause_after(self.now().since(search.began))).await;
+            if !search.found.is_closed() || self.now() >= idle_end {
+                return;
+            }
+        }
+    }
+
+    fn now(&self) -> Instant {
+        self.peers.runtime.now().mono
+    }
+}
+
+/// Returns the pause before the next attempt, if the first one was `elapsed` ago.
+pub(super) fn pause_after(elapsed: Duration) -> Duration {
+    (elapsed / 8).clamp(PAUSE_MIN, PAUSE_MAX)
+}

@@ -1,0 +1,97 @@
+//! The way of a write through the leader: the gate, the log, and the state machine.
+
+use std::time::Duration;
+
+use chinwag::{NodeRuntime, Status};
+use futures_lite::future::Boxed;
+use openraft::errors::ClientWriteError;
+use openraft::impls::ProgressResponder;
+
+use super::bridge::Proposal;
+use super::leader::{Leader, deposed, unknown};
+use super::machine::StateMachine;
+use super::shared::Shared;
+use super::wire::{OVERLOADED, Outcome};
+use crate::log::{decode, encode};
+
+/// The approximate bytes that an entry has beside its command.
+const ENTRY_OVERHEAD: usize = 64;
+/// The most time that a waiting write keeps for its refusal to reach the caller.
+const REFUSAL_TIME: Duration = Duration::from_millis(200);
+
+/// Replicates and applies `command`. `remaining` is the time until the caller's deadline.
+pub(super) async fn write<S: StateMachine>(
+    Leader(member): Leader<S>,
+    shared: &Shared<S>,
+    command: S::Command,
+    remaining: Duration,
+) -> Result<Outcome<S::Output>, Status> {
+    // An entry that the followers cannot decode would block all later ones. The four arrays nest
+    // the command as deep as it is nested in a request to a follower.
+    let nested = [[[[command]]]];
+    let checked = encode(&nested).and_then(|bytes| {
+        let len = bytes.len();
+        decode::<[[[[S::Command; 1]; 1]; 1]; 1]>(bytes).map(|_| len)
+    });
+    let len = match checked {
+        Ok(len) => len + ENTRY_OVERHEAD,
+        Err(why) => {
+            return Ok(Outcome::Refused(format!("the command cannot be replicated: {why}")));
+        }
+    };
+    let [[[[command]]]] = nested;
+
+    let wait_max = remaining - REFUSAL_TIME.min(remaining / 10);
+    let Some(permit) = shared.gate.enter(len, wait_max).await else {
+        return Ok(Outcome::NotNow(OVERLOADED.into()));
+    };
+    if Leader::of(&member).is_none() {
+        return Ok(deposed());
+    }
+    let (responder, committed, applied) = ProgressResponder::new();
+    member.raft.client_write_ff(Proposal(command), Some(responder)).await.map_err(unknown)?;
+
+    let backlog = shared.backlog.clone();
+    let runtime = member.node.runtime();
+    // The write is in the backlog until it is applied, even if this handler is cancelled.
+    let in_backlog = Box::pin(async move {
+        let is_committed = committed.await.is_ok();
+        let committed_at = runtime.now().mono;
+        let result = applied.await;
+        if is_committed {
+            backlog.record_write(permit.start, committed_at, runtime.now().mono);
+        }
+        (result, permit)
+    });
+    let (result, permit) = run_to_end(member.node.runtime(), in_backlog).await;
+    permit.finish();
+    match result {
+        Ok(Ok(written)) => Ok(Outcome::Done(written.data.expect("a command has an output"))),
+        Ok(Err(ClientWriteError::ForwardToLeader(_))) => Ok(deposed()),
+        Ok(Err(why)) => Err(unknown(why)),
+        Err(_) => Err(unknown("its replica has stopped")),
+    }
+}
+
+/// Awaits `future`. If this wait is cancelled, the future goes on as a task.
+async fn run_to_end<T: Send + 'static>(runtime: NodeRuntime, future: Boxed<T>) -> T {
+    struct SpawnOnDrop<T: Send + 'static> {
+        runtime: NodeRuntime,
+        unfinished: Option<Boxed<T>>,
+    }
+
+    impl<T: Send + 'static> Drop for SpawnOnDrop<T> {
+        fn drop(&mut self) {
+            if let Some(future) = self.unfinished.take()
+                && !self.runtime.has_ended()
+            {
+                self.runtime.spawn(async { drop(future.await) });
+            }
+        }
+    }
+
+    let mut guard = SpawnOnDrop { runtime, unfinished: None };
+    let output = guard.unfinished.insert(future).await;
+    guard.unfinished = None;
+    output
+}

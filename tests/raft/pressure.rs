@@ -1,0 +1,103 @@
+//! Pressure without any fault, on Raft and on the store. The cluster must slow down and keep working.
+
+mod cluster;
+mod heap;
+mod plan;
+
+use std::time::Duration;
+
+use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::seeds;
+use futures_lite::future::{or, zip};
+use futures_util::future::join_all;
+
+use self::cluster::Cluster;
+use self::plan::{GivingUp, Part, Plan, Pressure, Route};
+
+/// The bytes by which the heap may grow. It holds all nodes, their disks, and the simulator's trace.
+const HEAP_GROWTH_MAX: isize = 24 << 20;
+
+#[test]
+#[ignore = "slow"]
+fn a_cluster_under_pressure_slows_down_and_keeps_working() {
+    check(seeds!(quick: 2, whole: 8), |world| async move {
+        apply(&world, Plan::draw(world.seed()), secs(10)).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn of_30_writes_a_second_16_succeed_if_apply_manages_20() {
+    for (route, giving_up) in
+        [(Route::Node(0), GivingUp::ByCancelling), (Route::Service, GivingUp::ByDeadline)]
+    {
+        check(0..1, move |world| async move {
+            let pressure = Pressure::Overload { percent: 150 };
+            let plan = Plan { part: Part::Raft, pressure, rate: 20, route, giving_up };
+            let successes = apply(&world, plan, secs(5)).await;
+            assert!(successes >= 16 * 65, "{successes} under {plan:?}");
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn needs_refuses_no_call_while_all_syncs_are_slow() {
+    for part in [Part::Raft, Part::Store] {
+        check(0..1, move |world| async move {
+            let pressure = Pressure::SlowSyncs(millis(1_500));
+            let giving_up = GivingUp::ByDeadline;
+            let plan = Plan { part, pressure, rate: 10, route: Route::Service, giving_up };
+            assert_eq!(apply(&world, plan, secs(10)).await, plan.writes());
+        });
+    }
+}
+
+/// Applies the pressure of `plan`, and checks the cluster meanwhile and `recovery` afterwards.
+/// Returns the number of writes that have succeeded.
+async fn apply(world: &World, plan: Plan, recovery: Duration) -> u32 {
+    let cluster = Cluster::start(world, plan).await;
+    cluster.slow_down().await;
+    let load = async {
+        let write = async |number| {
+            world.run_for(plan.duration() * number / plan.writes()).await;
+            cluster.write(number, plan.patience()).await
+        };
+        let results = join_all((0..plan.writes()).map(write)).await;
+        let successes: u32 = results.iter().map(|it| u32::from(it.is_ok())).sum();
+        let error = results.into_iter().find_map(Result::err);
+        println!("{successes} of {} writes succeed under {plan:?}", plan.writes());
+        assert!(successes >= plan.successes_min(), "too little useful work: {error:?}");
+        successes
+    };
+    let afterwards = async {
+        world.run_for(plan.duration() + recovery).await;
+        for number in 0..6 {
+            let written = cluster.write(number, secs(1)).await;
+            assert_eq!(written, Ok(()), "it has not recovered from {plan:?}");
+        }
+        for node in &cluster.nodes {
+            assert!(node.readiness().is_ready(), "{:?} after {plan:?}", node.readiness());
+        }
+    };
+    let watch = async {
+        let heap_before = heap::len();
+        loop {
+            world.run_for(millis(250)).await;
+            assert_no_voter_is_missing(&cluster, plan);
+            assert_eq!(cluster.lost_leases(), 0, "leases were lost under {plan:?}");
+            let growth = heap::len() - heap_before;
+            assert!(growth < HEAP_GROWTH_MAX, "the heap has grown by {growth} under {plan:?}");
+        }
+    };
+    or(zip(load, afterwards), watch).await.0
+}
+
+fn assert_no_voter_is_missing(cluster: &Cluster, plan: Plan) {
+    for node in &cluster.nodes {
+        for (name, part) in node.parts().all() {
+            let missing = node.runtime().enter(|| part.status()).expect("it runs").missing;
+            assert!(missing.is_empty(), "{name} misses the voters {missing:?} under {plan:?}");
+        }
+    }
+}
