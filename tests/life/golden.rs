@@ -2,12 +2,14 @@
 //! (`tests/golden/README.md`).
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use chinwag::Node;
 use chinwag_leases::Leases;
 use chinwag_share::{RegistryExtension, TopicsExtension};
+use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
-use chinwag_store::{Consistency, MemoryStorage, StoreExtension};
+use chinwag_store::{Consistency, MemoryStorage, RedbStorage, StoreExtension};
 
 fn entries(node: &Node, when: &str) -> String {
     let view = node.members();
@@ -33,5 +35,29 @@ fn extensions_announce_themselves_as_in_c5a69bc1() {
         world.run_for(secs(5)).await;
         text += &entries(&node, "leading");
         assert_eq!(text, include_str!("../golden/c5a69bc1/metadata.txt"));
+    });
+}
+
+/// The store's disk hangs, and the leases have lost their majority.
+#[test]
+fn stalled_parts_announce_themselves_as_in_8102d770() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(2, |_: &Node| Ok::<(), Infallible>(())).await;
+        let node = &nodes[0];
+        let storage = RedbStorage::open_simulated(&world.disk(0), "store").expect("it opens");
+        let store = node.add_extension(StoreExtension::new(storage)).await.expect("added");
+        let _voter = nodes[1].add_extension(Leases::voters([2])).await.expect("added");
+        let leases = node.add_extension(Leases::voters([2])).await.expect("added");
+        let _shards = leases.spread("shards", 4).expect("a name");
+        node.ready(secs(30)).await.expect("nothing has failed yet");
+        let keyspace = store.keyspace("k").expect("a name");
+        keyspace.put(1, "x", Consistency::Quorum).await.expect("it is alone");
+
+        world.now_goes_wrong().disk(0, DiskFault::SlowSyncs(Duration::MAX));
+        world.now_goes_wrong().kill(1);
+        world.run_for(secs(1)).await;
+        keyspace.put(1, "y", Consistency::None).await.expect_err("the disk hangs");
+        world.run_for(secs(15)).await;
+        assert_eq!(entries(node, "stalled"), include_str!("../golden/8102d770/metadata.txt"));
     });
 }

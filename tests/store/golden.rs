@@ -14,7 +14,7 @@ use tempfile::TempDir;
 /// The releases whose replicas each kept a roster of their own.
 const RELEASES: [&str; 3] = ["f4f2c7d", "f48584e1", "344bef83"];
 /// The releases whose replicas agree on a roster.
-const AGREEING: [&str; 3] = ["b9e977b3", "c5a69bc1", "bfe90230"];
+const AGREEING: [&str; 4] = ["b9e977b3", "c5a69bc1", "bfe90230", "8102d770"];
 const PATIENCE: Duration = Duration::from_secs(60);
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 /// The flag of a replica that has left.
@@ -106,6 +106,16 @@ async fn files_open_with_all_versions_values_and_digests() {
     }
 }
 
+/// The file was copied during a checkpoint, so redb lacks the records of both halves of its journal.
+/// They overwrite, delete and purge documents, and set a mark.
+#[tokio::test]
+async fn an_unclosed_file_opens_with_the_records_of_both_halves() {
+    let (_folder, storage) = open_file("8102d770", "unclosed.redb").await;
+    let recorded = fs::read_to_string(golden("8102d770", "unclosed.txt")).expect("golden");
+    assert_eq!(documents(&storage).await, recorded);
+    assert_eq!(storage.load_mark("last").await.expect("read"), Some("record".into()));
+}
+
 #[tokio::test]
 async fn the_roster_is_kept_in_the_layout_of_the_release() {
     for release in RELEASES {
@@ -140,8 +150,8 @@ async fn the_marks_of_344bef83_keep_their_meaning() {
 }
 
 /// In the recorded rosters, replica 2 runs, 3 was forgotten, 4 has left, and the last one has
-/// stopped. In the files of c5a69bc1 and later, a tombstone was also purged, and replica 5 has left
-/// as the last of its data centre.
+/// stopped. In the files of c5a69bc1 and bfe90230, a tombstone was also purged, and replica 5 has
+/// left as the last of its data centre.
 #[tokio::test]
 async fn an_agreed_roster_keeps_its_meaning() {
     for release in AGREEING {

@@ -20,7 +20,7 @@ const FILES: [(&str, &str); 8] = [
 #[test]
 fn services_keep_the_layouts_of_the_release() {
     let (mut copies, mut complaints) = (Vec::new(), Vec::new());
-    for release in ["b9e977b3", "c5a69bc1", "bfe90230", "cf7fada8"] {
+    for release in ["b9e977b3", "c5a69bc1", "bfe90230", "cf7fada8", "8102d770"] {
         walk(&root().join(format!("tests/golden/{release}/layouts")), &mut copies, &[".layouts"]);
     }
     for copy in copies {

@@ -311,4 +311,6 @@ impl Protocol for Entries {
 }
 
 #[cfg(test)]
+mod golden;
+#[cfg(test)]
 mod tests;

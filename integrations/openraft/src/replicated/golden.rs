@@ -129,6 +129,14 @@ fn learners_are_read_from_answers() {
     assert_eq!((report.voters, report.learners), ([1, 2, 3].into(), [4].into()));
 }
 
+/// A leader compares these numbers between two answers, to tell a slow voter from a stalled one.
+#[test]
+fn the_activity_of_a_replica_is_read_from_its_answer() {
+    let standing: Standing = decoded("8102d770", "standing.cbor");
+    let activity = standing.activity.expect("the replica ran");
+    assert_eq!((activity.transactions, activity.received_len), (20, 8));
+}
+
 #[test]
 fn verbatim_entries_are_read_whole_and_written_alike() {
     let body = read("c5a69bc1", "append-verbatim.bin");
@@ -212,10 +220,22 @@ async fn continue_on_the_files_of(release: &str, id: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_continues_on_the_files_of_each_release() {
+    let journalled: Standing = decoded("8102d770", "standing.cbor");
     tokio::join!(
         continue_on_the_files_of("b9e977b3", 0),
-        continue_on_the_files_of("c5a69bc1", GROUP)
+        continue_on_the_files_of("c5a69bc1", GROUP),
+        continue_on_the_files_of("8102d770", journalled.group().expect("the id of the group"))
     );
+}
+
+/// The file of the only voter was copied during a checkpoint, so its commands are only in the two
+/// halves of its journal.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_continues_on_an_unclosed_file() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let copy = folder.path().join("1.redb");
+    std::fs::copy(golden("8102d770", "unclosed.redb"), copy).expect("copied");
+    assert_continues(&start_group(folder.path(), Settings::default()).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

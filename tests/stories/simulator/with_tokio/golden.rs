@@ -1,9 +1,12 @@
 //! The replay tokens of stories with tokio (`tests/golden/README.md`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use chinwag_sim::fault::DiskFault;
 use chinwag_sim::net::{TcpListener, TcpStream};
 use chinwag_sim::{World, millis, secs};
+use chinwag_tokio::Node;
 use futures_util::future::join_all;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Mutex;
@@ -30,6 +33,27 @@ async fn story(world: World, preempts: bool) {
     world.at(secs(6)).lasting(secs(4)).loss(0.4);
     world.at(secs(7)).lasting(secs(2)).kill(world.choose(3));
     world.at(secs(8)).lasting(secs(1)).partition([0], [1, 2]);
+    world.run_for(secs(5) - world.now()).await;
+    world.swarm(secs(8));
+    sleep(secs(8)).await;
+    panic!("the story has ended");
+}
+
+/// Like [`story`], on hosts that run programs. The last one has no node.
+async fn story_with_programs(world: World) {
+    world.use_tokio().await;
+    world.name("shop", 0..3);
+    let program = |host: u32| async move {
+        if host == 3 {
+            return Ok(None);
+        }
+        let builder = Node::builder(u64::from(host) + 10, ([0, 0, 0, 0], 7000).into());
+        builder.cluster("shop").seeds(["shop:7000"]).start().await.map(Some)
+    };
+    let _nodes = world.programs(4, program).await;
+    world.at(secs(6)).lasting(secs(2)).lose_packets_over(world.choose(3), 600);
+    world.at(secs(7)).lasting(secs(2)).crash(world.choose(4));
+    world.at(secs(8)).lasting(secs(1)).disk(3, DiskFault::SlowSyncs(Duration::MAX));
     world.run_for(secs(5) - world.now()).await;
     world.swarm(secs(8));
     sleep(secs(8)).await;
@@ -90,4 +114,10 @@ fn tokens_with_preemption_give_the_same_faults() {
 fn tokens_give_the_same_preemptions() {
     let recorded = include_str!("../../../golden/cf7fada8/preemptions.txt");
     assert_replays(recorded, " fails: ", race);
+}
+
+#[test]
+fn tokens_with_programs_give_the_same_faults() {
+    let recorded = include_str!("../../../golden/8102d770/tokens.txt");
+    assert_replays(recorded, " it needs: ", story_with_programs);
 }

@@ -1,4 +1,4 @@
-//! `chinwag status` against the answers and the JSON of release 0.1.6 (`tests/golden/README.md`).
+//! `chinwag status` against the answers and the JSON of releases (`tests/golden/README.md`).
 
 use chinwag_admin::{GetStatus, NodeStatus};
 use chinwag_tokio::{Bytes, Context, Handler, Methods, Service, Status, View, body};
@@ -6,18 +6,18 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, ended, texts};
 
-fn read(file: &str) -> Bytes {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/cf7fada8/status");
-    std::fs::read(format!("{folder}/{file}")).expect("a golden file").into()
+fn read(release: &str, file: &str) -> Bytes {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden");
+    std::fs::read(format!("{folder}/{release}/status/{file}")).expect("a golden file").into()
 }
 
-fn answer_of(id: u64) -> NodeStatus {
-    let answer = View::<NodeStatus>::new(read(&format!("{id}.bin"))).expect("it is valid");
+fn answer_of(release: &str, id: u64) -> NodeStatus {
+    let answer = View::<NodeStatus>::new(read(release, &format!("{id}.bin"))).expect("it is valid");
     answer.into_owned().expect("it is valid")
 }
 
 /// Stands in for the admin service of the release, with the recorded answer of its node.
-struct Released;
+struct Released(&'static str);
 
 impl Service for Released {
     const NAME: &'static str = "chinwag.admin";
@@ -29,7 +29,7 @@ impl Service for Released {
 
 impl Handler<GetStatus> for Released {
     async fn handle(&self, cx: &Context, _: View<GetStatus>) -> Result<NodeStatus, Status> {
-        Ok(answer_of(cx.runtime().id().get()))
+        Ok(answer_of(self.0, cx.runtime().id().get()))
     }
 }
 
@@ -54,22 +54,35 @@ fn lines(json: &[u8]) -> Vec<Value> {
 
 #[test]
 fn answers_are_written_alike() {
-    for id in 1..=3 {
-        assert_eq!(body::encode(&answer_of(id)).expect("encoded"), read(&format!("{id}.bin")));
+    for release in ["cf7fada8", "8102d770"] {
+        for id in 1..=3 {
+            let written = body::encode(&answer_of(release, id)).expect("encoded");
+            assert_eq!(written, read(release, &format!("{id}.bin")));
+        }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_answers_give_all_the_old_json() {
+    assert_same_status("cf7fada8", 1).await; // a part is down
+}
+
+/// The answers are those of the example `queue`, while the disk of a follower hangs.
+#[tokio::test(flavor = "multi_thread")]
+async fn old_answers_about_a_hung_disk_give_all_the_old_json() {
+    assert_same_status("8102d770", 0).await;
+}
+
+async fn assert_same_status(release: &'static str, exit_code: i32) {
     let cluster = Cluster::start(true, None).await;
     for node in &cluster.nodes {
-        node.add_service(Released).expect("it is new");
+        node.add_service(Released(release)).expect("it is new");
     }
     let output = ended(cluster.command(&["status", "--json"])).await;
     let (out, err) = texts(&output);
-    assert_eq!(output.status.code(), Some(1), "a part is down: {out}{err}");
+    assert_eq!(output.status.code(), Some(exit_code), "{out}{err}");
     let printed = lines(&output.stdout);
-    for old in lines(&read("status.jsonl")) {
+    for old in lines(&read(release, "status.jsonl")) {
         assert!(printed.iter().any(|now| keeps(now, &old)), "{old} is not in\n{out}");
     }
 }

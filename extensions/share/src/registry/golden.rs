@@ -1,0 +1,49 @@
+//! The updates of a release (`tests/golden/README.md`) are read whole, and written alike. The first
+//! has two entries. The second is a batch that removes one, changes the other, and adds a third.
+
+use chinwag::cluster::Epoch;
+use chinwag::{Bytes, NodeId, body};
+
+use super::journal::Journal;
+use super::mirrors::Mirrors;
+use super::table::{Gauges, Table};
+use super::wire::Update;
+use crate::mesh::protocol::{Effects, Run, Sink, Source, TaskWaker};
+
+const RUN: Run = Run { id: NodeId::new(2), epoch: Epoch::new(1) };
+
+fn read(file: &str) -> Bytes {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/8102d770/registry");
+    std::fs::read(format!("{folder}/{file}")).expect("a golden file").into()
+}
+
+#[test]
+fn a_batch_is_read_whole() {
+    let mut mirrors = Mirrors::new(Table::new(Gauges::default()), 1_024);
+    mirrors.attach(RUN, TaskWaker::default());
+    for (file, expected) in [
+        ("first.bin", ["shard/7 = ready", "shard/8 = loading"]),
+        ("batch.bin", ["shard/8 = ready", "shard/9 = "]),
+    ] {
+        let update = body::decode::<Update>(read(file)).expect("it is valid");
+        mirrors.handle_update(RUN, &update, &mut Effects::default()).expect("accepted");
+        let entries = mirrors.table.list("");
+        let entries = entries.map(|it| format!("{} = {}", it.key, it.value.escape_ascii()));
+        assert_eq!(Vec::from_iter(entries), expected);
+    }
+}
+
+#[test]
+fn a_batch_is_written_alike() {
+    let effects = &mut Effects::default();
+    let mut journal = Journal::new(1_024);
+    journal.attach(RUN, TaskWaker::default());
+    journal.store(&"shard/7".into(), &"ready".into(), effects);
+    journal.store(&"shard/8".into(), &"loading".into(), effects);
+    assert_eq!(journal.poll_update(RUN, effects), Some(read("first.bin")));
+
+    journal.remove("shard/7", effects);
+    journal.store(&"shard/8".into(), &"ready".into(), effects);
+    journal.store(&"shard/9".into(), &Bytes::new(), effects);
+    assert_eq!(journal.poll_update(RUN, effects), Some(read("batch.bin")));
+}
