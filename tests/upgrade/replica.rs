@@ -30,7 +30,7 @@ async fn run() -> Outcome {
     let [id, port, folder, seeds @ ..] = &args[..] else { return Err("ID PORT FOLDER".into()) };
     let file = Path::new(folder).join(format!("{id}.redb"));
     // The release will open this file too.
-    #[cfg(feature = "journal")]
+    #[cfg(feature = "without-journal")]
     if !file.exists() {
         RedbStorage::open_without_journal(&file).await?;
     }
