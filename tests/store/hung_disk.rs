@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::fmt::Debug;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ struct Hanging {
     writes: RwLock<()>,
     /// The number of merges that have begun.
     merges: AtomicUsize,
+    /// Whether the next merge never returns.
+    loses_next_merge: AtomicBool,
     /// The time that a transaction takes.
     commit_time: Mutex<Duration>,
     /// The end of the latest transaction, which may not have begun yet.
@@ -76,6 +78,9 @@ impl Storage for Hanging {
 
     async fn merge(&self, keyspace: &str, all: Vec<(Key, Document)>) -> Result<(), Infallible> {
         self.merges.fetch_add(1, SeqCst);
+        if self.loses_next_merge.swap(false, SeqCst) {
+            return std::future::pending().await;
+        }
         self.commit().await;
         self.below.merge(keyspace, all).await
     }
@@ -198,15 +203,34 @@ async fn slowest_of_steady_puts(world: &World, keyspace: &Keyspace) -> Duration 
 
 #[test]
 #[ignore = "slow"]
-fn on_a_slow_disk_writes_end_at_their_timeout() {
-    for commit_time in [secs(3), secs(4), secs(8)] {
+fn a_write_outlasts_its_timeout_only_while_the_disk_advances() {
+    // The time of a commit, and the times between which the slowest put ends.
+    let cases =
+        [(3, secs(5)..millis(6_100)), (4, secs(7)..millis(8_100)), (8, secs(4)..millis(5_010))];
+    for (commit_secs, times) in &cases {
         check(0..1, move |world| async move {
             let (_, storage, own, _) = cluster(&world).await;
-            storage.set_commit_time(commit_time);
+            storage.set_commit_time(secs(*commit_secs));
             let slowest = slowest_of_steady_puts(&world, &own).await;
-            assert!(slowest <= millis(5_010), "{slowest:?} with commits of {commit_time:?}");
+            assert!(times.contains(&slowest), "{slowest:?} with commits of {commit_secs} s");
         });
     }
+}
+
+#[test]
+fn a_write_that_hangs_ends_although_later_ones_complete() {
+    check(0..1, |world| async move {
+        let (node, storage, own, _) = cluster(&world).await;
+        storage.loses_next_merge.store(true, SeqCst);
+        let others = async {
+            for key in 0..6_u64 {
+                world.run_for(secs(1)).await;
+                own.put(key, "1", Consistency::Quorum).await.expect("written");
+            }
+        };
+        let lost = error_of(&node, own.put("lost", "1", Consistency::None));
+        assert_eq!(join(lost, others).await.0.is_kept(), IsKept::Maybe);
+    });
 }
 
 #[test]
@@ -215,6 +239,7 @@ fn a_replica_is_unready_for_as_long_as_its_disk_is_too_slow() {
     // The time of a commit, whether the node is ready, and its health.
     let cases = [
         (millis(1_500), true, Health::Ready),
+        (secs(3), true, Health::Ready),
         (secs(4), false, Health::Ready),
         (secs(8), false, Health::Failed),
     ];

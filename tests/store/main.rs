@@ -20,6 +20,7 @@ mod mutants;
 mod on_disk;
 mod operator;
 mod oracle;
+mod pressure;
 mod purging;
 mod removal;
 mod roster;

@@ -33,10 +33,13 @@ impl StoreExtension {
         Self { storage: Arc::new(Arc::new(storage)), config: Config::default() }
     }
 
-    /// Sets how long a read or write waits for the local storage and for other replicas. Default
-    /// 5 s. Just after the start, or while the voters change, it may first wait as long again for
-    /// enough replicas. Once the storage has completed no write for this long, further writes fail
-    /// at once until it does.
+    /// Sets how long a read or write waits for other replicas, and for a local storage that does not
+    /// advance. Default 5 s. Just after the start, or while the voters change, it may first wait as
+    /// long again for enough replicas.
+    ///
+    /// A write waits for its turn for as long as the storage completes earlier ones, so it can take
+    /// longer than this. Once the storage has completed no write for this long, all writes fail
+    /// until it does.
     ///
     /// A message of an exchange (a comparison of two replicas) has up to about 4 MiB and may take
     /// twelve times as long. Raise the timeout for links below 1 Mbit/s.

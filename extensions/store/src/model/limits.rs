@@ -49,6 +49,10 @@ pub const ROSTER_MAX: usize = 1_024;
 /// up, so that retries from peers do not pile up behind a stalled storage.
 pub const TAKEN_LEN_MAX: usize = 32 << 20;
 
+/// The bytes for which a smaller document counts towards [`TAKEN_LEN_MAX`] and in a transaction,
+/// because each key costs the storage time. So at most 16,384 documents are being written at once.
+pub(crate) const DOCUMENT_LEN_MIN: usize = 2 << 10;
+
 /// The maximum number of key-hash ranges that two replicas compare in one message. The reply has at
 /// most 64 times 16 checksums or entries, which is below 32 KiB unless key hashes collide.
 pub const COMPARE_MAX: usize = 64;

@@ -1,6 +1,7 @@
 //! [`Replica`]: one node's copy of the store, with the rules for storing, serving and purging
 //! documents.
 
+mod arriving;
 pub(crate) mod condition;
 pub(crate) mod error;
 mod gate;
@@ -9,6 +10,7 @@ mod golden;
 mod hearing;
 pub(crate) mod index;
 pub(crate) mod members;
+mod queue;
 pub(crate) mod repair;
 mod saving;
 mod shelf;
@@ -48,7 +50,9 @@ use crate::roster::receipts::Receipts;
 use crate::roster::state::State;
 use crate::storage::any::{AnyStorage, Closed, Opened, StorageError};
 
+use arriving::Arriving;
 use gate::Gate;
+use queue::WriteQueue;
 use watchers::Watchers;
 
 /// The local copy of the store: its storage, in-memory indexes and saved cluster state. Tasks and
@@ -84,6 +88,8 @@ pub(crate) struct Replica {
     purges: AtomicU64,
     /// The memory limit for documents that are being written to the storage: one permit per byte.
     room: Arc<tokio::sync::Semaphore>,
+    pub(crate) queue: Arc<WriteQueue>,
+    arriving: Arriving,
     /// The watchers of key changes. Their locks are taken after the lock of `shelves`.
     watchers: Watchers,
     /// The replica's cluster state (ledger, roster and join progress) as last saved to the storage.
@@ -165,6 +171,8 @@ impl Replica {
             gate: tokio::sync::RwLock::new(Gate::new(first)),
             purges: AtomicU64::new(first),
             room: Arc::new(tokio::sync::Semaphore::new(TAKEN_LEN_MAX)),
+            queue: Arc::new(WriteQueue::new(node.runtime(), config.timeout)),
+            arriving: Arriving::default(),
             watchers: Watchers::default(),
             state: Mutex::new(Arc::new(state)),
             saving: tokio::sync::Mutex::new(false),
@@ -452,7 +460,8 @@ impl Replica {
         let (mut index, mut written) = (Index::default(), Timestamp::default());
         let mut after = None;
         loop {
-            let entries = self.scan(keyspace, after, BATCH_MAX).await?;
+            // Writes wait for a rebuild, so they must end if it hangs.
+            let entries = self.tracked(self.scan(keyspace, after, BATCH_MAX)).await?;
             let is_last = entries.len() < BATCH_MAX;
             after = entries.last().map(|entry| entry.key.clone());
             let own = entries.iter().filter(|entry| entry.version.node == self.me);

@@ -1,6 +1,7 @@
 //! Notices a storage that is hung or too slow, and ends the waits for it (PROTOCOL.md §6.1.5,
 //! §6.1.6).
 
+use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -8,37 +9,61 @@ use chinwag::protocol::time::Instant;
 use futures_lite::future::or;
 
 use super::Replica;
+use super::queue::Completion;
 use crate::model::lock;
 use crate::storage::any::StorageError;
 
 /// The writes that wait for the storage.
 #[derive(Default)]
 pub(super) struct Writes {
-    count: usize,
+    /// Their numbers, in ascending order.
+    waiting: VecDeque<u64>,
+    /// The number of the latest write.
+    latest: u64,
     /// The time since which writes have waited and none has completed.
     stuck_since: Option<Instant>,
-    /// Whether writes complete, but too late for their callers.
+    /// The time since which the first of `waiting` has been the first.
+    first_since: Option<Instant>,
+    /// Whether transactions complete, but take too long.
     are_slow: bool,
 }
 
-/// A guard that counts one write in [`Writes`].
-struct Waiting<'a>(&'a Mutex<Writes>);
+/// A guard that lists one write in [`Writes`].
+struct Waiting<'a> {
+    all: &'a Mutex<Writes>,
+    number: u64,
+}
 
 impl<'a> Waiting<'a> {
     fn begin(all: &'a Mutex<Writes>, now: Instant) -> Self {
         let mut writes = lock(all);
-        writes.count += 1;
+        writes.latest += 1;
+        let number = writes.latest;
+        writes.waiting.push_back(number);
         writes.stuck_since.get_or_insert(now);
-        Self(all)
+        writes.first_since.get_or_insert(now);
+        Self { all, number }
+    }
+
+    /// Records that the write has completed. Returns the time in which no other one has.
+    fn complete(self, now: Instant) -> Duration {
+        let mut writes = lock(self.all);
+        if writes.waiting.front() == Some(&self.number) {
+            writes.first_since = Some(now);
+        }
+        now.since(writes.stuck_since.replace(now).unwrap_or(now))
     }
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        let mut writes = lock(self.0);
-        writes.count -= 1;
-        if writes.count == 0 {
+        let mut writes = lock(self.all);
+        if let Ok(at) = writes.waiting.binary_search(&self.number) {
+            writes.waiting.remove(at);
+        }
+        if writes.waiting.is_empty() {
             writes.stuck_since = None;
+            writes.first_since = None;
         }
     }
 }
@@ -48,20 +73,24 @@ impl Replica {
     pub(super) async fn tracked<T>(&self, write: impl Future<Output = T>) -> T {
         let runtime = self.runtime();
         let began = runtime.now().mono;
-        let _waiting = Waiting::begin(&self.writes, began);
+        let waiting = Waiting::begin(&self.writes, began);
         let result = write.await;
-        self.note_completed(began, runtime.now().mono);
+        let now = runtime.now().mono;
+        let took = now.since(began);
+        let completion = Completion { took, transaction: waiting.complete(now).min(took) };
+        self.queue.note_completion(completion, now);
+        self.note_speed(completion);
         result
     }
 
-    fn note_completed(&self, began: Instant, now: Instant) {
-        let took = now.since(began);
+    fn note_speed(&self, Completion { took, transaction }: Completion) {
+        // With the default timeout, this forgives a transaction with two syncs of 1.5 s.
+        let transaction_max = self.config.timeout / 4 * 3;
+        let is_slow = took >= self.config.timeout && transaction >= transaction_max;
         let mut writes = lock(&self.writes);
-        writes.stuck_since = Some(now);
-        // Under load a write takes twice as long, because it waits for the running transaction.
-        if took < self.config.timeout / 2 {
+        if took < transaction_max {
             writes.are_slow = false;
-        } else if took >= self.config.timeout && !writes.are_slow {
+        } else if is_slow && !writes.are_slow {
             writes.are_slow = true;
             drop(writes);
             let local = self.me;
@@ -74,7 +103,7 @@ impl Replica {
     }
 
     pub(super) fn is_storage_idle(&self) -> bool {
-        lock(&self.writes).count == 0
+        lock(&self.writes).waiting.is_empty()
     }
 
     /// Returns an error if writes have waited for `time`, and none has completed meanwhile.
@@ -97,39 +126,25 @@ impl Replica {
         }
         let stalled = async {
             let runtime = self.runtime();
+            let began = runtime.now().mono;
             loop {
-                let since = lock(&self.writes).stuck_since;
-                runtime.sleep_until(since.unwrap_or_else(|| runtime.now().mono) + timeout).await;
                 if let Some(error) = self.stall(timeout) {
                     return Err(error);
-                } else if runtime.has_ended() {
+                }
+                let now = runtime.now().mono;
+                let Writes { stuck_since, first_since, .. } = *lock(&self.writes);
+                // A storage can hang in one write while it completes later ones.
+                let blocked_since = first_since.unwrap_or(now).max(began);
+                if first_since.is_some() && now.since(blocked_since) >= timeout {
+                    return Err(StorageError::new(Hung::TooLate));
+                }
+                runtime.sleep_until(stuck_since.unwrap_or(now).min(blocked_since) + timeout).await;
+                if runtime.has_ended() {
                     return std::future::pending().await;
                 }
             }
         };
         or(async { Ok(work.await) }, stalled).await
-    }
-
-    /// Awaits a user's `write` up to its deadline `until`. As in [`Self::unless_stalled`], it never
-    /// begins if the storage is stalled.
-    pub(super) async fn write_by<T>(
-        &self,
-        until: Instant,
-        write: impl Future<Output = T>,
-    ) -> Result<T, StorageError> {
-        if let Some(error) = self.stall(self.config.timeout) {
-            return Err(error);
-        }
-        let too_late = async {
-            let runtime = self.runtime();
-            runtime.sleep_until(until).await;
-            if runtime.has_ended() {
-                // The write itself reports that the store is closed.
-                return std::future::pending().await;
-            }
-            Err(StorageError::new(Hung::TooLate))
-        };
-        or(async { Ok(write.await) }, too_late).await
     }
 
     /// Awaits `read` of the storage for at most `timeout`. A longer read is a failure of the

@@ -1,18 +1,19 @@
 //! Stores and purges documents. Both happen under the gate, the lock that orders writes against
 //! purges.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
-use chinwag::protocol::time::{Instant, WallTime};
+use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::error::{LimitError, WriteError};
+use super::queue::{Entered, Turn};
 use super::{Failure, Gate, Replica};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
-use crate::model::limits::{BATCH_LEN_MAX, CLOCK_APART_MAX, TAKEN_LEN_MAX};
+use crate::model::limits::{CLOCK_APART_MAX, DOCUMENT_LEN_MIN, TAKEN_LEN_MAX};
 use crate::model::lock;
 use crate::replica::index::Index;
 use crate::replica::shelf::Shelf;
@@ -22,9 +23,34 @@ use crate::roster::claims::later;
 use crate::roster::keepers::Record;
 use crate::storage::any::StorageError;
 
-/// The result of a durable local write: the sender information for replicating it, the versioned
-/// documents, and the return value of the callback `kept`.
-type Kept<T> = ((FreshnessClaim, Badge), Vec<(Key, Document)>, T);
+/// The values of a local write. `None` deletes its key.
+pub(crate) struct Batch {
+    pub(crate) values: Vec<(Key, Option<Bytes>)>,
+    /// In a group, a handle for each value that lives while its caller waits. Otherwise empty.
+    pub(crate) callers: Vec<Weak<()>>,
+}
+
+impl Batch {
+    /// Removes the values whose callers have given up, and returns their positions. Such a caller
+    /// may have written its key again, and the batch would overwrite that later write.
+    fn drop_cancelled(&mut self) -> Vec<usize> {
+        let is_cancelled = |at: &usize| self.callers[*at].strong_count() == 0;
+        let cancelled: Vec<usize> = (0..self.callers.len()).filter(is_cancelled).collect();
+        for at in cancelled.iter().rev() {
+            self.values.remove(*at);
+        }
+        cancelled
+    }
+}
+
+/// A local write that is durable.
+pub(crate) struct Kept {
+    /// The sender information for replicating it.
+    pub(crate) origin: (FreshnessClaim, Badge),
+    pub(crate) documents: Vec<(Key, Document)>,
+    /// The ascending positions of the batch's values that were left out.
+    pub(crate) cancelled: Vec<usize>,
+}
 
 /// The replica that sent some documents, with its status from before it read them.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +64,7 @@ pub(crate) struct Sender {
 /// result is capped at `TAKEN_LEN_MAX`.
 fn room_for<'a>(documents: impl Iterator<Item = (&'a Key, usize)>) -> u32 {
     let len_of = |(key, value_len): (&Key, usize)| {
-        size_of::<(Key, Document)>() + key.as_bytes().len() + value_len
+        DOCUMENT_LEN_MIN.max(size_of::<(Key, Document)>() + key.as_bytes().len() + value_len)
     };
     u32::try_from(documents.map(len_of).sum::<usize>().min(TAKEN_LEN_MAX)).unwrap_or(u32::MAX)
 }
@@ -105,34 +131,73 @@ impl Replica {
                     || state.is_unsettled_at(from.id, &from.badge, it.version)
             });
         }
-        self.store(keyspace, &documents).await?;
-        if documents.len() < count {
+        let is_refused = documents.len() < count;
+        self.store_missing(keyspace, documents).await?;
+        if is_refused {
             self.counters().forgotten += 1;
             return Ok(ReplicateReply::Forgotten);
         }
         Ok(ReplicateReply::Kept { newer: u32::try_from(newer).unwrap_or(u32::MAX) })
     }
 
-    /// Assigns versions to a local user's `values`, and stores them durably (PROTOCOL.md
-    /// §6.2.2). Then calls `kept` with the documents, even if the user has stopped waiting. In that
-    /// case, and after the deadline `until`, the result of `kept` is dropped.
+    /// Stores those of a peer's `documents` that the replica lacks. If another task is storing one
+    /// of them, waits for that task instead.
+    async fn store_missing(
+        &self,
+        keyspace: &str,
+        mut documents: Vec<(Key, Document)>,
+    ) -> Result<(), StorageError> {
+        while !documents.is_empty() {
+            let released = self.arriving.released();
+            self.index(keyspace, |index| {
+                documents.retain(|(key, it)| index.version(key) < Some(it.version));
+            });
+            if let Some(claim) = self.arriving.claim(&mut documents) {
+                let load = TAKEN_LEN_MAX - self.room.available_permits();
+                let began = self.runtime().now().mono;
+                self.store(keyspace, &claim.documents).await?;
+                self.queue.note_write_of_peer(load, began);
+            } else if !documents.is_empty() {
+                released.await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for the turn of a local user's `batch`, assigns its versions, and stores it durably
+    /// (PROTOCOL.md §6.1.7, §6.2.2). Then calls `kept` with the documents, even if the user has
+    /// stopped waiting. In that case the result of `kept` is dropped.
     pub(crate) async fn write<T: Send + 'static>(
         self: &Arc<Self>,
         keyspace: &str,
-        values: Vec<(Key, Option<Bytes>)>,
-        until: Instant,
+        batch: Batch,
         kept: impl FnOnce(&[(Key, Document)]) -> T + Send + 'static,
-    ) -> Result<Kept<T>, WriteError> {
+    ) -> Result<(Kept, T), WriteError> {
         let value_of = |value: &(Key, Option<Bytes>)| value.1.as_ref().map_or(0, Bytes::len);
-        let len = room_for(values.iter().map(|it| (&it.0, value_of(it))));
-        let (replica, keyspace) = (self.clone(), keyspace.to_owned());
-        let written = async move { replica.write_down(&keyspace, values, kept).await };
-        self.write_by(until, self.with_room(len, written)).await??
-    }
-
-    /// Returns whether a batch would get its memory without a wait.
-    pub(crate) fn has_room_for_batch(&self) -> bool {
-        self.room.available_permits() >= BATCH_LEN_MAX
+        let len = room_for(batch.values.iter().map(|it| (&it.0, value_of(it))));
+        let replica = self.clone();
+        let keyspace = keyspace.to_owned();
+        let write = move |turn: Turn| async move {
+            let written = replica.write_down(&keyspace, batch).await?;
+            turn.finish();
+            let kept = kept(&written.documents);
+            Ok((written, kept))
+        };
+        let in_turn = async {
+            match self.queue.enter(len as usize) {
+                Entered::Begun(turn) => self.with_room(len, write(turn)).await,
+                Entered::Waiting(place) => {
+                    // Wait in a node task: a caller that stops polling would keep its turn.
+                    let replica = self.clone();
+                    let queued = async move {
+                        let turn = place.turn().await;
+                        Box::pin(replica.with_room(len, write(turn))).await
+                    };
+                    self.while_wanted(Box::pin(queued)).await?
+                }
+            }
+        };
+        self.unless_stalled(in_turn).await??
     }
 
     /// Reserves `len` bytes of the memory for pending writes (PROTOCOL.md §6.6), waiting if
@@ -159,12 +224,7 @@ impl Replica {
         self.while_wanted(Box::pin(queued)).await?
     }
 
-    async fn write_down<T>(
-        &self,
-        keyspace: &str,
-        values: Vec<(Key, Option<Bytes>)>,
-        kept: impl FnOnce(&[(Key, Document)]) -> T,
-    ) -> Result<Kept<T>, WriteError> {
+    async fn write_down(&self, keyspace: &str, mut batch: Batch) -> Result<Kept, WriteError> {
         self.become_keeper().await?;
         let _gate = self.enter(keyspace).await?;
         // The gate is held, so no purge happens between taking the turn and reading the index.
@@ -176,7 +236,8 @@ impl Replica {
         if !self.make_room(keyspace) {
             return Err(LimitError::Keyspaces.into());
         }
-        let chosen = self.shelf(keyspace, |shelf| self.choose(shelf, wall, values));
+        let cancelled = batch.drop_cancelled();
+        let chosen = self.shelf(keyspace, |shelf| self.choose(shelf, wall, batch.values));
         let documents = chosen.ok_or(WriteError::Exhausted)?;
         let stored = self.store(keyspace, &documents).await;
         self.shelf(keyspace, |shelf| {
@@ -184,8 +245,7 @@ impl Replica {
         });
         stored?;
         self.counters().written += documents.len() as u64;
-        let kept = kept(&documents);
-        Ok((origin, documents, kept))
+        Ok(Kept { origin, documents, cancelled })
     }
 
     fn choose(

@@ -72,18 +72,7 @@ impl Exchanger {
         lock(&self.running).insert(peer);
         let under_way =
             UnderWay { peer, running: self.running.clone(), shared: self.shared.clone() };
-        node.spawn(async move {
-            let shared = &under_way.shared;
-            match Exchange::run(shared, peer, Purpose::Equalise).await {
-                Ok(_) => shared.replica.counters().exchanges += 1,
-                Err(status) => {
-                    shared.replica.counters().exchanges_failed += 1;
-                    if is_unfinished(&status) {
-                        shared.spread.request_exchange(peer);
-                    }
-                }
-            }
-        });
+        node.spawn(under_way.run());
         Ok(())
     }
 
@@ -140,11 +129,14 @@ impl Exchanger {
         lock(&self.running).len() < EXCHANGES_MAX
     }
 
-    /// Returns the peers with which no exchange may start now: those that already have one running.
+    /// Returns the peers with which no exchange may start now: one is running, or has just failed.
     /// While the local replica catches up, peers in other data centres are included as long as an
     /// exchange with a nearby voter is running or requested (PROTOCOL.md §6.4.6).
     fn held_back(&self) -> BTreeSet<NodeId> {
-        let (mut held, replica) = (lock(&self.running).clone(), &self.shared.replica);
+        let replica = &self.shared.replica;
+        let now = replica.runtime().now().mono;
+        let mut held = lock(&self.running).clone();
+        held.extend(lock(&self.shared.setbacks).paused(now));
         if replica.badge().phase == Phase::Ready {
             return held;
         }
@@ -229,6 +221,29 @@ struct UnderWay {
     peer: NodeId,
     running: Arc<Mutex<BTreeSet<NodeId>>>,
     shared: Arc<Shared>,
+}
+
+impl UnderWay {
+    /// Runs the exchange. If it fails, also ends the pause before the next one.
+    async fn run(self) {
+        let shared = self.shared.clone();
+        let Err(status) = Exchange::run(&shared, self.peer, Purpose::Equalise).await else {
+            shared.replica.counters().exchanges += 1;
+            return lock(&shared.setbacks).clear(self.peer);
+        };
+        shared.replica.counters().exchanges_failed += 1;
+        if is_unfinished(&status) {
+            return shared.spread.request_exchange(self.peer);
+        }
+        let runtime = shared.replica.runtime();
+        let now = runtime.now().mono;
+        let live = shared.replica.peers();
+        lock(&shared.setbacks).retain(&live);
+        let until = lock(&shared.setbacks).note_failure(self.peer, now);
+        drop(self);
+        runtime.sleep_until(until).await;
+        shared.spread.wake();
+    }
 }
 
 impl Drop for UnderWay {

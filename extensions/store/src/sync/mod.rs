@@ -16,6 +16,7 @@ pub(crate) mod proposer;
 mod readiness;
 pub(crate) mod selection;
 pub(crate) mod service;
+mod setbacks;
 pub(crate) mod shared;
 pub(crate) mod spread;
 pub(crate) mod survey;

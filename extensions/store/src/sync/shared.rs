@@ -14,6 +14,7 @@ use super::exchange::Walk;
 use super::gather::Patience;
 use super::readiness::Readiness;
 use super::selection::{Access, Plan, Selection};
+use super::setbacks::Setbacks;
 use super::spread::Spread;
 use super::survey::Survey;
 use crate::model::config::Config;
@@ -39,6 +40,8 @@ pub(crate) struct Shared {
     pub(crate) readiness: Readiness,
     /// The resume point of each peer's interrupted exchange.
     pub(crate) walks: Mutex<BTreeMap<NodeId, Walk>>,
+    /// No other lock is taken while this one is held.
+    pub(crate) setbacks: Mutex<Setbacks>,
     /// The lock that limits the replica to one transferring exchange at a time while it catches up.
     pub(crate) catching_up: tokio::sync::Mutex<()>,
     pub(crate) survey: Arc<Survey>,
@@ -67,6 +70,7 @@ impl Shared {
             read_patience: Patience::default(),
             write_patience: Patience::default(),
             walks: Mutex::default(),
+            setbacks: Mutex::default(),
             catching_up: tokio::sync::Mutex::default(),
             survey,
             intent: Mutex::default(),

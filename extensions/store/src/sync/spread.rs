@@ -175,7 +175,8 @@ impl Spread {
         while !keys.is_empty() {
             let node = replica.node()?;
             let (origin, badge) = (replica.freshness(ticket)?, replica.badge());
-            let got = replica.get_some(keyspace, &keys).await.map_err(Failure::Storage)?;
+            let part = &keys[..keys.len().min(replica.queue.background_batch_max())];
+            let got = replica.get_some(keyspace, part).await.map_err(Failure::Storage)?;
             let documents = replica.docs(&got)?;
             let message = Replicate { origin, keyspace: keyspace.to_owned(), documents };
             let client = node.client::<StoreService>(peer).timeout(self.timeout);

@@ -4,7 +4,7 @@
 //! earlier group, because that would add a round trip.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use chinwag::{Bytes, Consistency};
@@ -20,6 +20,7 @@ use crate::model::limits::{BATCH_LEN_MAX, BATCH_MAX, KEY_LEN_MAX};
 use crate::model::lock;
 use crate::replica::Failure;
 use crate::replica::error::{ReadError, WriteError};
+use crate::replica::taking::Batch;
 
 /// The most operations in a group.
 const GROUP_MAX: usize = 256;
@@ -33,12 +34,15 @@ const _: () =
 /// The groups of all keyspaces of a store.
 #[derive(Default)]
 pub(crate) struct Groups {
-    puts: Mutex<Queue<Put, Result<Written, WriteError>>>,
+    puts: Mutex<Queue<GroupedPut, Result<Written, WriteError>>>,
     gets: Mutex<Queue<Key, Got>>,
 }
 
 /// A key, and its new value or `None` to delete it.
 type Put = (Key, Option<Bytes>);
+
+/// A write, and a handle that lives while its caller waits.
+type GroupedPut = (Put, Weak<()>);
 
 /// The outcome of one read of a group.
 enum Got {
@@ -62,11 +66,13 @@ impl Keyspace {
         let is_small = put.1.as_ref().is_none_or(|it| it.len() <= GROUPED_LEN_MAX);
         let caller =
             (level != Consistency::None && is_small).then(|| Caller::enter(&self.groups.puts));
-        if caller.as_ref().is_some_and(|it| !it.is_alone)
-            && let Some(written) =
-                self.in_group(|it| &it.puts, put.clone(), level, Self::write_group).await?
-        {
-            return written;
+        if caller.as_ref().is_some_and(|it| !it.is_alone) {
+            let waiting = Arc::new(());
+            let put = (put.clone(), Arc::downgrade(&waiting));
+            let outcome = self.in_group(|it| &it.puts, put, level, Self::write_group).await?;
+            if let Some(written) = outcome {
+                return written;
+            }
         }
         self.write(vec![put], level).await
     }
@@ -94,10 +100,11 @@ impl Keyspace {
 
     async fn write_group(
         self,
-        all: Vec<Put>,
+        all: Vec<GroupedPut>,
         level: Consistency,
     ) -> Vec<Result<Written, WriteError>> {
-        self.write_each(all, level).await.unwrap_or_default()
+        let (values, callers) = all.into_iter().unzip();
+        self.write_each(Batch { values, callers }, level).await.unwrap_or_default()
     }
 
     async fn read_group(self, keys: Vec<Key>, level: Consistency) -> Vec<Got> {

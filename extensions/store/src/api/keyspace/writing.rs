@@ -11,6 +11,7 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, VALUE_LEN_MAX};
 use crate::replica::Failure;
 use crate::replica::error::{LimitError, TooFew, WriteError};
+use crate::replica::taking::{Batch, Kept};
 use crate::replica::wire::{ArchivedReplicateReply, Doc, FreshnessClaim, Replicate, Ticket};
 use crate::roster::badge::Badge;
 use crate::roster::census::Census;
@@ -79,40 +80,66 @@ impl Keyspace {
         let shared = &self.shared;
         let node = self.shared.replica.node_for_user().await?;
         // Select the replicas before writing, so that an error for too few replicas has no effect.
-        let until = node.now().mono + shared.config.timeout;
+        let began = node.now().mono;
+        let until = began + shared.config.timeout;
         let plan = shared.plan(&node, (level, Access::Write), until);
         let plan = plan.await.map_err(WriteError::Select)?;
         if self.must_announce(&plan) {
             Box::pin(self.announce(until)).await?;
         }
-        let (stored, mut rest) = self.store(node, values).await?;
-        stored.sending(self, &stored.documents).finish(level, plan, &mut rest).await
+        let caller = shared.replica.queue.caller(began);
+        let written = match self.store(node, Batch { values, callers: Vec::new() }).await {
+            Ok((stored, mut rest)) => {
+                stored.sending(self, &stored.documents).finish(level, plan, &mut rest).await
+            }
+            Err(error) => Err(error),
+        };
+        caller.finish();
+        written
     }
 
     /// Writes the values of several callers as one batch, and returns a result for each.
     ///
     /// Returns `None`, and writes nothing, if a key is exhausted or the batch would have to wait
-    /// for replicas or memory. A caller could give up during that wait and write its key again, and
-    /// the batch would then overwrite that later write.
+    /// for replicas.
     pub(super) async fn write_each(
         &self,
-        values: Vec<(Key, Option<Bytes>)>,
+        batch: Batch,
         level: Consistency,
     ) -> Option<Vec<Result<Written, WriteError>>> {
         let shared = &self.shared;
-        let count = values.len();
+        let count = batch.values.len();
         let node = shared.replica.node().ok()?;
-        if !shared.replica.has_room_for_batch() {
-            return None;
-        }
-        let until = node.now().mono + shared.config.timeout;
+        let began = node.now().mono;
+        let until = began + shared.config.timeout;
         let plan = shared.plan(&node, (level, Access::Write), until).now_or_never()?;
         let plan = plan.ok().filter(|it| !self.must_announce(it))?;
-        let (stored, mut rest) = match self.store(node, values).await {
-            Ok(stored) => stored,
-            Err(WriteError::Exhausted) => return None,
-            Err(error) => return Some(vec![Err(error); count]),
+        let caller = shared.replica.queue.caller(began);
+        let results = match self.store(node, batch).await {
+            Ok((stored, rest)) => {
+                let mut results = self.send_each(&stored, level, plan, rest).await;
+                for at in stored.cancelled {
+                    // No caller reads this result. It keeps the others in their places.
+                    results.insert(at, Err(WriteError::Closed));
+                }
+                Some(results)
+            }
+            Err(WriteError::Exhausted) => None,
+            Err(error) => Some(vec![Err(error); count]),
         };
+        caller.finish();
+        results
+    }
+
+    /// Sends the documents of a group until `level` is reached, and returns a result for each.
+    async fn send_each(
+        &self,
+        stored: &Stored,
+        level: Consistency,
+        plan: Plan,
+        mut rest: Rest,
+    ) -> Vec<Result<Written, WriteError>> {
+        let count = stored.documents.len();
         let common =
             stored.sending(self, &stored.documents).finish(level, plan.clone(), &mut rest).await;
         drop(rest);
@@ -130,9 +157,8 @@ impl Keyspace {
             Err(_) => false,
         };
         if !may_differ {
-            return Some(stored.documents.iter().map(share).collect());
+            return stored.documents.iter().map(share).collect();
         }
-        let stored = &stored;
         let plan = &plan;
         let share = &share;
         let alone = |at: usize| async move {
@@ -143,7 +169,7 @@ impl Keyspace {
                 .await
                 .or_else(|_| share(&stored.documents[at]))
         };
-        Some(join_all((0..count).map(alone)).await)
+        join_all((0..count).map(alone)).await
     }
 
     fn must_announce(&self, plan: &Plan) -> bool {
@@ -169,25 +195,14 @@ impl Keyspace {
         announced.ok_or(WriteError::Select(SelectError::NotEnoughNodes { live: 0, required: 1 }))
     }
 
-    /// Gives `values` their versions, and stores them locally.
-    async fn store(
-        &self,
-        node: Node,
-        values: Vec<(Key, Option<Bytes>)>,
-    ) -> Result<(Stored, Rest), WriteError> {
-        let shared = &self.shared;
-        let replica = &self.shared.replica;
+    /// Gives the values of `batch` their versions, and stores them locally.
+    async fn store(&self, node: Node, batch: Batch) -> Result<(Stored, Rest), WriteError> {
         let keyspace = self.clone();
-        let until = node.now().mono + shared.config.timeout;
-        let kept = move |documents: &[_]| {
-            let time_left = until.since(keyspace.shared.replica.runtime().now().mono);
-            (Rest::new(keyspace, documents), time_left)
-        };
-        let (origin, documents, (rest, time_left)) =
-            replica.write(&self.name, values, until, kept).await?;
-        // Nothing is sent until the caller polls again, so that delay does not count.
-        let until = node.now().mono + time_left;
-        Ok((Stored { node, until, origin, documents }, rest))
+        let kept = move |documents: &[_]| Rest::new(keyspace, documents);
+        let (Kept { origin, documents, cancelled }, rest) =
+            self.shared.replica.write(&self.name, batch, kept).await?;
+        let until = node.now().mono + self.shared.config.timeout;
+        Ok((Stored { node, until, origin, documents, cancelled }, rest))
     }
 }
 
@@ -197,6 +212,8 @@ struct Stored {
     until: Instant,
     origin: (FreshnessClaim, Badge),
     documents: Vec<(Key, Document)>,
+    /// As [`Kept::cancelled`].
+    cancelled: Vec<usize>,
 }
 
 impl Stored {

@@ -11,6 +11,7 @@ use super::recent::{self, Database};
 use super::{Lease, reads};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
+use crate::model::limits::DOCUMENT_LEN_MIN;
 
 /// The bytes of values at which a transaction takes no further jobs. It bounds a transaction's
 /// memory, and how long its first job waits for the others.
@@ -29,16 +30,16 @@ pub(super) enum Write {
 }
 
 impl Write {
-    /// Returns the bytes of document values, or of the mark, that this write stores. Keys do not
-    /// count.
+    /// Returns the bytes of document values, or of the mark, that this write stores. Each key
+    /// counts for at least `DOCUMENT_LEN_MIN`.
     fn len(&self) -> usize {
         match self {
             Self::Merge { documents, .. } => documents
                 .iter()
-                .filter_map(|(_, document)| document.value.as_ref())
-                .map(Bytes::len)
+                .map(|(_, document)| document.value.as_ref().map_or(0, Bytes::len))
+                .map(|len| len.max(DOCUMENT_LEN_MIN))
                 .sum(),
-            Self::Purge { .. } => 0,
+            Self::Purge { entries, .. } => entries.len() * DOCUMENT_LEN_MIN,
             Self::Mark { mark, .. } => mark.len(),
         }
     }

@@ -72,13 +72,18 @@ impl<'a> Transfer<'a> {
             let fetch = Fetch { keyspace: name.to_owned(), ranges: asked, after: from };
             let reply = self.ask(&fetch).await?;
             let bounds = self.replica.bounds()?;
-            let documents = self.replica.checked(wire::documents(&reply.documents, &bounds))?;
+            let mut documents = self.replica.checked(wire::documents(&reply.documents, &bounds))?;
             let origin = self.replica.checked(reply.origin.check_answer(ticket))?;
             let more = self.replica.checked(rest_of(&reply, ranges, after.as_ref()))?;
-            let count = documents.len();
-            match self.take(name, origin, documents).await? {
-                ReplicateReply::Kept { .. } => self.replica.counters().fetched += count as u64,
-                _ => return Err(not_allowed("to take in what it gave")),
+            loop {
+                let count = documents.len().min(self.replica.queue.background_batch_max());
+                match self.take(name, origin, documents.drain(..count).collect()).await? {
+                    ReplicateReply::Kept { .. } => self.replica.counters().fetched += count as u64,
+                    _ => return Err(not_allowed("to take in what it gave")),
+                }
+                if documents.is_empty() {
+                    break;
+                }
             }
             let Some((at, next)) = more else { return Ok(()) };
             (ranges, after) = (&ranges[at..], next);
@@ -110,7 +115,8 @@ impl<'a> Transfer<'a> {
         while !keys.is_empty() {
             self.may_ask()?;
             let (origin, badge) = (self.replica.freshness(ticket)?, self.replica.badge());
-            let got = self.replica.get_some(name, &keys).await.map_err(Failure::Storage)?;
+            let part = &keys[..keys.len().min(self.replica.queue.background_batch_max())];
+            let got = self.replica.get_some(name, part).await.map_err(Failure::Storage)?;
             let documents = self.replica.docs(&got)?;
             let count = documents.len();
             let message = Replicate { origin, keyspace: name.to_owned(), documents };

@@ -1,0 +1,115 @@
+//! [`Window`]: how much of its users' writes a replica gives to its storage at once (PROTOCOL.md
+//! §6.1.7).
+//!
+//! A write that has begun cannot be dropped, and delays the writes of peers. So the window holds
+//! only what the storage saves in a short time. A fixed size cannot do that for every disk. Nor can
+//! a fixed time: if each sync is slow, fewer writes at once make none of them faster.
+
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+
+use crate::model::limits::{DOCUMENT_LEN_MIN, TAKEN_LEN_MAX};
+
+/// The size before any write was measured.
+const LEN_FIRST: usize = 128 * DOCUMENT_LEN_MIN;
+
+/// The largest size. The rest of `TAKEN_LEN_MAX` is for the writes of peers.
+const LEN_MAX: usize = TAKEN_LEN_MAX / 3;
+
+/// The factor by which a transaction exceeds all recent writes if the disk has become slower. Load
+/// makes transactions longer step by step.
+const SUDDEN: u32 = 4;
+
+/// The number of late writes in a row, each of the smallest load, that shows a higher latency.
+const FUTILE_MAX: u32 = 3;
+
+pub(super) struct Window {
+    /// The size, in bytes.
+    len: usize,
+    /// The time that a write may spend behind others in a storage without latency.
+    target: Duration,
+    /// The time of a transaction that a smaller window would not shorten.
+    latency: Duration,
+    /// The time of the slowest recent call of the storage.
+    slowest: Duration,
+    /// The time from which a faster call replaces `slowest`.
+    slowest_until: Instant,
+    /// The count towards `FUTILE_MAX`.
+    futile: u32,
+}
+
+/// The times of a call of the storage that has completed.
+#[derive(Clone, Copy)]
+pub(crate) struct Completion {
+    pub(crate) took: Duration,
+    /// The last part of `took`, in which no other call has completed.
+    pub(crate) transaction: Duration,
+}
+
+/// A write of documents that has succeeded.
+#[derive(Clone, Copy)]
+pub(super) struct Sample {
+    pub(super) took: Duration,
+    /// The bytes of the write, and of those that were ahead of it.
+    pub(super) load: usize,
+    /// Whether no window would have made `load` smaller.
+    pub(super) is_smallest: bool,
+}
+
+impl Window {
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self {
+            len: LEN_FIRST,
+            target: timeout / 8,
+            latency: Duration::ZERO,
+            slowest: Duration::ZERO,
+            slowest_until: Instant::ZERO,
+            futile: 0,
+        }
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn handle_completion(&mut self, completion: Completion, now: Instant) {
+        let Completion { took, transaction } = completion;
+        if transaction > SUDDEN * self.slowest {
+            self.latency = transaction;
+        }
+        if took >= self.slowest || now >= self.slowest_until {
+            self.slowest = took;
+            self.slowest_until = now + 2 * took;
+        }
+        self.latency = self.latency.min(self.slowest);
+    }
+
+    /// Resizes the window. `patience` is the time after which callers give up, if they do.
+    pub(super) fn handle_write(&mut self, sample: Sample, patience: Option<Duration>) {
+        // A write needs the running transaction and its own. The third lets the window grow.
+        let mut time_max = self.target + 3 * self.latency;
+        if sample.took > time_max {
+            self.len = scaled(sample.load, sample.took, time_max);
+            self.futile = if sample.is_smallest { self.futile + 1 } else { 0 };
+            if self.futile >= FUTILE_MAX {
+                self.latency = sample.took / 2;
+            }
+            return;
+        }
+        self.futile = 0;
+        if let Some(patience) = patience {
+            // The caller also waits for its turn, and for another replica's storage.
+            time_max = time_max.min(patience / 4).max(self.target);
+        }
+        // A write that has just caught a transaction makes the storage seem faster than it is.
+        let took = sample.took.max(self.slowest);
+        self.len = self.len.max(scaled(sample.load, took, time_max));
+    }
+}
+
+/// Returns the bytes that take `time` if `load` bytes `took` that long, up to `LEN_MAX`.
+fn scaled(load: usize, took: Duration, time: Duration) -> usize {
+    let len = (load as u128).saturating_mul(time.as_nanos()) / took.as_nanos().max(1);
+    usize::try_from(len).unwrap_or(LEN_MAX).min(LEN_MAX)
+}

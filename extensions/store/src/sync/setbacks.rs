@@ -1,0 +1,43 @@
+//! [`Setbacks`]: the peers with which the latest exchange has failed (PROTOCOL.md §6.4.3).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chinwag::NodeId;
+use chinwag::protocol::time::Instant;
+
+/// The pause after one failed exchange. It doubles with each further one.
+const PAUSE_FIRST: Duration = Duration::from_millis(10);
+
+/// The longest pause, and so the longest delay after a peer's repair.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(crate) struct Setbacks(BTreeMap<NodeId, Setback>);
+
+struct Setback {
+    failed_at: Instant,
+    pause: Duration,
+}
+
+impl Setbacks {
+    /// Records a failed exchange with `peer`, and returns when the next one may begin.
+    pub(crate) fn note_failure(&mut self, peer: NodeId, now: Instant) -> Instant {
+        let pause = self.0.get(&peer).map_or(PAUSE_FIRST, |it| PAUSE_MAX.min(2 * it.pause));
+        self.0.insert(peer, Setback { failed_at: now, pause });
+        now + pause
+    }
+
+    pub(crate) fn clear(&mut self, peer: NodeId) {
+        self.0.remove(&peer);
+    }
+
+    pub(crate) fn retain(&mut self, live: &[NodeId]) {
+        self.0.retain(|peer, _| live.contains(peer));
+    }
+
+    /// Returns the peers with which no exchange may begin yet.
+    pub(crate) fn paused(&self, now: Instant) -> impl Iterator<Item = NodeId> {
+        self.0.iter().filter(move |(_, it)| now < it.failed_at + it.pause).map(|(peer, _)| *peer)
+    }
+}
