@@ -1,7 +1,5 @@
 //! Three healthy replicas that get more `Quorum` writes than their disks save (PROTOCOL.md §6.1.7).
 
-mod disk;
-
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +8,9 @@ use chinwag::Consistency::{self, Quorum};
 use chinwag::Node;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Keyspace, StoreExtension, WriteError, Written};
+use chinwag_tests::timed_disk::{Commits, Speed, TimedDisk};
 use futures_lite::future::{or, poll_once};
 use futures_util::future::join_all;
-
-use disk::{Commits, Speed, TimedDisk};
 
 struct Cluster {
     world: World,

@@ -21,19 +21,25 @@ pub enum Commits {
     Parallel,
 }
 
+/// The speed of a disk. By default, writes take no time.
 #[derive(Clone, Copy, Default)]
 pub struct Speed {
+    /// The time of a transaction without keys.
     pub sync: Duration,
+    /// The time that each key adds.
     pub key: Duration,
+    /// The way in which writes form transactions.
     pub commits: Commits,
 }
 
 impl Speed {
+    /// Returns the speed of a disk whose syncs take no time.
     pub fn keys_per_second(keys: u32, commits: Commits) -> Self {
         Self { sync: Duration::ZERO, key: secs(1) / keys, commits }
     }
 }
 
+/// A storage in memory, with the [`Speed`] of a disk.
 #[derive(Default)]
 pub struct TimedDisk {
     below: MemoryStorage,
@@ -43,6 +49,7 @@ pub struct TimedDisk {
 }
 
 impl TimedDisk {
+    /// Sets the speed of the writes that begin from now on.
     pub fn set_speed(&self, speed: Speed) {
         *self.speed.lock().expect("whole") = speed;
     }
