@@ -113,3 +113,43 @@ fn writes_that_queue_in_the_handle_of_a_shard_do_not_all_begin_too_late() {
         assert!(4_000 - failed.len() > 2_000 * 7 / 10, "{}", failed.len());
     });
 }
+
+/// The writers keep the handle's queue from ever becoming empty.
+#[test]
+#[ignore = "slow"]
+fn a_few_cancelled_writes_starve_no_other() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world, 3, Settings::default().shard(0)).await;
+        let [leader, ..] = group.hosts().await;
+        all_disks(&world, DiskFault::Slow(millis(1))).await;
+        let handle = group.on(leader).timeout(secs(5));
+        let hasty = handle.timeout(millis(1));
+        let end = world.now() + secs(6);
+        let writer = async |_| {
+            while world.now() < end {
+                handle.write(Command::Work(10)).await.expect("the group keeps up");
+            }
+        };
+        let cancelled = failures(&world, &hasty, Command::Work(10), 4, Duration::ZERO);
+        let writers = async {
+            world.run_for(Duration::from_micros(100)).await;
+            join_all((0..200).map(writer)).await;
+        };
+        assert_eq!(zip(cancelled, writers).await.0.len(), 4);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn writes_that_wait_at_a_leader_without_a_majority_have_never_run() {
+    check(0..1, |world| async move {
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        all_disks(&world, DiskFault::Slow(millis(1))).await;
+        let handle = group.on(leader).timeout(secs(4));
+        handle.write(Command::Work(50)).await.expect("written");
+        world.now_goes_wrong().partition([leader], [one, other]);
+        let failed = failures(&world, &handle, Command::Work(50), 50, millis(1)).await;
+        let last = failed.last().expect("they fail");
+        assert!(!last.may_have_run() && last.message.contains("no leader"), "{last}");
+    });
+}

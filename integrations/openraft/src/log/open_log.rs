@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use chinwag::Bytes;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, RwLock, oneshot};
 
 use super::error::{LogError, LogFault};
 use super::executor::Executor;
@@ -21,6 +21,8 @@ use super::tail::Tail;
 const QUEUED_LEN_MAX: usize = 16 << 20;
 /// The bytes of entries up to which a transaction takes about as long as that of a vote.
 const SMALL_LEN_MAX: usize = 32 << 10;
+/// The bytes up to which it takes at most three times as long, because it may bypass the journal.
+const MEDIUM_LEN_MAX: usize = 1 << 20;
 
 /// A callback that runs when a change is on the disk, or has failed.
 type Done = Box<dyn FnOnce(Result<(), LogError>) + Send>;
@@ -33,6 +35,8 @@ pub(super) struct OpenLog {
     state: Mutex<State>,
     /// Notified when entries were queued.
     has_grown: Notify,
+    /// Shared by the reads that hold the database, for which [`OpenLog::close`] must wait.
+    borrowers: Arc<RwLock<()>>,
     /// The [`StoredSnapshot::end`] of the saved snapshot. It is locked while another one is saved.
     snapshot_end: tokio::sync::Mutex<Option<u64>>,
 }
@@ -51,7 +55,7 @@ struct State {
     has_writer: bool,
     /// The number of truncations and purges that were queued.
     removals: u64,
-    /// The times of the last two small transactions.
+    /// The last two estimates of the time of a small transaction.
     sync_times: [Duration; 2],
 }
 
@@ -89,6 +93,7 @@ impl OpenLog {
             originals: Originals::default(),
             state: Mutex::new(state),
             has_grown: Notify::new(),
+            borrowers: Arc::default(),
             snapshot_end: reader.snapshot_end()?.into(),
         })
     }
@@ -159,11 +164,13 @@ impl OpenLog {
         indices: Range<u64>,
         work: impl FnOnce(Reader) -> Result<T, LogFault> + Send + 'static,
     ) -> Result<T, LogError> {
+        let borrowed = self.borrowers.clone().read_owned().await;
         let database = self.state().database.clone().map_err(|fault| self.error(fault))?;
         let read = move || {
             // Even this can wait for the disk: redb holds a lock while it extends the file.
             let reader = Reader::new(&database, indices)?;
             drop(database);
+            drop(borrowed);
             work(reader)
         };
         self.executor.run(read).await.map_err(|fault| self.error(fault))
@@ -219,6 +226,7 @@ impl OpenLog {
     pub(super) async fn close(self: &Arc<Self>) -> Result<(), LogError> {
         let flushed = self.flush(None).await;
         let database = self.fail(&LogFault::Closed);
+        drop(self.borrowers.write().await);
         self.executor.run(move || drop(database)).await;
         flushed
             .or_else(|error| if let LogFault::Closed = error.fault { Ok(()) } else { Err(error) })
@@ -276,7 +284,8 @@ impl State {
     /// Records that the transaction of `group` has taken `time`, and is on the disk.
     fn saved(&mut self, group: &Group, time: Duration) {
         self.tail.saved(group.number);
-        if group.len <= SMALL_LEN_MAX && !group.has_snapshot {
+        if group.len <= MEDIUM_LEN_MAX && !group.has_snapshot {
+            let time = if group.len <= SMALL_LEN_MAX { time } else { time / 3 };
             self.sync_times = [self.sync_times[1], time];
         }
     }

@@ -14,8 +14,8 @@ use super::lock;
 
 /// The time for which committed writes may wait for `apply`. Reads wait that long too.
 const APPLY_LAG_MAX: Duration = Duration::from_millis(500);
-/// The bytes that the backlog may always have, which are one full batch for a follower.
-const LEN_MIN: usize = 1 << 20;
+/// The bytes that the backlog may always have: a full batch for a follower, and the next one.
+const LEN_MIN: usize = 2 << 20;
 /// The number of writes with which a burst begins, and the factor by which each commit raises it.
 const BURST_START: u32 = 64;
 const BURST_GROWTH: u32 = 4;
@@ -94,10 +94,12 @@ impl Capacity for Backlog {
         let mean = recent.apply_time / recent.applied.max(1);
         let running = now.since(measured.applying_since.unwrap_or(now));
         let apply_time = mean.max(measured.apply_time).max(running);
-        // `apply` must not run out of work while the next writes are being committed.
+        // `apply` must not run out of work while the next writes are being committed. But the
+        // work ahead of a write must leave it time to finish.
         let work_max = (APPLY_LAG_MAX + 2 * measured.commit_time).min(wait.timeout / 2);
         let apply_keeps_up = apply_time * load.count < work_max;
 
+        // The rate is the best case, so it gets only a third of the time.
         let len_max = recent.rate_max * wait.timeout.as_secs_f64() / 3.0;
         let disks_and_links_keep_up = load.len < LEN_MIN || (load.len as f64) < len_max;
 

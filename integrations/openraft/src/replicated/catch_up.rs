@@ -56,7 +56,8 @@ impl CatchUp {
     /// Returns whether the replica has caught up, and has not fallen behind since.
     pub(super) fn is_done(&self, now: Instant) -> bool {
         // The age spans two waits for an entry: the last completed one, and the running one.
-        let shared_lag = lock(&self.leader_lag).saturating_mul(2);
+        // The bound is for a write that has sat through a long stall.
+        let shared_lag = 2 * lock(&self.leader_lag).min(2 * self.age_max);
         self.complete_at().is_some_and(|at| now.since(at).saturating_sub(shared_lag) < self.age_max)
     }
 

@@ -148,11 +148,6 @@ impl<S: StateMachine> Finder<S> {
 
     /// Runs `search` until it finds the leader, or is no longer needed.
     async fn run(self: Arc<Self>, search: Arc<Search>) {
-        let report = |began| {
-            if let Some(replica) = self.dependent_replica() {
-                replica.shared.set_search_began(began);
-            }
-        };
         let unneeded = async {
             loop {
                 search.found.closed().await;
@@ -163,9 +158,13 @@ impl<S: StateMachine> Finder<S> {
                 }
             }
         };
-        report(Some(search.began));
+        if let Some(replica) = self.dependent_replica() {
+            replica.shared.set_search_began(Some(search.began));
+        }
         let found = or(self.search(&search), unneeded).await;
-        report(None);
+        if let Some(replica) = self.local() {
+            replica.shared.set_search_began(None);
+        }
         search.found.send_replace(found);
     }
 
@@ -173,7 +172,11 @@ impl<S: StateMachine> Finder<S> {
     /// requests, so the search must go on without them. A shard's replica that does not vote was
     /// moved away, and stays ready.
     fn dependent_replica(&self) -> Option<Arc<Replica<S>>> {
-        if self.peers.shard.is_some() { None } else { self.local() }
+        let replica = self.local()?;
+        let gets_log =
+            replica.shared.is_learner || replica.voters().contains(&self.peers.runtime.id().get());
+        let is_dependent = self.peers.shard.is_none() && (!gets_log || replica.shared.is_outside());
+        is_dependent.then_some(replica)
     }
 
     /// Searches until it finds the leader. Returns `None` if this node has ended.

@@ -7,7 +7,8 @@
 //! So the gate *passes over* a request that has too little time left at its turn. Callers can also
 //! give up before their deadlines, which shows only afterwards. Both cases are *misses*, and after
 //! a few of them the gate passes over all waiting requests. It refuses none of these, since its
-//! forecast may be wrong. They begin when no other request waits, the newest first.
+//! forecast may be wrong. They begin when no other request waits, the newest first. Once no
+//! request has been lost for a second, they regain their places.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -24,8 +25,11 @@ use super::lock;
 const MISS_WEIGHT: u32 = 4;
 /// The [`Queue::miss_score`] at which all waiting requests are passed over.
 const MISS_SCORE_MAX: u32 = 3 * MISS_WEIGHT;
+/// The time without a lost request after which an overload counts as over.
+const CALM_TIME: Duration = Duration::from_secs(1);
 
-/// The wait after which a request asks for room again, even if no other request has ended.
+/// The wait after which a request asks for room again, even if no other request has ended. A
+/// [`Capacity`] can so limit one kind of wait to this time.
 pub(super) const SHORT_WAIT: Duration = Duration::from_millis(200);
 
 /// The start of a request's wait, and its longest duration.
@@ -66,6 +70,8 @@ struct Queue {
     passed_over_end: u64,
     /// The weight of the recent misses, less one for each answered request.
     miss_score: u32,
+    /// The time of the latest miss, or at which a request has last ended without an answer.
+    lost_at: Instant,
     /// The time that the latest answered request has taken after its wait.
     latency: Duration,
 }
@@ -124,16 +130,20 @@ impl Gate {
 impl Queue {
     /// Lets waiting requests begin while there is room.
     fn admit(&mut self, capacity: &dyn Capacity, now: Instant) {
+        if now.since(self.lost_at) >= CALM_TIME {
+            self.passed_over_end = 0;
+        }
         while let Some((&number, waiter)) = self.next() {
-            if self.load.count > 0 && !capacity.has_room(self.load, waiter.wait, now) {
-                return;
-            }
             let deadline = waiter.wait.since + waiter.wait.timeout;
+            // The margin is for the variation of the latency.
             let is_late = deadline.since(now) < self.latency + self.latency / 4;
             if is_late && number >= self.passed_over_end {
                 self.passed_over_end = number + 1;
-                self.count_miss();
+                self.count_miss(now);
                 continue;
+            }
+            if self.load.count > 0 && !capacity.has_room(self.load, waiter.wait, now) {
+                return;
             }
             let waiter = self.waiting.remove(&number).expect("it was just found");
             self.load.count += 1;
@@ -148,7 +158,8 @@ impl Queue {
         in_order.or_else(|| self.waiting.last_key_value())
     }
 
-    fn count_miss(&mut self) {
+    fn count_miss(&mut self, now: Instant) {
+        self.lost_at = now;
         self.miss_score += MISS_WEIGHT;
         if self.miss_score >= MISS_SCORE_MAX {
             self.miss_score = 0;
@@ -157,7 +168,8 @@ impl Queue {
     }
 }
 
-/// A request's share of the capacity. Dropping it frees the share, and counts as a miss.
+/// A request's share of the capacity. Dropping it frees the share, which counts as a miss if the
+/// request has begun.
 pub(super) struct Permit {
     gate: Arc<Gate>,
     number: u64,
@@ -185,8 +197,10 @@ impl Drop for Permit {
                 queue.miss_score = queue.miss_score.saturating_sub(1);
                 queue.latency = now.since(self.start.at);
             } else {
-                queue.count_miss();
+                queue.count_miss(now);
             }
+        } else {
+            queue.lost_at = now;
         }
         queue.admit(&*self.gate.capacity, now);
     }

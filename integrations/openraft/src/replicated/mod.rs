@@ -98,7 +98,7 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 ///
 /// A replica adds the condition `raft NAME`, or `raft NAME shard N`, to [`Node::readiness`]. A
 /// voter or learner meets it while it hears a leader and is at most 4 s behind. While the leader's
-/// own writes are slow, it may be behind by twice their time more. Any other replica meets it unless
+/// own writes are slow, it may be behind by up to 16 s more. Any other replica meets it unless
 /// its handle has searched for the leader for 4 s. A replica that ends with an error makes
 /// [`Node::health`] fail. A shard that was moved away or stopped affects neither.
 ///

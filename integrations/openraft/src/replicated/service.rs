@@ -1,7 +1,7 @@
 //! [`Replica`]: the service of one replica, for handles and for the other replicas.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use chinwag::{Cbor, Code, Context, Handler, Method, Received, Status};
@@ -11,6 +11,7 @@ use tokio::sync::SetOnce;
 use super::bridge::{Machine, Types};
 use super::identity::Claim;
 use super::leader::Leader;
+use super::lock;
 use super::machine::StateMachine;
 use super::shared::Shared;
 use super::wire::{
@@ -61,7 +62,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     pub(super) fn standing<T>(&self, access: impl FnOnce(&mut Standing) -> T) -> T {
-        access(&mut self.standing.lock().unwrap_or_else(PoisonError::into_inner))
+        access(&mut lock(&self.standing))
     }
 
     /// Returns this replica's answer to a probe.
@@ -107,7 +108,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Returns this replica as the leader, if it takes requests.
-    fn leader(&self) -> Option<Leader<S>> {
+    pub(super) fn leader(&self) -> Option<Leader<S>> {
         // The calls for a request would keep the followers from voting, as heartbeats do.
         if self.shared.is_stepping_aside() {
             return None;
@@ -155,7 +156,7 @@ impl<S: StateMachine> Handler<Write<S>> for Replica<S> {
         command: Cbor<S::Command>,
     ) -> Result<Cbor<Outcome<S::Output>>, Status> {
         let remaining = cx.remaining().unwrap_or(Duration::MAX);
-        self.lead(|leader| write(leader, &self.shared, owned(command), remaining)).await
+        self.lead(|leader| write(leader, self, owned(command), remaining)).await
     }
 }
 

@@ -51,7 +51,7 @@ impl Settings {
     /// second.
     ///
     /// Without this setting, no leader is elected if a round trip and a sync take over 650 ms. A
-    /// replica warns if its syncs alone break the limit.
+    /// replica warns if its syncs alone take over 30 % of the election timeout.
     ///
     /// A voter that has work and makes no progress for five times this, and for at least 5 s, is
     /// reported as missing.

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use chinwag::{NodeRuntime, Status};
-use futures_lite::future::Boxed;
+use futures_lite::future::{Boxed, or};
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 
 use super::bridge::Proposal;
 use super::leader::{Leader, deposed, unknown};
 use super::machine::StateMachine;
-use super::shared::Shared;
+use super::service::{MemberOf, Replica};
 use super::wire::{OVERLOADED, Outcome};
 use crate::log::{decode, encode};
 
@@ -18,11 +19,13 @@ use crate::log::{decode, encode};
 const ENTRY_OVERHEAD: usize = 64;
 /// The most time that a waiting write keeps for its refusal to reach the caller.
 const REFUSAL_TIME: Duration = Duration::from_millis(200);
+/// The interval at which a waiting write checks that its replica still leads.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Replicates and applies `command`. `remaining` is the time until the caller's deadline.
 pub(super) async fn write<S: StateMachine>(
     Leader(member): Leader<S>,
-    shared: &Shared<S>,
+    replica: &Replica<S>,
     command: S::Command,
     remaining: Duration,
 ) -> Result<Outcome<S::Output>, Status> {
@@ -34,6 +37,8 @@ pub(super) async fn write<S: StateMachine>(
         decode::<[[[[S::Command; 1]; 1]; 1]; 1]>(bytes).map(|_| len)
     });
     let len = match checked {
+        // A lone voter sends no batches. Its disk saves far more than one at a time.
+        Ok(_) if is_lone_voter(&member) => 0,
         Ok(len) => len + ENTRY_OVERHEAD,
         Err(why) => {
             return Ok(Outcome::Refused(format!("the command cannot be replicated: {why}")));
@@ -42,17 +47,24 @@ pub(super) async fn write<S: StateMachine>(
     let [[[[command]]]] = nested;
 
     let wait_max = remaining - REFUSAL_TIME.min(remaining / 10);
-    let Some(permit) = shared.gate.enter(len, wait_max).await else {
-        return Ok(Outcome::NotNow(OVERLOADED.into()));
+    let runtime = member.node.runtime();
+    let loses_leadership = async {
+        loop {
+            runtime.sleep(CHECK_EVERY).await;
+            if replica.leader().is_none() {
+                return None;
+            }
+        }
     };
-    if Leader::of(&member).is_none() {
+    let permit = or(replica.shared.gate.enter(len, wait_max), loses_leadership).await;
+    if replica.leader().is_none() {
         return Ok(deposed());
     }
+    let Some(permit) = permit else { return Ok(Outcome::NotNow(OVERLOADED.into())) };
     let (responder, committed, applied) = ProgressResponder::new();
     member.raft.client_write_ff(Proposal(command), Some(responder)).await.map_err(unknown)?;
 
-    let backlog = shared.backlog.clone();
-    let runtime = member.node.runtime();
+    let backlog = replica.shared.backlog.clone();
     // The write is in the backlog until it is applied, even if this handler is cancelled.
     let in_backlog = Box::pin(async move {
         let is_committed = committed.await.is_ok();
@@ -71,6 +83,11 @@ pub(super) async fn write<S: StateMachine>(
         Ok(Err(why)) => Err(unknown(why)),
         Err(_) => Err(unknown("its replica has stopped")),
     }
+}
+
+fn is_lone_voter<S: StateMachine>(member: &MemberOf<S>) -> bool {
+    let metrics = member.raft.server_metrics();
+    metrics.borrow_watched().membership_config.get_joint_config().iter().all(|set| set.len() == 1)
 }
 
 /// Awaits `future`. If this wait is cancelled, the future goes on as a task.

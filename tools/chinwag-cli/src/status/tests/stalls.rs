@@ -155,7 +155,8 @@ fn no_voter_is_missing_after_idleness_or_with_slow_syncs() {
         assert_none_missing(&cluster, secs(20), None).await;
         cluster.voter(slow).documents.put("a", "1", Consistency::Quorum).await.expect("it works");
         assert_eq!(cluster.gauge(leader, ANSWERING), 3);
-        assert_eq!(log.take(""), [""; 0]);
+        let lines = log.take("");
+        assert!(matches!(&lines[..], [line] if line.contains("election_timeout")), "{lines:?}");
     });
 }
 
