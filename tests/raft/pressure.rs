@@ -47,7 +47,7 @@ fn needs_refuses_no_call_while_all_syncs_are_slow() {
         check(0..1, move |world| async move {
             let pressure = Pressure::SlowSyncs(millis(1_500));
             let giving_up = GivingUp::ByDeadline;
-            let plan = Plan { part, pressure, rate: 10, route: Route::Service, giving_up };
+            let plan = Plan { part, pressure, rate: 25, route: Route::Service, giving_up };
             assert_eq!(apply(&world, plan, secs(10)).await, plan.writes());
         });
     }

@@ -34,6 +34,9 @@ struct Measurements {
     applying_since: Option<Instant>,
     /// The time that a majority has taken to save the latest write.
     commit_time: Duration,
+    /// The time at which the latest write has left the backlog, and the [`Period::lag_max`] then.
+    advanced_at: Instant,
+    lag: Duration,
     period_began: Instant,
     current: Period,
     previous: Period,
@@ -76,12 +79,15 @@ impl Backlog {
         period.count_max = period.count_max.max(start.load.count);
         period.rate_max = period.rate_max.max(start.load.len as f64 / lag.as_secs_f64());
         period.lag_max = period.lag_max.max(lag);
+        measured.lag = measured.recent(now).lag_max;
+        measured.advanced_at = now;
     }
 
     /// Returns the longest time that a recent write has spent in the backlog. It is zero if no
-    /// write has finished for a few seconds.
-    pub(super) fn lag(&self, now: Instant) -> Duration {
-        lock(&self.0).recent(now).lag_max
+    /// write has finished for `stall_max`.
+    pub(super) fn lag(&self, now: Instant, stall_max: Duration) -> Duration {
+        let measured = lock(&self.0);
+        if now.since(measured.advanced_at) < stall_max { measured.lag } else { Duration::ZERO }
     }
 }
 
