@@ -45,9 +45,10 @@ use crate::shards::Callee;
 use crate::transfer::SnapshotData;
 use crate::verbatim;
 
-/// The size in bytes up to which a batch of entries is sent with the node's default call timeout.
+/// The size in bytes up to which a member of [`start`](crate::start) sends a batch of entries with
+/// the node's default call timeout.
 const SHORT_LEN_MAX: usize = 64 << 10;
-/// The timeout per byte of a larger batch, which suits a link of 80 kbit/s. Without one, a
+/// The timeout per byte of any other batch, which suits a link of 80 kbit/s. Without one, a
 /// member of [`start`](crate::start) could never purge the entries of a batch that hangs.
 const TIME_PER_BYTE: Duration = Duration::from_micros(100);
 
@@ -64,6 +65,9 @@ pub(crate) type Header = (&'static str, Vec<u8>);
 pub(crate) trait Sender: Send + Sync {
     /// Returns the number of the group, if it has one.
     fn shard(&self) -> Option<u64>;
+
+    /// Returns the longest time that a transaction of a working follower may take.
+    fn stall_max(&self) -> Duration;
 
     /// Returns the headers for the next call.
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>>;
@@ -339,7 +343,12 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             let client = self.client().await?;
             let total = len_ahead + len;
             let timeout = TIME_PER_BYTE * u32::try_from(total).unwrap_or(u32::MAX);
-            let client = if total > SHORT_LEN_MAX { client.timeout(timeout) } else { client };
+            let client = match &self.sender {
+                // The follower answers after its running transaction and the next one.
+                Some(sender) if total > 0 => client.timeout(timeout + 2 * sender.stall_max()),
+                None if total > SHORT_LEN_MAX => client.timeout(timeout),
+                _ => client,
+            };
             match client.call_method::<K>(body).await {
                 // The node's message limit is below the size of this batch, so stream it.
                 Err(status) if status.code == Code::TooLarge => {}

@@ -163,6 +163,10 @@ impl<S: StateMachine> Sender for Shared<S> {
         self.name.shard
     }
 
+    fn stall_max(&self) -> Duration {
+        self.stalls.stall_max
+    }
+
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>> {
         Box::pin(async {
             let claim = self.identity.claim::<S>().await?;
