@@ -9,19 +9,37 @@ use chinwag_share::{Change, Changes, InitError, Registry, RegistryExtension, Set
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::log::Log;
+use futures_lite::future::zip;
 
 use crate::cluster::Cluster;
 
 /// Takes the pending changes, and returns a short description of each.
 fn due(changes: &mut Changes) -> Vec<String> {
-    let describe = |change| match change {
+    from_fn(|| changes.try_next()).map(describe).collect()
+}
+
+fn describe(change: Change) -> String {
+    match change {
         Change::Set(it) => format!("{} of {} = {}", it.key, it.member, it.text().expect("text")),
         Change::Removed { key, member } => format!("{key} of {member} removed"),
         Change::Stale(member) => format!("{member} stale"),
         Change::Fresh(member) => format!("{member} fresh"),
         other => panic!("{other:?}"),
-    };
-    from_fn(|| changes.try_next()).map(describe).collect()
+    }
+}
+
+async fn set_and_leave(
+    cluster: &Cluster,
+    host: u32,
+    keys: impl IntoIterator<Item: AsRef<str>>,
+    value: &str,
+) {
+    let registry = cluster.at(host).registry;
+    for key in keys {
+        registry.set(key, value.to_owned()).expect("it fits");
+    }
+    registry.flush().await.expect("all answer");
+    cluster.node(host).leave().await.expect("it leaves");
 }
 
 fn holders(registry: &Registry, key: &str) -> Vec<u64> {
@@ -52,6 +70,61 @@ fn a_watch_gets_the_present_entries_and_then_the_newest_of_each() {
         two.flush().await.expect("all answer");
         assert_eq!(due(&mut changes), ["a/1 of 2 removed", "a/2 of 2 = 19"]);
         assert_eq!(cluster.node(2).stats().extension("chinwag_registry_entries"), Some(3));
+    });
+}
+
+#[test]
+fn a_slow_watch_gets_the_last_values_of_a_leaver_and_then_their_removal() {
+    check(0..4, |world| async move {
+        let cluster = Cluster::start(&world, 3).await;
+        let mut changes = cluster.at(0).registry.watch("");
+        let watch = async {
+            let mut seen = Vec::new();
+            for _ in 0..200 {
+                seen.extend(changes.try_next().map(describe));
+                world.run_for(millis(5)).await;
+            }
+            seen
+        };
+        let (mut seen, ()) = zip(watch, set_and_leave(&cluster, 1, ["a", "b", "c"], "x")).await;
+        let values = ["a of 2 = x", "b of 2 = x", "c of 2 = x"];
+        let removals = ["a of 2 removed", "b of 2 removed", "c of 2 removed"];
+        seen.chunks_mut(3).for_each(<[String]>::sort);
+        assert_eq!(seen, [values, removals].concat());
+    });
+}
+
+#[test]
+fn a_watch_keeps_a_mebibyte_of_last_values_and_none_of_a_dead_member() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::start(&world, 4).await;
+        let mut changes = cluster.at(0).registry.watch("");
+        let value = "x".repeat(ENTRY_LEN_MAX - 2);
+        for host in [1, 2] {
+            set_and_leave(&cluster, host, (10..50).map(|key| key.to_string()), &value).await;
+            let seen = due(&mut changes);
+            let removed = seen.iter().filter(|it| it.ends_with("removed")).count();
+            assert_eq!((seen.len(), removed), (64, 32));
+        }
+        cluster.at(3).registry.set("a", "x").expect("it fits");
+        cluster.at(3).registry.flush().await.expect("all answer");
+        world.now_goes_wrong().kill(3);
+        world.run_for(secs(15)).await;
+        assert_eq!(due(&mut changes), [""; 0]);
+    });
+}
+
+#[test]
+fn the_value_of_a_later_run_supersedes_a_last_value() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::start(&world, 2).await;
+        let mut changes = cluster.at(0).registry.watch("");
+        set_and_leave(&cluster, 1, ["a", "b"], "old").await;
+        world.now_goes_wrong().lasting(secs(1)).kill(1);
+        world.run_for(secs(5)).await;
+        cluster.at(1).registry.set("a", "new").expect("it fits");
+        cluster.at(1).registry.flush().await.expect("all answer");
+        assert_eq!(due(&mut changes), ["b of 2 = old", "a of 2 = new", "b of 2 removed"]);
     });
 }
 

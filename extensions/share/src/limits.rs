@@ -10,6 +10,10 @@ pub const ENTRY_LEN_MAX: usize = 32 * 1024;
 /// [`member_len_max`](crate::RegistryExtension::member_len_max).
 pub const MEMBER_LEN_DEFAULT: usize = 4 * 1024 * 1024;
 
+/// The most bytes of keys and values that one watch keeps of members that have left, until it has
+/// reported them. Beyond that, it skips to the entries' removal.
+pub const LAST_VALUES_LEN_MAX: usize = 1024 * 1024;
+
 /// The maximum size of an encoded topic message, in bytes. A message and its topic's name fit into
 /// one chunk of a stream.
 pub const MESSAGE_LEN_MAX: usize = 60 * 1024;

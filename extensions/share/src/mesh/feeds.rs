@@ -68,7 +68,10 @@ impl<P: Protocol> Feeds<P> {
                     return None;
                 }
                 phase if is_same && is_wanted && phase != Phase::Draining => return None,
-                _ => self.remove(run.id, effects),
+                _ if is_same && member.state == State::Left => {
+                    self.remove(run.id, Detached::Left, effects)
+                }
+                _ => self.remove(run.id, Detached::Gone, effects),
             }
         }
         let ticket = is_wanted.then(|| self.tickets.issue(run, TaskWaker::default()))?;
@@ -81,9 +84,11 @@ impl<P: Protocol> Feeds<P> {
     pub(super) fn handle_lost_events(&mut self, view: &Snapshot, effects: &mut Effects) {
         let is_gone =
             |feed: &Feed| view.get(feed.ticket.run.id).map(Run::of) != Some(feed.ticket.run);
-        let gone = self.all.iter().filter(|(_, feed)| is_gone(feed)).map(|(id, _)| *id);
-        for id in gone.collect::<Vec<_>>() {
-            self.remove(id, effects);
+        let gone = self.all.iter().filter(|(_, feed)| is_gone(feed)).map(|(_, it)| it.ticket.run);
+        for run in gone.collect::<Vec<_>>() {
+            let mut former = view.gone().iter().map(|gone| &gone.member);
+            let has_left = former.any(|it| Run::of(it) == run && it.state == State::Left);
+            self.remove(run.id, if has_left { Detached::Left } else { Detached::Gone }, effects);
         }
     }
 
@@ -124,7 +129,7 @@ impl<P: Protocol> Feeds<P> {
         self.broken.add(matches!(before, Phase::Attached | Phase::Draining).into());
         match before {
             Phase::Broken => {}
-            Phase::Draining => self.remove(ticket.run.id, effects),
+            Phase::Draining => self.remove(ticket.run.id, Detached::Left, effects),
             _ => self.sink.detach(ticket.run, Detached::Broken, effects),
         }
         effects.note_progress();
@@ -140,11 +145,11 @@ impl<P: Protocol> Feeds<P> {
         effects.note_progress();
     }
 
-    fn remove(&mut self, id: NodeId, effects: &mut Effects) {
+    fn remove(&mut self, id: NodeId, how: Detached, effects: &mut Effects) {
         let Some(feed) = self.all.remove(&id) else { return };
         effects.wake(&feed.ticket.waker);
         if feed.phase != Phase::Finished {
-            self.sink.detach(feed.ticket.run, Detached::Gone, effects);
+            self.sink.detach(feed.ticket.run, how, effects);
         }
     }
 

@@ -108,7 +108,9 @@ pub(crate) enum Detached {
     Broken,
     /// The member has sent all its data, and is leaving the cluster.
     Finished,
-    /// The member has died, restarted or left, without finishing its stream.
+    /// The member has left without finishing its stream.
+    Left,
+    /// The member has died or restarted without finishing its stream.
     Gone,
 }
 

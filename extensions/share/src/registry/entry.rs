@@ -5,6 +5,9 @@ use std::sync::Arc;
 use chinwag::cluster::Epoch;
 use chinwag::{Bytes, NodeId};
 
+/// The identity of a registry entry: its key, and the member that set it.
+pub(super) type Place = (Arc<str>, NodeId);
+
 /// One member's value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -114,7 +114,13 @@ impl Sink<Entries> for Mirrors {
             self.all.entry(source).or_default().stream = None;
             self.table.set_stale(source.id, true, effects);
         } else if let Some(mirror) = self.all.remove(&source) {
-            mirror.lens.into_keys().for_each(|key| self.table.put(key, source, None, effects));
+            let has_left = matches!(how, Detached::Finished | Detached::Left);
+            for key in mirror.lens.into_keys() {
+                if has_left && let Some(entry) = self.table.entry(&key, source.id) {
+                    self.table.watchers.keep_if_unread(&entry);
+                }
+                self.table.put(key, source, None, effects);
+            }
             self.table.set_stale(source.id, false, effects);
         }
     }

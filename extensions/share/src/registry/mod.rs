@@ -3,6 +3,7 @@
 pub(crate) mod changes;
 pub(crate) mod entry;
 mod journal;
+mod last_values;
 mod mirrors;
 mod table;
 mod watchers;
@@ -102,8 +103,9 @@ impl ClusterExtension for RegistryExtension {
 /// current until its handlers have ended.
 ///
 /// A leave waits up to 2 s until the connected members have applied the changes that were made
-/// before it began. A watch that has not read a value when its entry is removed still misses it, so
-/// publish a message that must arrive in a topic.
+/// before it began. A slow watch reports those last values before their removal, up to
+/// [`LAST_VALUES_LEN_MAX`](crate::limits::LAST_VALUES_LEN_MAX). It skips a value that the member
+/// sets anew after a restart, and the unread values of a member that has died.
 ///
 /// The condition `registry` of [`Node::readiness`] waits until this node has heard from every
 /// member once. After 15 s, it keeps waiting only if there are several members and the node hears

@@ -106,6 +106,7 @@ impl Table {
         Some(match self.watchers.pop(id)? {
             Due::Stale(member) => Change::Stale(member),
             Due::Fresh(member) => Change::Fresh(member),
+            Due::LastValue(entry) => Change::Set(entry),
             Due::Changed((key, member)) => {
                 self.entry(&key, member).map_or(Change::Removed { key, member }, Change::Set)
             }

@@ -1,15 +1,13 @@
 //! [`Watchers`]: the changes that each watch has not reported yet.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, btree_map};
 use std::sync::Arc;
 
 use chinwag::NodeId;
 
+use super::entry::{Entry, Place};
+use super::last_values::LastValues;
 use crate::mesh::protocol::{Effects, TaskWaker};
-
-/// The identity of a registry entry: its key, and the member that set it.
-pub(super) type Place = (Arc<str>, NodeId);
 
 /// All registry watches of a node, indexed by the key prefix that they watch.
 #[derive(Default)]
@@ -28,14 +26,15 @@ pub(super) struct WatcherId {
     number: u64,
 }
 
-/// The changes that one watch has not reported yet. It stores keys and members but no values, so
-/// its size is bounded by the entries that exist plus those that the watch has reported.
+/// The changes that one watch has not reported yet. Apart from `last_values`, it stores no values,
+/// so its size is bounded by the entries that exist plus those that the watch has reported.
 #[derive(Default)]
 pub(super) struct Watcher {
     waker: TaskWaker,
     /// The entries with an unreported change. The value says whether the watch has reported the
     /// entry before, and so must report its removal.
     changed: BTreeMap<Place, bool>,
+    last_values: LastValues,
     /// The entry to report next. Entries are reported round-robin, so that a frequently changed key
     /// cannot starve the others.
     cursor: Option<Place>,
@@ -48,6 +47,8 @@ pub(super) struct Watcher {
 /// a member is no longer stale (`Fresh`).
 pub(super) enum Due {
     Stale(NodeId),
+    /// The unread value of a member that has left. Its removal follows as a change.
+    LastValue(Entry),
     Changed(Place),
     Fresh(NodeId),
 }
@@ -61,7 +62,7 @@ impl Watchers {
     }
 
     pub(super) fn remove(&mut self, id: &WatcherId) {
-        if let Entry::Occupied(mut same) = self.by_prefix.entry(id.prefix.clone()) {
+        if let btree_map::Entry::Occupied(mut same) = self.by_prefix.entry(id.prefix.clone()) {
             same.get_mut().remove(&id.number);
             if same.get().is_empty() {
                 same.remove();
@@ -91,6 +92,9 @@ impl Watchers {
                 if self.is_closed && !watcher.changed.contains_key(place) {
                     continue;
                 }
+                if exists {
+                    watcher.last_values.remove(place);
+                }
                 if watcher.changed.is_empty() {
                     effects.wake(&watcher.waker);
                 }
@@ -98,6 +102,19 @@ impl Watchers {
                 if !was_reported && !exists {
                     watcher.changed.remove(place);
                 }
+            }
+        }
+    }
+
+    /// Keeps `entry`, whose member has left, in each watch that has not reported its value. Call it
+    /// before the entry's removal.
+    pub(super) fn keep_if_unread(&mut self, entry: &Entry) {
+        let place = (entry.key.clone(), entry.member);
+        for prefix in self.lengths.keys().filter_map(|&len| entry.key.get(..len)) {
+            let watchers =
+                self.by_prefix.get_mut(prefix).into_iter().flat_map(BTreeMap::values_mut);
+            for watcher in watchers.filter(|it| it.changed.contains_key(&place)) {
+                watcher.last_values.insert(&place, entry);
             }
         }
     }
@@ -128,13 +145,18 @@ impl Watcher {
         stale: impl Iterator<Item = NodeId>,
     ) -> Self {
         let changed = present.map(|place| (place, false)).collect();
-        Self { waker, changed, cursor: None, staleness: stale.map(|id| (id, true)).collect() }
+        let staleness = stale.map(|id| (id, true)).collect();
+        Self { waker, changed, last_values: LastValues::default(), cursor: None, staleness }
     }
 
     fn pop(&mut self) -> Option<Due> {
         if let Some((&member, _)) = self.staleness.iter().find(|(_, is_stale)| **is_stale) {
             self.staleness.remove(&member);
             return Some(Due::Stale(member));
+        }
+        if let Some((place, entry)) = self.last_values.pop() {
+            self.changed.insert(place, true);
+            return Some(Due::LastValue(entry));
         }
         let after = self.cursor.take().and_then(|at| self.changed.range(at..).next());
         let Some(place) = after.or(self.changed.first_key_value()).map(|(at, _)| at.clone()) else {
