@@ -70,7 +70,13 @@ impl fmt::Display for CloseReason {
                 write!(f, "the peer is in cluster {theirs:?}, this node in {ours:?}")
             }
             Self::Format { ours, theirs } => {
-                write!(f, "the peer archives in format {theirs:#04x}, this node in {ours:#04x}")
+                write!(
+                    f,
+                    "the peer archives in format {theirs:#04x}, this node in {ours:#04x}: build \
+                     both with the same rkyv features (`unaligned`, `big_endian`, \
+                     `pointer_width_16`, `pointer_width_64`), which \
+                     `cargo tree -e features -i rkyv` lists"
+                )
             }
             Self::HelloTimeout => f.write_str("the peer sent no hello in time"),
             Self::KeepaliveTimeout => f.write_str("the peer fell silent"),

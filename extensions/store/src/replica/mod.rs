@@ -499,8 +499,17 @@ pub enum OpenError {
     #[error("{0}")]
     Storage(#[source] StorageError),
     /// The saved cluster state exists but cannot be decoded. Without it, deleted keys could come
-    /// back: fix the damage, or start with an empty storage.
-    #[error("what the store remembers of the cluster cannot be read")]
+    /// back.
+    ///
+    /// The storage is probably sound if the build has changed. Any dependency can enable rkyv's
+    /// features `unaligned`, `big_endian`, `pointer_width_16` or `pointer_width_64`, which change
+    /// the format. Compare `cargo tree -e features -i rkyv` with that of the former build. Only if
+    /// they agree is the state damaged: then repair it, or start with an empty storage.
+    #[error(
+        "what the store remembers of the cluster cannot be read: it is damaged, or was saved by a \
+         build with other rkyv features (`unaligned`, `big_endian`, `pointer_width_16`, \
+         `pointer_width_64`), which `cargo tree -e features -i rkyv` lists"
+    )]
     Mark,
     /// The node already has a store, or another service with the store's service name.
     #[error("{0}")]
