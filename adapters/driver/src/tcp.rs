@@ -12,6 +12,10 @@ use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 ///
 /// The kernel ends the connection if its data is unacknowledged, or the peer's window is full, for
 /// 15 minutes. It also does so if a peer with a full window is unreachable for about 15 s.
+///
+/// The limit also shortens the life of a closed socket that still has unsent data. If the reader
+/// then pauses for about 3 s, it gets a reset in place of the rest. So keep the stream open until
+/// the peer has closed its end, as a leaving node does.
 #[cfg(target_os = "linux")]
 pub fn limit_tcp_backoff(stream: &impl AsFd) {
     /// The number of the option in `linux/tcp.h`.
