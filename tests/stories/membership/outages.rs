@@ -74,6 +74,26 @@ fn nodes_that_are_killed_together_are_known_within_two_seconds() {
 
 #[test]
 #[ignore = "slow"]
+fn a_kill_just_before_a_stall_of_the_survivors_is_known_two_seconds_after_it() {
+    for stall in [millis(600), secs(2), secs(5)] {
+        for (lost, count) in [(1, 2), (1, 3), (1, 5), (1, 7), (2, 5)] {
+            check(seeds!(quick: 2, whole: 6), move |world| async move {
+                let nodes = cluster(&world, count).await;
+                let (survivors, lost) = draw(&world, lost, count);
+                lost.iter().for_each(|&host| world.now_goes_wrong().kill(host));
+                world.run_for(millis([0, 1, 2, 10, 27][world.choose(5) as usize])).await;
+                for &host in &survivors {
+                    world.now_goes_wrong().lasting(stall).pause(host);
+                }
+                world.run_for(stall + secs(2)).await;
+                assert_see_only_each_other(&nodes, &survivors);
+            });
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn hosts_that_vanish_are_known_within_eleven_seconds_or_fifteen_after_the_last() {
     for (lost, count) in OUTAGES {
         check(seeds!(quick: 2, whole: 10), move |world| async move {

@@ -133,10 +133,14 @@ impl CrashDetector {
     }
 
     /// Drops all evidence after a pause of the local node, during which answers may have arrived
-    /// unread.
-    pub(crate) fn forget_evidence(&mut self) {
-        self.refusals.forget_cases();
+    /// unread. The checks of members whose connections this node has lost begin again, because no
+    /// second loss will start them (§4.15.6).
+    pub(crate) fn handle_pause(&mut self, cx: &Context<'_>, ping_wait: Duration) {
         self.outage.abandon();
+        for run in self.refusals.forget_cases() {
+            self.check_lost(cx, ping_wait, run);
+            self.refusals.mark_repeated(run);
+        }
     }
 
     /// Handles a change of the record of `member`: drops its obsolete crash checks, and schedules a
@@ -185,6 +189,10 @@ impl CrashDetector {
     /// crash check if this node is one of those that watch `run` for a crash.
     pub(crate) fn lost(&mut self, cx: &Context<'_>, ping_wait: Duration, run: Run) {
         self.refusals.note_broken(cx.now, run.id);
+        self.check_lost(cx, ping_wait, run);
+    }
+
+    fn check_lost(&mut self, cx: &Context<'_>, ping_wait: Duration, run: Run) {
         if !self.refusals.is_observed(run) || cx.table.has_left() {
             return;
         }

@@ -65,10 +65,9 @@ impl Outage {
         }
     }
 
-    /// Ends the search, as after a pause of the local node.
+    /// Ends the search after a pause of the local node, and forgets that the node was reachable.
     pub(crate) fn abandon(&mut self) {
-        self.began = None;
-        self.waiting.clear();
+        *self = Self::default();
     }
 
     #[inline]

@@ -367,10 +367,19 @@ impl Refusals {
     }
 
     /// Drops all crash checks after a pause of the local node, during which answers may have
-    /// arrived unread.
-    pub(crate) fn forget_cases(&mut self) {
-        self.cases.clear();
+    /// arrived unread. Returns the processes whose checks are to be repeated.
+    pub(crate) fn forget_cases(&mut self) -> Vec<Run> {
+        let cases = self.cases.drain(..);
+        let runs = cases.filter(CrashCheck::may_repeat).map(|case| case.subject).collect();
         self.refresh();
+        runs
+    }
+
+    /// Records that the crash check of `run` repeats one that a pause has ended.
+    pub(crate) fn mark_repeated(&mut self, run: Run) {
+        if let Some(case) = self.cases.iter_mut().find(|case| case.subject == run) {
+            case.is_repeated = true;
+        }
     }
 
     /// Handles due timers: pings the quiet members that this node watches for a crash, advances the
@@ -382,13 +391,15 @@ impl Refusals {
                 out.push(Effect::Ping(subject.run, subject.addr));
             }
         }
+        // Only the timer removes expired checks, so that a long pause is noticed first.
+        self.cases.retain(|case| inputs.now < case.ends);
         self.cases.iter_mut().for_each(|case| case.pass(inputs, out));
         self.judge(inputs, out);
     }
 
-    /// Lets each crash check reach its verdict, and removes those that are decided or expired.
+    /// Lets each unexpired crash check reach its verdict, and removes those that are decided.
     fn judge(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
-        self.cases.retain_mut(|case| !case.judge(inputs, out) && inputs.now < case.ends);
+        self.cases.retain_mut(|case| case.ends <= inputs.now || !case.judge(inputs, out));
         self.refresh();
     }
 

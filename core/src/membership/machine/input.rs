@@ -219,7 +219,6 @@ impl Membership {
         // Relayed pings that are overdue get no nack.
         self.pings.retain(|ping| ping.due().is_none_or(|due| due > now.mono));
         self.checks.extend_all(late);
-        self.crashes.forget_evidence();
         self.roll_call.abandon();
         self.fallback.abandon();
         self.fitness.excuse();
@@ -228,6 +227,9 @@ impl Membership {
         if !self.has_left() {
             self.prober.probe.abandon(now.mono + self.config.probe_timeout_min);
         }
+        let ping_wait = self.prober.round_trip.refusal_wait();
+        self.crashes.handle_pause(&context!(self, now), ping_wait);
+        self.carry_out_refusals(now);
     }
 
     /// Returns how overdue the earliest timer is, if that is enough to count as a pause of the

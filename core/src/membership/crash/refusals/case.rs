@@ -38,6 +38,8 @@ pub(super) struct CrashCheck {
     /// The death to declare if this check confirms an existing suspicion. If it is set, a refused
     /// dial and unanswered pings are enough, and the other watchers need not vote.
     pub(super) reported: Option<Arc<Death>>,
+    /// Whether this check repeats one that a pause of the local node has ended.
+    pub(super) is_repeated: bool,
     stage: Stage,
     /// The current delay between dials while the member's host accepts them; `None` before the
     /// first accepted dial.
@@ -65,6 +67,7 @@ impl CrashCheck {
             addr,
             ends,
             reported: None,
+            is_repeated: false,
             stage: Stage::Dialing,
             has_acked: false,
             accepted_pause: None,
@@ -100,6 +103,12 @@ impl CrashCheck {
         if self.has_lost && self.is_alone && self.refusals == 1 {
             self.again_at = self.again_at.or(Some(inputs.now + AGAIN_AFTER));
         }
+    }
+
+    /// Returns whether the check begins again after a pause of the local node. That happens only
+    /// once, so that an old loss of a connection does not stay evidence for ever.
+    pub(super) const fn may_repeat(&self) -> bool {
+        self.has_lost && !self.is_repeated
     }
 
     /// Returns whether the member has left all pings of this check unanswered.

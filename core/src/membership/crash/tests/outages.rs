@@ -187,6 +187,34 @@ fn s4_15_10_an_answer_from_before_a_pause_does_not_vouch_for_a_firewall() {
 }
 
 #[test]
+fn s4_15_6_an_examination_begins_again_after_one_pause_but_not_after_two() {
+    for pauses in [1, 2] {
+        let mut net = settled(1, Config::lan(), 3);
+        net.kill(2);
+        net.run_for(millis(10));
+        for _ in 0..pauses {
+            (0..2).for_each(|host| net.stall(host, millis(600)));
+            net.run_for(millis(610));
+        }
+        net.run_for(secs(2));
+        assert_eq!(is_known_dead(&net, 2), pauses == 1);
+    }
+}
+
+#[test]
+fn s4_15_6_a_close_that_is_read_after_a_pause_does_not_vouch_for_a_firewall() {
+    let mut net = settled(1, Config::lan(), 5);
+    raise_firewall(&mut net, &[0], &[1, 2, 3, 4]);
+    net.run_for(millis(10));
+    net.stall(0, millis(600));
+    net.run_for(millis(599));
+    let peer = net.peer(4);
+    net.with(0, |machine, now| machine.handle_closed(now, peer));
+    net.run_for(secs(7));
+    assert!(!has_declared_death(&net, 0, &[1, 2, 3]));
+}
+
+#[test]
 fn s4_15_10_an_ack_from_an_unverified_address_does_not_vouch_for_a_firewall() {
     let mut net = settled(1, Config::lan(), 3);
     raise_firewall(&mut net, &[0], &[1, 2]);
