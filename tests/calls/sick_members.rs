@@ -3,6 +3,7 @@
 mod cluster;
 mod long_polls;
 mod program;
+mod silence;
 
 use chinwag::protocol::rng::Rng;
 use chinwag::{Balanced, Nearest, PowerOfTwo, Rendezvous};

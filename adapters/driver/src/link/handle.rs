@@ -45,6 +45,9 @@ pub(crate) struct Link {
     pub(super) peer: OnceLock<PeerHello>,
     /// Whether new calls may use the link. Cleared once it is replaced, going away, or closed.
     is_usable: AtomicBool,
+    /// Whether the answer to a ping is overdue, and no bytes have arrived since
+    /// (docs/protocol.md §5.8.3). Only the link's task writes it.
+    is_silent: AtomicBool,
     pub(super) state: Guarded,
     pub(crate) gate: Gate,
     /// The wakers of the channel tasks (senders of one-way messages) that use this link or wait for
@@ -81,6 +84,7 @@ impl Link {
             runtime: node.runtime.clone(),
             peer: OnceLock::new(),
             is_usable: AtomicBool::new(true),
+            is_silent: AtomicBool::new(false),
             state: Guarded::new(State::new(machine, target, now)),
             gate: Gate::default(),
             channel_tasks: WaitList::default(),
@@ -100,6 +104,17 @@ impl Link {
 
     pub(crate) fn is_usable(&self) -> bool {
         self.is_usable.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn is_silent(&self) -> bool {
+        self.is_silent.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_silent(&self, is_silent: bool) {
+        // A store after each read would take the cache line from the callers' threads.
+        if self.is_silent() != is_silent {
+            self.is_silent.store(is_silent, Ordering::Relaxed);
+        }
     }
 
     /// Returns whether either side has announced that it makes no new calls on this connection.

@@ -223,6 +223,12 @@ impl Links {
         self.find(peer).is_some_and(|link| link.peer().is_some())
     }
 
+    /// Returns whether the connection that takes new calls to `peer` has stopped answering
+    /// (docs/protocol.md §5.8.3). Takes no lock.
+    pub(crate) fn is_silent(&self, peer: NodeId) -> bool {
+        self.routes.load().get(&peer).is_some_and(|link| link.is_silent() && link.is_usable())
+    }
+
     /// Counts a received batch of answers, and returns its sequence number among all links of the
     /// node.
     pub(crate) fn count_batch(&self) -> u64 {

@@ -33,7 +33,9 @@ use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::registry::{About, Endpoint, MethodCache, shaped};
 use crate::serve::shared::{Shared, SharedRef};
 
-const LEAVING: &str = "the called node is leaving";
+/// The message with which a leaving node refuses a call. Balanced callers recognise a leaver by it,
+/// so it must not change.
+pub(crate) const LEAVING: &str = "the called node is leaving";
 
 struct InboundCalls {
     shared: SharedRef,

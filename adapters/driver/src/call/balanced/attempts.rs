@@ -12,9 +12,11 @@ use super::Balanced;
 use super::chooser::Chooser;
 use crate::base::limits::{RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN};
 use crate::base::runtime::{Alarm, Runtime};
+use crate::serve::inbound::LEAVING;
 
-/// The number of members without the service or method that a call may ask without using an
-/// attempt. New members often add their services some time after they have joined.
+/// The number of members that a call may ask without using an attempt, because they are leaving or
+/// lack the method. Many members may leave at once, and new members often add their services some
+/// time after they have joined.
 const SKIPS_MAX: u32 = 32;
 
 /// The retry state of one balanced call: its deadline, the members tried, and how they failed.
@@ -22,8 +24,10 @@ pub(super) struct Attempts {
     pub(super) deadline: Option<Instant>,
     pub(super) tried: Picks,
     count: u32,
-    /// The number of attempts whose member lacked the service or the method.
-    unknown: u32,
+    /// The number of attempts whose member was leaving, or lacked the service or the method.
+    skipped: u32,
+    /// Whether the member of the last attempt was connected when it was chosen.
+    was_connected: bool,
     /// The number of attempts that ended with `Overloaded`.
     overloaded: u32,
     /// The status of the last attempt.
@@ -43,7 +47,8 @@ impl Attempts {
             deadline: client.target.deadline(client.target.shared.node.runtime.now().mono),
             tried: Picks::new(),
             count: 0,
-            unknown: 0,
+            skipped: 0,
+            was_connected: false,
             overloaded: 0,
             last: Status::unsent(Code::Unavailable, why),
             is_final: false,
@@ -60,7 +65,7 @@ impl Attempts {
         chooser: &Chooser<'_>,
     ) -> Option<NodeId> {
         let skips = if client.attempts < RETRY_ATTEMPTS_DEFAULT { 0 } else { SKIPS_MAX };
-        if self.is_final || self.count - self.unknown.min(skips) >= client.attempts {
+        if self.is_final || self.count - self.skipped.min(skips) >= client.attempts {
             return None;
         }
         // Such a retry would only take the place of a call that can still finish.
@@ -88,15 +93,27 @@ impl Attempts {
             );
         }
         self.count += 1;
+        self.was_connected = chooser.is_connected(member);
         Some(member)
     }
 
     pub(super) fn fail(&mut self, status: Status, is_idempotent: bool) {
         self.may_have_run |= status.may_have_run();
         self.is_final = !is_worth_another(&status, is_idempotent);
-        self.unknown +=
-            u32::from(matches!(status.code, Code::UnknownService | Code::UnknownMethod));
+        self.skipped += u32::from(self.is_skip(&status));
         self.last = status;
+    }
+
+    /// Returns whether `status` shows that the member is leaving, or lacks the method. Other
+    /// refusals use an attempt, so that an outage of all members does not multiply the calls.
+    fn is_skip(&self, status: &Status) -> bool {
+        match status.code {
+            Code::UnknownService | Code::UnknownMethod => true,
+            // The member's connection has gone away under the call, and no other could be made.
+            Code::Unavailable | Code::PeerGone if status.never_sent() => self.was_connected,
+            Code::Unavailable => status.message == LEAVING && !status.may_have_run(),
+            _ => false,
+        }
     }
 
     /// Returns the error of the whole call: the last attempt's status, marked as "may have run" if

@@ -88,12 +88,14 @@ impl<'a> Chooser<'a> {
         deadline: Option<Instant>,
     ) -> Option<NodeId> {
         loop {
-            match self.choose(tried, |_| true) {
+            let may_return = last.code == Code::Overloaded && !tried.is_empty();
+            // A member that was overloaded is more likely to answer than a silent one.
+            match self.choose(tried, |member| !(may_return && self.avoids_as_silent(member))) {
                 Some(first) if !self.is_connected(first) => {
                     // Boxed, so that this rare path does not enlarge the future of every call.
                     return Some(Box::pin(self.choose_reachable(first, tried, deadline)).await);
                 }
-                None if last.code == Code::Overloaded && !tried.is_empty() => tried.clear(),
+                None if may_return => tried.clear(),
                 first => return first.map(|first| self.balance(first, tried)),
             }
         }
@@ -131,9 +133,12 @@ impl<'a> Chooser<'a> {
         lock(&self.meter.balancer).less_busy(now, selected, equals.into_iter())
     }
 
-    /// Returns those of the first `COMPARED_MAX` of `members` that are connected and not `tried`.
+    /// Returns those of the first `COMPARED_MAX` of `members` that are connected, and neither
+    /// silent nor `tried`.
     fn usable(&self, members: impl Iterator<Item = NodeId>, tried: &[NodeId]) -> Picks {
-        let is_usable = |id: &NodeId| !tried.contains(id) && self.is_connected(*id);
+        let is_usable = |id: &NodeId| {
+            !tried.contains(id) && self.is_connected(*id) && !self.shared.links.is_silent(*id)
+        };
         let mut usable = Picks::new();
         usable.extend(members.take(COMPARED_MAX).filter(is_usable));
         usable
@@ -151,8 +156,17 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    fn is_connected(&self, member: NodeId) -> bool {
+    pub(super) fn is_connected(&self, member: NodeId) -> bool {
         self.shared.node.is_at(member) || self.shared.links.is_connected(member)
+    }
+
+    fn avoids_as_silent(&self, member: NodeId) -> bool {
+        self.shared.links.is_silent(member) && self.with_selector(|it| it.allows_ejection())
+    }
+
+    /// Returns whether a member of `on` outside `passed` could take the calls of a silent one.
+    fn has_substitute(&self, on: &Topology, passed: &[NodeId]) -> bool {
+        on.iter().any(|member| !passed.contains(&member) && !self.shared.links.is_silent(member))
     }
 
     fn with_selector<T>(&self, ask: impl FnOnce(&dyn NodeSelector) -> T) -> T {
@@ -235,7 +249,8 @@ impl<'a> Chooser<'a> {
     }
 
     /// Returns the selector's first choice that is not in `passed` and for which `accepts` returns
-    /// `true`. It is a sick member only if there is no other.
+    /// `true`. It is a sick member only if there is no other, and one with a silent connection
+    /// comes last.
     fn choose(&self, passed: &[NodeId], accepts: impl FnMut(NodeId) -> bool) -> Option<NodeId> {
         self.search(passed, accepts).map(|(Choice::Healthy(member) | Choice::Sick(member))| member)
     }
@@ -252,11 +267,12 @@ impl<'a> Chooser<'a> {
             &***of_node
         });
         let mut sick = None;
+        let mut silent = None;
         let mut picks = Picks::new();
         let mut seen = Picks::new();
         for level in [Consistency::One, Consistency::Two, Consistency::Three, Consistency::All] {
             // `All` has a fixed order, in which one member would stand in for all sick ones.
-            let picks_from_rest = level == Consistency::All && sick.is_some();
+            let picks_from_rest = level == Consistency::All && (sick.is_some() || silent.is_some());
             let turns = match level {
                 Consistency::One => TURNS_MAX,
                 _ if picks_from_rest => on.len(),
@@ -279,10 +295,18 @@ impl<'a> Chooser<'a> {
                         continue;
                     }
                     if !passed.contains(&pick) && accepts(pick) {
-                        if !(selector.allows_ejection() && self.is_ejected(pick, on)) {
+                        if self.avoids_as_silent(pick) {
+                            // Further picks would advance the selector's rotation, which could
+                            // then give every call to the same member.
+                            if silent.is_none() && !self.has_substitute(on, passed) {
+                                return Some(Choice::Sick(pick));
+                            }
+                            silent.get_or_insert(Choice::Sick(pick));
+                        } else if selector.allows_ejection() && self.is_ejected(pick, on) {
+                            sick.get_or_insert(Choice::Sick(pick));
+                        } else {
                             return Some(Choice::Healthy(pick));
                         }
-                        sick.get_or_insert(Choice::Sick(pick));
                     }
                     seen.push(pick);
                 }
@@ -291,7 +315,7 @@ impl<'a> Chooser<'a> {
                 }
             }
         }
-        sick
+        sick.or(silent)
     }
 
     /// Returns a member to which a call can move while the member `full` has no capacity. The

@@ -54,6 +54,11 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// a trial call 1 s after its last call has ended. If that ended with an error, it waits for as
 /// long as such errors have lasted, up to 16 s.
 ///
+/// A member is *silent* if its connection has brought no byte for 1.5 s after a call, although it
+/// was pinged. Until bytes arrive, it gets calls and streams only if no other member is left. A
+/// slow handler does not make a member silent. Nor does a link that loses only this node's
+/// packets, for as long as the member's bytes still arrive.
+///
 /// A slow member gives its turn to a member of its data centre that has fewer open calls, and no
 /// more errors among its last eight replies. It keeps a turn now and then. An open call no longer
 /// counts once the member has answered a later one. Your own selector keeps its order, unless the
@@ -154,7 +159,7 @@ impl<S: Service> Balanced<S> {
 
     /// Sets the maximum number of attempts per call, including the first. 0 counts as 1. The
     /// default is [`RETRY_ATTEMPTS_DEFAULT`]. Unless the limit is lower than that, up to 32
-    /// members that lack the service or the method do not count.
+    /// members that are leaving, or lack the service or the method, do not count.
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts.max(1);

@@ -289,6 +289,7 @@ impl LinkTask {
         if received > 0 {
             state.machine.handle_received(now, &mut self.receiver, received);
             state.silence.handle_received();
+            self.link.set_silent(false);
             state.has_partial_message = self.receiver.has_partial_message();
         }
         let has_events = state.take_events(now, &mut self.events, &mut self.wakers);

@@ -26,6 +26,7 @@ impl LinkTask {
         match step {
             Some(SilenceStep::Ping) => self.link.state.lock().machine.ping(),
             Some(SilenceStep::TestDial) => {
+                self.link.set_silent(true);
                 let to = self.links.table(|table| table.destination(peer.id));
                 self.test_dial = to.map(|to| self.node.runtime.connect(to.addr));
             }
