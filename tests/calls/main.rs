@@ -12,6 +12,7 @@ mod head_of_line;
 mod leave;
 mod limited;
 mod mailbox;
+mod mass_leave;
 mod needs;
 mod outcomes;
 mod porting;

@@ -121,9 +121,10 @@ impl Node {
     /// [`Node::shutdown`]. A handler that awaits the leave blocks it, so [spawn](Node::spawn) the
     /// leave there.
     ///
-    /// If this node has a call open to a peer that has died unnoticed, that peer can delay the
-    /// leave for up to 15 s. After the announcement, a peer can call this node only while it
-    /// handles a call from this node, and cannot use a one-way message for that.
+    /// A peer that has died unnoticed can delay the leave for up to 15 s, if this node has a call
+    /// open to it, or if it has confirmed but not yet closed its connection. After the
+    /// announcement, a peer can call this node only while it handles a call from this node, and
+    /// cannot use a one-way message for that.
     ///
     /// # Errors
     /// [`LeaveError`] when the node ends first.

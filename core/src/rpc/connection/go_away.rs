@@ -3,6 +3,7 @@
 
 use alloc::collections::VecDeque;
 
+use super::pings::Pings;
 use crate::rpc::stream::event::Event;
 use crate::rpc::types::config::Config;
 use crate::rpc::types::errors::{CloseReason, Distrust};
@@ -42,6 +43,9 @@ pub(crate) struct GoAway {
 pub(crate) struct Closing {
     /// The time at which bytes were last read or written; `None` until the first `poll_closing`.
     moved_at: Option<Instant>,
+    /// The time at which the peer counts as lost unless bytes move; `None` until the first
+    /// `poll_closing`, and for a peer that sends no heartbeats.
+    lost_at: Option<Instant>,
 }
 
 impl GoAway {
@@ -119,16 +123,30 @@ impl GoAway {
 
     /// Returns the deadline of the socket's orderly shutdown, or `None` if none is in progress or
     /// it has expired (§5.9.4). `has_moved` says whether bytes were read or written since the last
-    /// call.
+    /// call. `pings` is the state of the keepalive, if the peer sends heartbeats while it reads.
     pub(crate) fn closing_until(
         &mut self,
         now: Instant,
         has_moved: bool,
+        pings: Option<&Pings>,
         config: &Config,
     ) -> Option<Instant> {
-        let Closing { moved_at } = self.closing.as_mut()?;
+        let Closing { moved_at, lost_at } = self.closing.as_mut()?;
+        match (pings, *moved_at) {
+            (Some(pings), None) => *lost_at = Some(pings.lost_at(config, now)),
+            // The writes of the first instant only fill the socket's buffer, and prove nothing.
+            (Some(_), Some(before)) if has_moved && before < now => {
+                *lost_at = Some(now + config.keepalive_calls + config.keepalive_timeout);
+            }
+            _ => {}
+        }
+        let lost_at = lost_at.unwrap_or(Instant::FAR_FUTURE);
         let moved_at = *moved_at.insert(moved_at.filter(|_| !has_moved).unwrap_or(now));
-        let until = self.ends_at(config).unwrap_or(moved_at + config.drain_timeout);
+        let until = match self.ends_at(config) {
+            // A leave waits for this shutdown, and a lost host never closes its end.
+            Some(at) => at.min(lost_at),
+            None => moved_at + config.drain_timeout,
+        };
         self.closing.take_if(|_| until <= now).is_none().then_some(until)
     }
 

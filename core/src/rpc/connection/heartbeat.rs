@@ -13,7 +13,7 @@ const RECEIVED_MIN: u64 = 4 * 1024;
 
 /// The number of heartbeats (unsolicited pongs from a side that only receives) per
 /// `keepalive_calls` interval. There are several, so that one may be late.
-const BEATS: u32 = 4;
+pub(super) const BEATS: u32 = 4;
 
 /// The time at which this side last sent anything, and the total bytes that it had received by
 /// then. They decide when a side that only receives sends a pong to show that it is alive.

@@ -3,6 +3,7 @@
 
 use core::time::Duration;
 
+use super::heartbeat::BEATS;
 use crate::rpc::types::config::Config;
 use crate::time::Instant;
 
@@ -43,6 +44,13 @@ impl Pings {
             None if calls > 0 => self.last_received + config.keepalive_calls,
             None => self.last_received + config.keepalive_idle,
         }
+    }
+
+    /// Returns the time at which a silent peer counts as lost, if the socket's shutdown begins
+    /// `now`. The shutdown counts as a ping, which the peer answers with its own or a heartbeat.
+    pub(crate) fn lost_at(&self, config: &Config, now: Instant) -> Instant {
+        let heartbeat_at = self.last_received + config.keepalive_calls / BEATS;
+        self.asked.unwrap_or(now.max(heartbeat_at)) + config.keepalive_timeout
     }
 
     /// Records that a keepalive ping is sent. Returns `false` if one was outstanding already, which
