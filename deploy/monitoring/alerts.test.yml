@@ -267,3 +267,38 @@ tests:
           - { labels: '{job="elections", alertname="ChinwagFrequentElections"}', value: 1 }
           - { labels: '{job="lossy", alertname="ChinwagVoterFlaps"}', value: 1 }
           - { labels: '{job="crashes", alertname="ChinwagVoterFlaps"}', value: 1 }
+
+  - name: refusals that last or recur raise an alert, and those of one short outage do not
+    interval: 15s
+    input_series:
+      - { series: 'chinwag_condition_refusing{job="lasting", instance="a", condition="store"}', values: '0x30 1x9' }
+      - { series: 'chinwag_condition_refusing{job="recurring", instance="a", condition="store"}', values: '1 0x5 1 0x5 1 0x5 1 0x5 1 0x5 1 0x5' }
+      - { series: 'chinwag_condition_refusing{job="once", instance="a", condition="store"}', values: '1x2 0x37' }
+    promql_expr_test:
+      - expr: count by (job, alertname) (max_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{job="lasting", alertname="ChinwagRefusesCalls"}', value: 1 }
+          - { labels: '{job="recurring", alertname="ChinwagRefusesCalls"}', value: 1 }
+
+  - name: a healthy cluster hides no outage of a cluster with another job
+    interval: 1m
+    input_series:
+      - { series: 'chinwag_ready{job="staging", instance="a"}', values: '1x10' }
+      - { series: 'chinwag_view_hash{job="staging", instance="a"}', values: '1x10' }
+      - { series: 'chinwag_store_voters{job="staging", instance="a"}', values: '3x10' }
+      - { series: 'chinwag_store_voters_missing{job="staging", instance="a"}', values: '0x10' }
+      - { series: 'chinwag_ready{job="no majority", instance="a"}', values: '1x10' }
+      - { series: 'chinwag_view_hash{job="no majority", instance="a"}', values: '2x10' }
+      - { series: 'chinwag_store_voters{job="no majority", instance="a"}', values: '3x10' }
+      - { series: 'chinwag_store_voters_missing{job="no majority", instance="a"}', values: '2x10' }
+      - { series: 'chinwag_ready{job="gone", instance="a"}', values: '1x3 stale' }
+      - { series: 'chinwag_view_hash{job="gone", instance="a"}', values: '3x3 stale' }
+      - { series: 'chinwag_store_voters{job="gone", instance="a"}', values: '3x3 stale' }
+      - { series: 'chinwag_store_voters_missing{job="gone", instance="a"}', values: '0x3 stale' }
+    promql_expr_test:
+      - expr: count by (job, alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{job="no majority", alertname="ChinwagMajorityLost"}', value: 1 }
+          - { labels: '{job="gone", alertname="ChinwagClusterGone"}', value: 1 }

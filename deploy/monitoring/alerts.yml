@@ -1,6 +1,7 @@
 # Alert rules for Prometheus, for programs that serve `Stats::to_openmetrics`. Load the file under
-# `rule_files`, and give all nodes of one cluster one `job`. docs/operations.md explains the
-# counters. `alerts.test.yml` has an example of each alert, which `promtool test rules` checks.
+# `rule_files`, and give all nodes of one cluster one `job`, which no other cluster has.
+# docs/operations.md explains the counters. `alerts.test.yml` has an example of each alert, which
+# `promtool test rules` checks.
 groups:
   - name: chinwag
     rules:
@@ -195,7 +196,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.part }} of {{ $labels.job }} has no working majority"
-          description: "It cannot serve. chinwag status names the missing voters: start them."
+          description: "It cannot serve. chinwag status names the missing voters: start them. If it is a Raft shard that you have retired, silence this alert or restart its nodes."
 
       # A part with one or two voters never has a spare one, and raises no alert.
       - alert: ChinwagNoSpareVoter
@@ -243,6 +244,14 @@ groups:
         annotations:
           summary: "{{ $labels.condition }} is not ready on {{ $labels.instance }}"
           description: "chinwag status gives the reason."
+
+      # It adds up the minutes, because a node under pressure refuses calls on and off.
+      - alert: ChinwagRefusesCalls
+        expr: sum_over_time(chinwag_condition_refusing[15m:15s]) / 4 > 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses calls that need {{ $labels.condition }}"
+          description: "It did so for {{ $value }} of the last 15 minutes. chinwag status gives the reason while it lasts."
 
       - alert: ChinwagRaftReplicasDiffer
         expr: chinwag_raft_replicas_differing > 0

@@ -36,6 +36,14 @@ fn open_shop(node: &Node) -> [Condition; 2] {
     conditions
 }
 
+/// Returns the value of `chinwag_condition_refusing` for `condition`.
+fn gauge(node: &Node, condition: &str) -> Option<u8> {
+    let mut page = String::new();
+    node.stats().to_openmetrics(&mut page);
+    let series = format!("chinwag_condition_refusing{{condition=\"{condition}\"}} ");
+    page.lines().find_map(|line| line.strip_prefix(&series)?.parse().ok())
+}
+
 #[track_caller]
 fn assert_refused_for<T: std::fmt::Debug>(result: Result<T, Status>, reason: &str) {
     let status = result.expect_err("it is refused");
@@ -87,8 +95,22 @@ fn a_condition_that_flaps_counts_as_unmet_until_it_is_steady() {
         shop.buy().await.expect("separate outages do not add up");
         flap(secs(1), millis(4_900)).await;
         assert_refused_for(shop.buy().await, "bank has only just recovered");
+        assert_eq!([gauge(&nodes[1], "bank"), gauge(&nodes[1], "disk")], [Some(1), Some(0)]);
         world.run_for(millis(100)).await;
         shop.buy().await.expect("it is steady");
+        assert_eq!(gauge(&nodes[1], "bank"), Some(0));
+    });
+}
+
+#[test]
+fn only_a_condition_that_is_needed_is_reported_as_refusing() {
+    check(0..1, |world| async move {
+        let (nodes, _) = cluster(&world, 1).await;
+        nodes[0].condition("cache");
+        world.run_for(secs(5)).await;
+        assert_eq!(gauge(&nodes[0], "cache"), None);
+        assert_refused_for(nodes[0].check_need("cache"), "it is starting");
+        assert_eq!(gauge(&nodes[0], "cache"), Some(1));
     });
 }
 

@@ -292,7 +292,7 @@ pub mod security {
 pub mod monitoring {
     pub use crate::node::connections::ConnectionStats;
     pub use crate::node::readiness::Readiness;
-    pub use crate::stats::condition::{Condition, ConditionState, ConditionStatus};
+    pub use crate::stats::condition::{Condition, ConditionState, ConditionStatus, NeedStatus};
     pub use crate::stats::counters::{MethodStats, Stats};
     pub use crate::stats::extension::{Counter, ExtensionMetric, Gauge, LabelledMetric};
     pub use crate::stats::health::Health;

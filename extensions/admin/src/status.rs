@@ -23,7 +23,7 @@ impl Message for GetStatus {
 pub struct NodeStatus {
     /// The node's [health](Node::health) as text, unless it is ready.
     pub problem: Option<String>,
-    /// All conditions of the node's readiness.
+    /// All conditions of the node's readiness, and any that a service needs and the node lacks.
     pub conditions: Vec<ConditionReport>,
     /// The node's Raft groups, store and leases.
     pub parts: Vec<PartReport>,
@@ -35,7 +35,8 @@ pub struct NodeStatus {
 pub struct ConditionReport {
     /// The name of the condition.
     pub name: String,
-    /// The reason why the condition is not met, or `None` if it is.
+    /// The reason why the condition is not met, or why calls that need it are still refused.
+    /// It is `None` if neither is the case.
     pub reason: Option<String>,
     /// Whether the cause is a fault of this node.
     pub has_failed: bool,
@@ -75,12 +76,27 @@ impl NodeStatus {
             reason: (!it.is_ready()).then_some(it.reason),
             name: it.name,
         });
+        let mut conditions = Vec::from_iter(conditions);
+        for need in stats.needs.into_iter().filter(|need| need.is_refusing) {
+            report_refusal(&mut conditions, need.condition);
+        }
         let parts = parts.filter_map(|(name, part)| Some(PartReport::new(name, part.status()?)));
         Self {
             problem: (!stats.health.is_ready()).then(|| stats.health.to_string()),
-            conditions: conditions.collect(),
+            conditions,
             parts: parts.collect(),
         }
+    }
+}
+
+/// Adds to the reason of the condition `name` that calls are refused for it.
+fn report_refusal(conditions: &mut Vec<ConditionReport>, name: String) {
+    let refusal = |cause: &str| Some(format!("{cause}; calls that need it are refused"));
+    if let Some(report) = conditions.iter_mut().find(|it| it.name == name) {
+        report.reason = refusal(report.reason.as_deref().unwrap_or("it has only just recovered"));
+    } else {
+        let reason = refusal("the node has no such condition");
+        conditions.push(ConditionReport { name, reason, has_failed: false });
     }
 }
 

@@ -346,6 +346,7 @@ impl Node {
             view,
             health,
             conditions: shared.conditions.read(),
+            needs: shared.conditions.read_needs(&shared.registry.needs()),
             one_ways_lost,
             extensions: shared.extension_metrics.read(),
             labelled: shared.extension_metrics.read_labelled(),

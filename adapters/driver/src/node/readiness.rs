@@ -127,6 +127,7 @@ impl Node {
     /// The status with which a call that needs this condition would now be refused. That includes
     /// a name that no condition has.
     pub fn check_need(&self, name: &str) -> Result<(), Status> {
+        self.shared().conditions.mark_needed(name);
         self.shared().conditions.check(name)
     }
 

@@ -43,6 +43,10 @@ impl Endpoint for Conditional {
         self.method.about()
     }
 
+    fn needs(&self) -> &[&'static str] {
+        &self.needs
+    }
+
     fn limit(&self) -> Option<&Arc<HandlerLimit>> {
         self.method.limit()
     }

@@ -57,6 +57,10 @@ pub(crate) trait Endpoint: Send + Sync {
     fn limit(&self) -> Option<&Arc<HandlerLimit>> {
         None
     }
+    /// Returns the names of the conditions that the method or its service needs.
+    fn needs(&self) -> &[&'static str] {
+        &[]
+    }
 }
 
 /// The names, settings and statistics of a registered method.
@@ -362,6 +366,13 @@ impl Registry {
     /// Returns whether a service with this name is registered.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.services.load().contains_key(name)
+    }
+
+    /// Returns the names of the conditions that the registered methods need, with repetitions.
+    pub(crate) fn needs(&self) -> Vec<&'static str> {
+        let services = self.services.load();
+        let methods = services.values().flat_map(BTreeMap::values);
+        methods.flat_map(|method| method.needs()).copied().collect()
     }
 
     /// Returns the registered service of this name, if it has the type `S`.

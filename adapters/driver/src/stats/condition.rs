@@ -1,6 +1,6 @@
 //! [`Condition`]: a part of a node's readiness that an extension or the program reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
@@ -54,6 +54,19 @@ impl fmt::Display for ConditionStatus {
             ConditionState::Failed => write!(f, "{name} has failed: {reason}"),
         }
     }
+}
+
+/// A condition that a service [needs](crate::Service::NEEDS), or that
+/// [`Node::check_need`](crate::Node::check_need) has checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct NeedStatus {
+    /// The name of the condition.
+    pub condition: String,
+    /// Whether the calls that need the condition are refused. They are also refused for 5 s after
+    /// it has recovered, and while the node lacks it.
+    pub is_refusing: bool,
 }
 
 /// The handle through which one part of a node reports whether it works; see
@@ -132,6 +145,8 @@ struct Entry {
     number: u64,
     status: ConditionStatus,
     outage: Outage,
+    /// Whether work other than calls needs the condition.
+    is_needed: bool,
 }
 
 impl Conditions {
@@ -150,13 +165,34 @@ impl Conditions {
         let now = table.runtime.now().mono;
         let mut outage = table.entries.remove(&key).map_or(Outage::new(now), |it| it.outage);
         outage.handle_state(now, false);
-        table.entries.insert(key.clone(), Entry { number, status, outage });
+        table.entries.insert(key.clone(), Entry { number, status, outage, is_needed: false });
         Condition { all: self.clone(), name: key, number }
     }
 
     /// Returns all conditions, in the order of their names.
     pub(crate) fn read(&self) -> Vec<ConditionStatus> {
         lock(&self.table).entries.values().map(|entry| entry.status.clone()).collect()
+    }
+
+    /// Returns the conditions that are needed, by `services` or by other work, in the order of
+    /// their names.
+    pub(crate) fn read_needs(&self, services: &[&str]) -> Vec<NeedStatus> {
+        let table = lock(&self.table);
+        let now = table.runtime.now().mono;
+        let others = table.entries.iter().filter(|(_, it)| it.is_needed).map(|(name, _)| &**name);
+        let names: BTreeSet<&str> = others.chain(services.iter().copied()).collect();
+        let status = |name: &str| NeedStatus {
+            condition: name.to_owned(),
+            is_refusing: table.entries.get(name).is_none_or(|it| it.outage.refuses_calls(now)),
+        };
+        names.into_iter().map(status).collect()
+    }
+
+    /// Records that work other than calls needs the condition `name`, if there is one.
+    pub(crate) fn mark_needed(&self, name: &str) {
+        if let Some(entry) = lock(&self.table).entries.get_mut(name) {
+            entry.is_needed = true;
+        }
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

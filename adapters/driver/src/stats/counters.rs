@@ -7,7 +7,7 @@ use chinwag_core::rpc::Code;
 use chinwag_core::seal;
 
 use crate::base::secure::Security;
-use crate::stats::condition::ConditionStatus;
+use crate::stats::condition::{ConditionStatus, NeedStatus};
 use crate::stats::extension::{ExtensionMetric, LabelledMetric};
 use crate::stats::health::Health;
 use crate::stats::latency::Latency;
@@ -24,6 +24,8 @@ pub struct Stats {
     pub health: Health,
     /// The conditions of the node's readiness, in the order of their names.
     pub conditions: Vec<ConditionStatus>,
+    /// The conditions for which the node may refuse calls, in the order of their names.
+    pub needs: Vec<NeedStatus>,
     /// The counters of the membership state machine.
     pub membership: membership::Stats,
     /// The current inbound and outbound connections, including those still being set up.
@@ -201,6 +203,7 @@ impl Counters {
             view: ViewStats::default(),
             health: Health::default(),
             conditions: Vec::new(),
+            needs: Vec::new(),
             membership: *membership,
             connections,
             dialed: self.dialed.get(),

@@ -80,6 +80,12 @@ impl Facade {
                         self.set(named, condition.is_ready().into(), vec![self.node.clone(), name]);
                     }
                 }
+                Source::Needs => {
+                    for need in &stats.needs {
+                        let name = Label::new("condition", need.condition.clone());
+                        self.set(named, need.is_refusing.into(), vec![self.node.clone(), name]);
+                    }
+                }
                 Source::Durations => {
                     stats.methods.iter().for_each(|of| self.record_durations(metric, of));
                 }

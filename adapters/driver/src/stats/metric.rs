@@ -68,6 +68,8 @@ pub(crate) enum Source {
     Durations,
     /// One value for each condition of the readiness.
     Conditions,
+    /// One value for each condition that is needed.
+    Needs,
 }
 
 macro_rules! metrics {
@@ -113,6 +115,8 @@ metrics! {
     EVICTED: Gauge "chinwag_evicted" Count = Node(|s| (s.health == Health::Evicted).into());
     /// 1 if this condition of the node's readiness is met, else 0.
     CONDITION_READY: Gauge "chinwag_condition_ready" Count = Conditions;
+    /// 1 if the node refuses the calls that need this condition, else 0.
+    CONDITION_REFUSING: Gauge "chinwag_condition_refusing" Count = Needs;
     // Membership.
     /// Datagrams sent.
     DATAGRAMS_OUT: Counter "chinwag_datagrams_out_total" Count

@@ -111,6 +111,13 @@ impl Metric {
                     writeln!(out, "{name}{{condition=\"{label}\"}} {value}")?;
                 }
             }
+            Source::Needs => {
+                for need in &stats.needs {
+                    let label = Escaped(&need.condition);
+                    let value = u8::from(need.is_refusing);
+                    writeln!(out, "{name}{{condition=\"{label}\"}} {value}")?;
+                }
+            }
             Source::Durations => {
                 for method in &stats.methods {
                     write_buckets(name, method, out)?;

@@ -92,6 +92,7 @@ async fn each_outage_is_named_and_fires_its_alerts() {
         "MajorityLost raft queue.jobs",
         "ConditionUnmet leases",
         "ConditionUnmet raft queue.jobs",
+        "RefusesCalls raft queue.jobs",
         "NoSpareVoter store",
         "PurgesStopped",
     ];
@@ -143,6 +144,8 @@ async fn a_hung_disk_is_noticed(queues: &Queues) {
         "NoSpareVoter raft queue.jobs",
         "ConditionUnmet raft queue.jobs",
         "ConditionUnmet store",
+        "RefusesCalls raft queue.jobs",
+        "RefusesCalls store",
         "NotReady",
         "PurgesStopped",
     ];
@@ -163,8 +166,12 @@ async fn a_cut_link_is_noticed(queues: &Queues) {
     let follower = leader % 3 + 1;
     queues.cut_link(leader, follower);
     parts_are(queues, ["", "degraded 2/3", "degraded"]).await;
-    let alerts =
-        ["NoSpareVoter raft queue.jobs", "ConditionUnmet raft queue.jobs", "PurgesStopped"];
+    let alerts = [
+        "NoSpareVoter raft queue.jobs",
+        "ConditionUnmet raft queue.jobs",
+        "RefusesCalls raft queue.jobs",
+        "PurgesStopped",
+    ];
     tokio::join!(alerts_are(queues, &alerts), work_goes_around(queues, follower, follower % 3 + 1));
     queues.end_faults(leader);
     queues.end_faults(follower);

@@ -1,7 +1,7 @@
 use chinwag_core::rpc::Code;
 
 use super::*;
-use crate::stats::condition::{ConditionState, ConditionStatus};
+use crate::stats::condition::{ConditionState, ConditionStatus, NeedStatus};
 use crate::stats::latency::Histogram;
 
 fn stats() -> Stats {
@@ -23,7 +23,8 @@ fn stats() -> Stats {
     };
     let (name, state, reason) = ("store".into(), ConditionState::Ready, String::new());
     let conditions = vec![ConditionStatus { name, state, reason }];
-    Stats { connections: 5, conditions, methods: vec![method], ..Stats::default() }
+    let needs = vec![NeedStatus { condition: "store".into(), is_refusing: true }];
+    Stats { connections: 5, conditions, needs, methods: vec![method], ..Stats::default() }
 }
 
 #[test]
