@@ -137,7 +137,11 @@ fn recipients(part: &Part) -> Vec<u64> {
 }
 
 async fn set_voters(session: &Session, group: &Group, wanted: &[Who]) -> Result<(), Failure> {
-    let part = group.find_for_command(session, wanted).await?;
+    let mut part = group.find_for_command(session, wanted).await?;
+    // A silent leader may have just died, so no majority may depend on it.
+    if let Some(leader) = part.silent_leader {
+        part.lose(leader);
+    }
     let names = session.names();
     let mut voters = Ids::new();
     let refused = |why| Err(Failure::Refused(format!("the voters are unchanged: {why}")));

@@ -60,6 +60,8 @@ pub(crate) struct SceneMember {
     pub(crate) id: u64,
     pub(crate) name: String,
     pub(crate) state: String,
+    /// The member's state in `chinwag status`, or `None` if it is gone or has not been polled.
+    pub(crate) status: Option<&'static str>,
     pub(crate) addr: String,
     pub(crate) data_center: String,
     pub(crate) metadata: BTreeMap<String, String>,
@@ -90,6 +92,8 @@ struct Look {
     begun: Now,
     answers: Vec<Answered<Counts>>,
     status: Screen,
+    /// Each member's state in `chinwag status`.
+    states: BTreeMap<u64, &'static str>,
     /// The former members, or `None` if no member reported them.
     gone: Option<Vec<GoneMember>>,
 }
@@ -141,7 +145,8 @@ async fn look(session: Session, looks: mpsc::Sender<Look>) {
         });
         let survey = Survey::take_except(&session, failed.collect()).await;
         let status = Screen::new(&survey, &survey.parts(), &session.names());
-        if looks.send(Look { begun, answers, status, gone }).await.is_err() {
+        let states = survey.members.iter().map(|(id, it)| (*id, it.name())).collect();
+        if looks.send(Look { begun, answers, status, states, gone }).await.is_err() {
             return;
         }
     }
@@ -179,6 +184,8 @@ struct Observer {
     looks: Looks,
     /// Each member's load, or the error of its last poll.
     loads: BTreeMap<u64, Result<Option<Load>, String>>,
+    /// Each member's state in `chinwag status`, at the last poll.
+    states: BTreeMap<u64, &'static str>,
 }
 
 impl Observer {
@@ -186,7 +193,13 @@ impl Observer {
         let cluster = session.cluster.clone();
         let scene = Scene { cluster, is_reached: true, ..Scene::default() };
         let guest = session.guest.id().get();
-        Self { guest, scene, looks: Looks::default(), loads: BTreeMap::new() }
+        Self {
+            guest,
+            scene,
+            looks: Looks::default(),
+            loads: BTreeMap::new(),
+            states: BTreeMap::new(),
+        }
     }
 
     fn add_event(&mut self, now: Now, event: &Event) {
@@ -207,7 +220,8 @@ impl Observer {
         self.scene.events.truncate(EVENTS_MAX);
     }
 
-    fn add_look(&mut self, Look { begun, answers, status, gone }: Look) {
+    fn add_look(&mut self, Look { begun, answers, status, states, gone }: Look) {
+        self.states = states;
         self.scene.status = Some(status);
         self.loads.clear();
         self.scene.calls.clear();
@@ -261,6 +275,7 @@ impl Observer {
         let members = view.members().iter().map(|member| {
             let load = self.loads.get(&member.id.get());
             SceneMember {
+                status: self.states.get(&member.id.get()).copied(),
                 load: load.and_then(|load| load.as_ref().ok().copied().flatten()),
                 error: load.and_then(|load| load.as_ref().err().cloned()),
                 ..SceneMember::new(member, member.epoch.get())
@@ -278,6 +293,14 @@ impl Observer {
 }
 
 impl SceneMember {
+    /// Returns the state to show. A member that is alive but does not serve must not look healthy.
+    pub(crate) fn shown_state(&self) -> &str {
+        match self.status {
+            Some(status @ ("unready" | "silent")) if self.state == "alive" => status,
+            _ => &self.state,
+        }
+    }
+
     fn new(member: &Member, since_ms: u64) -> Self {
         Self {
             id: member.id.get(),
@@ -287,6 +310,7 @@ impl SceneMember {
             data_center: member.data_center().into(),
             metadata: member.metadata.iter().map(|(key, it)| (key.into(), it.into())).collect(),
             since_ms,
+            status: None,
             load: None,
             error: None,
             death: death_of(member),

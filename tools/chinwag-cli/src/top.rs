@@ -1,5 +1,6 @@
-//! `top`: the members and their calls, live in a terminal.
+//! `top`: the status, the members and their calls, live in a terminal.
 
+mod status;
 mod table;
 
 use std::io::{self, IsTerminal as _};
@@ -103,8 +104,11 @@ impl Screen {
 
     fn draw(&mut self, frame: &mut Frame<'_>) {
         let members = self.scene.members.len() + self.scene.gone.len();
-        let [head, table, _, events] = Layout::vertical([
+        let room = usize::from(frame.area().height / 3);
+        let status = self.scene.status.as_ref().map_or_else(Vec::new, |it| status::lines(it, room));
+        let [head, verdict, table, _, events] = Layout::vertical([
             Constraint::Length(1),
+            Constraint::Length(u16::try_from(status.len()).unwrap_or(u16::MAX)),
             // The heading takes one more line.
             Constraint::Max(u16::try_from(members + 1).unwrap_or(u16::MAX)),
             Constraint::Length(1),
@@ -114,6 +118,7 @@ impl Screen {
         self.rows = usize::from(table.height.saturating_sub(1));
         self.offset = self.offset.min(members.saturating_sub(self.rows));
         self.draw_head(frame, head, members > self.rows);
+        frame.render_widget(Paragraph::new(status), verdict);
         let mut state = TableState::new().with_offset(self.offset);
         frame.render_stateful_widget(table::of(&self.scene, table.width.into()), table, &mut state);
         let heading = Line::from("EVENTS, UTC").style(heading());
@@ -173,8 +178,10 @@ fn heading() -> Style {
 fn style(word: &str) -> Style {
     match word {
         "alive" | "joined" | "recovered" => Style::new().fg(Color::Green),
-        "suspect" | "suspected" => Style::new().fg(Color::Yellow),
-        "dead" | "died" => Style::new().fg(Color::Red),
+        "suspect" | "suspected" | "unready" | "waiting" | "degraded" | "unknown" => {
+            Style::new().fg(Color::Yellow)
+        }
+        "dead" | "died" | "silent" | "failed" | "down" => Style::new().fg(Color::Red),
         _ => Style::new(),
     }
 }

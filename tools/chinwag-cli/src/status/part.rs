@@ -60,6 +60,8 @@ pub(crate) struct Part {
     shrinks: bool,
     needs_leader: bool,
     lacks_leader: bool,
+    /// The leader that its followers hear, if it does not answer the tool.
+    pub(crate) silent_leader: Option<u64>,
     is_ready_nowhere: bool,
 }
 
@@ -90,8 +92,15 @@ impl State {
 }
 
 impl Part {
-    /// Judges a part. `unknown` are the live members that cannot report.
-    pub(super) fn new(name: &str, evidence: &Evidence<'_>, unknown: &Ids, cuts: &Cuts) -> Self {
+    /// Judges a part. `unknown` are the members that answer but cannot report, and `silent` are the
+    /// live ones that do not answer.
+    pub(super) fn new(
+        name: &str,
+        evidence: &Evidence<'_>,
+        unknown: &Ids,
+        silent: &Ids,
+        cuts: &Cuts,
+    ) -> Self {
         let (reports, best) = (&evidence.reports, evidence.best_report());
         let best = best.cloned().unwrap_or_default();
         let reached = best.voters.iter().flatten().filter(|id| !best.missing.contains(id));
@@ -99,6 +108,8 @@ impl Part {
         // Followers keep naming a dead leader for a while.
         let leads = |id: &u64| reports.get(id).is_some_and(|own| own.leader == Some(*id));
         let leader = best.leader.filter(|id| leads(id) || unknown.contains(id));
+        let silent_leader = best.leader.filter(|id| silent.contains(id));
+        let unknown: Ids = unknown.iter().copied().chain(silent_leader).collect();
         let mut warnings = BTreeMap::<_, Ids>::new();
         for (text, nodes) in reports.values().flat_map(|it| &it.warnings) {
             warnings.entry(text.clone()).or_default().extend(nodes);
@@ -108,7 +119,7 @@ impl Part {
             leader,
             hosts: reports.keys().copied().collect(),
             answering: reached.iter().copied().filter(|id| evidence.votes(*id)).collect(),
-            unknown: if reports.is_empty() { unknown.clone() } else { &reached & unknown },
+            unknown: if reports.is_empty() { unknown } else { &reached & &unknown },
             lag: reports.values().filter_map(|it| it.lag).max(),
             warnings,
             cuts: cuts.among(&best.voters.iter().flatten().copied().collect()),
@@ -117,6 +128,7 @@ impl Part {
             shrinks: best.shrinks,
             needs_leader: best.needs_leader,
             lacks_leader: best.needs_leader && leader.is_none(),
+            silent_leader,
             is_ready_nowhere: evidence.is_ready_nowhere(),
         }
     }
@@ -184,6 +196,8 @@ impl Part {
     pub(super) fn obstacle(&self) -> Option<&'static str> {
         if !self.sets.is_empty() && self.spare().is_none() {
             Some(if self.may_have_majority() { "too few voters report" } else { "no majority" })
+        } else if self.silent_leader.is_some() {
+            Some("the tool cannot ask the leader")
         } else if self.lacks_leader {
             Some("no leader")
         } else {
@@ -194,8 +208,9 @@ impl Part {
     pub(super) fn state(&self) -> State {
         let is_lost = !self.sets.is_empty() && !self.may_have_majority();
         match self.obstacle() {
-            Some(_) if is_lost || self.unknown.is_empty() => State::Down,
-            Some(_) => State::Unknown,
+            Some(_) if is_lost => State::Down,
+            Some(_) if self.silent_leader.is_some() || !self.unknown.is_empty() => State::Unknown,
+            Some(_) => State::Down,
             None if self.answering.len() != self.size() => State::Degraded,
             None if self.warnings.is_empty() && self.cuts.is_empty() => State::Ok,
             None => State::Degraded,

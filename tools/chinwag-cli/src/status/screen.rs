@@ -22,11 +22,11 @@ const NAME_WIDTH_MAX: usize = 20;
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Screen {
     /// The number of members in each state, as a sentence.
-    summary: String,
+    pub(crate) summary: String,
     /// The reason for the exit code 1, if there is one.
-    pub(super) failure: Option<String>,
+    pub(crate) failure: Option<String>,
     /// The reason why the parts may be incomplete, if there is one.
-    pub(super) warning: Option<String>,
+    pub(crate) warning: Option<String>,
     pub(super) members: Section,
     pub(super) conditions: Section,
     pub(super) parts: Section,
@@ -66,6 +66,17 @@ impl Screen {
             conditions: conditions(survey, names),
             parts: parts_section(parts, names),
         }
+    }
+
+    /// Returns the name, the state and the detail of each part that is not ok, the worst first, and
+    /// then of each unmet condition.
+    pub(crate) fn faults(&self) -> impl Iterator<Item = [&str; 3]> {
+        self.parts.rows.iter().chain(&self.conditions.rows).filter_map(|row| match &row[..] {
+            [name, state, .., detail] if state != State::Ok.name() => {
+                Some([name, state, detail].map(String::as_str))
+            }
+            _ => None,
+        })
     }
 
     pub(super) fn print(&self) -> Result<(), Failure> {

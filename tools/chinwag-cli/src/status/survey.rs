@@ -116,7 +116,8 @@ impl Survey {
         }
         all.retain(|_, it| !it.reports.is_empty() || it.is_ready_nowhere());
         let unknown = self.unknown();
-        let parts = all.iter().map(|(name, it)| Part::new(name, it, &unknown, &self.cuts));
+        let silent = self.silent();
+        let parts = all.iter().map(|(name, it)| Part::new(name, it, &unknown, &silent, &self.cuts));
         let mut parts = Vec::from_iter(parts);
         parts.sort_by(|a, b| split_shard(&a.name).cmp(&split_shard(&b.name)));
         parts
@@ -151,7 +152,7 @@ impl MemberState {
         self.is_healthy() && self.unmet().next().is_none()
     }
 
-    pub(super) fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Reported(_) if self.is_ready() => "ready",
             Self::Reported(_) => "unready",

@@ -1,5 +1,6 @@
 mod cluster;
 mod program;
+mod refusals;
 mod silence;
 mod stalls;
 
@@ -39,6 +40,7 @@ fn a_part_is_judged_from_all_reports() {
     let (up, old) = (|| reports([three()]), || fails(Code::UnknownMethod));
     let silent = || fails(Code::DeadlineExceeded);
     let lacking = |id| reports([PartReport { missing: vec![id], ..three() }]);
+    let leaderless = || reports([PartReport { leader: None, ..three() }]);
     let joint = || reports([raft(&[&[1, 2, 3], &[1, 4, 5]])]);
     let newer = || reports([PartReport { version: (1, 0), leader: Some(3), ..raft(&[&[3]]) }]);
     let too_few = || reports([PartReport { voters_min: 3, ..raft(&[&[1]]) }]);
@@ -54,7 +56,9 @@ fn a_part_is_judged_from_all_reports() {
         ([lacking(3), up(), up()], "degraded|1|2/3|0||missing: 3"),
         ([up(), up(), lacking(3)], "degraded|1|2/3|0||missing: 3"),
         ([up(), silent(), silent()], "down|1|1/3|||no majority; missing: 2, 3"),
-        ([silent(), up(), up()], "down||2/3|0||no leader; missing: 1"),
+        ([silent(), up(), up()], "unknown||2/3|0||the tool cannot ask the leader; unknown: 1"),
+        ([silent(), leaderless(), leaderless()], "down||2/3|0||no leader; missing: 1"),
+        ([MemberState::Dead("refused".into()), up(), up()], "down||2/3|0||no leader; missing: 1"),
         ([old(), up(), up()], "degraded|1|2/3|0||unknown: 1"),
         ([up(), old(), old()], "unknown|1|1/3|||too few voters report; unknown: 2, 3"),
         ([joint(), joint(), joint()], "down|1|3/5|||no majority; missing: 4, 5"),

@@ -129,7 +129,8 @@ fn shorten(name: &str, room: usize, head: usize) -> String {
 }
 
 fn cell(kind: Kind, member: &SceneMember, now_ms: u64) -> Span<'static> {
-    let SceneMember { id, name, data_center, state, since_ms, load, .. } = member;
+    let SceneMember { id, name, data_center, since_ms, load, .. } = member;
+    let state = member.shown_state();
     match (kind, *load) {
         (Kind::Id, _) => id.to_string().into(),
         // The column of ids may be dropped.

@@ -109,6 +109,22 @@ async fn the_page_shows_long_names_whole() {
     fits_each_screen(&mut browser).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_unready_member_does_not_look_healthy_in_the_table_or_the_graph() {
+    let Some(mut browser) = Browser::start() else { return };
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let cache = cluster.nodes[1].condition("cache");
+    let (_server, url) = serve(&cluster).await;
+    browser.open(&url).await;
+    let states = "[...document.querySelectorAll('#members tr')].map(row => row.cells[2].innerText)";
+    let circles = "[...document.querySelectorAll('.member circle')]";
+    let colours = format!("new Set({circles}.map(circle => getComputedStyle(circle).stroke)).size");
+    browser.shows(&format!("{states}.join() === 'alive,unready,alive' && {colours} === 2")).await;
+    cache.set_ready();
+    browser.shows(&format!("{states}.join() === 'alive,alive,alive' && {colours} === 1")).await;
+}
+
 /// Checks that no name is cut off, and that neither the page nor a table scrolls sideways.
 pub(crate) async fn fits_each_screen(browser: &mut Browser) {
     for width in [1_300, 1_000, 400] {
