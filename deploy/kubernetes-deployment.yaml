@@ -39,7 +39,8 @@ spec:
     matchLabels: { app: shards }
   template:
     metadata:
-      labels: { app: shards }
+      # The alerts take a `job` for one cluster, so give each cluster a value of its own.
+      labels: { app: shards, job: shards-production }
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "8001" }
     spec:
       # Else the service shards-http would set SHARDS_HTTP_… in the environment, which are settings.

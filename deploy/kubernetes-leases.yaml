@@ -1,7 +1,8 @@
 # A program with leases: three voters in a StatefulSet, and any number of workers in a Deployment,
 # whose pods cannot vote because their ids change. Name your image twice below. Its program reads
-# NODE_ID (a worker has none, and takes its host's name), VOTERS and SEEDS, and answers /live and
-# /ready as examples/queue does. See docs/sharding.md, and kubernetes.yaml for adding the secret.
+# NODE_ID (a worker has none, and takes its host's name), VOTERS and SEEDS, and answers /live,
+# /ready and /metrics as examples/queue does. See docs/sharding.md, and kubernetes.yaml for adding
+# the secret.
 apiVersion: v1
 kind: Service
 metadata:
@@ -30,7 +31,9 @@ spec:
     matchLabels: { app: voters }
   template:
     metadata:
-      labels: { app: voters }
+      # The alerts take a `job` for one cluster, so give each cluster a value of its own.
+      labels: { app: voters, job: leases-production }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "8001" }
     spec:
       # leave_timeout and drain_timeout, with some seconds to spare.
       terminationGracePeriodSeconds: 45
@@ -82,7 +85,9 @@ spec:
     matchLabels: { app: workers }
   template:
     metadata:
-      labels: { app: workers }
+      # The same `job` as the voters, because both form one cluster.
+      labels: { app: workers, job: leases-production }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "8001" }
     spec:
       terminationGracePeriodSeconds: 45
       containers:

@@ -35,10 +35,16 @@ fn the_voters_and_the_workers_of_the_recipe_are_updated_without_a_loss() {
     // A voter is ready only with a majority, so none may wait for another one to start.
     assert_eq!(set["spec"]["podManagementPolicy"], "Parallel");
     assert_eq!(service["spec"]["publishNotReadyAddresses"], true);
-    assert_eq!(service["spec"]["selector"], set["spec"]["template"]["metadata"]["labels"]);
+    assert_eq!(service["spec"]["selector"], set["spec"]["selector"]["matchLabels"]);
+    let pod = &set["spec"]["template"]["metadata"];
+    assert_eq!(service["spec"]["selector"], serde_json::json!({ "app": pod["labels"]["app"] }));
+    assert!(pod["labels"]["job"].is_string());
     assert_eq!(of_kind("PodDisruptionBudget")["spec"]["selector"], set["spec"]["selector"]);
     assert_eq!(deployment["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"], 0);
     for workload in [set, deployment] {
+        let own = &workload["spec"]["template"]["metadata"];
+        assert_eq!(own["labels"]["job"], pod["labels"]["job"]);
+        assert_eq!(own["annotations"]["prometheus.io/scrape"], "true");
         assert_eq!(variable(workload, "VOTERS"), variable(set, "VOTERS"));
         let seeds = variable(workload, "SEEDS")["value"].as_str().expect("text");
         assert_eq!(seeds.split(':').next(), service["metadata"]["name"].as_str());

@@ -129,7 +129,10 @@ fn run_pod(file: &str, kind: &str) -> (Value, Value, String) {
     let seeds = format!("{}:{port}", text(&service["metadata"]["name"]));
     let given = container["env"].as_array().expect("settings");
     assert!(given.iter().any(|of| of["name"] == "SHARDS_SEEDS" && of["value"] == seeds.as_str()));
-    assert_eq!(service["spec"]["selector"], set["spec"]["template"]["metadata"]["labels"]);
+    let mut labels = set["spec"]["template"]["metadata"]["labels"].clone();
+    let job = labels.as_object_mut().expect("labels").remove("job");
+    assert!(job.is_some(), "the alerts need a job for each cluster");
+    assert_eq!(service["spec"]["selector"], labels);
     assert_eq!(service["spec"]["ports"][0]["appProtocol"], "tcp");
     assert_eq!(service["spec"]["clusterIP"], "None");
     assert_eq!(service["spec"]["publishNotReadyAddresses"], true);
