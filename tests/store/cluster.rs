@@ -10,25 +10,38 @@ use chinwag::{Bytes, Node, NodeId, WeakNode};
 use chinwag_sim::{World, millis, secs};
 use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Store, StoreExtension, Version};
 
+use crate::switched::{DiskState, Switch};
+
 /// Each node's stored data, which survives restarts.
 #[derive(Clone, Default)]
-pub(crate) struct Disks(Arc<Mutex<BTreeMap<NodeId, MemoryStorage>>>);
+pub(crate) struct Disks {
+    data: Arc<Mutex<BTreeMap<NodeId, MemoryStorage>>>,
+    states: Arc<Mutex<BTreeMap<NodeId, Arc<Switch>>>>,
+}
 
 impl Disks {
     pub(crate) fn of(&self, id: NodeId) -> MemoryStorage {
-        self.0.lock().expect("whole").entry(id).or_default().clone()
+        self.data.lock().expect("whole").entry(id).or_default().clone()
+    }
+
+    pub(crate) fn switch(&self, id: NodeId) -> Arc<Switch> {
+        self.states.lock().expect("whole").entry(id).or_default().clone()
+    }
+
+    pub(crate) fn set_state(&self, id: NodeId, state: DiskState) {
+        self.switch(id).set(state);
     }
 
     /// Gives the disk of the node `from` to the node `to`.
     pub(crate) fn move_disk(&self, from: NodeId, to: NodeId) {
         let disk = self.of(from);
         self.lose(from);
-        self.0.lock().expect("whole").insert(to, disk);
+        self.data.lock().expect("whole").insert(to, disk);
     }
 
     /// Erases the disk of the node `id`, so that the node restarts with an empty one.
     pub(crate) fn lose(&self, id: NodeId) {
-        self.0.lock().expect("whole").remove(&id);
+        self.data.lock().expect("whole").remove(&id);
     }
 }
 

@@ -386,3 +386,37 @@ fn new_ids_on_old_disks_work_once_any_replica_has_forgotten_the_old_ids() {
         });
     }
 }
+
+/// The restart costs the stopped data centre its last vote, so that `Quorum` goes on.
+#[test]
+#[ignore = "slow"]
+fn each_quorum_fails_for_a_stopped_site_although_another_voter_restarts() {
+    check(0..2, |world| async move {
+        let site = |host: u32| ["a", "a", "b", "b", "c"][host as usize];
+        let shape = Shape { site, configure: seldom_comparing, ..Shape::new(5, 5) };
+        let deployment = Deployment::start(&world, shape).await;
+        let is_given_up = world.seed() == 1;
+        let count = if is_given_up { 10 } else { 10_000 };
+        world.now_goes_wrong().fault(narrow(&[0, 1], &[2, 3, 4], 500_000));
+        write(&deployment, 0, count, LocalQuorum).await;
+        for host in [0, 1, 4] {
+            leave(&deployment, host, 2).await;
+        }
+        let keyspace = deployment.keyspace(2);
+        keyspace.put("key", "x", Quorum).await.expect("a majority is live");
+        deployment.up([4]).await;
+        wait(&world, if is_given_up { 1 } else { 65 }).await;
+        assert_eq!([0, 1].map(|host| deployment.state(2, host)), [Some(Removed); 2]);
+        keyspace.put("key", "x", EachQuorum).await.expect_err("a site is stopped");
+        keyspace.get("key", EachQuorum).await.expect_err("a site is stopped");
+        if is_given_up {
+            assert!(deployment.may_delete_disk(1));
+            deployment.store(2).forget(id(1)).await.expect("it has left");
+        } else {
+            deployment.up([1]).await;
+            deployment.ready([1]).await;
+        }
+        keyspace.put("key", "x", EachQuorum).await.expect("no site is stopped");
+        assert_eq!(found(&deployment, 2, count, EachQuorum).await as u64, count);
+    });
+}

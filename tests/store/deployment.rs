@@ -8,14 +8,16 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Builder, Bytes, Config, Node, NodeId, OnRuntime, Timestamp};
+use chinwag::{Builder, Bytes, Config, Node, NodeId, OnRuntime, Timestamp, View};
 use chinwag_sim::{World, millis, secs};
 use chinwag_store::{
-    Document, Key, Keyspace, ReplicaState, Storage, Store, StoreExtension, Version,
+    Document, Key, Keyspace, OpenError, ReplicaState, Storage, Store, StoreExtension, Version,
 };
+use futures_lite::future::block_on;
 use futures_util::future::join_all;
 
 use super::cluster::{Disk, Disks, contents, id};
+use super::switched::Switched;
 
 /// The size and settings of a deployment.
 #[derive(Clone, Copy)]
@@ -34,6 +36,25 @@ impl Shape {
     pub(crate) const fn new(replicas: u32, hosts: u32) -> Self {
         Self { replicas, hosts, configure: |it| it, site: |_| "here", preset: Config::lan }
     }
+}
+
+/// The mark `v1.roster`.
+#[derive(rkyv::Archive, rkyv::Serialize)]
+pub(crate) struct Agreement {
+    pub(crate) storage: u64,
+    pub(crate) roster: Roster,
+    keeps_all: bool,
+    promised: u64,
+    accepted: Option<(u64, Roster)>,
+    away: Vec<(u64, u64, bool)>,
+}
+
+#[derive(rkyv::Archive, rkyv::Serialize)]
+pub(crate) struct Roster {
+    pub(crate) number: u64,
+    pub(crate) origin: u64,
+    /// The id, the storage and the data centre of each voter.
+    pub(crate) voters: Vec<(u64, u64, Option<String>)>,
 }
 
 /// How a process ends.
@@ -118,17 +139,29 @@ impl Deployment {
             if idle.lock().expect("whole").contains(&host) {
                 return Ok(());
             }
-            let mut disk = Disk::new(disks.of(node.id()), node);
-            // Callbacks into the node are slow, and the tests in `swarm` cover them.
-            disk.called_back = None;
-            disk.rosters = Some(rosters.clone());
-            let extension = StoreExtension::new(disk).may_found(may_found.load(Relaxed));
-            let (extension, own) = ((shape.configure)(extension), node.clone());
+            let disks = disks.clone();
+            let rosters = rosters.clone();
+            let may_found = may_found.load(Relaxed);
+            let extension = move |node: &Node| {
+                let mut disk = Disk::new(disks.of(node.id()), node);
+                // Callbacks into the node are slow, and the tests in `swarm` cover them.
+                disk.called_back = None;
+                disk.rosters = Some(rosters.clone());
+                let disk = Switched { below: disk, switch: disks.switch(node.id()) };
+                (shape.configure)(StoreExtension::new(disk).may_found(may_found))
+            };
+            let own = node.clone();
             let stores = stores.clone();
             node.spawn(async move {
-                // Adding the store fails if the node leaves right after its start.
-                if let Ok(store) = own.add_extension(extension).await {
-                    stores.lock().expect("whole").insert(host, store);
+                loop {
+                    match own.add_extension(extension(&own)).await {
+                        Ok(store) => {
+                            return drop(stores.lock().expect("whole").insert(host, store));
+                        }
+                        Err(OpenError::Storage(_)) => own.sleep(secs(1)).await,
+                        // Adding the store fails if the node leaves right after its start.
+                        Err(_) => return,
+                    }
                 }
             });
             Ok::<(), Infallible>(())
@@ -175,6 +208,27 @@ impl Deployment {
     /// Returns the state of the replica `of` as the replica on `host` sees it.
     pub(crate) fn state(&self, host: u32, of: u32) -> Option<ReplicaState> {
         self.running(host)?.roster().get(&id_of(of)).copied()
+    }
+
+    /// Returns the mark `v1.roster` on the disk of `host`.
+    pub(crate) fn agreement(&self, host: u32) -> Option<View<Agreement>> {
+        let Ok(mark) = block_on(self.disks.of(id_of(host)).load_mark("v1.roster"));
+        Some(View::new(mark?).expect("the layout of the releases"))
+    }
+
+    /// Returns the hosts in the roster that `host` has saved.
+    pub(crate) fn voters(&self, host: u32) -> Vec<u32> {
+        let Some(mark) = self.agreement(host) else { return Vec::new() };
+        let ids = mark.roster.voters.iter().map(|it| it.0.to_native());
+        ids.map(|id| u32::try_from(id - 1).expect("few")).collect()
+    }
+
+    /// Returns the hosts for which the condition of `host` says that it waits.
+    pub(crate) fn awaited_by(&self, host: u32) -> Vec<u32> {
+        let text = self.world.node(host).expect("it runs").readiness().to_string();
+        let Some((_, ids)) = text.split_once("it waits for ") else { return Vec::new() };
+        let ids = ids.split(|it: char| !it.is_ascii_digit());
+        ids.filter_map(|id| id.parse::<u32>().ok()).map(|id| id - 1).collect()
     }
 
     /// Returns whether the guide's check allows deleting the disk of `host`.
@@ -297,7 +351,9 @@ impl Deployment {
             let mut roster = store.roster();
             roster.retain(|_, state| *state != ReplicaState::Removed);
             let (is_ready, pending) = (store.is_ready(), store.pending_hand_overs());
-            Some(format!("\n  host {host}, ready {is_ready}: {roster:?}, pending {pending:?}"))
+            let awaited = self.awaited_by(host);
+            let waits = format!("pending {pending:?}, waits for the hosts {awaited:?}");
+            Some(format!("\n  host {host}, ready {is_ready}: {roster:?}, {waits}"))
         };
         (0..self.hosts).filter_map(line).collect()
     }

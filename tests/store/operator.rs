@@ -18,6 +18,9 @@
 //! | a leave ends the majority | two replicas write at `Quorum` beside a site that is stopped |
 //! | forget returns early | while a majority is live, `forget` returns after the removal |
 //! | replicas differ | in the end, all disks hold the same documents and tombstones |
+//! | a replica waits without need | beside a sick voter it gets ready, unless that is unsafe |
+//! | a replica hides its reason | a replica that must wait for a sick voter names it |
+//! | a healthy majority fails | it serves beside sick voters, and no waiting replica prevents that |
 //! | a jam | after the faults, every replica is ready, reads and writes, with no further `forget` |
 //!
 //! The operator does every task of the guide, and keeps to its limits:
@@ -45,6 +48,7 @@ mod changes;
 mod deaths;
 mod excuses;
 mod faults;
+mod sickness;
 mod sites;
 mod users;
 
@@ -97,6 +101,9 @@ enum Size {
     Wan,
     /// The operator cuts off a new replica that takes writes, whenever it can.
     NewWriters,
+    /// The first episode is one step beside sick voters, which stay so until it is judged. In some
+    /// runs, any change follows, with a passing sickness among its faults.
+    Sick,
 }
 
 struct Operator {
@@ -174,7 +181,7 @@ impl Operator {
             Size::TwoSites => &[Change::StopSite],
             Size::Wan => &[Change::RepeatedDeaths, Change::ReplaceHost, Change::RestartAll],
             Size::NewWriters => &[Change::InterruptedJoin],
-            Size::Usual | Size::Small => &[],
+            Size::Usual | Size::Small | Size::Sick => &[],
         };
         let preferred = preferred.iter().copied().find(|it| changes.contains(it));
         let change = preferred.unwrap_or_else(|| self.draw(&changes));
@@ -329,6 +336,8 @@ struct Met {
     judged_of_sites: u64,
     jams: u64,
     merges: u64,
+    /// The steps after which a replica had to wait for a sick voter.
+    waits: u64,
 }
 
 /// Returns whether the replica on `host` votes.
@@ -340,6 +349,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
     let first = match size {
         Size::Usual => [3, 5, 4, 3, 7][(world.seed() % 5) as usize],
         Size::Small => [1, 3, 2, 1][(world.seed() % 4) as usize],
+        Size::Sick => [3, 5, 3, 5, 4][(world.seed() % 5) as usize],
         Size::TwoSites => 4,
         Size::NewWriters => 3,
         Size::Wan => [3, 3, 5][(world.seed() / 3 % 3) as usize],
@@ -375,7 +385,7 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
         replicas: RefCell::new((0..first).collect()),
         unused: Cell::new(first),
         history: RefCell::default(),
-        may_found: world.choose(3) > 0,
+        may_found: size != Size::Sick && world.choose(3) > 0,
         may_split: Cell::new(false),
         excuses: RefCell::default(),
         probes: Cell::new(0),
@@ -404,7 +414,14 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
     };
     let episodes = async {
         world.run_for(secs(2)).await;
-        for _ in 0..EPISODES {
+        let mut count = EPISODES;
+        if size == Size::Sick {
+            let has_waited = operator.step_beside_sick_voters().await;
+            met.lock().expect("whole").waits += u64::from(has_waited);
+            count = operator.draw(&[0, 0, 0, 1]);
+        }
+        met.lock().expect("whole").episodes += count;
+        for _ in 0..count {
             let change = operator.episode().await;
             met.lock().expect("whole").changes.insert(change);
         }
@@ -429,7 +446,6 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
     operator.users.export(&first, host).await.unwrap_or_else(|why| operator.fail(&why));
     equal_within(world, &operator.deployment.disks, &hosts, secs(90)).await;
     let mut met = met.lock().expect("whole");
-    met.episodes += EPISODES;
     let (judged, judged_of_sites) = operator.verdict().unwrap_or_else(|why| operator.fail(&why));
     met.judged += judged;
     met.judged_of_sites += judged_of_sites;
@@ -452,6 +468,16 @@ fn quorum_holds_whatever_an_operator_does() {
     assert!(met.episodes < 90 || met.changes.len() == Change::KINDS, "{met:?}");
     assert!(met.episodes < 90 || met.judged_of_sites > 0 && met.merges > 0, "{met:?}");
     assert!(met.episodes < 90 || met.jams * 10 < met.episodes as u64, "{met:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_healthy_majority_serves_and_admits_replicas_beside_sick_voters() {
+    let met = &Mutex::default();
+    check(seeds!(quick: 2, whole: 20), |world| async move { run(&world, Size::Sick, met).await });
+    let met = met.lock().expect("whole");
+    println!("{met:?}");
+    assert!(met.judged > 0 && (met.episodes < 10 || met.waits > 0), "{met:?}");
 }
 
 #[test]

@@ -112,7 +112,7 @@ impl Operator {
             }
             Change::Forget => self.shrink(self.draw(&[1, 2, REPLICAS_MAX]).min(spare), end).await,
             Change::RestartAll => self.restart_all(end).await,
-            Change::EmptyDisk => self.empty_disk(end).await,
+            Change::EmptyDisk => self.empty_disk(self.some(1)[0], end).await,
             Change::ReplaceHost => self.replace_host(self.some(1)[0]).await,
             Change::RepeatedDeaths => self.lose_hosts_repeatedly().await,
             Change::InterruptedJoin if end != End::Crash || self.size == Size::NewWriters => {
@@ -286,8 +286,7 @@ impl Operator {
         }
     }
 
-    async fn empty_disk(&self, end: End) {
-        let host = self.some(1)[0];
+    pub(super) async fn empty_disk(&self, host: u32, end: End) {
         self.deployment.within(2 * LONG, || self.is_whole()).await;
         self.stop(&[host], end).await;
         self.note(&format!("empty {host}"));
@@ -409,7 +408,7 @@ impl Operator {
     }
 
     /// Retires a replica. It stays if a power cut or a long wait ends the call.
-    async fn retire(&self, host: u32) {
+    pub(super) async fn retire(&self, host: u32) {
         let Some(store) = self.deployment.running(host) else { return };
         let node = self.deployment.world.node(host).expect("it runs");
         self.note(&format!("retire {host}"));
@@ -443,7 +442,7 @@ impl Operator {
     }
 
     /// Informs the oracles of each site that has no ready replica once `hosts` have departed.
-    fn note_departure(&self, hosts: &[u32]) {
+    pub(super) fn note_departure(&self, hosts: &[u32]) {
         self.note_changing(hosts);
         let mut staying = self.replicas.borrow().clone();
         staying.retain(|host| !hosts.contains(host) && self.deployment.is_ready(*host));

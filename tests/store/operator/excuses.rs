@@ -13,7 +13,7 @@ use chinwag_store::ReplicaState::{Left, Ready, Removed};
 
 use super::sites::keys_on;
 use super::{HOSTS, LONG, Operator};
-use crate::deployment::id_of;
+use crate::deployment::{Agreement, id_of};
 use crate::keeping::FORGETS;
 
 #[derive(Default)]
@@ -28,24 +28,6 @@ pub(super) struct Excuses {
     origins: BTreeMap<u64, u64>,
     /// The origins of the rosters that have lost a merge in this episode.
     merged: BTreeSet<u64>,
-}
-
-/// The mark `v1.roster`.
-#[derive(rkyv::Archive, rkyv::Serialize)]
-struct Agreement {
-    storage: u64,
-    roster: Roster,
-    keeps_all: bool,
-    promised: u64,
-    accepted: Option<(u64, Roster)>,
-    away: Vec<(u64, u64, bool)>,
-}
-
-#[derive(rkyv::Archive, rkyv::Serialize)]
-struct Roster {
-    number: u64,
-    origin: u64,
-    voters: Vec<(u64, u64, Option<String>)>,
 }
 
 impl Operator {

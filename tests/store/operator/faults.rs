@@ -7,7 +7,7 @@ use chinwag_sim::fault::{self, Quality};
 use chinwag_sim::{millis, secs};
 
 use super::changes::Change;
-use super::{HOSTS, Operator};
+use super::{HOSTS, Operator, Size};
 use crate::departures::narrow;
 use crate::deployment::End;
 
@@ -22,6 +22,8 @@ pub(super) enum Fault {
     Delay,
     /// Some links are narrow, and a user writes more than they carry.
     Backlog,
+    /// A disk hangs or fails, or a link is cut.
+    Sickness,
 }
 
 impl Operator {
@@ -35,7 +37,16 @@ impl Operator {
             true => &[Fault::Delay],
             false => &[Fault::Split, Fault::PowerCut, Fault::Delay, Fault::Backlog],
         };
-        kinds.iter().copied().filter(|_| self.draw(&[true, false])).collect()
+        let mut faults = Vec::new();
+        for kind in kinds {
+            if self.draw(&[true, false]) {
+                faults.push(*kind);
+            }
+        }
+        if self.size == Size::Sick && kinds != [Fault::Delay] {
+            faults.push(Fault::Sickness);
+        }
+        faults
     }
 
     pub(super) async fn suffer(&self, fault: Fault, change: Change) {
@@ -72,6 +83,7 @@ impl Operator {
                 let link = fault::Fault::Link { from: (0..HOSTS).collect(), to: few, quality };
                 world.now_goes_wrong().lasting(time).fault(link);
             }
+            Fault::Sickness => self.sicken_for(few[0], 2 * time).await,
             Fault::Backlog => self.build_backlog(&few, 2 * time).await,
         }
     }

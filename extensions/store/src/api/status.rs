@@ -42,7 +42,7 @@ fn status(census: &Census<'_>) -> PartStatus {
     status.voters_min = census.config.counted_min() as u64;
     status.version = (roster.id().number, 0);
     status.shrinks = true;
-    let absent = ids(census.missing().into_iter().chain(census.pending_hand_overs()));
+    let absent = ids(census.awaited_absentees());
     if !absent.is_empty() {
         let warning = "purges have stopped, waiting for";
         status.warnings.push((warning.into(), Vec::from_iter(absent)));

@@ -1,9 +1,10 @@
 //! The replica's condition in the readiness of its node.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::Node;
+use chinwag::{Node, NodeId};
 
 use super::Replica;
 use crate::model::lock;
@@ -18,7 +19,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest time that a working storage takes for a write. A transaction has up to three syncs,
 /// so this forgives syncs of 1.5 s.
-const STALL_MAX: Duration = Duration::from_secs(5);
+pub(super) const STALL_MAX: Duration = Duration::from_secs(5);
 
 /// The way in which a replica has ended while its node goes on.
 #[derive(Clone, Copy)]
@@ -101,8 +102,25 @@ impl Replica {
             None if !self.config.may_found && !self.state().roster().exists() => {
                 condition.set_waiting("it has not found the store, and `may_found` is off");
             }
-            None => condition.set_waiting("it has not caught up with a majority of the replicas"),
+            None => condition.set_waiting(self.reason_to_wait()),
         }
+    }
+
+    /// Sets the voters that the next report names.
+    pub(crate) fn set_awaited(&self, voters: BTreeSet<NodeId>) {
+        *lock(&self.awaited) = voters;
+    }
+
+    fn reason_to_wait(&self) -> String {
+        let reason = "it has not caught up with a majority of the replicas";
+        let awaited = Vec::from_iter(lock(&self.awaited).iter().map(NodeId::to_string));
+        if awaited.is_empty() {
+            return reason.to_owned();
+        }
+        let state = self.state();
+        let others = state.roster().voters().keys().filter(|id| **id != self.me);
+        let others = Vec::from_iter(others.map(NodeId::to_string)).join(", ");
+        format!("{reason}: of the voters {others}, it waits for {}", awaited.join(", "))
     }
 }
 

@@ -20,7 +20,7 @@ mod tasks;
 pub(crate) mod watchers;
 pub(crate) mod wire;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
@@ -75,6 +75,8 @@ pub(crate) struct Replica {
     writes: Mutex<stall::Writes>,
     /// The condition in the node's readiness, once the store is added.
     condition: OnceLock<Condition>,
+    /// The voters that the condition names until the replica is ready.
+    awaited: Mutex<BTreeSet<NodeId>>,
     /// Set once the wrong wall clock has been logged, so that the warning is not repeated.
     is_clock_reported: Logged,
     /// Set once the log has warned that the entry `store` does not fit into the node's metadata.
@@ -165,6 +167,7 @@ impl Replica {
             failure: Mutex::default(),
             writes: Mutex::default(),
             condition: OnceLock::new(),
+            awaited: Mutex::default(),
             is_clock_reported: Logged::default(),
             is_entry_reported: Logged::default(),
             shelves: Mutex::default(),
@@ -344,7 +347,7 @@ impl Replica {
     ) -> Result<Vec<(Key, Option<Document>)>, StorageError> {
         let (mut got, mut len) = (Vec::new(), 0);
         for part in keys.chunks(READ_MAX) {
-            let documents = self.get(keyspace, part.to_vec()).await?;
+            let documents = self.read_part(self.get(keyspace, part.to_vec())).await?;
             for (key, document) in part.iter().zip(documents) {
                 if len >= len_max {
                     return Ok(got);

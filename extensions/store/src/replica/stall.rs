@@ -9,6 +9,7 @@ use chinwag::protocol::time::Instant;
 use futures_lite::future::or;
 
 use super::Replica;
+use super::condition::STALL_MAX;
 use super::queue::Completion;
 use crate::model::lock;
 use crate::storage::any::StorageError;
@@ -145,6 +146,15 @@ impl Replica {
             }
         };
         or(async { Ok(work.await) }, stalled).await
+    }
+
+    /// Awaits one of the reads for a message. A replica that catches up uses one peer at a time, so
+    /// it must not wait for a hung disk as long as it would for a slow link.
+    pub(crate) async fn read_part<T>(
+        &self,
+        read: impl Future<Output = Result<T, StorageError>>,
+    ) -> Result<T, StorageError> {
+        self.read_within(self.config.timeout.max(STALL_MAX), read).await
     }
 
     /// Awaits `read` of the storage for at most `timeout`. A longer read is a failure of the

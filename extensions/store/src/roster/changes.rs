@@ -86,14 +86,39 @@ impl Census<'_> {
     /// Returns whether a joining replica, after dropping its outdated documents, has synchronized
     /// with enough peers (`compared`) to start voting.
     ///
-    /// It needs every live voter of its data centre, to have their `LocalQuorum` writes. If a voter
-    /// of an earlier release is live, it needs all live voters, because such a voter did not catch
-    /// up when this replica was added. So does a replica that brings the writes of another store.
+    /// It needs the `LocalQuorum` writes of its data centre: from all live voters there, or from
+    /// more than half of the other voters there. Half is too few, because a holder of a write may
+    /// have been emptied and removed.
     pub(crate) fn may_vote(&self, compared: &BTreeSet<NodeId>) -> bool {
-        let needs_all =
-            self.voting_peers().any(|peer| peer.is_old) || self.merging().contains(&self.state.me);
-        let is_due = |peer: &&Peer<'_>| needs_all || peer.data_center == self.data_center;
-        self.voting_peers().filter(is_due).all(|peer| compared.contains(&peer.id))
+        let local = || self.roster().voters_in(self.data_center).filter(|id| *id != self.state.me);
+        let has_most = 2 * local().filter(|id| compared.contains(id)).count() > local().count();
+        has_most && !self.needs_all() || self.sources().all(|id| compared.contains(&id))
+    }
+
+    /// Returns whether a seated replica may vote because only `sick` voters keep it waiting. Its
+    /// seat raises the quorum meanwhile. It has met [`Self::may_vote`] before it asked for the
+    /// seat, and each majority that includes it also includes a holder of every write since then.
+    pub(crate) fn may_vote_beside(
+        &self,
+        compared: &BTreeSet<NodeId>,
+        sick: &BTreeSet<NodeId>,
+    ) -> bool {
+        2 * self.with_me(compared).len() > self.roster().voters().len()
+            && self.sources().all(|id| compared.contains(&id) || sick.contains(&id))
+    }
+
+    /// Returns the live voters with which a joining replica should compare before it votes.
+    fn sources(&self) -> impl Iterator<Item = NodeId> {
+        let needs_all = self.needs_all();
+        let is_source = move |peer: &&Peer<'_>| needs_all || peer.data_center == self.data_center;
+        self.voting_peers().filter(is_source).map(|peer| peer.id)
+    }
+
+    /// Returns whether a joining replica needs the live voters of all data centres. It does if a
+    /// voter of an earlier release is live, because such a voter does not catch up when a replica
+    /// is added. So does a replica that brings the writes of another store.
+    fn needs_all(&self) -> bool {
+        self.voting_peers().any(|peer| peer.is_old) || self.merging().contains(&self.state.me)
     }
 
     /// Returns whether so many voters hold the local replica's record that it reaches every later

@@ -16,6 +16,14 @@ pub(crate) struct Group {
     pub(crate) needed: usize,
     /// The other live replicas whose answers would count.
     pub(crate) live: Vec<NodeId>,
+    /// The live replicas that are seated, and whose answers will count once they vote.
+    pub(crate) joining: Vec<NodeId>,
+}
+
+impl Group {
+    pub(crate) const fn new(needed: usize, live: Vec<NodeId>) -> Self {
+        Self { needed, live, joining: Vec::new() }
+    }
 }
 
 /// The rule for which replicas' answers count towards a consistency level.
@@ -45,8 +53,7 @@ impl Census<'_> {
     /// Returns the groups of replicas that must answer for `level`. Without a roster, `All` and the
     /// quorum levels get a group that cannot be satisfied.
     pub(crate) fn groups(&self, level: Consistency) -> Vec<Group> {
-        let any =
-            |needed| vec![Group { needed, live: self.peers.iter().map(|it| it.id).collect() }];
+        let any = |needed| vec![Group::new(needed, self.peers.iter().map(|it| it.id).collect())];
         let voters = self.roster().voters();
         let least = self.config.counted_min();
         match level {
@@ -57,7 +64,7 @@ impl Census<'_> {
             _ if !self.roster().exists() => {
                 let total = least.max(1 + self.peers.len() + self.missing().len());
                 let needed = if level == Consistency::All { total - 1 } else { total / 2 };
-                vec![Group { needed: needed.max(1), live: Vec::new() }]
+                vec![Group::new(needed.max(1), Vec::new())]
             }
             Consistency::All => {
                 let away = self.missing().into_iter().filter(|id| !self.has_left(*id)).count();
@@ -67,7 +74,7 @@ impl Census<'_> {
             Consistency::Quorum => vec![self.majority(voters.len().max(least), |_| true)],
             Consistency::LocalQuorum => self.by_data_center(false),
             Consistency::EachQuorum if self.has_stranded_site() => {
-                vec![Group { needed: 1, live: Vec::new() }]
+                vec![Group::new(1, Vec::new())]
             }
             Consistency::EachQuorum => self.by_data_center(true),
         }
@@ -81,7 +88,7 @@ impl Census<'_> {
         };
         let peers = merging.iter().filter_map(|id| self.peer(*id)).filter(is_asked);
         let live: Vec<NodeId> = peers.map(|peer| peer.id).collect();
-        Group { needed: live.len(), live }
+        Group::new(live.len(), live)
     }
 
     /// Returns a group that needs a majority of the local data centre, followed by one for each
@@ -113,7 +120,16 @@ impl Census<'_> {
     fn majority(&self, size: usize, is_among: impl Fn(NodeId) -> bool) -> Group {
         let own = usize::from(self.state.is_voting() && is_among(self.state.me));
         let live = self.voting_peers().map(|peer| peer.id).filter(|id| is_among(*id));
-        Group { needed: size / 2 + 1 - own, live: live.collect() }
+        let ids = self.peers.iter().map(|peer| peer.id);
+        let joining = ids.filter(|id| self.is_about_to_vote(*id) && is_among(*id)).collect();
+        Group { needed: size / 2 + 1 - own, live: live.collect(), joining }
+    }
+
+    /// Returns whether the peer `id` is live and seated, but still joining.
+    pub(crate) fn is_about_to_vote(&self, id: NodeId) -> bool {
+        self.peer(id).is_some_and(|peer| !self.votes(peer))
+            && self.roster().voters().contains_key(&id)
+            && !self.is_gone(id)
     }
 
     /// Returns whether the roster is about to be created or changed, so that an operation with too

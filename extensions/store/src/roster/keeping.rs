@@ -154,7 +154,8 @@ impl State {
     }
 
     /// Records that the replica has handed over its documents at `now` (PROTOCOL.md §6.10.3).
-    pub(crate) fn note_hand_over(&mut self, now: Timestamp) {
+    /// `has_resigned` says that it had no seat when it departed.
+    pub(crate) fn note_hand_over(&mut self, now: Timestamp, has_resigned: bool) {
         // Any other replica has withheld documents up to the floor.
         if self.is_voting() || self.is_intact() {
             self.keeping.handed_over_at = now;
@@ -163,8 +164,9 @@ impl State {
         let own = self.keepers().open().filter(|(keeper, _)| keeper.shares_disk(me));
         let ended = own.map(|(keeper, it)| (keeper, Record { handed_over: it.term, ..it }));
         self.keeping.keepers.merge(ended.collect());
-        // Purges keep waiting for a replica that the roster lists, because it may vote again.
-        if !self.is_seated() {
+        // Purges keep waiting for a replica that the roster lists, because it may vote again. If
+        // the voters have removed it since, they decide whether its data centre still counts.
+        if has_resigned && !self.is_seated() {
             self.keeping.keepers.release(|keeper, _| keeper.shares_disk(me));
         }
     }

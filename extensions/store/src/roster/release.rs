@@ -8,7 +8,7 @@ use chinwag::{NodeId, Timestamp};
 
 use super::Site;
 use super::census::{Census, Peer};
-use super::keepers::KeeperId;
+use super::keepers::{KeeperId, Record};
 use super::state::State;
 
 impl Census<'_> {
@@ -23,8 +23,8 @@ impl Census<'_> {
             state.enter_earlier_voters();
             state.keeping.keepers.release(|keeper, record| {
                 let is_overdue = self.is_away_for(keeper.id, self.config.forget_after, wall);
-                !self.roster().seats(keeper.id, keeper.storage)
-                    && (record.has_handed_over() || is_overdue)
+                let is_done = record.has_handed_over() && !self.stands_for_site(record);
+                !self.roster().seats(keeper.id, keeper.storage) && (is_done || is_overdue)
             });
         }
         for (keeper, _) in self.state.unseated_keepers().filter(|(it, _)| !self.is_live(it.id)) {
@@ -74,10 +74,22 @@ impl Census<'_> {
         site == Site::UNKNOWN || self.roster().voters().values().any(|it| it.site() == site)
     }
 
-    /// Returns whether a data centre without voters may hold writes that no voter has.
+    /// Returns whether the keeper has voted in a data centre that has no voter now. That data centre
+    /// is stopped, but was not given up.
+    fn stands_for_site(&self, record: Record) -> bool {
+        record.is_intact() && !self.has_voter_in(record.admission.site)
+    }
+
+    /// Returns whether a data centre without voters still counts for `EachQuorum`.
     pub(super) fn has_stranded_site(&self) -> bool {
-        let mut owing = self.state.unseated_keepers().filter(|(_, it)| !it.has_handed_over());
-        owing.any(|(_, it)| it.is_intact() && !self.has_voter_in(it.admission.site))
+        self.state.unseated_keepers().any(|(_, it)| self.stands_for_site(it))
+    }
+
+    /// Returns the absent replicas that an operator should start or forget.
+    pub(crate) fn awaited_absentees(&self) -> BTreeSet<NodeId> {
+        let stranded = self.state.unseated_keepers().filter(|(_, it)| self.stands_for_site(*it));
+        let stranded = stranded.map(|(keeper, _)| keeper.id).filter(|id| !self.is_live(*id));
+        stranded.chain(self.missing()).chain(self.pending_hand_overs()).collect()
     }
 
     /// Returns whether `id` is a keeper, or a voter that is not gone, and has not handed over.

@@ -69,6 +69,13 @@ impl Census<'_> {
         self.wants_to_go(intent) && 2 * self.voting_peers().count() > others
     }
 
+    /// Returns whether the voters that have `promised`, and so have working disks, are a majority
+    /// once the local replica has departed. Live voters of an earlier release cannot promise.
+    pub(crate) fn can_do_without_me(&self, promised: &BTreeSet<NodeId>) -> bool {
+        let working = self.voting_peers().filter(|it| it.is_old || promised.contains(&it.id));
+        2 * working.count() > self.roster().voters().len().saturating_sub(1)
+    }
+
     fn wants_to_go(&self, intent: Intent) -> bool {
         self.state.is_seated()
             && (intent == Intent::Retire || intent == Intent::Leave && !self.keeps(self.state.me))

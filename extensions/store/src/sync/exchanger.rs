@@ -131,7 +131,7 @@ impl Exchanger {
 
     /// Returns the peers with which no exchange may start now: one is running, or has just failed.
     /// While the local replica catches up, peers in other data centres are included as long as an
-    /// exchange with a nearby voter is running or requested (PROTOCOL.md §6.4.6).
+    /// exchange with a healthy nearby voter is running or requested (PROTOCOL.md §6.4.6).
     fn held_back(&self) -> BTreeSet<NodeId> {
         let replica = &self.shared.replica;
         let now = replica.runtime().now().mono;
@@ -140,10 +140,12 @@ impl Exchanger {
         if replica.badge().phase == Phase::Ready {
             return held;
         }
+        let sick = self.shared.sick_peers();
         let far = |census: &Census<'_>| {
             let is_near = |peer: &Peer<'_>| peer.data_center == census.data_center;
             let is_busy = |id| held.contains(&id) || self.shared.spread.is_rung(id);
-            let waits = census.voting_peers().any(|peer| is_near(peer) && is_busy(peer.id));
+            let mut healthy = census.voting_peers().filter(|peer| !sick.contains(&peer.id));
+            let waits = healthy.any(|peer| is_near(peer) && is_busy(peer.id));
             let far = census.peers.iter().filter(|peer| waits && !is_near(peer));
             far.map(|peer| peer.id).collect::<Vec<_>>()
         };
@@ -227,6 +229,8 @@ impl UnderWay {
     /// Runs the exchange. If it fails, also ends the pause before the next one.
     async fn run(self) {
         let shared = self.shared.clone();
+        let runtime = shared.replica.runtime();
+        let began = runtime.now().mono;
         let Err(status) = Exchange::run(&shared, self.peer, Purpose::Equalise).await else {
             shared.replica.counters().exchanges += 1;
             return lock(&shared.setbacks).clear(self.peer);
@@ -235,11 +239,10 @@ impl UnderWay {
         if is_unfinished(&status) {
             return shared.spread.request_exchange(self.peer);
         }
-        let runtime = shared.replica.runtime();
         let now = runtime.now().mono;
         let live = shared.replica.peers();
         lock(&shared.setbacks).retain(&live);
-        let until = lock(&shared.setbacks).note_failure(self.peer, now);
+        let until = lock(&shared.setbacks).note_failure(self.peer, began, now);
         drop(self);
         runtime.sleep_until(until).await;
         shared.spread.wake();

@@ -14,6 +14,7 @@ mod nearest;
 pub(crate) mod peers;
 pub(crate) mod proposer;
 mod readiness;
+mod roll_call;
 pub(crate) mod selection;
 pub(crate) mod service;
 mod setbacks;

@@ -13,6 +13,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use super::evidence::RequestId;
+use super::roll_call::RollCall;
 use super::shared::{Shared, UPKEEP_EVERY};
 use super::{acceptor, peers};
 use crate::replica::Failure;
@@ -49,6 +50,7 @@ pub(crate) struct Proposer {
     request: RequestId,
     /// The time at which the replica began its delay before creating a first roster.
     founds_since: Option<Instant>,
+    roll_call: RollCall,
 }
 
 impl Proposer {
@@ -62,6 +64,7 @@ impl Proposer {
             ballot: 0,
             failures: 0,
             founds_since: None,
+            roll_call: RollCall::default(),
         }
     }
 
@@ -94,6 +97,13 @@ impl Proposer {
         if intent == Intent::Stay && !shared.survey.has_found_cluster()? {
             return Ok(idle);
         }
+        // The replica could not save a chosen roster, and would repeat its ballot without end.
+        if replica.storage_failure().is_some() {
+            return Ok(idle);
+        }
+        if replica.state().is_seated() {
+            self.roll_call = RollCall::default();
+        }
         let drawn = Origin::drawn(self.rng.next_u64());
         let (under, proposal, may_found) = replica.census(|census| {
             let has_copied = !shared.readiness.compared(census.state).is_empty();
@@ -118,26 +128,16 @@ impl Proposer {
             self.failures = 0;
         }
         let is_joining = removes.is_none() && replica.is_joining();
-        let must_wait = is_joining && !self.do_local_voters_answer().await?;
+        if is_joining && !shared.readiness.could_vote_without(&BTreeSet::new())? {
+            return Ok(idle);
+        }
+        let must_wait = is_joining && !self.roll_call.allows_seat(&shared).await?;
         let chosen = if must_wait { None } else { self.propose(removes, next).await? };
         match chosen {
             Some(chosen) => replica.adopt(&chosen).await?,
             None => self.back_off(now.mono).await?,
         }
         Ok(None)
-    }
-
-    /// Returns whether every voter of the local data centre that seems live answers now. A silent
-    /// one may be dead, and adding a voter beside it would raise the quorum (PROTOCOL.md §6.8.5).
-    async fn do_local_voters_answer(&self) -> Result<bool, Failure> {
-        let replica = &self.shared.replica;
-        let until = replica.node()?.now().mono + self.shared.config.timeout;
-        let local: Vec<NodeId> = replica.census(|census| {
-            let peers = census.voting_peers().filter(|it| !it.is_old);
-            peers.filter(|it| it.data_center == census.data_center).map(|it| it.id).collect()
-        })?;
-        let answers = join_all(local.into_iter().map(|id| peers::greet(replica, id, until))).await;
-        Ok(answers.iter().all(Result::is_ok))
     }
 
     /// Creates and adopts a new roster without a ballot, with the random origin `drawn`. Returns
@@ -226,13 +226,16 @@ impl Proposer {
         let mut asking: FuturesUnordered<_> = acceptors.into_iter().map(ask).collect();
         let mut granted = BTreeSet::new();
         let mut votes = Vec::new();
+        let is_departure = state.is_seated()
+            && matches!(motion, Motion::Prepare { removes, .. } if *removes == Some(replica.me));
         loop {
             let (current, is_decided) =
                 replica.census(|census| (census.roster().id(), census.decide(&granted)))?;
             if current != self.under {
                 return Ok(None);
             }
-            if is_decided {
+            let is_needed = is_departure && !replica.census(|it| it.can_do_without_me(&granted))?;
+            if is_decided && !is_needed {
                 return Ok(Some(votes));
             }
             match asking.next().await {

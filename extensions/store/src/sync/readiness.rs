@@ -62,16 +62,31 @@ impl Readiness {
             if self.must_cleanse(state) {
                 compared.clear();
             }
-            let lacks = if state.is_voting() {
-                !self.replica.is_ready()
-                    || asked.is_some() && !census.may_accept(&compared, &BTreeSet::new())
-            } else {
-                state.is_seated() || compared.is_empty()
-            };
+            let lacks = !state.is_voting()
+                || !self.replica.is_ready()
+                || asked.is_some() && !census.may_accept(&compared, &BTreeSet::new());
             let ids = census.voting_peers().map(|peer| peer.id);
             ids.filter(|id| lacks && !compared.contains(id)).collect()
         });
         wanted.unwrap_or_default()
+    }
+
+    /// Returns whether the comparisons so far would let the replica vote, if those with the voters
+    /// `lacking` cannot be repeated.
+    pub(crate) fn could_vote_without(&self, lacking: &BTreeSet<NodeId>) -> Result<bool, Failure> {
+        self.replica.census(|census| census.may_vote(&(&self.compared(census.state) - lacking)))
+    }
+
+    /// Returns the voters for which a replica that is not ready waits. If it has compared with all,
+    /// it waits for their ballot.
+    pub(crate) fn awaited(&self, sick: &BTreeSet<NodeId>) -> Result<BTreeSet<NodeId>, Failure> {
+        self.replica.census(|census| {
+            let voters = census.roster().voters().keys().copied();
+            let others = BTreeSet::from_iter(voters.filter(|id| *id != census.state.me));
+            let healthy = &census.voting() - sick;
+            let lacking = &others - &(&self.compared(census.state) & &healthy);
+            if lacking.is_empty() { others } else { lacking }
+        })
     }
 
     /// Marks the replica as ready if it has synchronized with a majority of the voters, or is known
@@ -91,11 +106,12 @@ impl Readiness {
 
     /// Ends the joining phase if the replica is in the roster, has dropped its outdated documents
     /// and has caught up. Then marks the replica as ready if it qualifies.
-    pub(crate) async fn advance(&self) -> Result<(), Failure> {
+    pub(crate) async fn advance(&self, sick: &BTreeSet<NodeId>) -> Result<(), Failure> {
         let may_vote = |state: &State| {
             let has_compared = |census: &Census<'_>| {
                 let compared = self.compared(state);
-                !compared.is_empty() && census.may_vote(&compared)
+                !compared.is_empty()
+                    && (census.may_vote(&compared) || census.may_vote_beside(&compared, sick))
             };
             state.join.is_joining
                 && state.is_seated()

@@ -2,20 +2,23 @@
 //! §6.3.1, §6.3.8).
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::select::Candidate;
 use chinwag::{Code, Consistency, Node, NodeId, SelectError, Status, Topology};
 
-use super::gather::{Gathered, Quota};
+use super::gather::{Gathered, Quota, gather};
+use super::shared::Shared;
 use super::{nearest, peers};
 use crate::model::lock;
 use crate::replica::error::TooFew;
 use crate::replica::members::is_replica;
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::Badge;
+use crate::roster::census::Census;
 use crate::roster::count::{Counted, Group};
 use crate::roster::state::State;
 
@@ -39,9 +42,52 @@ pub(crate) struct Plan {
     /// The joining replicas that a read relies on too, because they bring the writes of another
     /// store (PROTOCOL.md §6.10.5). The local replica may be among them.
     pub(crate) merging: BTreeSet<NodeId>,
+    /// The replicas at the end of the order that are asked only once they vote. Their seats have
+    /// raised the quorum, so they are needed if a voter is sick.
+    joining: BTreeSet<NodeId>,
 }
 
 impl Plan {
+    /// Runs [`gather`] by this plan. It ends early if a new plan would do better, because the only
+    /// request that remains may be one to a sick voter.
+    pub(crate) async fn gather<T: Send, A: Future<Output = Result<T, Status>> + Send>(
+        &self,
+        shared: &Shared,
+        node: &Node,
+        patience: Duration,
+        until: Instant,
+        ask: impl Fn(NodeId) -> A + Sync,
+    ) -> Gathered<T> {
+        let has_news = &AtomicBool::new(false);
+        let ask = &ask;
+        let ask_voter = |peer| async move {
+            if self.joining.contains(&peer) {
+                Box::pin(self.wait_for_vote(shared, peer, until)).await?;
+            }
+            let answer = ask(peer).await;
+            if answer.as_ref().is_err_and(|status| status.message == DOES_NOT_COUNT) {
+                has_news.store(true, Ordering::Relaxed);
+            }
+            answer
+        };
+        let is_void = || has_news.load(Ordering::Relaxed) || self.is_void(&shared.replica);
+        gather(node, &self.quota, patience, is_void, ask_voter).await
+    }
+
+    async fn wait_for_vote(
+        &self,
+        shared: &Shared,
+        peer: NodeId,
+        until: Instant,
+    ) -> Result<(), Status> {
+        let has_changed = |census: &Census<'_>| {
+            let is_outdated = census.roster().id() != self.state.roster().id();
+            (is_outdated || !census.is_about_to_vote(peer)).then_some(())
+        };
+        let changed = shared.wait_for(until, has_changed).await?;
+        changed.ok_or_else(|| Status::new(Code::AppError, DOES_NOT_COUNT))
+    }
+
     /// Returns whether the plan is outdated, because the local roster or voting status has changed
     /// since it was made. A plan for which every answer counts is never outdated.
     pub(crate) fn is_void(&self, replica: &Replica) -> bool {
@@ -130,7 +176,7 @@ impl Selection {
         let state = replica.state();
         let local = |state| {
             let (quota, merging) = Default::default();
-            Ok(Plan { quota, counted: Counted::Copies, state, merging })
+            Ok(Plan { quota, counted: Counted::Copies, state, merging, joining: BTreeSet::new() })
         };
         // If the store was closed meanwhile, the operation's next step returns that error.
         if level == Consistency::None || replica.node().is_err() {
@@ -158,8 +204,15 @@ impl Selection {
         order.sort_by_key(|(id, _)| {
             members.get(*id).is_none_or(|member| member.state != chinwag::State::Alive)
         });
+        let mut joining = BTreeSet::new();
+        for (at, group) in groups.iter().enumerate() {
+            for &id in group.joining.iter().filter(|id| !merging.contains(id)) {
+                joining.insert(id);
+                order.push((id, at));
+            }
+        }
         let needs = groups.iter().map(|group| group.needed).collect();
-        Ok(Plan { quota: Quota { needs, order }, counted, state, merging })
+        Ok(Plan { quota: Quota { needs, order }, counted, state, merging, joining })
     }
 
     /// Returns the replicas of `groups` in the order in which they are asked, each with the index
@@ -195,8 +248,7 @@ impl Selection {
     /// Logs the absent replicas after an operation found too few replicas, unless the same list was
     /// logged last time.
     pub(crate) fn report(&self, replica: &Replica) {
-        let absent = replica.census(|it| [it.missing(), it.pending_hand_overs()].concat());
-        let Ok(missing) = absent.map(BTreeSet::from_iter) else { return };
+        let Ok(missing) = replica.census(|it| it.awaited_absentees()) else { return };
         if std::mem::replace(&mut *lock(&self.reported), missing.clone()) == missing {
             return;
         }

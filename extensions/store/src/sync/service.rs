@@ -249,7 +249,8 @@ impl StoreService {
     ) -> Result<Option<Key>, Failure> {
         let mut room = SCANNED_LEN_MAX;
         for _ in 0..SCANNED_MAX / BATCH_MAX {
-            let entries = self.replica.scan(keyspace, last, BATCH_MAX).await?;
+            let page = self.replica.scan(keyspace, last, BATCH_MAX);
+            let entries = self.replica.read_part(page).await?;
             let keys: Vec<Key> = entries.into_iter().map(|entry| entry.key).collect();
             let got = self.replica.get_within(keyspace, &keys, room).await?;
             let sent = self.replica.docs(&got)?;

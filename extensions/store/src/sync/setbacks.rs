@@ -1,6 +1,6 @@
 //! [`Setbacks`]: the peers with which the latest exchange has failed (PROTOCOL.md §6.4.3).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chinwag::NodeId;
@@ -16,15 +16,18 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Setbacks(BTreeMap<NodeId, Setback>);
 
 struct Setback {
+    /// The start of the first of the exchanges that have failed in a row.
+    since: Instant,
     failed_at: Instant,
     pause: Duration,
 }
 
 impl Setbacks {
     /// Records a failed exchange with `peer`, and returns when the next one may begin.
-    pub(crate) fn note_failure(&mut self, peer: NodeId, now: Instant) -> Instant {
+    pub(crate) fn note_failure(&mut self, peer: NodeId, began: Instant, now: Instant) -> Instant {
         let pause = self.0.get(&peer).map_or(PAUSE_FIRST, |it| PAUSE_MAX.min(2 * it.pause));
-        self.0.insert(peer, Setback { failed_at: now, pause });
+        let since = self.0.get(&peer).map_or(began, |it| it.since);
+        self.0.insert(peer, Setback { since, failed_at: now, pause });
         now + pause
     }
 
@@ -34,6 +37,12 @@ impl Setbacks {
 
     pub(crate) fn retain(&mut self, live: &[NodeId]) {
         self.0.retain(|peer, _| live.contains(peer));
+    }
+
+    /// Returns the peers with which all exchanges have failed for at least `time`.
+    pub(crate) fn failing_for(&self, time: Duration) -> BTreeSet<NodeId> {
+        let failing = self.0.iter().filter(|(_, it)| it.failed_at.since(it.since) >= time);
+        failing.map(|(peer, _)| *peer).collect()
     }
 
     /// Returns the peers with which no exchange may begin yet.

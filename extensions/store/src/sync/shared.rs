@@ -1,6 +1,6 @@
 //! [`Shared`]: the state shared by a store's handles and background tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -79,6 +79,11 @@ impl Shared {
             is_roster_wanted: AtomicBool::new(false),
             announced_term: AtomicU64::new(0),
         }
+    }
+
+    /// Returns the sick peers: all exchanges with them have failed for `timeout`.
+    pub(crate) fn sick_peers(&self) -> BTreeSet<NodeId> {
+        lock(&self.setbacks).failing_for(self.config.timeout)
     }
 
     pub(crate) fn intent(&self) -> Intent {

@@ -44,7 +44,11 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         };
         // A failure of the storage is counted and logged, and the next round tries again.
         let _reviewed = replica.review_after(resume).await;
-        let _advanced = shared.readiness.advance().await;
+        let sick = shared.sick_peers();
+        let _advanced = shared.readiness.advance(&sick).await;
+        if !replica.is_ready() {
+            replica.set_awaited(shared.readiness.awaited(&sick)?);
+        }
         shared.readiness.wanted().into_iter().for_each(|peer| shared.spread.request_exchange(peer));
         let now = replica.node()?.now().mono;
         shared.pause(stirred, now + UPKEEP_EVERY).await?;

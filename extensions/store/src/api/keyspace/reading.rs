@@ -18,7 +18,6 @@ use crate::replica::wire::{self, Named, Read, ReplicateReply};
 use crate::roster::badge::Badge;
 use crate::roster::count::Counted;
 use crate::storage::any::StorageError;
-use crate::sync::gather::gather;
 use crate::sync::peers;
 use crate::sync::selection::{Access, Plan};
 use crate::sync::service::StoreService;
@@ -115,9 +114,9 @@ impl Keyspace {
         let repair_failure = OnceLock::new();
         let reading =
             Reading { keyspace: self, node, plan, until, asked: &asked, is_remote, repair_failure };
-        let (patience, is_void) =
-            (self.shared.read_patience.wait(config.timeout), || plan.is_void(replica));
-        let gathered = gather(node, &plan.quota, patience, is_void, |peer| reading.ask(peer)).await;
+        let patience = self.shared.read_patience.wait(config.timeout);
+        let ask = |peer| reading.ask(peer);
+        let gathered = plan.gather(&self.shared, node, patience, until, ask).await;
         if gathered.lacking > 0
             && let Some(error) = reading.repair_failure.get()
         {
@@ -136,7 +135,8 @@ impl Keyspace {
             held = self.read_local(keys.to_vec(), timeout).await?;
             self.repair(gathered.answers.iter().map(|(peer, _)| *peer), &asked, &held);
         }
-        Ok(if gathered.lacking == 0 && !is_void() { Ok(held) } else { Err(plan.too_few(gathered)) })
+        let is_met = gathered.lacking == 0 && !plan.is_void(replica);
+        Ok(if is_met { Ok(held) } else { Err(plan.too_few(gathered)) })
     }
 
     /// Queues the keys whose local version changed during a read, for background sending to each

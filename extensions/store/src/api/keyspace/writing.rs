@@ -17,7 +17,6 @@ use crate::roster::badge::Badge;
 use crate::roster::census::Census;
 use crate::roster::count::Counted;
 use crate::storage::any::StorageError;
-use crate::sync::gather::gather;
 use crate::sync::peers;
 use crate::sync::selection::{Access, Plan};
 use crate::sync::service::StoreService;
@@ -330,9 +329,8 @@ impl Sending<'_> {
             });
         }
         let patience = shared.write_patience.wait(shared.config.timeout);
-        let is_void = || plan.is_void(replica);
-        let gathered =
-            gather(self.node, &plan.quota, patience, is_void, |it| self.send(plan, it)).await;
+        let send = |peer| self.send(plan, peer);
+        let gathered = plan.gather(shared, self.node, patience, self.until, send).await;
         replica.counters().replicated += (rest.keys.len() * gathered.answers.len()) as u64;
         let mut replicas = vec![replica.me];
         replicas.extend(gathered.answers.iter().map(|(peer, _)| *peer));

@@ -1,0 +1,62 @@
+//! [`RollCall`]: before a joining replica asks for a seat, it finds out which voters of its data
+//! centre answer (PROTOCOL.md §6.8.5).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chinwag::protocol::time::Instant;
+use chinwag::{Code, NodeId};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+
+use super::peers;
+use super::shared::Shared;
+use crate::replica::Failure;
+
+#[derive(Default)]
+pub(super) struct RollCall {
+    /// The time of the first greeting that each voter has not answered.
+    silent_since: BTreeMap<NodeId, Instant>,
+}
+
+impl RollCall {
+    /// Greets the local voters, and returns whether the replica may propose its own addition.
+    ///
+    /// A seat raises the quorum, so the voters that answer must be enough to let the replica vote.
+    /// A silent voter may be dead, and should then be replaced. So it must first have stayed a live
+    /// member for longer than a dead one could.
+    pub(super) async fn allows_seat(&mut self, shared: &Shared) -> Result<bool, Failure> {
+        let replica = &shared.replica;
+        let now = replica.runtime().now().mono;
+        let silence_max = replica.node()?.pause_forgiven().saturating_mul(2);
+        let mut lacking: BTreeSet<NodeId> = replica.census(|census| {
+            let peers = census.voting_peers().filter(|it| !it.is_old);
+            peers.filter(|it| it.data_center == census.data_center).map(|it| it.id).collect()
+        })?;
+        self.silent_since.retain(|id, _| lacking.contains(id));
+        let until = now + shared.config.timeout;
+        let mut greetings = FuturesUnordered::new();
+        for &id in &lacking {
+            self.silent_since.entry(id).or_insert(now);
+            greetings.push(async move { (id, peers::greet(replica, id, until).await) });
+        }
+        loop {
+            let now = replica.runtime().now().mono;
+            let may_be_dead = self.silent_since.values().any(|it| now.since(*it) < silence_max);
+            if !may_be_dead && shared.readiness.could_vote_without(&lacking)? {
+                return Ok(true);
+            }
+            let Some((id, answer)) = greetings.next().await else { return Ok(false) };
+            let Err(status) = answer else {
+                lacking.remove(&id);
+                self.silent_since.remove(&id);
+                continue;
+            };
+            // The voter itself reports an error of its storage, so it is not dead.
+            if status.code == Code::AppError {
+                self.silent_since.remove(&id);
+            }
+            // If that exchange fails too, the replica's condition names the voter.
+            shared.spread.request_exchange(id);
+        }
+    }
+}
