@@ -411,6 +411,7 @@ fn each_quorum_fails_for_a_stopped_site_although_another_voter_restarts() {
         keyspace.get("key", EachQuorum).await.expect_err("a site is stopped");
         if is_given_up {
             assert!(deployment.may_delete_disk(1));
+            assert_eq!(deployment.store(2).missing(), [id(1)]);
             deployment.store(2).forget(id(1)).await.expect("it has left");
         } else {
             deployment.up([1]).await;

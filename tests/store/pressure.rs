@@ -135,6 +135,7 @@ fn slow_syncs_on_all_replicas_fail_no_write() {
 
 #[test]
 fn a_write_that_is_cancelled_in_the_queue_is_not_stored() {
+    // With an even seed, the window is still smaller than the first batch.
     check(0..1, |world| async move {
         let cluster = Cluster::start(&world, Speed::keys_per_second(300, Commits::InTurn)).await;
         let mut ahead = Box::pin(cluster.put(0, 100..400));

@@ -107,7 +107,7 @@ fn writes_and_purges_go_on_if_each_successor_starts_before_the_death_is_seen() {
                 deployment.up([dead + 3]).await;
                 let next = world.now() + secs(215);
                 keep_deleting(&deployment, dead + 1..dead + 4, next, &mut deletes).await;
-                assert_eq!(deployment.state(dead + 1, dead), Some(Removed));
+                assert_eq!(deployment.state(dead + 1, dead), Some(Removed), "it is replaced");
             }
         });
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chinwag::Consistency::{All, LocalQuorum, Quorum};
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_store::ReplicaState;
+use chinwag_store::{Bytes, ReplicaState, Storage};
 use futures_lite::future::zip;
 use futures_util::future::join_all;
 
@@ -216,6 +216,31 @@ fn a_seated_replica_votes_although_a_voter_of_its_site_gets_sick() {
             deployment.sicken(sickness, &[3]);
             deployment.until(secs(20), "it is ready", || deployment.is_ready(3)).await;
             deployment.serves_during(async {}).await;
+        });
+    }
+}
+
+/// Release 0.1.7 takes its seat without enough comparisons, and saves no mark `v1.vetted`.
+#[test]
+#[ignore = "slow"]
+fn a_seated_replica_skips_a_sick_voter_after_a_restart_only_if_it_was_vetted() {
+    for is_vetted in [true, false] {
+        check(0..1, |world| async move {
+            let deployment = start(&world, small_sites()[1]).await;
+            deployment.up([3]).await;
+            deployment.seated(3).await;
+            deployment.sicken(Sickness::Disk(DiskState::Failed), &[]);
+            deployment.down([3], End::Crash).await;
+            if !is_vetted {
+                let Ok(()) =
+                    deployment.disks.of(id_of(3)).save_mark("v1.vetted", Bytes::new()).await;
+            }
+            deployment.up([3]).await;
+            if !is_vetted {
+                deployment.keeps_waiting(3).await;
+                deployment.repair_disk();
+            }
+            deployment.ready_in_time(3).await;
         });
     }
 }

@@ -67,8 +67,15 @@ impl Store {
     ///
     /// A replica that leaves normally loses its vote, but the last three keep theirs. So after all
     /// replicas have left, start all of them again.
+    ///
+    /// The last replica of a stopped data centre is listed even if it has lost its vote, because
+    /// `EachQuorum` counts it. Until it has handed over, it is among the
+    /// [`pending_hand_overs`](Self::pending_hand_overs) instead.
     pub fn missing(&self) -> Vec<NodeId> {
-        self.shared.replica.census(|census| census.missing()).unwrap_or_default()
+        self.shared
+            .replica
+            .census(|census| Vec::from_iter(census.counted_absentees()))
+            .unwrap_or_default()
     }
 
     /// Returns the replicas that have left or stopped without finishing a hand-over, voters or not,

@@ -19,7 +19,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest time that a working storage takes for a write. A transaction has up to three syncs,
 /// so this forgives syncs of 1.5 s.
-pub(super) const STALL_MAX: Duration = Duration::from_secs(5);
+const STALL_MAX: Duration = Duration::from_secs(5);
 
 /// The way in which a replica has ended while its node goes on.
 #[derive(Clone, Copy)]
@@ -76,7 +76,7 @@ impl Replica {
     }
 
     /// Saves a mark again, unchanged. Returns the time that the storage took.
-    async fn probe_storage(&self) -> Result<Duration, StorageError> {
+    pub(super) async fn probe_storage(&self) -> Result<Duration, StorageError> {
         let _saving = self.saving.lock().await;
         let began = self.runtime().now().mono;
         self.tracked(self.storage()?.save_mark(join::MARK, self.state().join.to_mark())).await?;

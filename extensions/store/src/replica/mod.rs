@@ -463,8 +463,7 @@ impl Replica {
         let (mut index, mut written) = (Index::default(), Timestamp::default());
         let mut after = None;
         loop {
-            // Writes wait for a rebuild, so they must end if it hangs.
-            let entries = self.tracked(self.scan(keyspace, after, BATCH_MAX)).await?;
+            let entries = self.scan(keyspace, after, BATCH_MAX).await?;
             let is_last = entries.len() < BATCH_MAX;
             after = entries.last().map(|entry| entry.key.clone());
             let own = entries.iter().filter(|entry| entry.version.node == self.me);

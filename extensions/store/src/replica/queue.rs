@@ -19,6 +19,9 @@ use window::{Sample, Window};
 /// The number of documents that a background batch may have however small the window is.
 const BACKGROUND_BATCH_MIN: usize = 8;
 
+/// The divisor of `timeout` that gives the time of a call from which the storage counts as busy.
+const BUSY_DIVISOR: u32 = 64;
+
 pub(crate) struct WriteQueue {
     runtime: NodeRuntime,
     timeout: Duration,
@@ -38,6 +41,8 @@ struct State {
     patience: Duration,
     /// The time at which `patience` is forgotten.
     patience_until: Instant,
+    /// The time until which the storage counts as busy, after its latest long call.
+    busy_until: Instant,
 }
 
 struct Waiter {
@@ -62,6 +67,7 @@ impl WriteQueue {
             arrivals: 0,
             patience: Duration::ZERO,
             patience_until: Instant::ZERO,
+            busy_until: Instant::ZERO,
         };
         Self { runtime, timeout, state: Mutex::new(state) }
     }
@@ -86,7 +92,11 @@ impl WriteQueue {
     }
 
     pub(super) fn note_completion(&self, completion: Completion, now: Instant) {
-        lock(&self.state).window.handle_completion(completion, now);
+        let mut state = lock(&self.state);
+        state.window.handle_completion(completion, now);
+        if completion.took >= self.timeout / BUSY_DIVISOR {
+            state.busy_until = now + self.timeout;
+        }
     }
 
     /// Keeps the window up to date while only peers write. With this write, `load` bytes had begun.
@@ -99,10 +109,15 @@ impl WriteQueue {
         }
     }
 
-    /// Returns the most documents in a batch for which no user waits. A larger one would delay the
-    /// users' writes, here or on a peer with a similar disk.
+    /// Returns the most documents in a batch for which no user waits. While the storage is busy, a
+    /// full one would delay the users' writes, here or on a peer with a similar disk.
     pub(crate) fn background_batch_max(&self) -> usize {
-        (lock(&self.state).window.len() / DOCUMENT_LEN_MIN).clamp(BACKGROUND_BATCH_MIN, BATCH_MAX)
+        let now = self.runtime.now().mono;
+        let state = lock(&self.state);
+        if now >= state.busy_until {
+            return BATCH_MAX;
+        }
+        (state.window.len() / DOCUMENT_LEN_MIN).clamp(BACKGROUND_BATCH_MIN, BATCH_MAX)
     }
 
     fn begin(self: &Arc<Self>, state: &mut State, len: usize, now: Instant) -> Turn {

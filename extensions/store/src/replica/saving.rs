@@ -14,7 +14,7 @@ use crate::roster::join::{self, JoinMark};
 use crate::roster::keeping::{self, Keeping};
 use crate::roster::ledger::{self, Ledger};
 use crate::roster::state::{self, Agreement, State};
-use crate::roster::{Roster, StorageId};
+use crate::roster::{Roster, StorageId, vetting};
 use crate::storage::any::{AnyStorage, StorageError};
 
 /// Loads the replica's state from the marks (named records) in `storage`, and saves the marks
@@ -176,6 +176,17 @@ impl Replica {
         self.keep_advertised();
         self.stir();
         Ok(result)
+    }
+
+    /// Saves the mark of [`vetting`]. An empty one voids an earlier one.
+    pub(crate) async fn save_vetting(&self, mark: Bytes) -> Result<(), StorageError> {
+        let saved = self.tracked(self.storage()?.save_mark(vetting::MARK, mark)).await;
+        self.counted(saved)
+    }
+
+    /// Returns the mark of [`vetting`], which is empty if there is none.
+    pub(crate) async fn load_vetting(&self) -> Result<Bytes, StorageError> {
+        Ok(self.call(|storage| storage.load_mark(vetting::MARK)).await?.unwrap_or_default())
     }
 
     fn log_changes(&self, before: &State, after: &State) {

@@ -15,6 +15,8 @@ pub(crate) struct Shelf {
     /// Whether a storage call failed with an unknown effect, so that the index must be rebuilt
     /// (PROTOCOL.md §6.1.3).
     pub(crate) is_doubtful: bool,
+    /// Whether the index was rebuilt after such a call. Its entries may then not be durable.
+    pub(crate) was_rebuilt: bool,
     /// The latest timestamp of each key's local writes in progress. The key's next write gets a
     /// later one.
     reserved: BTreeMap<Key, Timestamp>,

@@ -9,7 +9,6 @@ use chinwag::protocol::time::Instant;
 use futures_lite::future::or;
 
 use super::Replica;
-use super::condition::STALL_MAX;
 use super::queue::Completion;
 use crate::model::lock;
 use crate::storage::any::StorageError;
@@ -149,12 +148,18 @@ impl Replica {
     }
 
     /// Awaits one of the reads for a message. A replica that catches up uses one peer at a time, so
-    /// it must not wait for a hung disk as long as it would for a slow link.
+    /// it must not wait for a hung disk as long as it would for a slow link. A read that is late
+    /// goes on if the storage still takes a write.
     pub(crate) async fn read_part<T>(
         &self,
         read: impl Future<Output = Result<T, StorageError>>,
     ) -> Result<T, StorageError> {
-        self.read_within(self.config.timeout.max(STALL_MAX), read).await
+        let hung = async {
+            self.runtime().sleep(self.config.timeout).await;
+            Box::pin(self.unless_stalled(self.probe_storage())).await??;
+            std::future::pending().await
+        };
+        or(read, hung).await
     }
 
     /// Awaits `read` of the storage for at most `timeout`. A longer read is a failure of the

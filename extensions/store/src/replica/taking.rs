@@ -147,6 +147,9 @@ impl Replica {
         keyspace: &str,
         mut documents: Vec<(Key, Document)>,
     ) -> Result<(), StorageError> {
+        if self.shelf(keyspace, |shelf| shelf.was_rebuilt) {
+            return self.store(keyspace, &documents).await;
+        }
         while !documents.is_empty() {
             let released = self.arriving.released();
             self.index(keyspace, |index| {
@@ -349,7 +352,11 @@ impl Replica {
             // The replica may have become a founding voter meanwhile, and a voter drops nothing.
             let is_joining = replica.is_joining();
             let is_old = |(_, version): &(Key, Version)| is_joining && version.stamp <= horizon;
-            let old = documents.into_iter().filter(is_old).collect();
+            let old = Vec::from_iter(documents.into_iter().filter(is_old));
+            // One of them may be a write that only a sick voter could give back.
+            if !old.is_empty() && !replica.load_vetting().await?.is_empty() {
+                replica.save_vetting(Bytes::new()).await?;
+            }
             let count = replica.forget(&keyspace, old).await?;
             replica.counters().dropped += count as u64;
             Ok::<_, StorageError>(count)
@@ -408,10 +415,12 @@ impl Replica {
         }
         let _gate = self.gate.write().await;
         if self.is_doubtful(keyspace) {
-            let (index, _) = self.read_index(keyspace).await?;
+            // Writes wait for the rebuild, so it counts as one long write.
+            let (index, _) = self.tracked(self.read_index(keyspace)).await?;
             self.watched(keyspace, |shelf, watching| {
                 watching.replace(&mut shelf.index, index);
                 shelf.is_doubtful = false;
+                shelf.was_rebuilt = true;
             });
         }
         Ok(())

@@ -95,9 +95,8 @@ impl Census<'_> {
         has_most && !self.needs_all() || self.sources().all(|id| compared.contains(&id))
     }
 
-    /// Returns whether a seated replica may vote because only `sick` voters keep it waiting. Its
-    /// seat raises the quorum meanwhile. It has met [`Self::may_vote`] before it asked for the
-    /// seat, and each majority that includes it also includes a holder of every write since then.
+    /// Returns whether only `sick` voters keep a seated replica waiting. Its seat raises the quorum
+    /// meanwhile, so it votes without them if [`Self::is_vetted`] holds too.
     pub(crate) fn may_vote_beside(
         &self,
         compared: &BTreeSet<NodeId>,

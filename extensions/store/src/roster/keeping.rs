@@ -5,6 +5,7 @@ use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
 
 use super::badge::Badge;
+use super::changes::Intent;
 use super::keepers::{Admission, KeeperId, Keepers, KeepersClaim, Record, TERM_BEFORE, Term};
 use super::state::State;
 use super::{Site, Voter};
@@ -154,8 +155,7 @@ impl State {
     }
 
     /// Records that the replica has handed over its documents at `now` (PROTOCOL.md §6.10.3).
-    /// `has_resigned` says that it had no seat when it departed.
-    pub(crate) fn note_hand_over(&mut self, now: Timestamp, has_resigned: bool) {
+    pub(crate) fn note_hand_over(&mut self, now: Timestamp, intent: Intent) {
         // Any other replica has withheld documents up to the floor.
         if self.is_voting() || self.is_intact() {
             self.keeping.handed_over_at = now;
@@ -164,9 +164,10 @@ impl State {
         let own = self.keepers().open().filter(|(keeper, _)| keeper.shares_disk(me));
         let ended = own.map(|(keeper, it)| (keeper, Record { handed_over: it.term, ..it }));
         self.keeping.keepers.merge(ended.collect());
-        // Purges keep waiting for a replica that the roster lists, because it may vote again. If
-        // the voters have removed it since, they decide whether its data centre still counts.
-        if has_resigned && !self.is_seated() {
+        // Purges keep waiting for a replica that the roster lists, because it may vote again.
+        // Only a replica that retires gives up its data centre.
+        let keeps_site = intent != Intent::Retire && self.stands_for_site(self.own_record());
+        if !self.is_seated() && !keeps_site {
             self.keeping.keepers.release(|keeper, _| keeper.shares_disk(me));
         }
     }

@@ -25,6 +25,7 @@ pub(crate) mod receipts;
 mod release;
 mod removal;
 pub(crate) mod state;
+pub(crate) mod vetting;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -23,7 +23,7 @@ impl Census<'_> {
             state.enter_earlier_voters();
             state.keeping.keepers.release(|keeper, record| {
                 let is_overdue = self.is_away_for(keeper.id, self.config.forget_after, wall);
-                let is_done = record.has_handed_over() && !self.stands_for_site(record);
+                let is_done = record.has_handed_over() && !self.state.stands_for_site(record);
                 !self.roster().seats(keeper.id, keeper.storage) && (is_done || is_overdue)
             });
         }
@@ -70,26 +70,25 @@ impl Census<'_> {
             && heard.badge.holder.is_some_and(|holder| holder.storage != keeper.storage)
     }
 
-    fn has_voter_in(&self, site: Site) -> bool {
-        site == Site::UNKNOWN || self.roster().voters().values().any(|it| it.site() == site)
-    }
-
-    /// Returns whether the keeper has voted in a data centre that has no voter now. That data centre
-    /// is stopped, but was not given up.
-    fn stands_for_site(&self, record: Record) -> bool {
-        record.is_intact() && !self.has_voter_in(record.admission.site)
-    }
-
     /// Returns whether a data centre without voters still counts for `EachQuorum`.
     pub(super) fn has_stranded_site(&self) -> bool {
-        self.state.unseated_keepers().any(|(_, it)| self.stands_for_site(it))
+        self.state.unseated_keepers().any(|(_, it)| self.state.stands_for_site(it))
     }
 
     /// Returns the absent replicas that an operator should start or forget.
     pub(crate) fn awaited_absentees(&self) -> BTreeSet<NodeId> {
-        let stranded = self.state.unseated_keepers().filter(|(_, it)| self.stands_for_site(*it));
+        self.counted_absentees().into_iter().chain(self.pending_hand_overs()).collect()
+    }
+
+    /// Returns the absent replicas that `Quorum` or `EachQuorum` counts, except the removed ones
+    /// among [`Self::pending_hand_overs`].
+    pub(crate) fn counted_absentees(&self) -> BTreeSet<NodeId> {
+        let stranded = self
+            .state
+            .unseated_keepers()
+            .filter(|(_, it)| it.has_handed_over() && self.state.stands_for_site(*it));
         let stranded = stranded.map(|(keeper, _)| keeper.id).filter(|id| !self.is_live(*id));
-        stranded.chain(self.missing()).chain(self.pending_hand_overs()).collect()
+        stranded.chain(self.missing()).collect()
     }
 
     /// Returns whether `id` is a keeper, or a voter that is not gone, and has not handed over.
@@ -158,5 +157,17 @@ impl Census<'_> {
         let intact = self.state.keepers().open().filter(|(_, it)| it.is_intact());
         let foreign = intact.filter(|(_, it)| it.admission.origin != self.roster().id().origin);
         foreign.map(|(keeper, _)| keeper.id).filter(is_joining).collect()
+    }
+}
+
+impl State {
+    fn has_voter_in(&self, site: Site) -> bool {
+        site == Site::UNKNOWN || self.roster().voters().values().any(|it| it.site() == site)
+    }
+
+    /// Returns whether the keeper has voted in a data centre that has no voter now. That one is
+    /// stopped, but was not given up.
+    pub(super) fn stands_for_site(&self, record: Record) -> bool {
+        record.is_intact() && !self.has_voter_in(record.admission.site)
     }
 }

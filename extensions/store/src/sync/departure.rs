@@ -42,7 +42,6 @@ pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Fa
     let asked = shared.readiness.evidence().tick();
     let first = replica.runtime().timeout(STEP_MAX, hand_over(shared, asked, 1)).await;
     give_up_seat(shared, begun).await?;
-    let has_resigned = !replica.state().is_seated();
     let rest = async {
         matches!(first, Ok(Ok(true))) || {
             roots = replica.roots();
@@ -52,8 +51,7 @@ pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Fa
     let (is_reachable, ()) = zip(rest, or(guard.drained_last(), replica.closed())).await;
     if is_reachable || replica.roots() != roots {
         let sealed = seal(shared);
-        let has_handed_over =
-            with_retries(shared, || hand_over_finally(shared, sealed, has_resigned)).await?;
+        let has_handed_over = with_retries(shared, || hand_over_finally(shared, sealed)).await?;
         // After a failure this replica stays a keeper, so a write needs no quorum.
         shared.set_sealed(has_handed_over);
     }
@@ -130,11 +128,7 @@ fn seal(shared: &Shared) -> Tick {
 ///
 /// The replica must no longer take hand-overs itself, because its node refuses calls or it is no
 /// voter. Otherwise two departing replicas could each rely on the other.
-async fn hand_over_finally(
-    shared: &Shared,
-    asked: Tick,
-    has_resigned: bool,
-) -> Result<bool, Failure> {
+async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure> {
     let replica = &shared.replica;
     loop {
         let before = replica.state();
@@ -146,12 +140,13 @@ async fn hand_over_finally(
             return Ok(false);
         }
         let now = replica.node()?.now().wall;
+        let intent = shared.intent();
         let noted = replica.amend(|state| {
             // A later write must not make a new replica a keeper again.
             state.begin_first_term(now);
             // A replica withholds its old documents until it learns that it is intact.
             let has_sent_all = before.is_intact() || !state.is_intact();
-            has_sent_all.then(|| state.note_hand_over(Timestamp::at(now), has_resigned))
+            has_sent_all.then(|| state.note_hand_over(Timestamp::at(now), intent))
         });
         if noted.await?.is_some() {
             return announce(replica).await.map(|()| true);
@@ -207,7 +202,7 @@ pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError>
     shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(RetireError::Closed))?;
     // Users may have written meanwhile.
     let sealed = seal(shared);
-    until_done(shared, || hand_over_finally(shared, sealed, true)).await?;
+    until_done(shared, || hand_over_finally(shared, sealed)).await?;
     Ok(retiring)
 }
 

@@ -230,19 +230,19 @@ impl UnderWay {
     async fn run(self) {
         let shared = self.shared.clone();
         let runtime = shared.replica.runtime();
-        let began = runtime.now().mono;
         let Err(status) = Exchange::run(&shared, self.peer, Purpose::Equalise).await else {
             shared.replica.counters().exchanges += 1;
             return lock(&shared.setbacks).clear(self.peer);
         };
         shared.replica.counters().exchanges_failed += 1;
         if is_unfinished(&status) {
+            lock(&shared.setbacks).clear(self.peer);
             return shared.spread.request_exchange(self.peer);
         }
         let now = runtime.now().mono;
         let live = shared.replica.peers();
         lock(&shared.setbacks).retain(&live);
-        let until = lock(&shared.setbacks).note_failure(self.peer, began, now);
+        let until = lock(&shared.setbacks).note_failure(self.peer, now);
         drop(self);
         runtime.sleep_until(until).await;
         shared.spread.wake();

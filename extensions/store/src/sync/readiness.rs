@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use chinwag::NodeId;
+use chinwag::{Bytes, NodeId};
 
 use super::evidence::{Evidence, Tick};
 use super::survey::Survey;
@@ -107,11 +107,18 @@ impl Readiness {
     /// Ends the joining phase if the replica is in the roster, has dropped its outdated documents
     /// and has caught up. Then marks the replica as ready if it qualifies.
     pub(crate) async fn advance(&self, sick: &BTreeSet<NodeId>) -> Result<(), Failure> {
+        let mut vetting = Bytes::new();
+        // Cleansing can still void the mark.
+        let is_cleansed = !self.must_cleanse(&self.replica.state());
+        if self.replica.is_joining() && is_cleansed && !sick.is_empty() {
+            vetting = self.replica.load_vetting().await?;
+        }
         let may_vote = |state: &State| {
             let has_compared = |census: &Census<'_>| {
                 let compared = self.compared(state);
-                !compared.is_empty()
-                    && (census.may_vote(&compared) || census.may_vote_beside(&compared, sick))
+                let may_skip =
+                    census.may_vote_beside(&compared, sick) && census.is_vetted(&vetting);
+                !compared.is_empty() && (census.may_vote(&compared) || may_skip)
             };
             state.join.is_joining
                 && state.is_seated()

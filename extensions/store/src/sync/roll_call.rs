@@ -43,6 +43,9 @@ impl RollCall {
             let now = replica.runtime().now().mono;
             let may_be_dead = self.silent_since.values().any(|it| now.since(*it) < silence_max);
             if !may_be_dead && shared.readiness.could_vote_without(&lacking)? {
+                if let Some(mark) = replica.census(|census| census.vetting_mark())? {
+                    replica.save_vetting(mark).await?;
+                }
                 return Ok(true);
             }
             let Some((id, answer)) = greetings.next().await else { return Ok(false) };

@@ -42,6 +42,8 @@ pub(crate) struct Plan {
     /// The joining replicas that a read relies on too, because they bring the writes of another
     /// store (PROTOCOL.md §6.10.5). The local replica may be among them.
     pub(crate) merging: BTreeSet<NodeId>,
+    /// The version of the member list from which the plan was made.
+    pub(crate) view: u64,
     /// The replicas at the end of the order that are asked only once they vote. Their seats have
     /// raised the quorum, so they are needed if a voter is sick.
     joining: BTreeSet<NodeId>,
@@ -174,9 +176,17 @@ impl Selection {
         access: Access,
     ) -> Result<Plan, SelectError> {
         let state = replica.state();
+        let view = node.members().version();
         let local = |state| {
             let (quota, merging) = Default::default();
-            Ok(Plan { quota, counted: Counted::Copies, state, merging, joining: BTreeSet::new() })
+            Ok(Plan {
+                quota,
+                counted: Counted::Copies,
+                state,
+                merging,
+                view,
+                joining: BTreeSet::new(),
+            })
         };
         // If the store was closed meanwhile, the operation's next step returns that error.
         if level == Consistency::None || replica.node().is_err() {
@@ -212,7 +222,7 @@ impl Selection {
             }
         }
         let needs = groups.iter().map(|group| group.needed).collect();
-        Ok(Plan { quota: Quota { needs, order }, counted, state, merging, joining })
+        Ok(Plan { quota: Quota { needs, order }, counted, state, merging, view, joining })
     }
 
     /// Returns the replicas of `groups` in the order in which they are asked, each with the index

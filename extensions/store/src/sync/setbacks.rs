@@ -16,7 +16,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Setbacks(BTreeMap<NodeId, Setback>);
 
 struct Setback {
-    /// The start of the first of the exchanges that have failed in a row.
+    /// The end of the first of the exchanges that have failed in a row.
     since: Instant,
     failed_at: Instant,
     pause: Duration,
@@ -24,9 +24,9 @@ struct Setback {
 
 impl Setbacks {
     /// Records a failed exchange with `peer`, and returns when the next one may begin.
-    pub(crate) fn note_failure(&mut self, peer: NodeId, began: Instant, now: Instant) -> Instant {
+    pub(crate) fn note_failure(&mut self, peer: NodeId, now: Instant) -> Instant {
         let pause = self.0.get(&peer).map_or(PAUSE_FIRST, |it| PAUSE_MAX.min(2 * it.pause));
-        let since = self.0.get(&peer).map_or(began, |it| it.since);
+        let since = self.0.get(&peer).map_or(now, |it| it.since);
         self.0.insert(peer, Setback { since, failed_at: now, pause });
         now + pause
     }

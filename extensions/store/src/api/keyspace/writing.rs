@@ -271,6 +271,13 @@ impl Sending<'_> {
         version: Version,
     ) -> Result<Written, WriteError> {
         let Self { keyspace: Keyspace { shared, .. }, node, until, .. } = *self;
+        // Replicas may have come and gone while the write waited for the storage.
+        if plan.view != node.members().version()
+            && let Ok(fresh) = shared.selection.plan(&shared.replica, node, level, Access::Write)
+            && shared.replica.node().is_ok()
+        {
+            plan = fresh;
+        }
         loop {
             let few = match self.replicate(&plan, rest, version).await {
                 Ok(written) => return Ok(written),

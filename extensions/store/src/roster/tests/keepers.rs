@@ -62,7 +62,7 @@ fn own_writes_are_unsettled_until_their_term_is_handed_over_or_released() {
     assert_eq!([unsettled(&state, 1), unsettled(&state, 2)], [[false, true, true], [false; 3]]);
     state.handle_keepers(vec![record((1, 2, 2))]);
     assert_eq!(unsettled(&state, 1), [false, false, true]);
-    state.note_hand_over(Timestamp::from_raw(30), true);
+    state.note_hand_over(Timestamp::from_raw(30), Intent::Leave);
     state.begin_term(Timestamp::from_raw(40));
     assert_eq!(unsettled(&state, 1), [false; 3]);
 }

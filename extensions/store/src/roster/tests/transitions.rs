@@ -84,7 +84,7 @@ impl Pair {
                 self.keeper.finish_joining();
             }
             Event::Removal => self.set_voters(&[2, 3]),
-            Event::HandOver => self.keeper.note_hand_over(Timestamp::at(START), true),
+            Event::HandOver => self.keeper.note_hand_over(Timestamp::at(START), Intent::Leave),
             Event::Forget => self.voter.forget(id(1)),
             Event::EmptyDisk => self.meet(new_replica(1, StorageId(5)), |it| review(it, START)),
             Event::NewId => self.meet(new_replica(4, voter(1).storage), State::finish_joining),
