@@ -4,6 +4,7 @@
 
 mod cache;
 mod jobs;
+mod reopening;
 mod start;
 
 use std::sync::Arc;
@@ -11,13 +12,14 @@ use std::time::Duration;
 
 use chinwag::{Code, Consistency, Node, NodeRuntime, Status, WeakNode, service};
 use chinwag_leases::{Lease, Leases, Slots};
-use chinwag_openraft::{RedbLog, Replicated, Settings};
+use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
-use chinwag_store::{Keyspace, Storage, Store, StoreExtension};
+use chinwag_store::{Keyspace, ReadError, Storage, Store, StoreExtension, WriteError};
 use futures_lite::future::{Boxed, or};
 
 use crate::cache::LimitCache;
 use crate::jobs::{Command, Jobs};
+pub use crate::reopening::Reopening;
 pub use crate::start::{Mode, NodeSettings, recover, start, start_with};
 
 /// Any error of the start.
@@ -46,6 +48,7 @@ pub struct Queue {
     slots: Slots,
     limits: Keyspace,
     cached_limits: LimitCache,
+    runtime: NodeRuntime,
 }
 
 #[service(name = "queue")]
@@ -69,8 +72,11 @@ impl Queue {
     /// Sets how many open jobs a tenant may have.
     #[method(name = "set limit", idempotent, needs = ["store"])]
     pub async fn set_limit(&self, tenant: String, limit: u64) -> Result<(), Status> {
-        let written = self.limits.put(&*tenant, limit.to_string(), Consistency::Quorum).await;
-        written.map_err(Status::from_error)?;
+        let write = self.limits.put(&*tenant, limit.to_string(), Consistency::Quorum);
+        self.unless_cut_off(write).await?.map_err(|error| match error {
+            WriteError::Limit(_) | WriteError::Exhausted => Status::from_error(error),
+            _ => unavailable(&error),
+        })?;
         Ok(self.topics.publish("limits", &()).await?)
     }
 
@@ -91,9 +97,20 @@ impl Queue {
     /// Adds the extensions, waits until all are ready, and then offers the service.
     ///
     /// # Errors
-    /// An extension does not start, or the node leaves before it is ready.
+    /// An extension does not start, Raft fails, or the node leaves before it is ready.
     pub fn start(node: &Node, log: RedbLog, disk: impl Storage) -> Starting {
         Self::start_boxed(node.clone(), log, StoreExtension::new(disk), Mode::Found)
+    }
+
+    /// Waits until this node's Raft replica has failed, as it does on a full disk. The process
+    /// should then end, so that it is restarted. A disk that only hangs is no such failure.
+    pub async fn failed(&self) -> Error {
+        match self.jobs.stopped().await {
+            error @ ReplicaError::Failed(_) => error.into(),
+            // An operator has ended the node, or must choose between two groups. A restart would
+            // undo the first, and hide the second from `chinwag status`.
+            _ => std::future::pending().await,
+        }
     }
 
     /// Has no type parameter and hides its future, so that only this crate compiles openraft.
@@ -121,6 +138,7 @@ impl Queue {
             topics: node.add_extension(TopicsExtension::new()).await?,
             limits: store.keyspace("limits")?,
             cached_limits: LimitCache::default(),
+            runtime: node.runtime(),
             store,
             leases,
         });
@@ -136,7 +154,8 @@ impl Queue {
         });
         node.spawn(queue.clone().compete(node.downgrade()));
         node.condition("queue").set_ready();
-        node.ready(Duration::from_secs(3_600)).await?;
+        let ready = async { Ok(node.ready(Duration::from_secs(3_600)).await?) };
+        or(ready, async { Err(queue.failed().await) }).await?;
         node.add_service(queue.clone())?;
         Ok(queue)
     }
@@ -151,9 +170,30 @@ impl Queue {
     }
 
     async fn stored_limit(&self, tenant: &str) -> Result<u64, Status> {
-        let stored = self.limits.get(tenant, Consistency::Quorum).await;
-        let stored = stored.map_err(Status::from_error)?;
+        let read = self.limits.get(tenant, Consistency::Quorum);
+        let stored = self.unless_cut_off(read).await?.map_err(|error| match error {
+            ReadError::Limit(_) => Status::from_error(error),
+            _ => unavailable(&error),
+        })?;
         Ok(stored.and_then(|it| str::from_utf8(&it).ok()?.parse().ok()).unwrap_or(LIMIT_DEFAULT))
+    }
+
+    /// Awaits an operation of the store. Gives up early if this node's streams from most replicas
+    /// are broken, so that the caller has time to try another node. Slow disks break no stream.
+    async fn unless_cut_off<T>(&self, operation: impl Future<Output = T>) -> Result<T, Status> {
+        let cut_off = async {
+            loop {
+                self.runtime.sleep(POLL_INTERVAL).await;
+                let replicas = self.store.replicas();
+                let unheard = self.topics.missing_publishers();
+                if 2 * replicas.iter().filter(|id| unheard.contains(id)).count() > replicas.len() {
+                    return Err(unavailable(
+                        &"this node is cut off from most of the store's replicas",
+                    ));
+                }
+            }
+        };
+        or(async { Ok(operation.await) }, cut_off).await
     }
 
     /// Takes slots until the node leaves, except while it cannot use Raft to run their jobs.
@@ -189,10 +229,16 @@ impl Queue {
                     tracing::debug!(id, "this is where the job runs");
                     _ = self.jobs.write(Command::Finish(id)).await;
                 }
-                NodeRuntime::current().sleep(POLL_INTERVAL).await;
+                self.runtime.sleep(POLL_INTERVAL).await;
             }
         };
         or(lease.ending(), run_jobs).await;
         self.registry.remove(key);
     }
+}
+
+/// Returns an error with which a balanced client repeats an idempotent call on another node. A
+/// failed write may have been kept, so the error says that the call may have run.
+fn unavailable(cause: &impl ToString) -> Status {
+    Status::new(Code::Unavailable, cause.to_string()).having_run()
 }

@@ -1,5 +1,7 @@
 //! The process of the job queue (`docs/service.md`).
 
+mod logs;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,12 +12,13 @@ use chinwag_store::RedbStorage;
 use chinwag_tokio::{Node, OPENMETRICS_END, OPENMETRICS_TYPE, Secret};
 use clap::Parser;
 use clap::builder::BoolishValueParser;
-use queue::{Error, Mode, NodeSettings};
+use queue::{Error, Mode, NodeSettings, Reopening};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal;
 use tracing_subscriber::filter::{ParseError, Targets};
-use tracing_subscriber::prelude::*;
+
+use crate::logs::{Logs, print_before_exit};
 
 const LOG_DEFAULT: &str = "info,openraft=error";
 
@@ -65,16 +68,18 @@ fn filter(typed: &str) -> Result<Targets, ParseError> {
 
 #[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
 fn main() -> ExitCode {
-    let Err(error) = run() else { return ExitCode::SUCCESS };
-    eprintln!("error: {error}");
+    let settings = Settings::parse();
+    let logs = Logs::start(settings.log.clone());
+    let result = run(settings, &logs);
+    logs.flush();
+    let Err(error) = result else { return ExitCode::SUCCESS };
+    print_before_exit(move || eprintln!("error: {error}"));
     ExitCode::FAILURE
 }
 
 #[tokio::main]
-async fn run() -> Result<(), Error> {
-    let Settings { id, listen, seeds, secret_file, data, http, log, join, recover } =
-        Settings::parse();
-    tracing_subscriber::registry().with(tracing_subscriber::fmt::layer()).with(log).init();
+async fn run(settings: Settings, logs: &Logs) -> Result<(), Error> {
+    let Settings { id, listen, seeds, secret_file, data, http, join, recover, .. } = settings;
     #[cfg(unix)]
     let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
     #[cfg(windows)]
@@ -92,6 +97,7 @@ async fn run() -> Result<(), Error> {
     let disk = RedbStorage::open(&limits)
         .await
         .map_err(|error| format!("cannot open {}: {error}", limits.display()))?;
+    let disk = Reopening::new(disk);
     let jobs = data.join("jobs");
     let mode = match recover {
         Some(from) => {
@@ -104,11 +110,10 @@ async fn run() -> Result<(), Error> {
     };
     let log = RedbLog::open(jobs).await?;
     let settings = NodeSettings { id, listen, seeds, secret };
-    let (node, starting) = queue::start_with(settings, log, disk, mode).await?;
-    let serve = async {
-        starting.await?;
-        std::future::pending().await
-    };
+    let (node, starting) = queue::start_with(settings, log, disk.clone(), mode).await?;
+    node.spawn(disk.keep_open(limits));
+    logs.count_on(&node)?;
+    let serve = async { Err(starting.await?.failed().await) };
     tokio::spawn(serve_http(listener, node.clone()));
     let result = tokio::select! {
         failed = serve => failed,

@@ -6,9 +6,9 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
 use chinwag_admin::Admin;
-use chinwag_openraft::{LogFault, RedbLog, Replicated, Settings, StateMachine as _};
+use chinwag_openraft::{LogFault, RedbLog, ReplicaError, Replicated, Settings, StateMachine as _};
 use chinwag_tokio::{Config, Node};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_all};
 use raft_kv::Kv;
 
 use crate::backups::Backups;
@@ -35,7 +35,7 @@ pub(crate) struct Serve {
 }
 
 impl Serve {
-    /// Serves until all replicas have failed. Each failure is logged when it happens.
+    /// Serves until a running replica fails, which a restart can repair, or until all have ended.
     pub(crate) async fn run(self, shards: Option<NonZeroU64>) -> Result<()> {
         // Logs and backups hold all keys, so they are private from the moment of their creation.
         #[cfg(unix)]
@@ -83,7 +83,14 @@ impl Serve {
         node.add_service(Backups(backups))?;
         loading.remove();
         println!("{}", node.local_addr());
-        Err(join_all(groups.iter().map(Replicated::stopped)).await.swap_remove(0).into())
+        let mut running = Vec::from_iter(groups.iter().map(|group| Box::pin(group.stopped())));
+        loop {
+            let (error, _, others) = select_all(running).await;
+            if others.is_empty() || matches!(error, ReplicaError::Failed(_)) {
+                return Err(error.into());
+            }
+            running = others;
+        }
     }
 
     /// Returns the file of each group, by its shard.

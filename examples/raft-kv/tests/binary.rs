@@ -9,7 +9,7 @@ use std::time::Duration;
 use chinwag::Codec;
 use chinwag::codec::CborCodec;
 use chinwag_admin::{Administration, GetStatus};
-use chinwag_tests::child::KillOnDrop;
+use chinwag_tests::child::{KillOnDrop, command_with_fillable_disk};
 use chinwag_tokio::Guest;
 use openraft::testing::log_id;
 use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
@@ -27,7 +27,7 @@ type Replica = (KillOnDrop, String);
 fn serve(ids: &[&str], folder: &Path, flags: &[&str]) -> Vec<Replica> {
     let mut replicas: Vec<Replica> = Vec::new();
     for id in ids {
-        let mut command = Command::new(PROGRAM);
+        let mut command = command_with_fillable_disk(PROGRAM);
         command.args(["serve", id, "127.0.0.1:0", "--data"]).arg(folder.join(format!("kv.{id}")));
         command.args(flags).args(replicas.iter().flat_map(|replica| ["--seed", &replica.1]));
         let mut child = KillOnDrop::spawn(command.stdout(Stdio::piped()));
@@ -235,4 +235,22 @@ fn the_measurement_of_many_groups_runs_to_its_end() {
     let folder = env!("CARGO_TARGET_TMPDIR");
     let output = run(&["scaling", folder, "--groups", "3", "--idle", "1", "--seconds", "1"]);
     assert!(output.contains("all have leaders after") && output.contains("leaves in"), "{output}");
+}
+
+#[test]
+#[ignore = "slow"]
+#[cfg(target_os = "linux")]
+fn a_full_disk_ends_the_process_although_its_other_shards_are_idle() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let flags = ["--shards", "4"];
+    let mut replicas = serve(&["1", "2", "3"], folder.path(), &flags);
+    let (mut full, _) = replicas.pop().expect("there are three");
+    let put = || try_run(&["put", &replicas[0].1, "colour", "green"]);
+    assert!((0..10).any(|_| put().is_ok()));
+    chinwag_tests::child::set_disk_full(full.0.id(), true);
+    let ended = (0..600).find_map(|_| {
+        _ = put();
+        full.0.try_wait().expect("a child")
+    });
+    assert_eq!(ended.expect("it ends").code(), Some(1));
 }

@@ -33,3 +33,36 @@ async fn one_of_at_least_three_replicas_is_no_quorum() {
     let answer = ask(&mut node, "put colour green").await;
     assert!(answer["error"].is_string(), "{answer}");
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+#[cfg(target_os = "linux")]
+async fn the_file_is_opened_again_after_a_full_disk_but_never_created_again() {
+    use chinwag_tests::child::{WITH_FILLABLE_DISK, set_disk_full};
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("documents");
+    let moved = folder.path().join("moved");
+    let program = Program::at(KV).started_by("sh", &WITH_FILLABLE_DISK);
+    let args = ["--data", file.to_str().expect("text")];
+    let mut node = within("it starts", Agent::start(&program, 1, ANY_PORT, &[], &args)).await;
+    let pid = node.pid().expect("it runs");
+    let mut until_answer_has = async |command, text| {
+        let repeat = async {
+            while !ask(&mut node, command).await.to_string().contains(text) {
+                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            }
+            std::io::Result::Ok(())
+        };
+        within(text, repeat).await;
+    };
+    until_answer_has("put colour green", "version").await;
+    set_disk_full(pid, true);
+    until_answer_has("put shape round", "the storage failed").await;
+    std::fs::rename(&file, &moved).expect("moved");
+    until_answer_has("put shape round", "is gone").await;
+    std::fs::rename(&moved, &file).expect("moved");
+    set_disk_full(pid, false);
+    until_answer_has("put shape round", "version").await;
+    until_answer_has("get colour", "green").await;
+}

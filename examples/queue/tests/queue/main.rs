@@ -1,5 +1,7 @@
 //! The job queue in the simulator, and as three processes.
 
+#[cfg(target_os = "linux")]
+mod broken_hosts;
 #[path = "../../src/cache.rs"]
 mod cache;
 mod outages;

@@ -4,14 +4,15 @@ use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chinwag_tests::child::KillOnDrop;
+use chinwag_tests::child::{KillOnDrop, command_with_fillable_disk};
 use chinwag_tokio::{Guest, Secret};
 use futures_util::future::{join, join_all};
 use queue::QueueClient;
+use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -19,18 +20,56 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The callers that submit jobs at the same time.
 const CALLERS: u8 = 4;
 
-/// One of the three processes, which is killed when this is dropped.
-struct Process {
+/// Three voters, and a guest that calls them.
+pub(crate) struct Deployment {
+    pub(crate) processes: [Process; 3],
+    pub(crate) guest: Guest,
+    /// The addresses of four nodes, and then those of their HTTP servers.
+    addrs: [SocketAddr; 8],
+    folder: TempDir,
+}
+
+impl Deployment {
+    pub(crate) async fn start(adjust: impl Fn(&mut Command)) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let secret = Secret::generate().expect("a secret");
+        secret.write_new(folder.path().join("secret")).expect("written");
+        // Outgoing sockets use 127.0.0.1, so on 127.0.0.2 they cannot take a restarting node's port.
+        let ip = if cfg!(target_os = "linux") { "127.0.0.2" } else { "127.0.0.1" };
+        let free = [(); 8].map(|()| TcpListener::bind((ip, 0)).expect("a port"));
+        let addrs = free.map(|listener| listener.local_addr().expect("bound"));
+        let processes = [1, 2, 3].map(|id| Process::start(id, &addrs, folder.path(), &adjust));
+        join_all(processes.iter().map(Process::ready)).await;
+        let guest = Guest::builder(addrs[..3].iter().map(ToString::to_string)).cluster("queue");
+        let guest = guest.secret(secret).connect().await.expect("it connects");
+        Self { processes, guest, addrs, folder }
+    }
+
+    #[cfg(target_os = "linux")]
+    pub(crate) async fn start_worker(&self) -> Process {
+        let worker = Process::start(4, &self.addrs, self.folder.path(), |_| {});
+        worker.ready().await;
+        worker
+    }
+}
+
+/// One process, which is killed when this is dropped.
+pub(crate) struct Process {
     command: Command,
-    child: KillOnDrop,
+    pub(crate) child: KillOnDrop,
     http: SocketAddr,
 }
 
 impl Process {
-    fn start(id: usize, addrs: &[SocketAddr], folder: &Path) -> Self {
+    fn start(
+        id: usize,
+        addrs: &[SocketAddr],
+        folder: &Path,
+        adjust: impl Fn(&mut Command),
+    ) -> Self {
         let seeds = Vec::from_iter(addrs[..3].iter().map(ToString::to_string)).join(",");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_queue"));
-        let http = addrs[id + 2];
+        let mut command = command_with_fillable_disk(env!("CARGO_BIN_EXE_queue"));
+        let http = addrs[id + 3];
         command
             .env("QUEUE_ID", id.to_string())
             .env("QUEUE_LISTEN", addrs[id - 1].to_string())
@@ -40,10 +79,11 @@ impl Process {
             .env("QUEUE_SECRET_FILE", folder.join("secret"))
             .env("QUEUE_DATA", folder.join(id.to_string()))
             .stdout(File::create(folder.join(format!("{id}.log"))).expect("a file"));
+        adjust(&mut command);
         Self { child: KillOnDrop::spawn(&mut command), command, http }
     }
 
-    fn get(&self, path: &str) -> std::io::Result<String> {
+    pub(crate) fn get(&self, path: &str) -> std::io::Result<String> {
         let mut stream = TcpStream::connect(self.http)?;
         let mut answer = String::new();
         stream.set_read_timeout(Some(PATIENCE))?;
@@ -51,24 +91,32 @@ impl Process {
         stream.read_to_string(&mut answer).map(|_| answer)
     }
 
-    async fn ready(&self) {
+    pub(crate) async fn ready(&self) {
         let is_ready = || self.get("/ready").is_ok_and(|it| it.starts_with("HTTP/1.0 200"));
         let waited = until(async || is_ready()).await;
         assert!(waited, "it is not ready: {:?}", self.get("/ready"));
     }
 
-    async fn restart(&mut self) {
+    pub(crate) async fn stop(&mut self) {
         let sent = Command::new("kill").args(["-TERM", &self.child.0.id().to_string()]).status();
         assert!(sent.expect("`kill` runs").success());
+        assert!(self.ended().await.success(), "it ends well");
+    }
+
+    pub(crate) async fn ended(&mut self) -> ExitStatus {
         let has_ended = until(async || self.child.0.try_wait().expect("a child").is_some()).await;
-        assert!(has_ended && self.child.0.wait().expect("a child").success(), "it ends well");
+        assert!(has_ended, "it does not end");
+        self.child.0.wait().expect("a child")
+    }
+
+    pub(crate) async fn start_again(&mut self) {
         self.child = KillOnDrop::spawn(&mut self.command);
         self.ready().await;
     }
 }
 
 /// Returns whether `is_so` became true in time.
-async fn until(mut is_so: impl AsyncFnMut() -> bool) -> bool {
+pub(crate) async fn until(mut is_so: impl AsyncFnMut() -> bool) -> bool {
     let wait = async {
         while !is_so().await {
             sleep(PAUSE).await;
@@ -98,27 +146,18 @@ async fn make_calls(guest: &Guest, caller: u64, is_over: &AtomicBool) -> Vec<u64
 
 /// Restarts each process `rollouts` times under load. Returns the warnings that they have logged.
 async fn roll_out(rollouts: usize) -> Vec<String> {
-    let folder = tempfile::tempdir().expect("a folder");
+    let Deployment { folder, mut processes, guest, .. } = Deployment::start(|_| {}).await;
     let folder = folder.path();
-    let secret = Secret::generate().expect("a secret");
-    secret.write_new(folder.join("secret")).expect("written");
-    // Outgoing sockets use 127.0.0.1, so on 127.0.0.2 they cannot take a restarting node's port.
-    let ip = if cfg!(target_os = "linux") { "127.0.0.2" } else { "127.0.0.1" };
-    let free = [(); 6].map(|()| TcpListener::bind((ip, 0)).expect("a port"));
-    let addrs = free.map(|listener| listener.local_addr().expect("bound"));
-    let mut processes = [1, 2, 3].map(|id| Process::start(id, &addrs, folder));
-    join_all(processes.iter().map(Process::ready)).await;
     let read_log = |id| fs::read_to_string(folder.join(format!("{id}.log"))).expect("a log");
     assert!(read_log(1).contains("node starts"), "there is a log");
     // Ignore the logs so far, in which the first node warns that its seeds are not up yet.
     let start_lens = [1, 2, 3].map(|id| (id, read_log(id).len()));
 
-    let guest = Guest::builder(addrs[..3].iter().map(ToString::to_string)).cluster("queue");
-    let guest = guest.secret(secret).connect().await.expect("it connects");
     let is_over = AtomicBool::new(false);
     let restarts = async {
         for turn in 0..3 * rollouts {
-            processes[turn % 3].restart().await;
+            processes[turn % 3].stop().await;
+            processes[turn % 3].start_again().await;
         }
         is_over.store(true, Ordering::SeqCst);
     };
