@@ -291,8 +291,11 @@ fn a_voter_keeps_its_seat_if_half_of_the_others_are_sick() {
 fn a_joining_replica_backs_off_from_a_failed_disk() {
     check(0..1, |world| async move {
         let deployment = start(&world, small_sites()[1]).await;
-        deployment.sicken(Sickness::Disk(DiskState::Failed), &[]);
         deployment.up([3]).await;
+        deployment.seated(3).await;
+        deployment.sicken(Sickness::Disk(DiskState::Failed), &[]);
+        // Without this mark, the replica keeps needing an exchange with the sick voter.
+        let Ok(()) = deployment.disks.of(id_of(3)).save_mark("v1.vetted", Bytes::new()).await;
         let calls = || {
             let methods = world.node(SICK).expect("it runs").stats().methods;
             methods.iter().map(|it| it.calls).sum::<u64>()
@@ -303,5 +306,6 @@ fn a_joining_replica_backs_off_from_a_failed_disk() {
         let rate = (calls() - before) / 10;
         // Each of three peers tries once a second, with a few calls.
         assert!(rate <= 20, "{rate} calls a second");
+        assert_eq!(deployment.awaited_by(3), [SICK]);
     });
 }
