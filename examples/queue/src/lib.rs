@@ -185,8 +185,9 @@ impl Queue {
             loop {
                 self.runtime.sleep(POLL_INTERVAL).await;
                 let replicas = self.store.replicas();
-                let unheard = self.topics.missing_publishers();
-                if 2 * replicas.iter().filter(|id| unheard.contains(id)).count() > replicas.len() {
+                let mut unheard = self.topics.missing_publishers();
+                unheard.retain(|member| replicas.contains(&member.id));
+                if 2 * unheard.len() > replicas.len() {
                     return Err(unavailable(
                         &"this node is cut off from most of the store's replicas",
                     ));
