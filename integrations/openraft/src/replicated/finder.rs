@@ -11,7 +11,7 @@ use chinwag::Code;
 use chinwag::protocol::time::Instant;
 use futures_lite::future::or;
 use futures_util::future::select_all;
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::{OnceCell, SetOnce};
 
 use super::founders::Founders;
 use super::lock;
@@ -51,9 +51,27 @@ pub(super) struct Finder<S: StateMachine> {
 /// One search for the leader. Its task owns it.
 struct Search {
     began: Instant,
-    /// The result. Each waiting request has a receiver.
-    found: watch::Sender<Option<Found>>,
+    /// The time at which the latest request has begun to wait for it.
+    joined_at: Mutex<Instant>,
+    found: SearchResult,
     reasons: Mutex<Reasons>,
+}
+
+/// The result of a search, of which each waiting request has a clone. tokio's `watch` would wake
+/// them in a random order, so that a simulation could not be repeated.
+type SearchResult = Arc<SetOnce<Option<Found>>>;
+
+impl Search {
+    fn is_awaited(&self) -> bool {
+        Arc::strong_count(&self.found) > 1
+    }
+}
+
+/// Wakes the requests if the node ends and drops the task.
+impl Drop for Search {
+    fn drop(&mut self) {
+        let _may_have_ended = self.found.set(None);
+    }
 }
 
 #[derive(Default)]
@@ -108,8 +126,8 @@ impl<S: StateMachine> Finder<S> {
             return Some(Found { leader, is_foreign: false });
         }
         while !self.peers.runtime.has_ended() {
-            if let Ok(found) = self.join_search().wait_for(Option::is_some).await {
-                return *found;
+            if let Some(found) = self.join_search().wait().await {
+                return Some(*found);
             }
             self.peers.runtime.cooperate().await;
         }
@@ -132,28 +150,35 @@ impl<S: StateMachine> Finder<S> {
         search.map(|search| lock(&search.reasons).clone()).unwrap_or_default()
     }
 
-    /// Subscribes to the result of the running search, and starts one if there is none.
-    fn join_search(self: &Arc<Self>) -> watch::Receiver<Option<Found>> {
+    /// Returns the future result of the running search, and starts one if there is none.
+    fn join_search(self: &Arc<Self>) -> SearchResult {
+        let now = self.now();
         let mut running = lock(&self.running);
         if let Some(search) = running.upgrade() {
-            return search.found.subscribe();
+            *lock(&search.joined_at) = now;
+            return search.found.clone();
         }
-        let (found, receiver) = watch::channel(None);
-        let search = Arc::new(Search { began: self.now(), found, reasons: Mutex::default() });
+        let found = SearchResult::default();
+        let search = Arc::new(Search {
+            began: now,
+            joined_at: Mutex::new(now),
+            found: found.clone(),
+            reasons: Mutex::default(),
+        });
         *running = Arc::downgrade(&search);
         drop(running);
         self.peers.runtime.spawn(self.clone().run(search));
-        receiver
+        found
     }
 
     /// Runs `search` until it finds the leader, or is no longer needed.
     async fn run(self: Arc<Self>, search: Arc<Search>) {
         let unneeded = async {
             loop {
-                search.found.closed().await;
-                // Requests with short timeouts must not each begin at the highest rate of probes.
                 self.peers.runtime.sleep(IDLE_PAUSE).await;
-                if search.found.is_closed() && self.dependent_replica().is_none() {
+                // Requests with short timeouts must not each begin at the highest rate of probes.
+                let is_recent = self.now().since(*lock(&search.joined_at)) < IDLE_PAUSE;
+                if !is_recent && !search.is_awaited() && self.dependent_replica().is_none() {
                     return None;
                 }
             }
@@ -165,7 +190,7 @@ impl<S: StateMachine> Finder<S> {
         if let Some(replica) = self.local() {
             replica.shared.set_search_began(None);
         }
-        search.found.send_replace(found);
+        let _is_the_first = search.found.set(found);
     }
 
     /// Returns the local replica if a long search makes it unready. Its node may then refuse all
@@ -280,7 +305,7 @@ impl<S: StateMachine> Finder<S> {
         let idle_end = self.now() + IDLE_PAUSE;
         loop {
             self.peers.runtime.sleep(pause_after(self.now().since(search.began))).await;
-            if !search.found.is_closed() || self.now() >= idle_end {
+            if search.is_awaited() || self.now() >= idle_end {
                 return;
             }
         }
