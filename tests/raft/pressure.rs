@@ -14,13 +14,10 @@ use futures_util::future::join_all;
 use self::cluster::Cluster;
 use self::plan::{GivingUp, Part, Plan, Pressure, Route};
 
-/// The bytes by which the heap may grow. It holds all nodes, their disks, and the simulator's trace.
-const HEAP_GROWTH_MAX: isize = 24 << 20;
-
 #[test]
 #[ignore = "slow"]
 fn a_cluster_under_pressure_slows_down_and_keeps_working() {
-    check(seeds!(quick: 2, whole: 8), |world| async move {
+    check(seeds!(quick: 2, whole: 9), |world| async move {
         apply(&world, Plan::draw(world.seed()), secs(10)).await;
     });
 }
@@ -87,7 +84,10 @@ async fn apply(world: &World, plan: Plan, recovery: Duration) -> u32 {
             assert_no_voter_is_missing(&cluster, plan);
             assert_eq!(cluster.lost_leases(), 0, "leases were lost under {plan:?}");
             let growth = heap::len() - heap_before;
-            assert!(growth < HEAP_GROWTH_MAX, "the heap has grown by {growth} under {plan:?}");
+            assert!(
+                growth < plan.heap_growth_max(),
+                "the heap has grown by {growth} under {plan:?}"
+            );
         }
     };
     or(zip(load, afterwards), watch).await.0

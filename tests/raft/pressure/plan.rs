@@ -86,6 +86,15 @@ impl Plan {
         }
     }
 
+    /// Returns the bytes by which the heap may grow. It holds all nodes and the simulator's trace.
+    pub(super) fn heap_growth_max(self) -> isize {
+        match (self.part, self.pressure) {
+            // The store's three files and their caches fill too.
+            (Part::Store, Pressure::SlowSyncs(_)) => 48 << 20,
+            _ => 24 << 20,
+        }
+    }
+
     /// Returns how many writes must succeed: all if they can, and otherwise 0.7 of the capacity.
     pub(super) fn successes_min(self) -> u32 {
         let seconds = (self.duration() + self.patience()).as_secs();

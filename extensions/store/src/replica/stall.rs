@@ -22,6 +22,8 @@ pub(super) struct Writes {
     latest: u64,
     /// The time since which writes have waited and none has completed.
     stuck_since: Option<Instant>,
+    /// The number of writes that waited at that time.
+    stuck_count: usize,
     /// The time since which the first of `waiting` has been the first.
     first_since: Option<Instant>,
     /// Whether transactions complete, but take too long.
@@ -41,17 +43,21 @@ impl<'a> Waiting<'a> {
         let number = writes.latest;
         writes.waiting.push_back(number);
         writes.stuck_since.get_or_insert(now);
+        writes.stuck_count = writes.stuck_count.max(1);
         writes.first_since.get_or_insert(now);
         Self { all, number }
     }
 
-    /// Records that the write has completed. Returns the time in which no other one has.
-    fn complete(self, now: Instant) -> Duration {
+    /// Records that the write, which `took` this time, has completed.
+    fn complete(self, took: Duration, now: Instant) -> Completion {
         let mut writes = lock(self.all);
         if writes.waiting.front() == Some(&self.number) {
             writes.first_since = Some(now);
         }
-        now.since(writes.stuck_since.replace(now).unwrap_or(now))
+        let transaction = now.since(writes.stuck_since.replace(now).unwrap_or(now)).min(took);
+        let calls = u32::try_from(writes.stuck_count).unwrap_or(u32::MAX);
+        writes.stuck_count = writes.waiting.len() - 1;
+        Completion { took, transaction, calls }
     }
 }
 
@@ -76,14 +82,13 @@ impl Replica {
         let waiting = Waiting::begin(&self.writes, began);
         let result = write.await;
         let now = runtime.now().mono;
-        let took = now.since(began);
-        let completion = Completion { took, transaction: waiting.complete(now).min(took) };
+        let completion = waiting.complete(now.since(began), now);
         self.queue.note_completion(completion, now);
         self.note_speed(completion);
         result
     }
 
-    fn note_speed(&self, Completion { took, transaction }: Completion) {
+    fn note_speed(&self, Completion { took, transaction, .. }: Completion) {
         // With the default timeout, this forgives a transaction with two syncs of 1.5 s.
         let transaction_max = self.config.timeout / 4 * 3;
         let is_slow = took >= self.config.timeout && transaction >= transaction_max;

@@ -11,14 +11,15 @@ use chinwag::protocol::time::Instant;
 
 use crate::model::limits::{DOCUMENT_LEN_MIN, TAKEN_LEN_MAX};
 
-/// The size before any write was measured.
-const LEN_FIRST: usize = 128 * DOCUMENT_LEN_MIN;
+/// The size before any write was measured. It is small, because all replicas may begin a burst at
+/// once. On a fast disk, the first write raises it.
+const LEN_FIRST: usize = 16 * DOCUMENT_LEN_MIN;
 
 /// The largest size. The rest of `TAKEN_LEN_MAX` is for the writes of peers.
 const LEN_MAX: usize = TAKEN_LEN_MAX / 3;
 
-/// The factor by which a transaction exceeds all recent writes if the disk has become slower. Load
-/// makes transactions longer step by step.
+/// The factor by which each call's share of a transaction exceeds all recent writes if the disk has
+/// become slower. A burst makes a transaction longer too, but not that share.
 const SUDDEN: u32 = 4;
 
 /// The number of late writes in a row, each of the smallest load, that shows a higher latency.
@@ -45,6 +46,8 @@ pub(crate) struct Completion {
     pub(crate) took: Duration,
     /// The last part of `took`, in which no other call has completed.
     pub(crate) transaction: Duration,
+    /// The number of calls that may have shared that transaction.
+    pub(crate) calls: u32,
 }
 
 /// A write of documents that has succeeded.
@@ -74,8 +77,8 @@ impl Window {
     }
 
     pub(super) fn handle_completion(&mut self, completion: Completion, now: Instant) {
-        let Completion { took, transaction } = completion;
-        if transaction > SUDDEN * self.slowest {
+        let Completion { took, transaction, calls } = completion;
+        if transaction / calls.max(1) > SUDDEN * self.slowest {
             self.latency = transaction;
         }
         if took >= self.slowest || now >= self.slowest_until {
