@@ -153,3 +153,24 @@ fn writes_that_wait_at_a_leader_without_a_majority_have_never_run() {
         assert!(!last.may_have_run() && last.message.contains("no leader"), "{last}");
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn callers_that_cancel_long_before_their_deadline_get_most_of_the_capacity() {
+    for patience in [millis(500), secs(1)] {
+        check(0..1, move |world| async move {
+            let (group, [leader, ..]) = Group::formed(&world).await;
+            all_disks(&world, DiskFault::Slow(millis(1))).await;
+            let handle = group.on(leader);
+            let runtime = world.node(leader).expect("it runs").runtime();
+            let write = async |number| {
+                world.run_for(secs(1) * number / 30).await;
+                let ended = runtime.timeout(patience, handle.write(Command::Work(50))).await;
+                u32::from(matches!(ended, Ok(Ok(_))))
+            };
+            let successes: u32 = join_all((0..600).map(write)).await.into_iter().sum();
+            println!("{successes} writes succeed within {patience:?}");
+            assert!(successes > 400 * 7 / 10);
+        });
+    }
+}

@@ -69,7 +69,7 @@ impl<P: Protocol> Feeds<P> {
                 }
                 phase if is_same && is_wanted && phase != Phase::Draining => return None,
                 _ if is_same && member.state == State::Left => {
-                    self.remove(run.id, Detached::Left, effects)
+                    self.remove(run.id, Detached::Left, effects);
                 }
                 _ => self.remove(run.id, Detached::Gone, effects),
             }

@@ -8,7 +8,8 @@
 //! give up before their deadlines, which shows only afterwards. Both cases are *misses*, and after
 //! a few of them the gate passes over all waiting requests. It refuses none of these, since its
 //! forecast may be wrong. They begin when no other request waits, the newest first. Once no
-//! request has been lost for a second, they regain their places.
+//! request has been lost for a second, they regain their places. Until then, the time after which
+//! waiting callers give up counts as the timeout of every request.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -72,6 +73,10 @@ struct Queue {
     miss_score: u32,
     /// The time of the latest miss, or at which a request has last ended without an answer.
     lost_at: Instant,
+    /// Whether misses have made the gate pass over all requests, since it was last calm.
+    is_overloaded: bool,
+    /// The longest wait after which a caller has given up in that overload.
+    patience: Option<Duration>,
     /// The time that the latest answered request has taken after its wait.
     latency: Duration,
 }
@@ -132,9 +137,13 @@ impl Queue {
     fn admit(&mut self, capacity: &dyn Capacity, now: Instant) {
         if now.since(self.lost_at) >= CALM_TIME {
             self.passed_over_end = 0;
+            self.is_overloaded = false;
+            self.patience = None;
         }
         while let Some((&number, waiter)) = self.next() {
-            let deadline = waiter.wait.since + waiter.wait.timeout;
+            let timeout = waiter.wait.timeout.min(self.patience.unwrap_or(Duration::MAX));
+            let wait = Wait { timeout, ..waiter.wait };
+            let deadline = wait.since + timeout;
             // The margin is for the variation of the latency.
             let is_late = deadline.since(now) < self.latency + self.latency / 4;
             if is_late && number >= self.passed_over_end {
@@ -142,7 +151,7 @@ impl Queue {
                 self.count_miss(now);
                 continue;
             }
-            if self.load.count > 0 && !capacity.has_room(self.load, waiter.wait, now) {
+            if self.load.count > 0 && !capacity.has_room(self.load, wait, now) {
                 return;
             }
             let waiter = self.waiting.remove(&number).expect("it was just found");
@@ -163,6 +172,7 @@ impl Queue {
         self.miss_score += MISS_WEIGHT;
         if self.miss_score >= MISS_SCORE_MAX {
             self.miss_score = 0;
+            self.is_overloaded = true;
             self.passed_over_end = self.next_number;
         }
     }
@@ -189,8 +199,12 @@ impl Drop for Permit {
     fn drop(&mut self) {
         let now = self.gate.runtime.now().mono;
         let mut queue = lock(&self.gate.queue);
-        let has_begun = queue.waiting.remove(&self.number).is_none();
-        if has_begun {
+        if let Some(waiter) = queue.waiting.remove(&self.number) {
+            queue.lost_at = now;
+            if queue.is_overloaded {
+                queue.patience = queue.patience.max(Some(now.since(waiter.wait.since)));
+            }
+        } else {
             queue.load.count -= 1;
             queue.load.len -= self.len;
             if self.is_answered {
@@ -199,8 +213,6 @@ impl Drop for Permit {
             } else {
                 queue.count_miss(now);
             }
-        } else {
-            queue.lost_at = now;
         }
         queue.admit(&*self.gate.capacity, now);
     }
