@@ -36,7 +36,7 @@ async fn set_and_leave(
 ) {
     let registry = cluster.at(host).registry;
     for key in keys {
-        registry.set(key, value.to_owned()).expect("it fits");
+        registry.set(key, value).expect("it fits");
     }
     registry.flush().await.expect("all answer");
     cluster.node(host).leave().await.expect("it leaves");

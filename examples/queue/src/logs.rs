@@ -54,6 +54,7 @@ impl Logs {
 }
 
 /// Runs `print` on a thread, and stops waiting for it if its output is not read.
+#[expect(clippy::disallowed_methods, reason = "the runtime has ended")]
 pub(crate) fn print_before_exit(print: impl FnOnce() + Send + 'static) {
     let (sender, printed) = mpsc::channel();
     std::thread::spawn(move || {

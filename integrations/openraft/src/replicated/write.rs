@@ -49,12 +49,10 @@ pub(super) async fn write<S: StateMachine>(
     let wait_max = remaining - REFUSAL_TIME.min(remaining / 10);
     let runtime = member.node.runtime();
     let loses_leadership = async {
-        loop {
+        while replica.leader().is_some() {
             runtime.sleep(CHECK_EVERY).await;
-            if replica.leader().is_none() {
-                return None;
-            }
         }
+        None
     };
     let permit = or(replica.shared.gate.enter(len, wait_max), loses_leadership).await;
     if replica.leader().is_none() {

@@ -27,7 +27,7 @@ fn a_healthy_majority_serves_through_two_faults_and_an_operators_step() {
 }
 
 async fn story(world: World) {
-    let cluster = Cluster::start(&world, if world.seed() % 2 == 0 { 3 } else { 5 }).await;
+    let cluster = Cluster::start(&world, if world.seed().is_multiple_of(2) { 3 } else { 5 }).await;
     let plan = Plan::draw(&cluster);
     world.note(&format!("host {} leads; {plan:?}", cluster.leader));
     let run = Run { cluster, plan, started_at: Cell::default(), is_step_done: Cell::default() };
