@@ -63,8 +63,10 @@ async fn apply(world: &World, plan: Plan, recovery: Duration) -> u32 {
         let results = join_all((0..plan.writes()).map(write)).await;
         let successes: u32 = results.iter().map(|it| u32::from(it.is_ok())).sum();
         let error = results.into_iter().find_map(Result::err);
-        println!("{successes} of {} writes succeed under {plan:?}", plan.writes());
-        assert!(successes >= plan.successes_min(), "too little useful work: {error:?}");
+        assert!(
+            successes >= plan.successes_min(),
+            "only {successes} succeed under {plan:?}: {error:?}"
+        );
         successes
     };
     let afterwards = async {

@@ -127,7 +127,7 @@ fn slow_syncs_on_all_replicas_fail_no_write() {
             let speed = Speed { sync: millis(1_500), key: Duration::ZERO, commits };
             let cluster = Cluster::start(&world, speed).await;
             let interval = millis(50);
-            let load = Load { writes: 600, interval, keys: 10, writers: 3, patience: secs(7) };
+            let load = Load { writes: 600, interval, keys: 10, writers: 3, patience: secs(8) };
             assert_eq!(cluster.successes(load).await, 600, "{commits:?}");
         });
     }

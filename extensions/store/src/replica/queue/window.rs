@@ -15,6 +15,9 @@ use crate::model::limits::{DOCUMENT_LEN_MIN, TAKEN_LEN_MAX};
 /// once. On a fast disk, the first write raises it.
 const LEN_FIRST: usize = 16 * DOCUMENT_LEN_MIN;
 
+/// The least size once the disk has become slow. Each step of growth then takes seconds.
+const LEN_OF_SLOW_DISK: usize = 512 * DOCUMENT_LEN_MIN;
+
 /// The largest size. The rest of `TAKEN_LEN_MAX` is for the writes of peers.
 const LEN_MAX: usize = TAKEN_LEN_MAX / 3;
 
@@ -80,6 +83,9 @@ impl Window {
         let Completion { took, transaction, calls } = completion;
         if transaction / calls.max(1) > SUDDEN * self.slowest {
             self.latency = transaction;
+            if transaction > self.target {
+                self.len = self.len.max(LEN_OF_SLOW_DISK);
+            }
         }
         if took >= self.slowest || now >= self.slowest_until {
             self.slowest = took;
