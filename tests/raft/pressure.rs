@@ -1,4 +1,5 @@
-//! Pressure without any fault, on Raft and on the store. The cluster must slow down and keep working.
+//! Pressure without any fault, on Raft and on the store. The cluster must slow down and keep
+//! working.
 
 mod cluster;
 mod heap;

@@ -106,8 +106,8 @@ async fn files_open_with_all_versions_values_and_digests() {
     }
 }
 
-/// The file was copied during a checkpoint, so redb lacks the records of both halves of its journal.
-/// They overwrite, delete and purge documents, and set a mark.
+/// The file was copied during a checkpoint, so redb lacks the records of both halves of its
+/// journal. They overwrite, delete and purge documents, and set a mark.
 #[tokio::test]
 async fn an_unclosed_file_opens_with_the_records_of_both_halves() {
     let (_folder, storage) = open_file("8102d770", "unclosed.redb").await;

@@ -18,8 +18,8 @@ impl Drop for KillOnDrop {
     }
 }
 
-/// The arguments with which `sh` becomes the program that follows them. The program then gets errors
-/// from [`set_disk_full`], and not a fatal signal.
+/// The arguments with which `sh` becomes the program that follows them. The program then gets
+/// errors from [`set_disk_full`], and not a fatal signal.
 pub const WITH_FILLABLE_DISK: [&str; 2] = ["-c", r#"trap '' XFSZ; exec "$0" "$@""#];
 
 /// Returns a command that starts `program`, on Linux [`WITH_FILLABLE_DISK`].

@@ -34,7 +34,8 @@ impl Deployment {
         let folder = tempfile::tempdir().expect("a folder");
         let secret = Secret::generate().expect("a secret");
         secret.write_new(folder.path().join("secret")).expect("written");
-        // Outgoing sockets use 127.0.0.1, so on 127.0.0.2 they cannot take a restarting node's port.
+        // Outgoing sockets use 127.0.0.1, so on 127.0.0.2 they cannot take a restarting node's
+        // port.
         let ip = if cfg!(target_os = "linux") { "127.0.0.2" } else { "127.0.0.1" };
         let free = [(); 8].map(|()| TcpListener::bind((ip, 0)).expect("a port"));
         let addrs = free.map(|listener| listener.local_addr().expect("bound"));

@@ -33,9 +33,9 @@ impl StoreExtension {
         Self { storage: Arc::new(Arc::new(storage)), config: Config::default() }
     }
 
-    /// Sets how long a read or write waits for other replicas, and for a local storage that does not
-    /// advance. Default 5 s. Just after the start, or while the voters change, it may first wait as
-    /// long again for enough replicas.
+    /// Sets how long a read or write waits for other replicas, and for a local storage that does
+    /// not advance. Default 5 s. Just after the start, or while the voters change, it may first
+    /// wait as long again for enough replicas.
     ///
     /// A write waits for its turn for as long as the storage completes earlier ones, so it can take
     /// longer than this. Once the storage has completed no write for this long, all writes fail

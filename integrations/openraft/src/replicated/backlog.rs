@@ -1,8 +1,9 @@
 //! [`Backlog`]: limits the writes that a leader has put into its log, and not yet applied.
 //!
 //! Every replica must apply a write that is in the log, even if its caller has given up. So further
-//! writes wait before the log, in a [`Gate`](super::gate::Gate). A fixed limit would be too high for
-//! a slow `apply`, or would break up the batches of a slow disk. So the limits follow measurements.
+//! writes wait before the log, in a [`Gate`](super::gate::Gate). A fixed limit would be too high
+//! for a slow `apply`, or would break up the batches of a slow disk. So the limits follow
+//! measurements.
 
 use std::sync::Mutex;
 use std::time::Duration;

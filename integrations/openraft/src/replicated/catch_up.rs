@@ -109,8 +109,8 @@ impl CatchUp {
         }
     }
 
-    /// Probes the leader that this replica knows, and records its lag. Returns its last entry, if it
-    /// answers as the leader.
+    /// Probes the leader that this replica knows, and records its lag. Returns its last entry, if
+    /// it answers as the leader.
     async fn ask_leader<S: StateMachine>(
         &self,
         member: &MemberOf<S>,

@@ -21,7 +21,8 @@ use super::wire::is_majority;
 use crate::runtime::grid;
 
 /// Alternates between pausing and sending heartbeats, each for twice `silence_max`, while `member`
-/// leads and either no majority has answered for `silence_max`, or it [blocks](blocks_majority) one.
+/// leads and either no majority has answered for `silence_max`, or it [blocks](blocks_majority)
+/// one.
 pub(super) async fn pause_heartbeats<S: StateMachine>(
     member: &MemberOf<S>,
     shared: &Shared<S>,

@@ -23,8 +23,8 @@ pub(super) enum Outcome<T> {
     Refused(String),
 }
 
-/// The reason in [`Outcome::NotNow`] for a write that has waited until its deadline. Handles compare
-/// the text, so it must not change.
+/// The reason in [`Outcome::NotNow`] for a write that has waited until its deadline. Handles
+/// compare the text, so it must not change.
 pub(super) const OVERLOADED: &str = "it gets more writes than it can finish in time";
 
 macro_rules! methods {
