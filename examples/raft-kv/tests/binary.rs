@@ -252,5 +252,6 @@ fn a_full_disk_ends_the_process_although_its_other_shards_are_idle() {
         _ = put();
         full.0.try_wait().expect("a child")
     });
-    assert_eq!(ended.expect("it ends").code(), Some(1));
+    // If stderr is a file, that is full too, and printing the error panics.
+    assert!(matches!(ended.expect("it ends").code(), Some(1 | 101)));
 }
