@@ -20,6 +20,7 @@ use tokio::sync::SetOnce;
 use super::TARGET;
 use super::admission::{Admission, Applicant, is_left_out};
 use super::bridge::{Machine, Types};
+use super::descriptors::yield_without_descriptors;
 use super::error::ReplicaError;
 use super::identity::first_term;
 use super::machine::StateMachine;
@@ -204,6 +205,7 @@ impl<S: StateMachine> Life<S> {
         let non_voters =
             or(ask_silent_leader(replica, &member, known), drop_gone_learners(replica, &member));
         let roles = or(non_voters, yield_to_preferred(replica, &member));
+        let roles = or(roles, yield_without_descriptors(replica, &member));
         Err(or(or(foreign, ended), async { match or(or(probe, watch), roles).await {} }).await)
     }
 

@@ -20,6 +20,7 @@ mod backlog;
 mod backup;
 pub mod bridge;
 mod catch_up;
+mod descriptors;
 mod digest;
 mod disk_watch;
 mod error;

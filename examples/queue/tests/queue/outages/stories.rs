@@ -236,3 +236,17 @@ fn the_queue_serves_again_after_all_its_disks_were_full() {
         cluster.supervised(story).await;
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_leader_without_descriptors_leads_until_that_shuts_out_a_voter() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::start(&world, 3).await;
+        Failure { host: cluster.leader, kind: Kind::NoDescriptors }.begin(&cluster);
+        cluster.load(secs(5)).await;
+        assert!(leads(&cluster.node(cluster.leader)));
+        cluster.restart(cluster.follower).await;
+        let ready = cluster.node(cluster.follower).ready(secs(20)).await;
+        assert!(ready.is_ok(), "{}", cluster.describe());
+    });
+}
