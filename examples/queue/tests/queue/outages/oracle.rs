@@ -154,8 +154,9 @@ impl Oracle<'_> {
             }
             let mut others = self.lists(&condition.name);
             others.iter_mut().for_each(|list| _ = list.remove(&host));
-            // Then an acknowledged write may be only on voters that it cannot ask.
-            let is_unsafe = is_empty && !is_majority(&reachable, &others);
+            // Then an acknowledged write may be only on voters that it cannot ask, or that those
+            // which accept a new roster cannot ask (the store's PROTOCOL.md §6.8.3).
+            let is_unsafe = is_empty && !plan.leaves_majority(&reachable, &others);
             let numbers = condition.reason.split(|it: char| !it.is_ascii_digit());
             let named = Vec::from_iter(numbers.filter_map(|it| it.parse::<u64>().ok()));
             let mut unreachable = others.iter().flatten().filter(|it| !reachable.contains(it));
