@@ -45,8 +45,8 @@ impl Oracle<'_> {
     }
 
     /// If a healthy, connected majority of each list of voters exists, asserts that each part
-    /// serves on a majority, and on every node that no fault touches. Either end of a broken link
-    /// may be the one that serves.
+    /// serves on a majority of its voters, and on every node that no fault touches. Either end of a
+    /// broken link may be the one that serves, also a different end for each part.
     pub(super) async fn assert_majority_serves(&self) {
         let Self { cluster, plan } = self;
         let members = self.members();
@@ -64,11 +64,30 @@ impl Oracle<'_> {
                 Err(error) => _ = errors.insert(host, error.to_string()),
             }
         }
+        let each_part_serves = is_majority(&serving, &lists)
+            || (!serving.is_empty() && self.parts_serve_separately().await);
         let is_touched = |&host: &u32| !self.is_healthy(host) || !plan.cut_from(host).is_empty();
         self.require(
-            is_majority(&serving, &lists) && errors.keys().all(is_touched),
+            each_part_serves && errors.keys().all(is_touched),
             &format!("a healthy majority of {lists:?} does not serve: {errors:?}"),
         );
+    }
+
+    /// Returns whether a majority of the store's voters can write to it, a majority of Raft's can
+    /// read from that, and the leases are ready on a majority of theirs.
+    async fn parts_serve_separately(&self) -> bool {
+        let cluster = self.cluster;
+        let serves = async |part, host| match part {
+            STORE => cluster.client(host).set_limit("apart".into(), 1).await.is_ok(),
+            RAFT => cluster.client(host).done().await.is_ok(),
+            _ => cluster.world.node(host).is_some_and(|node| node.check_need(part).is_ok()),
+        };
+        let has_majority = async |part| {
+            let ask = async |host| serves(part, host).await.then_some(host);
+            let serving = join_all(self.members().into_iter().map(ask)).await;
+            is_majority(&serving.into_iter().flatten().collect(), &self.lists(part))
+        };
+        join_all([STORE, RAFT, LEASES].map(has_majority)).await.into_iter().all(|has| has)
     }
 
     /// Writes to the store and to Raft through `host`, and reads from both. The jobs run only if
