@@ -11,7 +11,7 @@ use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::log::Log;
 use futures_util::future::join_all;
 
-use crate::group::{Group, Refuse, VOTERS, id, is_ready, restart_empty};
+use crate::group::{Group, Refuse, VOTERS, id, is_ready, restart_empty, throttle};
 use crate::machine::{Map, put};
 
 const HANGS: DiskFault = DiskFault::SlowSyncs(Duration::MAX);
@@ -111,6 +111,41 @@ fn a_leader_whose_disk_hangs_and_that_loses_a_link_is_replaced() {
         for host in [one, other] {
             group.on(host).timeout(millis(500)).write(put("b", "1")).await.expect("a new leader");
         }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_leader_whose_link_drops_large_packets_is_replaced() {
+    check(17..20, |world| async move {
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        let large = || put("b", &"1".repeat(4_000));
+        load(&world, &group);
+        // The followers get stuck at different times, so that one of them always hears the leader.
+        world.now_goes_wrong().lasting(millis(500)).partition([leader], [one]);
+        group.on(leader).write(large()).await.expect("it has a majority");
+        world.now_goes_wrong().lose_packets_over(leader, 1_400);
+        world.run_for(millis(3_000 + 350 * (world.seed() % 30))).await;
+        let _no_follower_gets_it = group.on(leader).timeout(millis(300)).write(large()).await;
+        world.run_for(secs(18)).await;
+        for host in [one, other] {
+            group.on(host).timeout(secs(1)).write(large()).await.expect("a new leader");
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_entry_that_takes_long_on_thin_links_costs_no_election() {
+    check(0..1, |world| async move {
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        let term = group.on(one).report().await.expect("a leader").term;
+        [one, other].into_iter().for_each(|to| throttle(&world, leader, to, 600_000));
+        let began = world.now();
+        let written =
+            group.on(leader).timeout(secs(60)).write(put("b", &"1".repeat(7 << 20))).await;
+        assert!(written.is_ok() && world.now() - began > secs(11), "{written:?}");
+        assert_eq!(group.on(one).report().await.expect("a leader").term, term);
     });
 }
 

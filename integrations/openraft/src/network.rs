@@ -69,6 +69,9 @@ pub(crate) trait Sender: Send + Sync {
     /// Returns the longest time that a transaction of a working follower may take.
     fn stall_max(&self) -> Duration;
 
+    /// Returns whether appends must fail, because they would keep the followers from an election.
+    fn withholds_appends(&self) -> bool;
+
     /// Returns the headers for the next call.
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>>;
 
@@ -307,6 +310,9 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         encoded: &[Bytes],
         len_ahead: usize,
     ) -> Result<AppendEntriesResponse<C>, Status> {
+        if self.sender.as_ref().is_some_and(|sender| sender.withholds_appends()) {
+            return Err(Status::unsent(Code::Unavailable, "this leader steps aside"));
+        }
         let len = encoded.iter().map(Bytes::len).sum();
         if self.sender.is_some() && !encoded.is_empty() {
             let body = Raw(verbatim::pack(&batch, encoded).map_err(unsent)?);

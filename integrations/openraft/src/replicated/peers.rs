@@ -15,6 +15,8 @@ use crate::shards::Callee;
 /// The number of random members that one round asks in addition to the known voters, which may all
 /// have been replaced.
 const SAMPLE_LEN: usize = 8;
+/// The value of a header that makes a call longer than an Ethernet packet. No replica reads it.
+const PADDING: &[u8] = &[0; 1_600];
 
 /// The node or the guest that makes the calls.
 #[derive(Clone)]
@@ -64,6 +66,14 @@ impl<S: StateMachine> Peers<S> {
             client = client.header(key, &value)?;
         }
         client.call_method::<Probe<S>>(&Cbor::new(())).await.map(owned)
+    }
+
+    /// Returns whether a probe that fills a packet gets no answer from `id` within `timeout`.
+    pub(super) async fn loses_large_probe(&self, id: u64, timeout: Duration) -> bool {
+        let padded = self.client(id).and_then(|client| client.header("raft padding", PADDING));
+        let Ok(client) = padded else { return false };
+        let answer = client.timeout(timeout).call_method::<Probe<S>>(&Cbor::new(())).await;
+        answer.is_err_and(|status| status.code == Code::DeadlineExceeded)
     }
 
     /// Returns whether one of these nodes is a live member in the local view of the cluster.

@@ -7,7 +7,7 @@
 use std::convert::Infallible;
 use std::future::pending;
 
-use chinwag::protocol::time::Instant;
+use futures_util::future::join_all;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 
@@ -15,14 +15,23 @@ use super::bridge::Types;
 use super::leader::unheard_for;
 use super::machine::StateMachine;
 use super::operator::{missing_voters, silent_voters};
+use super::peers::Peers;
 use super::service::MemberOf;
 use super::shared::Shared;
 use super::wire::is_majority;
 use crate::runtime::grid;
 
+/// A reason for a leader to let the others elect a new one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hindrance {
+    /// No majority has answered for `silence_max`. Appends go on, so that an answer can end this.
+    Unheard,
+    /// The leader [blocks a majority](blocks_majority). It pauses its appends too.
+    CannotCommit,
+}
+
 /// Alternates between pausing and sending heartbeats, each for twice `silence_max`, while `member`
-/// leads and either no majority has answered for `silence_max`, or it [blocks](blocks_majority)
-/// one.
+/// leads and has a [`Hindrance`].
 pub(super) async fn pause_heartbeats<S: StateMachine>(
     member: &MemberOf<S>,
     shared: &Shared<S>,
@@ -42,22 +51,25 @@ pub(super) async fn pause_heartbeats<S: StateMachine>(
                 break;
             }
             patience = silence_max.saturating_sub(unheard_for(&before, &runtime));
-            let is_unheard = patience.is_zero();
-            if !is_unheard && !blocks_majority(&before, shared, runtime.now().mono) {
+            let hindrance = if patience.is_zero() {
+                Hindrance::Unheard
+            } else if blocks_majority(&before, member, shared).await {
+                Hindrance::CannotCommit
+            } else {
                 continue;
-            }
-            let has_recovered = |now: &RaftMetrics<_>| match is_unheard {
-                true => unheard_for(now, &runtime) < silence_max,
-                false => now.local_committed > before.local_committed,
+            };
+            let has_recovered = |now: &RaftMetrics<_>| match hindrance {
+                Hindrance::Unheard => unheard_for(now, &runtime) < silence_max,
+                Hindrance::CannotCommit => now.local_committed > before.local_committed,
             };
             raft.runtime_config().heartbeat(false);
-            shared.set_stepping_aside(true);
+            shared.set_stepping_aside(Some(hindrance));
             let is_over = metrics.wait_until(|it| !leads(it) || has_recovered(it));
             patience = match runtime.timeout(2 * silence_max, is_over).await {
                 Ok(_) => silence_max,
                 Err(_) => 2 * silence_max,
             };
-            shared.set_stepping_aside(false);
+            shared.set_stepping_aside(None);
             raft.runtime_config().heartbeat(true);
         }
     }
@@ -65,18 +77,29 @@ pub(super) async fn pause_heartbeats<S: StateMachine>(
 }
 
 /// Returns whether `leader` can commit nothing, while the other voters might. For example, its disk
-/// hangs and it has lost the link to one of two followers. Heartbeats need no disk, so it still
-/// hears a majority.
+/// hangs and it has lost the link to one of two followers, or its link drops large packets.
+/// Heartbeats are small and need no disk, so it still hears a majority.
 ///
 /// A hung disk alone is no reason. If all disks are slow, no other leader could be elected.
-fn blocks_majority<S: StateMachine>(
+async fn blocks_majority<S: StateMachine>(
     leader: &RaftMetrics<Types<S>>,
+    member: &MemberOf<S>,
     shared: &Shared<S>,
-    now: Instant,
 ) -> bool {
+    let peers = Peers::of(member);
     let sets = leader.membership_config.get_joint_config();
-    let missing = missing_voters(leader, shared, now);
+    let mut faulty = missing_voters(leader, shared, peers.runtime.now().mono);
+    if is_majority(sets, |id| !faulty.contains(id)) {
+        return false;
+    }
+    // A follower that this leader cannot reach may work with another leader.
     let silent = silent_voters(leader, shared.silence_max);
-    let may_work = |id: &u64| *id != leader.id && (silent.contains(id) || !missing.contains(id));
-    !is_majority(sets, |id| !missing.contains(id)) && is_majority(sets, may_work)
+    faulty.retain(|id| *id != leader.id && !silent.contains(id));
+    let peers = &peers;
+    let probe =
+        |id| async move { peers.loses_large_probe(id, shared.silence_max).await.then_some(id) };
+    for unreached in join_all(faulty.clone().into_iter().map(probe)).await.into_iter().flatten() {
+        faulty.remove(&unreached);
+    }
+    is_majority(sets, |id| *id != leader.id && !faulty.contains(id))
 }

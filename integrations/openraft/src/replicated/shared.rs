@@ -19,6 +19,7 @@ use super::lock;
 use super::machine::StateMachine;
 use super::metrics::Metrics;
 use super::name::GroupName;
+use super::quorum_loss::Hindrance;
 use super::rivals::Rivals;
 use super::settings::Settings;
 use super::snapshots::Snapshots;
@@ -51,7 +52,8 @@ pub(super) struct Shared<S> {
     /// The time since which the replica's handle has been searching for the leader.
     search_began: Mutex<Option<Instant>>,
     is_outside: AtomicBool,
-    is_stepping_aside: AtomicBool,
+    /// The reason for which this leader has paused its heartbeats, if it has.
+    stepping_aside: Mutex<Option<Hindrance>>,
     /// The term of the latest leader that has announced a hand-over to this replica.
     handed_over: AtomicU64,
     machine: PhantomData<fn(S)>,
@@ -84,7 +86,7 @@ impl<S: StateMachine> Shared<S> {
             leader_heard: Mutex::default(),
             search_began: Mutex::default(),
             is_outside: AtomicBool::new(false),
-            is_stepping_aside: AtomicBool::new(false),
+            stepping_aside: Mutex::default(),
             handed_over: AtomicU64::new(0),
             machine: PhantomData,
         }
@@ -130,11 +132,11 @@ impl<S: StateMachine> Shared<S> {
 
     /// Returns whether this leader has paused its heartbeats, so that another can be elected.
     pub(super) fn is_stepping_aside(&self) -> bool {
-        self.is_stepping_aside.load(Ordering::Relaxed)
+        lock(&self.stepping_aside).is_some()
     }
 
-    pub(super) fn set_stepping_aside(&self, is_stepping_aside: bool) {
-        self.is_stepping_aside.store(is_stepping_aside, Ordering::Relaxed);
+    pub(super) fn set_stepping_aside(&self, reason: Option<Hindrance>) {
+        *lock(&self.stepping_aside) = reason;
     }
 
     /// Returns whether the leader of `term` has handed over.
@@ -165,6 +167,10 @@ impl<S: StateMachine> Sender for Shared<S> {
 
     fn stall_max(&self) -> Duration {
         self.stalls.stall_max
+    }
+
+    fn withholds_appends(&self) -> bool {
+        *lock(&self.stepping_aside) == Some(Hindrance::CannotCommit)
     }
 
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>> {
