@@ -1,22 +1,29 @@
-//! `cargo bench -p chinwag-benches --bench network`: a far peer, and a sick member among five. With
-//! `--features peers`, tonic runs beside chinwag. About seven minutes.
+//! `cargo bench -p chinwag-benches --bench network`: a far peer, a small call beside bulk data, and
+//! a sick member among five. With `--features peers`, tonic runs beside chinwag. About 15 minutes.
+//!
+//! The first two need emulated hosts, and so root on Linux. Otherwise their tables stay empty.
 
 #[path = "network/chinwag.rs"]
 mod on_chinwag;
+#[path = "network/tcp.rs"]
+mod on_tcp;
 #[cfg(feature = "peers")]
 #[path = "network/tonic.rs"]
 mod on_tonic;
-#[path = "network/relay.rs"]
-mod relay;
+#[path = "network/path.rs"]
+mod path;
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use bytes::Bytes;
 use chinwag_benches::args::Common;
-use chinwag_benches::table::{Better, Role, Table};
+use chinwag_benches::table::{Better, Role, Table, median};
 use clap::Parser;
 use on_chinwag::{Selector, Traffic};
+use path::{Buffers, Path};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
 
@@ -24,8 +31,18 @@ const ROUND_TRIP: Duration = Duration::from_millis(200);
 const CHUNK_LEN: usize = 16_000;
 const MEMBERS: u64 = 5;
 
+/// Its packets are large, so that the thread which forwards them does not limit the rate.
+const FAR: Path =
+    Path { round_trip: ROUND_TRIP, bits_per_second: None, mtu: 9_000, buffers: Buffers::Default };
+const NARROW: Path = Path {
+    round_trip: Duration::from_millis(40),
+    bits_per_second: Some(100_000_000),
+    mtu: 1_500,
+    buffers: Buffers::Default,
+};
+
 #[derive(Parser)]
-#[command(about = "A far peer, and a sick member")]
+#[command(about = "A far peer, bulk data, and a sick member")]
 struct Args {
     #[command(flatten)]
     common: Common,
@@ -92,6 +109,31 @@ impl Arrivals {
     }
 }
 
+/// Returns the median time of a call of 32 bytes during the second half of `time`, in milliseconds.
+/// Meanwhile, each of `bulk_callers` sends one request of 1 MiB after the other.
+async fn small_call_time<F: Future<Output = bool> + Send>(
+    bulk_callers: usize,
+    time: Duration,
+    upload: impl Fn(Bytes) -> F + Clone + Send + 'static,
+) -> f64 {
+    let mut callers = JoinSet::new();
+    for _ in 0..bulk_callers {
+        let upload = upload.clone();
+        let body = Bytes::from(vec![7; 1 << 20]);
+        callers.spawn(async move { while upload(body.clone()).await {} });
+    }
+    sleep(time / 2).await;
+    let end = Instant::now() + time / 2;
+    let mut times = Vec::new();
+    while times.is_empty() || Instant::now() < end {
+        let start = Instant::now();
+        assert!(upload(Bytes::from_static(&[7; 32])).await, "a small call has failed");
+        times.push(start.elapsed().as_secs_f64() * 1e3);
+    }
+    assert!(callers.try_join_next().is_none(), "a large call has failed");
+    median(times).expect("one call at least")
+}
+
 /// Makes 200 calls a second for `time`. Returns the percentage that fail or take over 0.5 s.
 async fn percent_bad<F>(time: Duration, call: impl Fn() -> F) -> f64
 where
@@ -114,34 +156,32 @@ fn run(measurement: impl Future<Output = f64>) -> f64 {
     runtime.expect("a runtime").block_on(measurement)
 }
 
+#[expect(clippy::print_stderr, reason = "the line that says what is skipped")]
 fn main() {
     let Args { common } = Args::parse();
     let rounds = if common.test || common.quick { 1 } else { 3 };
     let time = Duration::from_millis(if common.test { 10 } else { 10_000 });
     let mut far = Table::new("network-far", "A far peer", "MB a round trip", Better::Higher).about(
-        "A relay on loopback delays each direction by 100 ms. Chunks and messages have 16 kB unless \
-         the column says otherwise. The figure is from the second five seconds. tonic has its \
-         adaptive window on.",
+        "Each packet between two emulated hosts is delayed by 100 ms. They use CUBIC, and send \
+         buffers of up to 4 MiB, or 16 MiB where tuned. There, chinwag's window is 16 MiB too. \
+         Chunks and messages have 16 kB unless the column says otherwise. The figure is from the \
+         second ten seconds. tonic has its adaptive window on.",
     );
+    let mut bulk = Table::new("network-bulk", "A small call beside bulk data", "ms", Better::Lower)
+        .about(
+            "The link has 100 Mbit/s, a round trip of 40 ms, and a queue of 40 ms. The figure is the \
+             median of calls of 32 bytes in the second five seconds. All calls share one connection.",
+        );
     let mut sick = Table::new("network-sick", "A sick member", "% of calls", Better::Lower).about(
         "One client makes 200 calls a second, of 20 ms each, to five members for 10 s. The figure \
          counts the calls that fail or take over 0.5 s. In the last column, the healthy members \
          reply with a struct after 1 ms. tonic uses `Channel::balance_list`.",
     );
-    let megabytes = |len: usize, count: f64| len as f64 * count / 1e6;
     for _ in 0..rounds {
-        for (column, traffic, len) in [
-            ("a stream", Traffic::Stream, CHUNK_LEN),
-            ("a topic", Traffic::Topic, CHUNK_LEN),
-            ("one-way", Traffic::OneWay, CHUNK_LEN),
-            ("one-way, 100 B", Traffic::OneWay, 100),
-        ] {
-            let count = run(on_chinwag::far(traffic, len, time));
-            far.cell(Role::Main, "chinwag", column).push(megabytes(len, count));
+        let measured = far_peer(&mut far, 2 * time).and_then(|()| beside_bulk(&mut bulk, time));
+        if let Err(reason) = measured {
+            eprintln!("skipped: the far peer and the bulk data, on emulated hosts: {reason}");
         }
-        #[cfg(feature = "peers")]
-        far.cell(Role::Peer, "tonic", "a stream")
-            .push(megabytes(CHUNK_LEN, run(on_tonic::far(time))));
         for (column, case) in [
             ("takes 1 s", Case::Slow),
             ("fails at once", Case::Failing),
@@ -157,5 +197,42 @@ fn main() {
             sick.cell(Role::Peer, "tonic", column).push(run(on_tonic::sick(case, time)));
         }
     }
-    common.report(vec![far, sick]);
+    common.report(vec![far, bulk, sick]);
+}
+
+/// Adds one round to the table of the far peer.
+fn far_peer(table: &mut Table, time: Duration) -> io::Result<()> {
+    let megabytes = |len: usize, count: f64| len as f64 * count / 1e6;
+    for (column, buffers, traffic, len) in [
+        ("a stream", Buffers::Default, Traffic::Stream, CHUNK_LEN),
+        ("a stream, tuned", Buffers::Tuned, Traffic::Stream, CHUNK_LEN),
+        ("a topic", Buffers::Default, Traffic::Topic, CHUNK_LEN),
+        ("one-way", Buffers::Default, Traffic::OneWay, CHUNK_LEN),
+        ("one-way, 100 B", Buffers::Default, Traffic::OneWay, 100),
+    ] {
+        let path = Path { buffers, ..FAR };
+        let count = path.run(|ends| on_chinwag::far(ends, traffic, len, time))?;
+        table.cell(Role::Main, "chinwag", column).push(megabytes(len, count));
+        let Traffic::Stream = traffic else { continue };
+        let count = path.run(|ends| on_tcp::far(ends, time))?;
+        table.cell(Role::Floor, "bare TCP", column).push(megabytes(len, count));
+        #[cfg(feature = "peers")]
+        table
+            .cell(Role::Peer, "tonic", column)
+            .push(megabytes(len, path.run(|ends| on_tonic::far(ends, time))?));
+    }
+    Ok(())
+}
+
+/// Adds one round to the table of small calls.
+fn beside_bulk(table: &mut Table, time: Duration) -> io::Result<()> {
+    for (column, callers) in [("alone", 0), ("beside four callers of 1 MiB", 4)] {
+        let millis = NARROW.run(|ends| on_chinwag::beside_bulk(ends, callers, time))?;
+        table.cell(Role::Main, "chinwag", column).push(millis);
+        #[cfg(feature = "peers")]
+        table
+            .cell(Role::Peer, "tonic", column)
+            .push(NARROW.run(|ends| on_tonic::beside_bulk(ends, callers, time))?);
+    }
+    Ok(())
 }

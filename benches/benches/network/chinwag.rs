@@ -1,14 +1,15 @@
-//! chinwag's side of both measurements.
+//! chinwag's side of the measurements.
 
 use std::time::Duration;
 
+use chinwag::protocol::rpc;
 use chinwag_share::{Item, TopicsExtension};
 use chinwag_tokio::{
-    Bytes, Code, Config, Node, Outgoing, Planes, PowerOfTwo, Raw, Status, message, service,
+    Bytes, Code, Config, Node, Outgoing, PowerOfTwo, Raw, Status, message, service,
 };
 
-use crate::relay::Relay;
-use crate::{Arrivals, Case, Health, MEMBERS, percent_bad};
+use crate::path::{Buffers, Ends};
+use crate::{Arrivals, Case, Health, MEMBERS, percent_bad, small_call_time};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -35,6 +36,9 @@ impl Far {
             chunks.send(&self.0).await?;
         }
     }
+
+    #[method(name = "upload")]
+    async fn upload(&self, _: Bytes) {}
 
     #[method(name = "note", one_way)]
     async fn note(&self, _: Bytes) {
@@ -63,12 +67,8 @@ impl Member {
 }
 
 /// Returns how many chunks or messages of `len` bytes arrive in one round trip.
-pub(crate) async fn far(traffic: Traffic, len: usize, time: Duration) -> f64 {
-    let there = behind_relay(1, None).await;
-    let here = behind_relay(2, Some(&there)).await;
-    for node in [&here, &there] {
-        node.wait_for(|view| view.live() == 2, JOIN_TIMEOUT).await.expect("they join");
-    }
+pub(crate) async fn far(ends: Ends, traffic: Traffic, len: usize, time: Duration) -> f64 {
+    let [here, there] = join(&ends).await;
     let (body, arrivals) = (Raw::from(vec![7; len]), Arrivals::default());
     there.add_service(Far(body.clone(), arrivals.clone())).expect("added");
     let (client, counted) = (FarClient(here.client(1).without_timeout()), arrivals.clone());
@@ -99,16 +99,34 @@ pub(crate) async fn far(traffic: Traffic, len: usize, time: Duration) -> f64 {
     arrivals.per_round_trip(time).await
 }
 
-/// Starts a node that others reach only through a relay, which carries no datagrams.
-async fn behind_relay(id: u64, seed: Option<&Node>) -> Node {
-    let (relay, addr) = Relay::bind().await;
-    let node = Node::builder(id, (addr.ip(), 0).into())
-        .advertise(addr)
-        .config(Config { planes: Planes::StreamOnly, ..Config::wan() })
-        .seeds(seed.map(|seed| seed.advertised_addr().to_string()));
-    let node = node.start().await.expect("it starts");
-    tokio::spawn(relay.forward_to(node.local_addr()));
-    node
+/// Returns the milliseconds of a small call beside `callers` that make large ones.
+pub(crate) async fn beside_bulk(ends: Ends, callers: usize, time: Duration) -> f64 {
+    let [here, there] = join(&ends).await;
+    there.add_service(Far(Raw(Bytes::new()), Arrivals::default())).expect("added");
+    let upload = move |body| {
+        let client = FarClient(here.client(1));
+        async move { client.upload(&Raw(body)).await.is_ok() }
+    };
+    small_call_time(callers, time, upload).await
+}
+
+/// Starts node 2 on the near host and node 1 on the far one, and returns them in that order.
+async fn join(ends: &Ends) -> [Node; 2] {
+    let builder = |id, addr| {
+        let mut rpc = rpc::Config::default();
+        if ends.buffers == Buffers::Tuned {
+            rpc.stream_window_max = 16 << 20;
+            rpc.stream_pool_max = 64 << 20;
+        }
+        Node::builder(id, addr).config(Config::wan()).rpc(rpc).seeds([ends.far.to_string()])
+    };
+    let far = builder(1, ends.far);
+    let there = ends.on_far_host(async { far.start().await }).await.expect("it starts");
+    let here = builder(2, ends.near).start().await.expect("it starts");
+    for node in [&here, &there] {
+        node.wait_for(|view| view.live() == 2, JOIN_TIMEOUT).await.expect("they join");
+    }
+    [here, there]
 }
 
 /// Returns the percentage of bad calls in this `case`.

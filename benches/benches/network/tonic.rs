@@ -1,4 +1,4 @@
-//! tonic's side of both measurements, with a service written out so that it needs no `protoc`.
+//! tonic's side of the measurements, with a service written out so that it needs no `protoc`.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -13,17 +13,16 @@ use tonic::{Request, Response, Status, client, server};
 use tonic_prost::ProstCodec;
 use tower::service_fn;
 
-use crate::relay::Relay;
-use crate::{Arrivals, CHUNK_LEN, Case, Health, MEMBERS, percent_bad};
+use crate::path::Ends;
+use crate::{Arrivals, CHUNK_LEN, Case, Health, MEMBERS, percent_bad, small_call_time};
 
 const DOWNLOAD: &str = "/bench.Member/Download";
+const UPLOAD: &str = "/bench.Member/Upload";
 const WORK: &str = "/bench.Member/Work";
 
 /// Returns how many chunks of a stream arrive in one round trip.
-pub(crate) async fn far(time: Duration) -> f64 {
-    let (relay, addr) = Relay::bind().await;
-    tokio::spawn(relay.forward_to(serve(Health::Good)));
-    let mut client = client::Grpc::new(endpoint(addr).connect().await.expect("it listens"));
+pub(crate) async fn far(ends: Ends, time: Duration) -> f64 {
+    let mut client = client::Grpc::new(connect(&ends).await);
     client.ready().await.expect("connected");
     let (path, codec) = (PathAndQuery::from_static(DOWNLOAD), ProstCodec::<(), Bytes>::default());
     let opened = client.server_streaming(Request::new(()), path, codec).await;
@@ -37,9 +36,31 @@ pub(crate) async fn far(time: Duration) -> f64 {
     arrivals.per_round_trip(time).await
 }
 
+/// Returns the milliseconds of a small call beside `callers` that make large ones.
+pub(crate) async fn beside_bulk(ends: Ends, callers: usize, time: Duration) -> f64 {
+    let channel = connect(&ends).await;
+    let upload = move |body| {
+        let mut client = client::Grpc::new(channel.clone());
+        let path = PathAndQuery::from_static(UPLOAD);
+        let codec = ProstCodec::<Bytes, Bytes>::default();
+        async move {
+            client.ready().await.is_ok()
+                && client.unary(Request::new(body), path, codec).await.is_ok()
+        }
+    };
+    small_call_time(callers, time, upload).await
+}
+
+/// Starts a server on the far host, and connects to it.
+async fn connect(ends: &Ends) -> Channel {
+    let far = ends.far;
+    ends.on_far_host(async move { serve(far, Health::Good) }).await;
+    endpoint(far).connect().await.expect("it listens")
+}
+
 /// Returns the percentage of bad calls in this `case`.
 pub(crate) async fn sick(case: Case, time: Duration) -> f64 {
-    let members = (1..=MEMBERS).map(|id| serve(case.health_of(id)));
+    let members = (1..=MEMBERS).map(|id| serve(([127, 0, 0, 1], 0).into(), case.health_of(id)));
     let channel = Channel::balance_list(members.map(endpoint));
     let call = || {
         let mut client = client::Grpc::new(channel.clone());
@@ -56,8 +77,8 @@ fn endpoint(addr: SocketAddr) -> Endpoint {
     Endpoint::from_shared(format!("http://{addr}")).expect("a URI").http2_adaptive_window(true)
 }
 
-fn serve(health: Health) -> SocketAddr {
-    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+fn serve(addr: SocketAddr, health: Health) -> SocketAddr {
+    let incoming = TcpIncoming::bind(addr).expect("a free port");
     let addr = incoming.local_addr().expect("it is bound");
     let server = Server::builder().http2_adaptive_window(Some(true));
     let routes = service_fn(move |request| route(health, request));
@@ -69,10 +90,11 @@ async fn route(
     health: Health,
     request: http::Request<Body>,
 ) -> Result<http::Response<Body>, Infallible> {
-    let mut server = server::Grpc::new(ProstCodec::<Bytes, ()>::default());
+    let mut server = server::Grpc::new(ProstCodec::<Bytes, Bytes>::default());
     let download = service_fn(|_| async {
         Ok(Response::new(futures_lite::stream::repeat(Ok(Bytes::from(vec![7; CHUNK_LEN])))))
     });
+    let upload = service_fn(|_| async { Ok(Response::new(Bytes::new())) });
     let work = service_fn(|_| async move {
         health
             .work()
@@ -82,6 +104,7 @@ async fn route(
     });
     Ok(match request.uri().path() {
         DOWNLOAD => server.server_streaming(download, request).await,
+        UPLOAD => server.unary(upload, request).await,
         _ => server.unary(work, request).await,
     })
 }

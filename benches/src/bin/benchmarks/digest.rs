@@ -59,6 +59,9 @@ pub(crate) fn refresh(page: &str, tables: &[Table]) -> Result<String, String> {
 fn excerpt(wanted: &str, tables: &[Table]) -> Option<String> {
     let (id, names) = wanted.split_once(": ").unwrap_or((wanted, ""));
     let mut table = tables.iter().find(|table| table.id == id)?.clone();
+    if !crate::has_numbers(&table) {
+        return Some("| This host has skipped the measurement. |\n|---|\n".into());
+    }
     table.base = None;
     if !names.is_empty() {
         let row = |name| table.contenders.iter().find(|row| row.name == name).cloned();

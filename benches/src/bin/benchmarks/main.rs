@@ -112,7 +112,11 @@ fn run(args: &Args) -> io::Result<()> {
             continue;
         }
         page.section(title, bench);
-        for mut table in Tables::read(&path)?.tables.into_iter().filter(has_numbers) {
+        for mut table in Tables::read(&path)?.tables {
+            if !has_numbers(&table) {
+                tables.push(table);
+                continue;
+            }
             table.is_noisy = !NOT_TIMED.iter().any(|prefix| table.id.starts_with(prefix));
             if PLOTTED.contains(&&*table.id) {
                 let plot = plot::draw(&table).map_err(io::Error::other)?;

@@ -81,6 +81,8 @@ fn only_marked_tables_are_replaced() {
     assert_eq!(refresh(page, &[table()]).as_deref(), Ok(expected));
     let error = refresh("<!-- table pings: third -->\n", &[table()]);
     assert_eq!(error, Err("not measured: pings: third".into()));
+    let skipped = refresh(page, &[Table::new("pings", "Pings", "ns", Better::Lower)]);
+    assert!(skipped.is_ok_and(|it| it.contains("skipped") && !it.contains("stale")));
 }
 
 #[test]

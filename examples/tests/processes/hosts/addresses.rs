@@ -14,7 +14,7 @@ const LONG: Duration = Duration::from_secs(10);
 /// Starts an agent on each host. Each listens at `listens` and advertises its host's address.
 async fn advertising(network: &Network, listens: &str) -> Cluster {
     let mut cluster = Cluster::empty();
-    for (place, at) in (1..).take(network.hosts.len()).enumerate() {
+    for (place, at) in (1..).take(network.count()).enumerate() {
         let program = program().started_by("nsenter", &[&network.entry(place)]);
         let advertised = listen(at);
         let seeds = [listen(1), listen(2)];
@@ -93,11 +93,11 @@ async fn hosts_may_send_from_a_second_address() {
         network.add_address(place, at).expect("it has both");
     }
     // One link is cut, so that its two ends depend on indirect probes.
-    let cut = super::wire::Line { is_cut: true, ..Default::default() };
+    let cut = chinwag_hosts::Line { is_cut: true, ..Default::default() };
     let mut cluster = advertising(&network, &format!("0.0.0.0:{PORT}")).await;
     network.wire.set_between(&[3, 103], &[2, 102], cut);
     cluster.stay_without_deaths_but_of(&[], LONG).await;
-    network.wire.set_between(&[3, 103], &[2, 102], super::wire::Line::default());
+    network.wire.set_between(&[3, 103], &[2, 102], chinwag_hosts::Line::default());
     cluster.converges().await;
     cluster.calms_down().await;
     // Allow retries, because TCP may still be backing off on the link that was cut.

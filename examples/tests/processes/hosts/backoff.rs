@@ -1,24 +1,21 @@
 //! Tests of the limit on TCP's backoff. They check the kernel's wait between retransmissions, and
 //! only print the time that recovery takes, because a busy host can lengthen it.
 
-use std::fs::File;
-use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use chinwag::client::StreamCall;
 use chinwag::protocol::rpc;
 use chinwag::{Config, Incoming, Raw, Status, View, message, service};
 use chinwag_agent::runtime::Kind;
+use chinwag_hosts::{Line, run};
 use chinwag_share::{Item, RegistryExtension, TopicsExtension};
 use chinwag_tokio::Node;
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::stories::{CUT, all_reach_all};
-use super::wire::Line;
-use super::{Network, listen, run};
+use super::{Network, listen};
 use crate::common::{Cluster, PATIENCE, ask, within};
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
@@ -54,8 +51,7 @@ struct Hosted {
 impl Hosted {
     #[expect(clippy::disallowed_methods, reason = "a thread enters the namespace")]
     async fn start(network: &Network, at: u8) -> Self {
-        let host = &network.hosts[usize::from(at - 1)];
-        let namespace = File::open(format!("/run/netns/{}", host.name)).expect("it exists");
+        let enter_host = network.thread_entry(usize::from(at - 1));
         let (report, started) = oneshot::channel();
         let serve = async move {
             // With the default, a node itself ends a connection that is silent for 15 s.
@@ -69,8 +65,7 @@ impl Hosted {
             _ = stopped.await;
         };
         std::thread::spawn(move || {
-            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
-                .expect("this process has created the host");
+            enter_host();
             Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(serve);
         });
         started.await.expect("it starts")

@@ -5,9 +5,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use chinwag_agent::runtime::Kind;
+use chinwag_hosts::{Hosts, Line};
 use serde_json::Value;
 
-use super::wire::Line;
 use super::{Network, listen};
 use crate::common::{Cluster, ask, within};
 
@@ -18,6 +18,7 @@ pub(super) const CUT: Line = Line {
     jitter: Duration::ZERO,
     without_udp: false,
     without_tcp: false,
+    bottleneck: None,
 };
 
 /// Long enough for five agents with the preset `local` to declare a silent member dead.
@@ -56,7 +57,7 @@ pub(super) async fn all_reach_all(cluster: &mut Cluster) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn what_this_host_allows() {
-    let said = match Network::make(2) {
+    let said = match Hosts::new(2) {
         Ok(network) => {
             let mut cluster = network.agents().await;
             cluster.converges().await;

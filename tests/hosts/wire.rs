@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use chinwag::protocol::rng::Rng;
+use chinwag_core::rng::Rng;
+use tokio::time::{Instant, sleep_until};
 use tun_rs::AsyncDevice;
 
 /// The size of the read buffer, in bytes. It exceeds any packet read from a device.
@@ -16,37 +17,54 @@ const PACKET_LEN_MAX: usize = 65_536;
 
 /// The faults applied to packets from one host to another.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Line {
+pub struct Line {
     /// Whether all packets are dropped.
-    pub(crate) is_cut: bool,
+    pub is_cut: bool,
     /// The percentage of packets that are dropped.
-    pub(crate) loss_percent: u32,
+    pub loss_percent: u32,
     /// The minimum delay of a packet.
-    pub(crate) delay: Duration,
+    pub delay: Duration,
     /// The maximum random extra delay of a packet. It causes reordering.
-    pub(crate) jitter: Duration,
+    pub jitter: Duration,
     /// Whether UDP packets are dropped.
-    pub(crate) without_udp: bool,
+    pub without_udp: bool,
     /// Whether TCP packets are dropped.
-    pub(crate) without_tcp: bool,
+    pub without_tcp: bool,
+    /// The limit on the rate, if there is one.
+    pub bottleneck: Option<Bottleneck>,
+}
+
+/// A link that sends one packet after the other, and drops those that its queue cannot hold.
+#[derive(Clone, Copy, Debug)]
+pub struct Bottleneck {
+    /// The rate, which must not be zero.
+    pub bits_per_second: u32,
+    /// The longest time for which a packet waits.
+    pub queue: Duration,
 }
 
 /// Packet counts since the wire was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Counts {
-    pub(crate) udp: u64,
-    pub(crate) tcp: u64,
-    pub(crate) udp_lost: u64,
-    pub(crate) tcp_lost: u64,
+pub struct Counts {
+    /// UDP packets that were forwarded.
+    pub udp: u64,
+    /// TCP packets that were forwarded.
+    pub tcp: u64,
+    /// UDP packets that were dropped.
+    pub udp_lost: u64,
+    /// TCP packets that were dropped.
+    pub tcp_lost: u64,
 }
 
 /// A switch that routes packets by the last byte of their destination address.
 #[derive(Clone)]
-pub(crate) struct Wire(Arc<Mutex<Switch>>);
+pub struct Wire(Arc<Mutex<Switch>>);
 
 struct Switch {
     ends: BTreeMap<u8, Arc<AsyncDevice>>,
     lines: BTreeMap<(u8, u8), Line>,
+    /// The time at which each line with a bottleneck has sent its queue.
+    busy_until: BTreeMap<(u8, u8), Instant>,
     /// The external address of each host behind a NAT, by its internal address.
     translated: BTreeMap<u8, u8>,
     counts: Counts,
@@ -63,6 +81,7 @@ impl Wire {
         Self(Arc::new(Mutex::new(Switch {
             ends: BTreeMap::new(),
             lines: BTreeMap::new(),
+            busy_until: BTreeMap::new(),
             translated: BTreeMap::new(),
             counts: Counts::default(),
             overheard: None,
@@ -88,17 +107,17 @@ impl Wire {
     }
 
     /// Puts the host `inner` behind a NAT with the external address `outer`.
-    pub(crate) fn translate(&self, inner: u8, outer: u8) {
+    pub fn translate(&self, inner: u8, outer: u8) {
         self.switch().translated.insert(inner, outer);
     }
 
     /// Sets the faults for one direction.
-    pub(crate) fn set_one_way(&self, from: u8, to: u8, line: Line) {
+    pub fn set_one_way(&self, from: u8, to: u8, line: Line) {
         self.switch().lines.insert((from, to), line);
     }
 
     /// Sets the faults in both directions between each of `ones` and each of `others`.
-    pub(crate) fn set_between(&self, ones: &[u8], others: &[u8], line: Line) {
+    pub fn set_between(&self, ones: &[u8], others: &[u8], line: Line) {
         for (&one, &other) in
             ones.iter().flat_map(|one| others.iter().map(move |other| (one, other)))
         {
@@ -108,47 +127,57 @@ impl Wire {
     }
 
     /// Drops all further packets of the present TCP connections, as a restarted firewall does.
-    pub(crate) fn forget_connections(&self) {
+    pub fn forget_connections(&self) {
         self.switch().dialers = Some(BTreeSet::new());
     }
 
-    pub(crate) fn counts(&self) -> Counts {
+    /// Returns how many packets were forwarded and dropped.
+    pub fn counts(&self) -> Counts {
         self.switch().counts
     }
 
     /// Starts capturing all packets.
-    pub(crate) fn listen(&self) {
+    pub fn listen(&self) {
         self.switch().overheard = Some(Vec::new());
     }
 
     /// Ends the capture that [`Wire::listen`] started, and returns the packets concatenated.
-    pub(crate) fn overheard(&self) -> Vec<u8> {
+    pub fn overheard(&self) -> Vec<u8> {
         self.switch().overheard.take().unwrap_or_default()
     }
 
     /// Forwards the packets from `device` until reading fails.
     pub(crate) async fn carry(self, device: Arc<AsyncDevice>) {
-        let mut packet = vec![0; PACKET_LEN_MAX];
-        while let Ok(len) = device.recv(&mut packet).await {
-            let packet = &mut packet[..len];
-            let Some((to, delay)) = self.switch().pass(packet) else { continue };
-            if delay.is_zero() {
-                // The packet is lost if the receiver's queue is full, as on a real network.
-                _ = to.try_send(packet);
-                continue;
+        let mut buffer = vec![0; PACKET_LEN_MAX];
+        // The second part of the key keeps packets with the same arrival time in order.
+        let mut under_way = BTreeMap::<(Instant, u64), _>::new();
+        for number in 0.. {
+            let next_arrival = under_way.first_key_value().map(|((at, _), _)| *at);
+            tokio::select! {
+                biased;
+                received = device.recv(&mut buffer) => {
+                    let Ok(len) = received else { return };
+                    let packet = &mut buffer[..len];
+                    if let Some((to, arrival)) = self.switch().pass(packet) {
+                        under_way.insert((arrival, number), (to, packet.to_vec()));
+                    }
+                }
+                () = sleep_until(next_arrival.unwrap_or_else(Instant::now)),
+                    if next_arrival.is_some() => {}
             }
-            let packet = packet.to_vec();
-            tokio::spawn(async move {
-                tokio::time::sleep(delay).await;
+            let now = Instant::now();
+            while let Some(first) = under_way.first_entry().filter(|it| it.key().0 <= now) {
+                let (to, packet) = first.remove();
+                // The packet is lost if the receiver's queue is full, as on a real network.
                 _ = to.try_send(&packet);
-            });
+            }
         }
     }
 }
 
 impl Switch {
-    /// Returns the destination and delay of an IPv4 packet, or `None` if it is dropped.
-    fn pass(&mut self, packet: &mut [u8]) -> Option<(Arc<AsyncDevice>, Duration)> {
+    /// Returns the destination and arrival time of an IPv4 packet, or `None` if it is dropped.
+    fn pass(&mut self, packet: &mut [u8]) -> Option<(Arc<AsyncDevice>, Instant)> {
         if let Some(overheard) = &mut self.overheard {
             overheard.extend_from_slice(packet);
         }
@@ -169,7 +198,12 @@ impl Switch {
         let to = packet[19];
         let end = self.ends.get(&to).cloned();
         let line = self.lines.get(&(from, to)).copied().unwrap_or_default();
+        let sent_at = match line.bottleneck {
+            Some(bottleneck) => self.enqueue((from, to), bottleneck, packet.len()),
+            None => Some(Instant::now()),
+        };
         let is_lost = line.is_cut
+            || sent_at.is_none()
             || (is_udp && line.without_udp)
             || (is_tcp && line.without_tcp)
             || (is_tcp && self.is_forgotten(packet))
@@ -187,7 +221,20 @@ impl Switch {
         if is_lost {
             return None;
         }
-        Some((end?, line.delay + Duration::from_nanos(more)))
+        Some((end?, sent_at? + line.delay + Duration::from_nanos(more)))
+    }
+
+    /// Returns the time at which a packet of `len` bytes has passed the bottleneck of `line`, or
+    /// `None` if its queue is full.
+    fn enqueue(&mut self, line: (u8, u8), bottleneck: Bottleneck, len: usize) -> Option<Instant> {
+        let now = Instant::now();
+        let busy_until = self.busy_until.entry(line).or_insert(now);
+        if *busy_until > now + bottleneck.queue {
+            return None;
+        }
+        let sending = Duration::from_secs(8 * len as u64) / bottleneck.bits_per_second;
+        *busy_until = now.max(*busy_until) + sending;
+        Some(*busy_until)
     }
 
     /// Returns whether a TCP packet's connection was opened before [`Wire::forget_connections`].
