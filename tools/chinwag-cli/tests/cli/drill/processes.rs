@@ -1,10 +1,11 @@
 //! [`Queues`]: five processes of the example `queue`.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::fs::{self, File};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use chinwag_tokio::{Guest, Secret};
 use rustix::process::{Pid, Signal, kill_process};
@@ -40,11 +41,7 @@ impl Queues {
         if HAS_FAULTS {
             compile_faults(&folder.path().join("faults.so"));
         }
-        // On Linux, other sockets use 127.0.0.1. With an address of its own, a node cannot lose its
-        // port to one of them during a restart.
-        let ip = if cfg!(target_os = "linux") { "127.0.0.3" } else { "127.0.0.1" };
-        let free = IDS.map(|_| [(); 2].map(|()| TcpListener::bind((ip, 0)).expect("a port")));
-        let addrs = free.map(|pair| pair.map(|it| it.local_addr().expect("bound")));
+        let addrs = IDS.map(|_| [unused_addr(), unused_addr()]);
         program.exists().then(|| Self { program, folder, addrs, running: BTreeMap::new() })
     }
 
@@ -73,6 +70,7 @@ impl Queues {
             command.env("LD_PRELOAD", self.folder.path().join("faults.so"));
             command.env("DRILL_FAULTS", self.faults_of(id));
         }
+        command.stderr(File::create(self.stderr_of(id)).expect("created"));
         let child = command.stdout(Stdio::null()).kill_on_drop(true).spawn();
         self.running.insert(id, child.expect("it starts"));
     }
@@ -101,6 +99,10 @@ impl Queues {
     pub(super) fn end_faults(&self, id: usize) {
         let _may_be_missing = fs::remove_dir_all(self.faults_of(id));
         fs::create_dir(self.faults_of(id)).expect("it is new");
+    }
+
+    fn stderr_of(&self, id: usize) -> PathBuf {
+        self.folder.path().join(format!("stderr of {id}"))
     }
 
     fn faults_of(&self, id: usize) -> PathBuf {
@@ -139,6 +141,27 @@ impl Queues {
         }
         scrape
     }
+}
+
+/// Tells a failed test of each process that has ended by itself.
+impl Drop for Queues {
+    #[expect(clippy::print_stdout, reason = "it is shown if the test fails")]
+    fn drop(&mut self) {
+        for (id, mut child) in std::mem::take(&mut self.running) {
+            let Ok(Some(status)) = child.try_wait() else { continue };
+            let stderr = fs::read_to_string(self.stderr_of(id)).unwrap_or_default();
+            println!("node {id} has ended with {status}: {stderr}");
+        }
+    }
+}
+
+/// Returns an address that no other test takes, even while its node is down. Its port lies below
+/// those that the system assigns. On Linux, its IP address belongs to this process.
+fn unused_addr() -> SocketAddr {
+    static NEXT_PORT: AtomicU16 = AtomicU16::new(23_700);
+    let [_, high, middle, low] = std::process::id().to_be_bytes();
+    let ip = if cfg!(target_os = "linux") { [127, high + 1, middle, low] } else { [127, 0, 0, 1] };
+    (ip, NEXT_PORT.fetch_add(1, Ordering::Relaxed)).into()
 }
 
 fn compile_faults(library: &Path) {
