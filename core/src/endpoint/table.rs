@@ -1,4 +1,6 @@
 //! [`Table`]: all connections of a node, and the choice of one for each peer.
+//!
+//! A *run* is one process lifetime of a node id, and its *epoch* is its start time.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::{String, ToString};
@@ -35,13 +37,12 @@ pub struct Table {
     by_addr: BTreeMap<SocketAddr, ConnectionId>,
     /// The connection that carries the calls to each peer. Only [`Table::choose_route`] changes it.
     routes: BTreeMap<NodeId, ConnectionId>,
-    /// The epoch (start time) and address of each live member, according to membership.
+    /// The epoch and address of each live member, according to membership.
     held: BTreeMap<NodeId, (Epoch, SocketAddr)>,
-    /// The addresses of the members whose epochs (start times) `forget_runs` has discarded, kept so
-    /// that they can still be dialled.
+    /// The addresses of the members whose epochs `forget_runs` has discarded, kept so that they can
+    /// still be dialled.
     forgotten: BTreeMap<NodeId, SocketAddr>,
-    /// Connections to outdated runs (process lifetimes) of members, which `handle_published`
-    /// closes.
+    /// Connections to outdated runs of members, which `handle_published` closes.
     replaced: Vec<ConnectionId>,
     gone: Vec<Gone>,
     /// The members to which an idle connection is kept, to detect their crash (docs/protocol.md
@@ -217,9 +218,8 @@ impl Table {
     /// Records the peer's hello on connection `id`, updates the routes, and closes a duplicate
     /// connection. `local` is this node's current hello.
     ///
-    /// A hello does not decide which run (process lifetime) owns a node id. A connection to a run
-    /// other than the one in membership carries gossip, but none of this node's calls
-    /// (`docs/protocol.md` §4.9.5).
+    /// A hello does not decide which run owns a node id. A connection to a run other than the one
+    /// in membership carries gossip, but none of this node's calls (`docs/protocol.md` §4.9.5).
     ///
     /// # Errors
     /// [`WrongPeer`] if a dial reached an unexpected peer. Handle it before any queued data is
@@ -333,8 +333,8 @@ impl Table {
     }
 
     /// Updates the routes for a membership event. Call this before publishing the new member view,
-    /// so that calls based on the view reach the run (process lifetime) that it shows. Connections
-    /// that the event ends stay open until [`handle_published`](Self::handle_published).
+    /// so that calls based on the view reach the run that it shows. Connections that the event ends
+    /// stay open until [`handle_published`](Self::handle_published).
     pub fn handle_event(&mut self, event: &Event) {
         if let Event::Joined(member) = event {
             self.backoffs.forget(member.addr);
@@ -348,8 +348,7 @@ impl Table {
     }
 
     /// Closes the connections that the membership events so far have ended. Call this after
-    /// publishing the new member view, so that a retried call finds the member's current run
-    /// (process lifetime).
+    /// publishing the new member view, so that a retried call finds the member's current run.
     pub fn handle_published(&mut self) {
         let replaced = take(&mut self.replaced).into_iter();
         let open = replaced.filter(|id| self.entries.contains_key(id));
@@ -366,8 +365,8 @@ impl Table {
         }
     }
 
-    /// Forgets the members' epochs but keeps their addresses, so that calls may reach any run
-    /// (process lifetime) of a member. A guest does this when it loses the source of its view.
+    /// Forgets the members' epochs but keeps their addresses, so that calls may reach any run of a
+    /// member. A guest does this when it loses the source of its view.
     pub fn forget_runs(&mut self) {
         self.forgotten.extend(take(&mut self.held).into_iter().map(|(id, (_, addr))| (id, addr)));
     }
@@ -489,8 +488,8 @@ impl Table {
         }
     }
 
-    /// Records a live member's epoch and address, and routes calls only to that run (process
-    /// lifetime). Marks connections to replaced runs for closing.
+    /// Records a live member's epoch and address, and routes calls only to that run. Marks
+    /// connections to replaced runs for closing.
     fn hold(&mut self, &Member { id, epoch, addr, .. }: &Member) {
         self.gone.iter_mut().for_each(|gone| gone.is_back |= gone.id == id);
         let before = self.held.insert(id, (epoch, addr)).map(|held| held.0);

@@ -1,5 +1,7 @@
 //! Rules for clusters with certificates, where a connection proves its sender's identity and a
 //! datagram does not (`docs/protocol.md` §4.9.12).
+//!
+//! A *run* is one process lifetime of a node id.
 
 use crate::membership::shared::context::Context;
 use crate::membership::shared::outbox::Plane;
@@ -15,8 +17,8 @@ pub enum Certified {
     /// No member proves its identity.
     #[default]
     Nobody,
-    /// This node proves its identity, but others may not. Claims that end a run (a process
-    /// lifetime) are sent over connections, and still accepted in datagrams.
+    /// This node proves its identity, but others may not. Claims that end a run are sent over
+    /// connections, and still accepted in datagrams.
     Partly,
     /// Every connected member proves its identity. Claims that end a run are accepted only over
     /// connections.
@@ -24,9 +26,8 @@ pub enum Certified {
 }
 
 impl Certified {
-    /// Returns the transport for claims that would end a run (a member's process lifetime): a
-    /// stream if certificates are in use, because the receiver may refuse such a claim in a
-    /// datagram.
+    /// Returns the transport for claims that would end a run: a stream if certificates are in use,
+    /// because the receiver may refuse such a claim in a datagram.
     pub(crate) const fn plane(self) -> Plane {
         match self {
             Self::Nobody => Plane::Datagram,
@@ -66,7 +67,7 @@ impl Certified {
 }
 
 /// Returns whether `update` needs a sender proven by a certificate: it would end a known member's
-/// run (process lifetime), replace that run, or change its address.
+/// run, replace that run, or change its address.
 fn needs_proof(table: &Table, config: &Config, update: &Update<'_>) -> bool {
     let Some(slot) = table.find(update.id) else { return false };
     let (known, claim) = (table.get(slot), rank(update));

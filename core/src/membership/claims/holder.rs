@@ -3,6 +3,8 @@
 //!
 //! The rule is a pure function of the *held* run (the one in the table), the claim, and the answers
 //! from their two addresses. It has no clock and sends nothing, so it is tested row by row.
+//!
+//! A run's *epoch* is its start time.
 
 use core::cmp::Ordering;
 
@@ -30,8 +32,8 @@ pub(crate) enum Voice {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Case {
     pub(crate) held: IdHolder,
-    /// The claimed epoch (process start time) compared with the recorded one: `Greater` if the
-    /// claim is later or the id is unknown.
+    /// The claimed epoch compared with the recorded one: `Greater` if the claim is later or the id
+    /// is unknown.
     pub(crate) order: Ordering,
     /// Whether the claimed address equals the recorded one.
     pub(crate) is_same_address: bool,
@@ -90,10 +92,10 @@ pub(crate) enum Decision {
     /// refutes or dies.
     Wait,
     /// Tell the claimant that the recorded process with its id is dead, so that the claimant takes
-    /// a later epoch (start time) and can join.
+    /// a later epoch and can join.
     MovePast,
     /// Tell the live process in the member table that the claimed, later process with its id is
-    /// gone, so that it takes an even later epoch (start time) and outranks the claim.
+    /// gone, so that it takes an even later epoch and outranks the claim.
     HeldMovesPast,
 }
 

@@ -1,5 +1,7 @@
 //! Applies claims and local verdicts to members that are in the table (`docs/protocol.md` §4.2,
 //! §4.5).
+//!
+//! A member's *details* are its address, metadata and versions.
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -97,7 +99,7 @@ impl Claims {
     }
 
     /// Merges a claim that does not outrank the record in `slot` by epoch, incarnation and state.
-    /// Only its new accusers and its newer details (address, metadata, versions) are taken.
+    /// Only its new accusers and its newer details are taken.
     #[inline]
     fn merge_lesser(
         &mut self,
@@ -132,9 +134,8 @@ impl Claims {
         }
     }
 
-    /// Stores `details` (address, metadata, versions) if they are newer than the recorded ones.
-    /// Leaves the member's epoch, incarnation and state unchanged (§4.2). Returns whether they were
-    /// stored.
+    /// Stores `details` if they are newer than the recorded ones. Leaves the member's epoch,
+    /// incarnation and state unchanged (§4.2). Returns whether they were stored.
     fn learn(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -367,7 +368,7 @@ impl Claims {
     }
 
     /// Overwrites the epoch, incarnation and state of the record in `slot` with `claim`. Also
-    /// stores `details` (address, metadata, versions) if they are newer or belong to another epoch.
+    /// stores `details` if they are newer or belong to another epoch.
     #[inline]
     fn adopt(
         &mut self,

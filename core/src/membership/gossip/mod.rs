@@ -1,5 +1,5 @@
 //! Rumours, broadcasts, and the gossip timer. Queued gossip is sent at every tick, and urgent news
-//! at once in a *push* (`docs/protocol.md` §4.6.1).
+//! at once in a *push*: early rounds that reach more members (`docs/protocol.md` §4.6.1).
 
 pub(super) mod broadcasts;
 pub(super) mod rumors;
@@ -9,20 +9,18 @@ mod tests;
 use crate::membership::{Config, PUSH_AGAIN, PUSH_FANOUT};
 use crate::time::Instant;
 
-/// The number of gossip rounds in a push (early, wider gossip of urgent news). The first reaches a
-/// whole cluster of 1,000, except for members that lost a datagram.
+/// The number of gossip rounds in a push. The first reaches a whole cluster of 1,000, except for
+/// members that lost a datagram.
 const TIMES: u8 = 2;
 
-/// The gossip timer: the time of the next tick, and whether that tick is a push (an early, wider
-/// round for urgent news).
+/// The gossip timer: the time of the next tick, and whether that tick is a push.
 #[derive(Debug, Default)]
 pub(crate) struct Ticks {
     /// The time of the next tick; `None` while there is nothing to gossip.
     at: Option<Instant>,
-    /// The number of rounds left in the current push (early, wider gossip of urgent news).
+    /// The number of rounds left in the current push.
     left: u8,
-    /// The earliest start of the next push (early, wider gossip of urgent news), so that a burst of
-    /// news does not flood the network.
+    /// The earliest start of the next push, so that a burst of news does not flood the network.
     not_before: Instant,
 }
 
@@ -37,8 +35,8 @@ impl Ticks {
         self.at = self.at.or(Some(now));
     }
 
-    /// Schedules a push (early, wider gossip of urgent news) as soon as the rate limit allows. Does
-    /// nothing during a push, which carries the news too.
+    /// Schedules a push as soon as the rate limit allows. Does nothing during a push, which carries
+    /// the news too.
     pub(crate) fn push(&mut self, now: Instant) {
         if self.left == 0 {
             self.left = TIMES;

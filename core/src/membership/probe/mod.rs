@@ -11,6 +11,8 @@
 //! One probe (a *round*) runs at a time, and [`roll_call`] takes over when many members are silent.
 //! *Helpers*, or relays, are other members asked to ping the target. The verdict comes when they
 //! have had as much time as the direct pings. A later answer changes nothing.
+//!
+//! A *nack* is a helper's report that its ping got no ack.
 
 pub(super) mod awareness;
 pub(super) mod contact;
@@ -346,8 +348,8 @@ pub(crate) enum Stage {
         /// The members that were asked to ping the target, and reported by a nack that they got no
         /// ack.
         nacks: SmallVec<[NodeId; 4]>,
-        /// The members asked to ping the target whose nack (report of no ack) came late enough to
-        /// show that they pinged and waited. They join the accusation.
+        /// The members asked to ping the target whose nack came late enough to show that they
+        /// pinged and waited. They join the accusation.
         witnesses: SmallVec<[NodeId; 4]>,
     },
 }
@@ -381,8 +383,8 @@ impl Probe {
         }
     }
 
-    /// Records a nack (report of no ack) from `relay`, a member asked to ping the probe's target.
-    /// Returns `false` if that member was not asked, or has already sent one.
+    /// Records a nack from `relay`, a member asked to ping the probe's target. Returns `false` if
+    /// that member was not asked, or has already sent one.
     pub(crate) fn nacked(&mut self, now: Instant, relay: NodeId) -> bool {
         let Self::Running(Round { stage, helped_at, ends, .. }) = self else { return false };
         let Stage::Indirect { relays, nacks, witnesses } = stage else { return false };
@@ -424,8 +426,8 @@ impl Round {
         }
     }
 
-    /// Returns the number of members that were asked to ping the target and have sent no nack
-    /// (report of no ack). Missing nacks suggest a local fault.
+    /// Returns the number of members that were asked to ping the target and have sent no nack.
+    /// Missing nacks suggest a local fault.
     pub(crate) fn missing_nacks(&self) -> usize {
         match &self.stage {
             Stage::Direct => 0,

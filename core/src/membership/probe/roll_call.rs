@@ -12,6 +12,9 @@
 //! in vain. So its suspicions are confirmed from the start, and the roll call of a node that is
 //! slow accuses no member. [`super::silence`] decides when there is no witness at all.
 //!
+//! The *sample* is the first stage of a roll call: it pings a few members, to see whether many are
+//! silent. A *nack* is a member's report that the ping it was asked to send got no ack.
+//!
 //! Rejected alternative: dividing the members among the survivors, which do not know each other
 //! yet.
 
@@ -33,26 +36,23 @@ use crate::wire::datagram::Run;
 /// The number of members pinged as a sample, to decide whether to probe all members at once. If a
 /// quarter of the cluster is silent, the sample shows that nine times in ten.
 const SAMPLE: usize = 8;
-/// The maximum number of pings to a silent member of the sample that precedes a probe of all
-/// members, while no packet loss is seen.
+/// The maximum number of pings to a silent member of the sample, while no packet loss is seen.
 const SAMPLE_PINGS: u8 = 5;
-/// The number of timer steps per `probe_timeout_max` in a roll call (a probe of many members at
-/// once).
+/// The number of timer steps per `probe_timeout_max` in a roll call.
 const STEPS: u32 = 5;
-/// The number of timer steps over which a roll call (a probe of all members) spreads its first
-/// pings, as far as [`CALLS_PER_STEP`] allows.
+/// The number of timer steps over which a roll call spreads its first pings, as far as
+/// [`CALLS_PER_STEP`] allows.
 const CALLING_STEPS: usize = 15;
 /// The lower and upper limit on the members that get their first ping in one timer step of a roll
-/// call (a probe of all members).
+/// call.
 const CALLS_PER_STEP: (usize, usize) = (32, 256);
-/// The number of pings to a silent member in a roll call (a probe of all members), while no packet
-/// loss is seen.
+/// The number of pings to a silent member in a roll call of everybody, while no packet loss is
+/// seen.
 const PINGS: u8 = 3;
 /// The number of pings to a silent member once loss is seen: another member answered only a
 /// repeated ping. At 20 % loss each way, all eight fail once in 3,500 times.
 const PINGS_WITH_LOSS: u8 = 8;
-/// The maximum number of times that a roll call (a probe of all members) asks others to ping one
-/// silent member.
+/// The maximum number of times that a roll call asks others to ping one silent member.
 const REQUESTS_MAX: u8 = 8;
 /// The maximum number of open requests for indirect pings. One member may get them all, so this
 /// stays below that member's limit on relayed pings.
@@ -63,14 +63,13 @@ const DIALS_MAX: u8 = 8;
 /// The maximum number of answering members that are remembered, to be asked to ping the silent
 /// ones.
 const PRESENT_MAX: usize = 32;
-/// The maximum number of members that answered a roll call (a probe of all members) and are sent
-/// its accusations directly.
+/// The maximum number of members that answered a roll call and are sent its accusations directly.
 const TOLD_MAX: usize = 8;
 /// The number of suspicions that fit into the smallest allowed datagram.
 const SUSPICIONS_PER_DATAGRAM: usize = 24;
 
-/// The running roll call (a probe of many members at once), and the pings scheduled to tell the
-/// members that it has accused of their suspicion.
+/// The running roll call, and the pings scheduled to tell the members that it has accused of their
+/// suspicion.
 #[derive(Debug, Default)]
 pub(crate) struct RollCall {
     running: Option<Roll>,
@@ -79,8 +78,7 @@ pub(crate) struct RollCall {
 
 #[derive(Debug)]
 struct Roll {
-    /// The one sequence number shared by all direct and indirect pings of this roll call (a probe
-    /// of many members at once).
+    /// The one sequence number shared by all direct and indirect pings of this roll call.
     seq: u32,
     due: Instant,
     scope: Scope,
@@ -106,8 +104,7 @@ enum Scope {
     Everybody,
 }
 
-/// The pings and witnesses of one member that has not yet answered a roll call (a probe of many
-/// members at once).
+/// The pings and witnesses of one member that has not yet answered a roll call.
 #[derive(Debug)]
 struct Call {
     /// The member's epoch and incarnation at its first ping. If they change, it has restarted or
@@ -121,8 +118,7 @@ struct Call {
     witnesses: Witnesses,
 }
 
-/// An open request that another member ping a silent one. Its nack (report of no ack) confirms the
-/// silence.
+/// An open request that another member ping a silent one. Its nack confirms the silence.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     to: NodeId,
@@ -137,8 +133,8 @@ impl Request {
         now < self.sent + self.budget
     }
 
-    /// Returns whether the asked member's nack (report of no ack) would still count: within twice
-    /// the request's time budget. A later one shows that this node reads too slowly.
+    /// Returns whether the asked member's nack would still count: within twice the request's time
+    /// budget. A later one shows that this node reads too slowly.
     fn is_awaited(self, now: Instant) -> bool {
         now < self.sent + 2 * self.budget
     }
@@ -210,8 +206,8 @@ impl RollCall {
         self.running.as_ref().is_some_and(|roll| roll.scope == Scope::Everybody)
     }
 
-    /// Stops pinging the sample of members, because the probe that started it was answered. A probe
-    /// of all members continues.
+    /// Stops pinging the sample of members, because the probe that started it was answered. A roll
+    /// call of everybody continues.
     #[inline]
     pub(crate) fn probe_answered(&mut self) {
         if self.running.is_some() && !self.calls_everybody() {
@@ -235,14 +231,14 @@ impl RollCall {
         roll.present.is_empty()
     }
 
-    /// Ends the roll call (a probe of many members at once) without accusing any member, as after a
-    /// local pause or when the local link is bad.
+    /// Ends the roll call without accusing any member, as after a local pause or when the local
+    /// link is bad.
     pub(crate) fn abandon(&mut self) {
         self.running = None;
     }
 
-    /// Records that a payload from `run` has arrived, so that the running probe of many members
-    /// counts it as alive.
+    /// Records that a payload from `run` has arrived, so that the running roll call counts it as
+    /// alive.
     #[inline]
     pub(crate) fn heard(&mut self, run: Run) {
         if let Some(roll) = &mut self.running {
@@ -251,7 +247,7 @@ impl RollCall {
     }
 
     /// Handles an ack about `subject`, direct or relayed by `from`, and stops pinging that member.
-    /// Returns whether `seq` belongs to the running roll call (a probe of many members at once).
+    /// Returns whether `seq` belongs to the running roll call.
     pub(crate) fn acked(&mut self, from: Run, seq: u32, subject: Run) -> bool {
         let Some(roll) = self.running.as_mut().filter(|roll| roll.seq == seq) else { return false };
         if from == subject {
@@ -281,9 +277,9 @@ impl RollCall {
         is_witness
     }
 
-    /// Pings the suspects that are due to be told of their suspicion, and advances the roll call (a
-    /// probe of many members at once) if it is due. Unanswered pings are repeated after `wait`.
-    /// Returns the members to accuse, each with the others that pinged it in vain.
+    /// Pings the suspects that are due to be told of their suspicion, and advances the roll call if
+    /// it is due. Unanswered pings are repeated after `wait`. Returns the members to accuse, each
+    /// with the others that pinged it in vain.
     pub(crate) fn pass(
         &mut self,
         cx: &mut Context<'_>,
@@ -373,8 +369,8 @@ impl Roll {
     }
 
     /// Pings the silent members again, and asks answering members to ping them. Returns the members
-    /// whose silence is now established, each with its witnesses (those that also pinged in vain).
-    /// An empty list means that other nodes confirmed the suspicion meanwhile.
+    /// whose silence is now established, each with its witnesses. An empty list means that other
+    /// nodes confirmed the suspicion meanwhile.
     fn step(&mut self, cx: &mut Context<'_>, wait: Duration) -> Vec<(NodeId, Witnesses)> {
         let Context { now, config, table, .. } = *cx;
         let seq = self.seq;

@@ -1,5 +1,5 @@
-//! [`Starvation`]: delays the accusations of a node that is short of CPU (`docs/protocol.md`
-//! §4.4.2).
+//! [`Starvation`]: delays the accusations of a node that is *starved*, or short of CPU
+//! (`docs/protocol.md` §4.4.2).
 //!
 //! Members that share a host, or a limit on their CPU, run late together. A false suspicion then
 //! makes every member gossip and rebuild its view, and so does the refutation. That load delays
@@ -16,8 +16,8 @@ use crate::membership::table::ring::Slot;
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
-/// A node counts as starved (short of CPU) if a timer is late by more than `probe_timeout_max`
-/// divided by this number.
+/// A node counts as starved if a timer is late by more than `probe_timeout_max` divided by this
+/// number.
 const LATENESS_DIVISOR: u32 = 5;
 
 /// A node with at most this many other members never delays accusations for lack of CPU. In so
@@ -25,8 +25,7 @@ const LATENESS_DIVISOR: u32 = 5;
 /// instead.
 const FEW: usize = 16;
 
-/// Tracks whether the local node is starved (short of CPU), and which accusation it has delayed for
-/// that reason.
+/// Tracks whether the local node is starved, and which accusation it has delayed for that reason.
 #[derive(Debug, Default)]
 pub(crate) struct Starvation {
     /// The time until which the node counts as starved.
@@ -36,8 +35,8 @@ pub(crate) struct Starvation {
 }
 
 impl Starvation {
-    /// Marks the node as starved (short of CPU) if a timer fired too late. `late` is the timer's
-    /// delay, and `others` is the number of other members.
+    /// Marks the node as starved if a timer fired too late. `late` is the timer's delay, and
+    /// `others` is the number of other members.
     #[inline]
     pub(crate) fn handle_timer(
         &mut self,

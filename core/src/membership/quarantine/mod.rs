@@ -39,18 +39,17 @@ const WITNESSES: usize = 2;
 /// The window, in probe intervals, within which being declared dead a second time makes the node
 /// withdraw for a flapping link.
 const FLAPS_WITHIN: u32 = 300;
-/// The number of consecutive answered probes that end a first quarantine (a node's voluntary
-/// absence while its link is bad). A link that alternates between 20 s good and 20 s bad does not
-/// reach this number.
+/// The number of consecutive answered probes that end a first quarantine. A link that alternates
+/// between 20 s good and 20 s bad does not reach this number.
 const ANSWERS: u32 = 30;
-/// The maximum number of times that repeated quarantines (absences for a bad link) double the
-/// answered probes needed to return. The resulting 960 probes take 16 minutes in the preset `lan`.
+/// The maximum number of times that repeated quarantines double the answered probes needed to
+/// return. The resulting 960 probes take 16 minutes in the preset `lan`.
 const DOUBLINGS_MAX: u32 = 5;
-/// The number of probe intervals without hearing any member after which a node ends its quarantine
-/// (absence for a bad link), to try its link again.
+/// The number of probe intervals without hearing any member after which a node ends its quarantine,
+/// to try its link again.
 const SILENCE_MAX: u32 = ANSWERS << DOUBLINGS_MAX;
-/// The number of probe intervals after which a past quarantine (absence for a bad link) is
-/// forgotten. The next one then ends after `ANSWERS` answered probes, not a doubled number.
+/// The number of probe intervals after which a past quarantine is forgotten. The next one then ends
+/// after `ANSWERS` answered probes, not a doubled number.
 const FORGIVEN_AFTER: u32 = 3_600;
 
 /// The current time, cluster size and timeouts, passed with each input to `Fitness`, which judges
@@ -74,13 +73,11 @@ pub(crate) enum Step {
     Ping,
     /// Enter quarantine: the node declares itself dead for this cause, because its link is bad.
     Withdraw(Cause),
-    /// End the quarantine (absence for a bad link), because no member is left that could answer the
-    /// node's probes.
+    /// End the quarantine, because no member is left that could answer the node's probes.
     ComeBack,
 }
 
-/// The local node's judgement of its own network link, and the state of its quarantine (a voluntary
-/// absence from the cluster).
+/// The local node's judgement of its own network link, and the state of its quarantine.
 #[derive(Debug, Default)]
 pub(crate) struct Fitness {
     check: Option<Box<LinkCheck>>,
@@ -92,20 +89,17 @@ pub(crate) struct Fitness {
     /// The last time that the node learnt, after hearing no member for long, that others had
     /// declared it dead. A second such death soon after shows a flapping link.
     died: Option<Instant>,
-    /// The number of consecutive answered probes still needed to end the quarantine (absence for a
-    /// bad link); `None` outside quarantine.
+    /// The number of consecutive answered probes still needed to end the quarantine; `None` outside
+    /// quarantine.
     missing: Option<u32>,
-    /// The number of consecutive answered probes that ends the current or last quarantine (absence
-    /// for a bad link).
+    /// The number of consecutive answered probes that ends the current or last quarantine.
     wanted: u32,
-    /// The time at which the last quarantine (absence for a bad link) ended. One that follows soon
-    /// lasts longer.
+    /// The time at which the last quarantine ended. One that follows soon lasts longer.
     ended: Option<Instant>,
     /// The arrival time of the last payload from a live member. If none has arrived, the time at
     /// which the node began to wait for one.
     heard_live: Option<Instant>,
-    /// The next time to check whether the quarantine (absence for a bad link) should end because no
-    /// live member is heard.
+    /// The next time to check whether the quarantine should end because no live member is heard.
     missed_at: Option<Instant>,
 }
 
@@ -123,7 +117,7 @@ impl Fitness {
     }
 
     /// Handles the due timer: advances or finishes the check of the local link, or tests whether
-    /// the quarantine (absence for a bad link) should end. Returns the action to take, if any.
+    /// the quarantine should end. Returns the action to take, if any.
     pub(crate) fn next(&mut self, inputs: FitnessInputs) -> Option<Step> {
         if let Some(check) = &mut self.check {
             if inputs.members >= MEMBERS_MIN && check.goes_on(inputs.now) {
@@ -136,8 +130,8 @@ impl Fitness {
         self.is_left_alone(inputs).then_some(Step::ComeBack)
     }
 
-    /// Returns whether the quarantine (absence for a bad link) should end because no live member is
-    /// left to answer probes (§4.16.3). If the test was due, schedules the next one.
+    /// Returns whether the quarantine should end because no live member is left to answer probes
+    /// (§4.16.3). If the test was due, schedules the next one.
     fn is_left_alone(&mut self, inputs: FitnessInputs) -> bool {
         if self.missed_at.is_none_or(|at| inputs.now < at) {
             return false;
@@ -246,8 +240,8 @@ impl Fitness {
         before.filter(|&at| inputs.now.since(at) < within).map(|_| Cause::Flapping)
     }
 
-    /// Starts a quarantine (absence for a bad link), and sets the number of answered probes that
-    /// end it. The number doubles if the last quarantine was recent (§4.16.3).
+    /// Starts a quarantine, and sets the number of answered probes that end it. The number doubles
+    /// if the last quarantine was recent (§4.16.3).
     pub(crate) fn begin(&mut self, inputs: FitnessInputs) {
         let forgiven = inputs.probe_interval * FORGIVEN_AFTER;
         let is_again = self.ended.is_some_and(|ended| inputs.now.since(ended) < forgiven);
@@ -258,8 +252,8 @@ impl Fitness {
         self.missed_at = Some(inputs.now + inputs.probe_interval * ANSWERS);
     }
 
-    /// Counts an answered probe during quarantine (absence for a bad link). Returns whether it was
-    /// the last one needed to end the quarantine.
+    /// Counts an answered probe during quarantine. Returns whether it was the last one needed to
+    /// end the quarantine.
     pub(crate) fn answered(&mut self) -> bool {
         let Some(missing) = &mut self.missing else { return false };
         *missing -= 1;
@@ -280,7 +274,7 @@ impl Fitness {
         }
     }
 
-    /// Ends the quarantine (absence for a bad link), and records when.
+    /// Ends the quarantine, and records when.
     pub(crate) fn end(&mut self, now: Instant) {
         (self.missing, self.missed_at, self.ended) = (None, None, Some(now));
     }
@@ -299,8 +293,8 @@ impl FitnessInputs {
     }
 }
 
-/// Returns whether the node may enter quarantine (declare itself dead while its link is bad): the
-/// option is on, datagrams are enabled, and the node has not left (§4.16.4).
+/// Returns whether the node may enter quarantine: the option is on, datagrams are enabled, and the
+/// node has not left (§4.16.4).
 pub(crate) fn judges_itself(config: &Config, claims: &Claims) -> bool {
     config.quarantine && config.planes == Planes::Both && !claims.table().has_left()
 }
@@ -329,9 +323,8 @@ impl Fitness {
         }
     }
 
-    /// Handles a failed probe that began at `since`, if quarantine (absence for a bad link) is
-    /// enabled. It may start a check of the local link, or restart the count of answered probes
-    /// that ends a quarantine.
+    /// Handles a failed probe that began at `since`, if quarantine is enabled. It may start a check
+    /// of the local link, or restart the count of answered probes that ends a quarantine.
     pub(crate) fn probe_missed(&mut self, cx: &Context<'_>, since: Instant) {
         if judges_itself(cx.config, cx.claims) {
             self.missed(FitnessInputs::of(cx.now, cx.config, cx.claims), since);

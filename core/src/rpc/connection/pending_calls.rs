@@ -1,5 +1,7 @@
 //! [`PendingCalls`]: queues outbound calls until there is capacity, picks the next one, and detects
 //! stalled ones (`docs/protocol.md` §5.12.2). It also holds gossip until the peer's hello (§5.1.1).
+//!
+//! A call's *depth* is the number of handlers that it is nested in.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -25,9 +27,9 @@ use crate::rpc::types::sizes::LEVELS;
 use crate::rpc::types::trash::Trash;
 use crate::time::{Instant, Now};
 
-/// The number of queues of waiting calls per depth (the number of handlers that a call is nested
-/// in): one for each combination of long or short timeout, streaming or unary, and large or small
-/// request. They are served round-robin, so no call waits behind one that needs another resource.
+/// The number of queues of waiting calls per depth: one for each combination of long or short
+/// timeout, streaming or unary, and large or small request. They are served round-robin, so no call
+/// waits behind one that needs another resource.
 const QUEUES_OF_LEVEL: usize = 8;
 
 /// The number of queues in one set. Each isolated service (one that may use only a share of the
@@ -75,12 +77,11 @@ pub(crate) struct PendingCalls {
     nested: Allowance,
     /// The memory budget for waiting calls that no task awaits.
     detached: Arc<Budget>,
-    /// The queues of waiting calls: `QUEUES_OF_LEVEL` for each depth (the number of handlers that a
-    /// call is nested in), up to the deepest in use. Such a set follows for each of `isolated`.
+    /// The queues of waiting calls: `QUEUES_OF_LEVEL` for each depth, up to the deepest in use.
+    /// Such a set follows for each of `isolated`.
     queues: Vec<Queue>,
     isolated: Vec<ServiceHash>,
-    /// For each depth (the number of handlers that a call is nested in), the index of the queue to
-    /// try next.
+    /// For each depth, the index of the queue to try next.
     turns: [usize; LEVELS],
     /// The number of waiting calls. `len` is their bytes.
     count: usize,
@@ -132,8 +133,7 @@ impl PendingCalls {
         self.queues.get(self.index_of(class)).is_some_and(|queue| !queue.waiters.is_empty())
     }
 
-    /// Returns the number of depths (how many handlers a call is nested in) that currently have
-    /// queues of waiting calls.
+    /// Returns the number of depths that currently have queues of waiting calls.
     pub(crate) fn levels(&self) -> usize {
         (self.queues.len() / QUEUES_OF_LEVEL).min(LEVELS)
     }

@@ -1,5 +1,5 @@
-//! [`Reassembly`]: reassembles up to four fragmented messages at once, one per lane
-//! (`docs/protocol.md` §5.10).
+//! [`Reassembly`]: reassembles up to four fragmented messages at once, each in a slot called a
+//! *lane* (`docs/protocol.md` §5.10).
 
 use super::pool::Pool;
 use super::receive::Large;
@@ -22,9 +22,9 @@ enum Lane {
 #[derive(Debug, Default)]
 pub(crate) struct Reassembly {
     lanes: [Lane; LANES as usize],
-    /// The fragment being read: the lane (reassembly slot) of its message, and its remaining bytes.
+    /// The fragment being read: the lane of its message, and its remaining bytes.
     piece: Option<(usize, usize)>,
-    /// The lane (reassembly slot) whose message is complete and not taken yet.
+    /// The lane whose message is complete and not taken yet.
     whole: Option<usize>,
 }
 
@@ -132,8 +132,7 @@ impl Reassembly {
         len
     }
 
-    /// Takes the message whose last fragment has arrived, if any, and frees its lane (reassembly
-    /// slot).
+    /// Takes the message whose last fragment has arrived, if any, and frees its lane.
     pub(crate) fn finished(&mut self) -> Option<Large> {
         match core::mem::take(&mut self.lanes[self.whole.take()?]) {
             Lane::Taking(large) => Some(large),
@@ -141,8 +140,8 @@ impl Reassembly {
         }
     }
 
-    /// Discards the partly received message on the lane (reassembly slot) that `header` names.
-    /// Returns that message's header, or `None` if it was being skipped. Fails if the lane is idle.
+    /// Discards the partly received message on the lane that `header` names. Returns that message's
+    /// header, or `None` if it was being skipped. Fails if the lane is idle.
     pub(crate) fn abort(
         &mut self,
         header: FrameHeader,

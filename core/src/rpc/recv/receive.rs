@@ -10,6 +10,9 @@
 //! when reads fill it. A body above [`COPY_LEN_MAX`] gets its own buffer, and the rest of the body
 //! is read directly into that. The buffer's size follows the bytes received of this and recent
 //! bodies, not the announced length.
+//!
+//! A frame's *extension* is the metadata between its header and its body. A *lane* is a slot in
+//! which one fragmented message is reassembled.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -27,8 +30,8 @@ use crate::rpc::types::sizes::padded;
 use crate::rpc::wire::frame::{Extension, FrameHeader, Kind};
 use crate::time::Instant;
 
-/// Bytes that a frame's extension (the metadata between header and body) may have beyond
-/// `headers_len_max`, for its fixed fields and for fields of later versions.
+/// Bytes that a frame's extension may have beyond `headers_len_max`, for its fixed fields and for
+/// fields of later versions.
 const EXTENSION_SLACK: usize = 1_024;
 /// The initial size of the read buffer, in bytes: enough for a hello and a few small frames.
 const SLAB_LEN_MIN: usize = 2_048;
@@ -303,21 +306,19 @@ impl Receiver {
         self.arena.copy(&self.slab[at..limit - rest.len()])
     }
 
-    /// Returns whether the frame's extension (the metadata between header and body) is within the
-    /// length limit.
+    /// Returns whether the frame's extension is within the length limit.
     pub(crate) fn is_extension_fitting(&self, header: FrameHeader) -> bool {
         usize::from(header.extension_len) <= self.extension_len_max
     }
 
-    /// Returns the next frame's extension (the metadata between header and body), or `None` if it
-    /// has not fully arrived.
+    /// Returns the next frame's extension, or `None` if it has not fully arrived.
     pub(crate) fn extension(&self, header: FrameHeader) -> Option<&[u8]> {
         let padded = self.waiting().get(FrameHeader::LEN..)?.get(..header.extension_padded())?;
         padded.get(..usize::from(header.extension_len))
     }
 
     /// Consumes the opening frame of a fragmented message, and sets up its buffer. That frame must
-    /// be complete, the length must be acceptable, and the lane (reassembly slot) must be free.
+    /// be complete, the length must be acceptable, and the lane must be free.
     pub(crate) fn begin(&mut self, header: FrameHeader, now: Instant) -> Result<(), CloseReason> {
         let extension = self.decode_extension(header)?;
         self.start += FrameHeader::LEN + header.extension_padded();
@@ -328,8 +329,8 @@ impl Receiver {
         Ok(())
     }
 
-    /// Discards the next frame. If it opens a fragmented message, its lane (reassembly slot) must
-    /// be free, and its fragments will be discarded too (§5.10.4).
+    /// Discards the next frame. If it opens a fragmented message, its lane must be free, and its
+    /// fragments will be discarded too (§5.10.4).
     pub(crate) fn pass_over(&mut self, header: FrameHeader) {
         let head_len = FrameHeader::LEN + header.extension_padded();
         if header.is_fragmented() {
@@ -340,8 +341,8 @@ impl Receiver {
         }
     }
 
-    /// Checks that a fragmented message has a body and a free lane (reassembly slot, §5.10.2).
-    /// Other frames always pass.
+    /// Checks that a fragmented message has a body and a free lane (§5.10.2). Other frames always
+    /// pass.
     pub(crate) fn check_fragmented(&self, header: FrameHeader) -> Result<(), &'static str> {
         if !header.is_fragmented() {
             Ok(())

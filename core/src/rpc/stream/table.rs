@@ -1,5 +1,7 @@
 //! [`Streams`]: the open streaming calls, and the memory budgets for their windows
 //! (`docs/protocol.md` §5.11, §5.12). Unary calls have no entry here.
+//!
+//! A *lane* is a slot in which one fragmented message is reassembled.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -51,8 +53,8 @@ pub(crate) struct Streams {
     pub(crate) blocked: VecDeque<StreamRef>,
     /// Streams that have a credit grant to send. Some may have ended since.
     due: Vec<StreamRef>,
-    /// The stream whose fragmented chunk is arriving on each lane (reassembly slot). It is stored
-    /// because the wire id may belong to another call by the time the chunk is complete.
+    /// The stream whose fragmented chunk is arriving on each lane. It is stored because the wire id
+    /// may belong to another call by the time the chunk is complete.
     arriving: [Option<StreamRef>; LANES as usize],
     /// The budget for the initial receive windows of the peer's calls. `own_reserves` is the same
     /// for outbound calls.
@@ -319,16 +321,16 @@ impl Streams {
         Ok(())
     }
 
-    /// Marks the fragmented chunk on `lane` (its reassembly slot) as complete. Returns its stream,
-    /// or `None` if the call has ended meanwhile.
+    /// Marks the fragmented chunk on `lane` as complete. Returns its stream, or `None` if the call
+    /// has ended meanwhile.
     pub(crate) fn end_chunk(&mut self, lane: usize) -> Option<StreamRef> {
         let of = self.arriving[lane].take()?;
         self.reader(of)?.state = Reading::Open;
         Some(of)
     }
 
-    /// Records that the peer aborted the fragmented chunk on `lane` (its reassembly slot). Its
-    /// stream accepts no more chunks.
+    /// Records that the peer aborted the fragmented chunk on `lane`. Its stream accepts no more
+    /// chunks.
     pub(crate) fn abort_chunk(&mut self, lane: usize) {
         if let Some(of) = self.arriving[lane].take()
             && let Some(reader) = self.reader(of)

@@ -1,5 +1,8 @@
 //! Decides which roster change a replica proposes next, and which votes are enough to agree on it
 //! (PROTOCOL.md §6.8.3 to §6.8.7).
+//!
+//! A voter is *gone* if it is considered permanently lost. A roster's *origin* is the id of the
+//! chain of rosters that it belongs to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +29,8 @@ pub(crate) enum Intent {
 
 impl Census<'_> {
     /// Returns whether `ids` are enough voters for a roster change: a majority, or else all voters
-    /// that are neither gone (permanently lost) nor excused by `is_excused`. One voter that left
-    /// under an earlier release may be missing too.
+    /// that are neither gone nor excused by `is_excused`. One voter that left under an earlier
+    /// release may be missing too.
     fn suffice(&self, ids: &BTreeSet<NodeId>, is_excused: impl Fn(NodeId) -> bool) -> bool {
         let voters = self.roster().voters();
         if 2 * voters.keys().filter(|id| ids.contains(id)).count() > voters.len() {
@@ -145,9 +148,9 @@ impl Census<'_> {
         id != proposer && self.is_live(id) && !self.is_gone(id)
     }
 
-    /// Returns the next roster with `change` applied. If more than half of the voters are gone
-    /// (considered lost), the roster gets the new random origin `drawn`, because those voters could
-    /// still form a majority of their own.
+    /// Returns the next roster with `change` applied. If more than half of the voters are gone, the
+    /// roster gets the new random origin `drawn`, because those voters could still form a majority
+    /// of their own.
     pub(crate) fn proposal(&self, change: Change, drawn: Origin) -> Roster {
         let roster = self.roster();
         let gone = self.gone().len();
@@ -229,8 +232,8 @@ impl Census<'_> {
 
     /// Returns a new roster if the local replica should create one now without a ballot. That
     /// requires a report from every live replica, no existing voter that could still vote, and a
-    /// majority of the configured minimum. The origin (the id of the chain of rosters) is `drawn`.
-    /// A store that an earlier release created gets the result of `upgrade` instead.
+    /// majority of the configured minimum. The origin is `drawn`. A store that an earlier release
+    /// created gets the result of `upgrade` instead.
     pub(crate) fn founding(&self, drawn: Origin) -> Option<Roster> {
         let roster = self.roster();
         // A replica that has not reported yet may hold a newer roster.

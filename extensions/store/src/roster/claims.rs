@@ -3,6 +3,9 @@
 //!
 //! Each claim type keeps its number in a private field, which only its methods release. They
 //! compare the number with the receiver's own clock and limits, never with another peer's values.
+//!
+//! A *purge record*, which is a horizon or a floor, holds the timestamp of the latest purged
+//! tombstone.
 
 use std::time::Duration;
 
@@ -36,7 +39,7 @@ impl From<Invalid> for Status {
 pub(crate) struct Bounds {
     /// The latest accepted timestamp of a document.
     stamp: Timestamp,
-    /// The latest accepted timestamp in a peer's purge records (a horizon or a floor).
+    /// The latest accepted timestamp in a peer's purge records.
     horizon: Timestamp,
 }
 
@@ -52,8 +55,7 @@ pub(crate) fn later(wall: WallTime, time: Duration) -> Timestamp {
     Timestamp::at(WallTime::from_nanos(wall.as_nanos().saturating_add(nanos(time))))
 }
 
-/// A timestamp in a message, not yet validated: that of a document, or of the latest purged
-/// tombstone (a horizon or a floor).
+/// A timestamp in a message, not yet validated: that of a document, or of a purge record.
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StampClaim(u64);
@@ -86,8 +88,8 @@ impl ArchivedStampClaim {
         if self.0.to_native() == 0 { Ok(None) } else { self.check(bounds).map(Some) }
     }
 
-    /// Validates the timestamp of a purge record (a horizon or a floor): it must be at most
-    /// [`CLOCK_APART_MAX`] ahead of the receiver's wall clock. The error names `field`.
+    /// Validates the timestamp of a purge record: it must be at most [`CLOCK_APART_MAX`] ahead of
+    /// the receiver's wall clock. The error names `field`.
     pub(crate) fn check_horizon(
         &self,
         bounds: &Bounds,

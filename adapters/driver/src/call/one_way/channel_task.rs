@@ -2,6 +2,8 @@
 //! mailbox of a peer. The task moves the shared channel from connection to connection until the
 //! peer's run (one process lifetime) has ended. If the peer is this node, the task starts the
 //! handlers itself (`docs/protocol.md` §5.6.2).
+//!
+//! A *receipt* is the peer's acknowledgement of messages.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -91,8 +93,8 @@ impl ChannelTask {
             if let Some(link) = &link {
                 Watch::renew(&mut self.present, link, cx.waker());
             }
-            // Check this before `tend` reads the receipts (acknowledgements): if the connection has
-            // ended by now, `tend` sees its last receipt.
+            // Check this before `tend` reads the receipts: if the connection has ended by now,
+            // `tend` sees its last receipt.
             let is_link_open = link.is_some_and(|link| !link.has_ended());
             let Some(want) = self.tend(now, is_link_open) else { return Poll::Ready(()) };
             let until = match want {
@@ -109,8 +111,8 @@ impl ChannelTask {
         }
     }
 
-    /// Processes the peer's receipts (acknowledgements) and expired timers, and sends queued
-    /// messages. Returns the event to wait for next, or `None` if the shared channel is closed.
+    /// Processes the peer's receipts and expired timers, and sends queued messages. Returns the
+    /// event to wait for next, or `None` if the shared channel is closed.
     fn tend(&self, now: Now, is_link_open: bool) -> Option<Want> {
         let is_connected = self.target.shared.links.is_connected(self.target.peer);
         self.shared_channel.with(now, By::Task, |channel, carrier| {
@@ -127,11 +129,10 @@ impl ChannelTask {
         })
     }
 
-    /// Moves the shared channel to a connection to the peer run (one process lifetime) that it is
-    /// addressed to, dialling if necessary. If that run cannot be reached any more, closes the
-    /// shared channel and reports its messages as lost, unless an acknowledgement or another dial
-    /// may still save them. Returns the time at which to poll again, or `None` to wait for a
-    /// wake-up.
+    /// Moves the shared channel to a connection to the peer run that it is addressed to, dialling
+    /// if necessary. If that run cannot be reached any more, closes the shared channel and reports
+    /// its messages as lost, unless an acknowledgement or another dial may still save them. Returns
+    /// the time at which to poll again, or `None` to wait for a wake-up.
     fn find_link(&mut self, cx: &Context<'_>, now: Now) -> Option<Instant> {
         let why = match self.target.find_run(now) {
             Ok((link, run)) if run == self.shared_channel.address.run => {

@@ -2,7 +2,8 @@
 //! *plan*), without any bound on the field's type.
 //!
 //! A macro writes `Of::<T>::TYPE.at::<0>().plan(..)` for each type argument that it sees. Method
-//! resolution follows [`Deref`] from one probe to the next, until the bounds of a `plan` hold:
+//! resolution follows [`Deref`] from one *probe* (a candidate plan) to the next, until the bounds
+//! of a `plan` hold:
 //!
 //! | probe | the type | the plan |
 //! |---|---|---|
@@ -42,13 +43,13 @@ impl<T: ?Sized> Of<T> {
     /// The only value of this marker type.
     pub const TYPE: Self = Self(PhantomData);
 
-    /// Returns the first probe (candidate plan) for type argument number `AT` of `T`.
+    /// Returns the first probe for type argument number `AT` of `T`.
     #[inline]
     pub fn at<const AT: usize>(&self) -> AsKnown<T, AT> {
         AsKnown(AsContainer(AsCollection(AsUnknown(PhantomData))))
     }
 
-    /// Returns the first probe (candidate plan) for a field with `#[rkyv(with = W)]`.
+    /// Returns the first probe for a field with `#[rkyv(with = W)]`.
     #[inline]
     pub fn with<W>(&self) -> WithKnown<T, W> {
         WithKnown(WithUnknown(PhantomData))
@@ -79,14 +80,14 @@ impl<T: ?Sized, P: Plan<T>> Planned<T, P> {
     }
 }
 
-/// The first probe (candidate plan). It applies if `T` implements `Widths`.
+/// The first probe. It applies if `T` implements `Widths`.
 pub struct AsKnown<T: ?Sized, const AT: usize>(AsContainer<T, AT>);
 /// The second probe. It applies if `T` is a known container (`Holds`) of other types.
 pub struct AsContainer<T: ?Sized, const AT: usize>(AsCollection<T, AT>);
 /// The third probe. It applies if `T` is an iterable collection from another crate.
 pub struct AsCollection<T: ?Sized, const AT: usize>(AsUnknown<T, AT>);
-/// The last probe (candidate plan). It applies to every type, but checks only a `usize` or `isize`,
-/// or an `Option` or a `Vec` of one.
+/// The last probe. It applies to every type, but checks only a `usize` or `isize`, or an `Option`
+/// or a `Vec` of one.
 pub struct AsUnknown<T: ?Sized, const AT: usize>(PhantomData<T>);
 
 /// Defines a probe's `plan` method, and its `Deref` to the next probe. The syntax is
