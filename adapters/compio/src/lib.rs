@@ -2,7 +2,8 @@
 //!
 //! # Where to look
 //!
-//! [`Node`] is where everything begins, and [`Builder`] has its settings. [`Compio`] is the
+//! [`Node`] is where everything begins, and [`Builder`] has its settings. [`#[service]`](service)
+//! defines a service and its client, and [`#[message]`](message) a message. [`Compio`] is the
 //! runtime, for [`Builder::start_on`] from another thread. [`chinwag`] has the whole map.
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -32,6 +33,8 @@ pub use send_wrapper::SendWrapper;
 
 /// [`chinwag::Node`], started on compio: it has all its methods, and a
 /// [`builder`](on::Node::builder) that takes the runtime from the caller.
+///
+/// The [table of tasks](chinwag::Node#which-method-to-use) says which method to use.
 pub type Node = on::Node<Compio>;
 
 /// [`chinwag::Guest`], on compio: it has all its methods, and a

@@ -54,7 +54,8 @@
 //! | who is in the cluster | [`Node::members`], [`Node::watch`], [`Node::wait_for`], [`Event`] |
 //! | readiness, and the leave | [`Node::ready`], [`Node::leave`], [`Node::work_guard`] |
 //! | seeds | [`Builder::seeds`], [`SeedProvider`], [`Node::add_seed`], [`Node::remove_seed`] |
-//! | services | [`Service`], [`Handler`], [`StreamHandler`], [`Message`], [`Context`], [`View`] |
+//! | services | [`#[service]`](service), [`#[message]`](macro@message), [`Node::add_service`], [`Context`], [`View`] |
+//! | services without macros | [`server`], [`Message`] |
 //! | messages that change, and other formats | [`Layouts`], [`check_layouts`], [`codec`], [the guide][messages] |
 //! | calls | [`Node::client`], [`Node::balanced`], [`Node::fan_out`], [`Status`], [`Code`] |
 //! | the choice of members | [`Node::select`], [`Consistency`], [`Node::group`], [`NodeSelector`] |

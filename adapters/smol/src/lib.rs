@@ -2,10 +2,10 @@
 //!
 //! # Where to look
 //!
-//! [`Node`] is where everything begins, and [`Builder`] has its settings. [`Service`], [`Handler`]
-//! and [`Message`] are for services; [`Client`], [`Balanced`] and [`FanOut`] make calls, which fail
-//! with a [`Status`]; [`Consistency`] chooses members; [`Clock`] gives timestamps; [`Watch`] has
-//! the events. [`chinwag`] has the whole map.
+//! [`Node`] is where everything begins, and [`Builder`] has its settings. [`#[service]`](service)
+//! defines a service and its client, and [`#[message]`](message) a message. [`Client`],
+//! [`Balanced`] and [`FanOut`] make calls, which fail with a [`Status`]; [`Consistency`] chooses
+//! members; [`Clock`] gives timestamps; [`Watch`] has the events. [`chinwag`] has the whole map.
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -34,6 +34,8 @@ pub use chinwag_macros::{SmolLayout as Layout, smol_message as message, smol_ser
 
 /// [`chinwag::Node`], started on smol: it has all its methods, and a
 /// [`builder`](on::Node::builder) that takes the runtime from the caller.
+///
+/// The [table of tasks](chinwag::Node#which-method-to-use) says which method to use.
 pub type Node = on::Node<Smol>;
 
 /// [`chinwag::Guest`], on smol: it has all its methods, and a

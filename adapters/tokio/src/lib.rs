@@ -2,11 +2,11 @@
 //!
 //! # Where to look
 //!
-//! [`Node`] is where everything begins, and [`Builder`] has its settings. [`Service`], [`Handler`]
-//! and [`Message`] are for services; [`Client`], [`Balanced`] and [`FanOut`] make calls, which fail
-//! with a [`Status`]; [`Consistency`] chooses members; [`Clock`] gives timestamps; [`Watch`] has
-//! the events. [`guide`] shows how services are written, called and tested, and
-//! [`chinwag`] has the whole map.
+//! [`Node`] is where everything begins, and [`Builder`] has its settings. [`#[service]`](service)
+//! defines a service and its client, and [`#[message]`](message) a message. [`Client`],
+//! [`Balanced`] and [`FanOut`] make calls, which fail with a [`Status`]; [`Consistency`] chooses
+//! members; [`Clock`] gives timestamps; [`Watch`] has the events. [`guide`] shows how services are
+//! written, called and tested, and [`chinwag`] has the whole map.
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -79,8 +79,51 @@ pub use chinwag_macros::{
     TokioLayout as Layout, tokio_message as message, tokio_service as service,
 };
 
-/// [`chinwag::Node`], started on tokio: it has all its methods, and a
-/// [`builder`](on::Node::builder) that takes the runtime from the caller.
+/// A handle to a cluster node that runs on tokio. It is cheap to clone.
+///
+/// It dereferences to [`chinwag::Node`], **whose page lists all the methods**. Dropping the last
+/// clone ends the node at once, so leave first.
+///
+/// ```
+/// use chinwag_tokio::{Node, service};
+///
+/// struct Shop;
+///
+/// #[service(name = "shop")] // also generates `ShopClient`
+/// impl Shop {
+///     #[method(name = "price")]
+///     async fn price(&self, count: u32) -> u32 { 7 * count }
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let node = Node::builder(1, "127.0.0.1:0".parse()?).cluster("shop").start().await?;
+///     node.add_service(Shop)?;
+///
+///     let shop = ShopClient(node.client(node.id())); // or the id of another member
+///     assert_eq!(*shop.price(3).await?, 21);
+///
+///     node.leave().await?;
+///     Ok(())
+/// }
+/// ```
+///
+/// # Which method to use
+///
+/// | to | usually | for other cases |
+/// |---|---|---|
+/// | start a node | [`builder`](Builder), then [`start`](Builder::start) | a [`Guest`] makes calls without being a member |
+/// | list the members | [`members`](chinwag::Node::members) | [`watch`](chinwag::Node::watch) reports each change, and [`wait_for`](chinwag::Node::wait_for) waits for a condition |
+/// | serve calls | [`#[service]`](crate::service), then [`add_service`](chinwag::Node::add_service) | [`add_interceptor`](chinwag::Node::add_interceptor) runs code around every call |
+/// | call any member | [`balanced`](chinwag::Node::balanced) | [`group`](chinwag::Node::group) defines a subset to call, such as the members with a role |
+/// | call one member | [`client`](chinwag::Node::client) | [`client_at`](chinwag::Node::client_at), if you know only its address |
+/// | call several members | [`fan_out`](chinwag::Node::fan_out) | [`select`](chinwag::Node::select) picks enough members for a consistency level |
+/// | find the owners of a key | [`owners`](chinwag::Node::owners) | [`owners_across_data_centers`](chinwag::Node::owners_across_data_centers) spreads the copies |
+/// | announce a role | [`set_metadata_entry`](chinwag::Node::set_metadata_entry) | [`set_metadata`](chinwag::Node::set_metadata) replaces all entries that are not pinned |
+/// | add a store or leases | [`add_extension`](chinwag::Node::add_extension), then [`ready`](chinwag::Node::ready) | [`condition`](chinwag::Node::condition) makes readiness wait for your own work |
+/// | run a background task | [`spawn`](chinwag::Node::spawn) | [`work_guard`](chinwag::Node::work_guard) makes a leave wait for it |
+/// | monitor the node | [`readiness`](chinwag::Node::readiness), [`stats`](chinwag::Node::stats) | [`counter`](chinwag::Node::counter) and [`gauge`](chinwag::Node::gauge) add your own metrics |
+/// | stop the node | [`leave`](chinwag::Node::leave) | [`shutdown`](chinwag::Node::shutdown) ends it without a leave, and [`abort`](chinwag::Node::abort) imitates a crash |
 pub type Node = on::Node<Tokio>;
 
 /// [`chinwag::Guest`], on tokio: it has all its methods, and a

@@ -22,6 +22,26 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// A client for the service `S` of one member. It is cheap to create, clone and configure. It holds
 /// no connection and does not keep the node alive.
 ///
+/// # Which method to use
+///
+/// Usually, wrap it in the client that [`#[service]`](crate::service) generates, as in
+/// `ShopClient(node.client(peer)).price(3)`. That client has a method for each handler. Without it,
+/// use the first row of this table. A *one-way* message gets no reply.
+///
+/// | case | call | one-way message |
+/// |---|---|---|
+/// | the request is a [`Message`] | [`call`](Self::call) | [`send`](Self::send) |
+/// | the [`Method`] and its request are different types | [`call_method`](Self::call_method) | [`send_method`](Self::send_method) |
+/// | the request is [`Raw`] bytes | [`call_raw`](Self::call_raw) | [`send_method`](Self::send_method) |
+/// | you need headers or attachments for one request | [`request`](Self::request), then [`send`](Request::send) | [`request`](Self::request), then [`send_one_way`](Request::send_one_way) |
+/// | the sender cannot await | | [`one_way`](Self::one_way) |
+///
+/// `Client::send` and `send_method` wait while the receiver is behind. `one_way` and `send_one_way`
+/// queue the message instead, and fail if the queue is full. For a stream, use
+/// [`open`](Self::open), or [`open_with`](Self::open_with) for attachments or a separate `Method`.
+///
+/// # The connection
+///
 /// The connection belongs to the node, is shared by all clients, and carries calls in both
 /// directions. The first call that needs the connection opens it. When the peer's limit of open
 /// calls is reached, further calls wait until their deadlines, and the waiting callers are served

@@ -40,8 +40,28 @@ use crate::stats::interceptor::Interceptor;
 
 /// The settings of a node that has not started yet.
 ///
-/// `R` only selects how the node starts. [`start`](Builder::start) uses the runtime of the adapter
-/// that the builder came from, and [`start_on`](Builder::start_on) takes any runtime.
+/// Most nodes need a cluster name, seeds to join through, and the cluster's secret:
+///
+/// ```no_run
+/// use chinwag_tokio::{Node, Secret};
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let node = Node::builder(1, "10.0.0.1:7000".parse()?)
+///     .cluster("shop")
+///     .seeds(["10.0.0.1:7000", "10.0.0.2:7000"]) // the same list on every node
+///     .secret(Secret::from_file("/etc/shop/secret")?)
+///     .start() // binds the port; joins in the background
+///     .await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// | to | usually | for other cases |
+/// |---|---|---|
+/// | find the cluster | [`seeds`](Self::seeds) | [`seed_addrs`](Self::seed_addrs) takes `SocketAddr`s, [`seed_provider`](Self::seed_provider) asks your function, and [`member_file`](Self::member_file) remembers members across a restart |
+/// | start the node | [`start`](Self::start) | [`start_on`](Self::start_on) takes any runtime. [`start_watched`](Self::start_watched) and [`start_watched_on`](Self::start_watched_on) also return a watch that has the earliest events |
+///
+/// `R` is the runtime that `start` uses: that of the adapter which the builder came from.
 pub struct Builder<R = OnRuntime> {
     pub(super) id: NodeId,
     pub(super) listen: SocketAddr,
@@ -66,6 +86,17 @@ pub struct Builder<R = OnRuntime> {
 /// The marker for a builder without an adapter. Its runtime is passed to [`Builder::start_on`].
 #[derive(Debug)]
 pub enum OnRuntime {}
+
+/// # Starting
+impl Node {
+    /// Returns a builder for a node with `id` (a number or a name) that listens on `listen`. UDP
+    /// and TCP share that port, and port 0 lets the system choose. Finish with
+    /// [`Builder::start_on`]. An adapter crate's `Node` has a `builder` that finishes with
+    /// `start()`.
+    pub fn builder(id: impl Into<Identity>, listen: SocketAddr) -> Builder<OnRuntime> {
+        Builder::new(id, listen)
+    }
+}
 
 impl<R> Builder<R> {
     /// Creates a builder, like [`Node::builder`]. `R` is an adapter's runtime.

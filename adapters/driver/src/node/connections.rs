@@ -22,6 +22,7 @@ pub struct ConnectionStats {
     pub bytes_in: u64,
 }
 
+/// # Connections
 impl Node {
     /// Returns the counters of each open connection whose peer has identified itself, oldest first.
     /// A peer is listed twice for a while if both sides have dialled at once.

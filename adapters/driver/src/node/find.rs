@@ -8,6 +8,7 @@ use chinwag_core::select::{Picks, SelectError, Topology};
 use crate::call::group::{Group, owners, owners_across};
 use crate::node::handle::Node;
 
+/// # Key owners and groups
 impl Node {
     /// Returns the `count` nodes that own `key`, the first owner first. This node may be one of
     /// them. Nodes with the same member list return the same owners. When a node goes, only its own

@@ -21,10 +21,8 @@ use crate::call::balanced::Balanced;
 use crate::call::client::Client;
 use crate::call::fan_out::FanOut;
 use crate::call::target::Target;
-use crate::node::builder::{Builder, OnRuntime};
 use crate::node::clock::Clock;
 use crate::node::extension::ClusterExtension;
-use crate::node::identity::Identity;
 #[cfg(feature = "secure")]
 use crate::node::security::Security;
 use crate::node::weak_node::WeakNode;
@@ -38,6 +36,40 @@ use crate::stats::view::ViewStats;
 
 /// A handle to a running cluster node. It is cheap to clone, and every clone is the same node.
 ///
+/// A program starts the `Node` of its adapter, such as `chinwag_tokio::Node`, which dereferences to
+/// this type. Code that takes a `&chinwag::Node` runs on every runtime:
+///
+/// ```
+/// use std::time::Duration;
+///
+/// async fn print_members(node: &chinwag::Node) -> Result<(), chinwag::error::WaitError> {
+///     let members = node.wait_for(|view| view.live() >= 3, Duration::from_secs(10)).await?;
+///     for member in members.all() {
+///         println!("node {} is at {}", member.id, member.addr);
+///     }
+///     Ok(())
+/// }
+/// ```
+///
+/// # Which method to use
+///
+/// | to | usually | for other cases |
+/// |---|---|---|
+/// | start a node | an adapter's [`builder`](crate::on::Node::builder) | this type's [`builder`](Self::builder), to pass the runtime yourself |
+/// | list the members | [`members`](Self::members) | [`watch`](Self::watch) reports each change, and [`wait_for`](Self::wait_for) waits for a condition |
+/// | serve calls | [`#[service]`](crate::service), then [`add_service`](Self::add_service) | [`add_interceptor`](Self::add_interceptor) runs code around every call |
+/// | call any member | [`balanced`](Self::balanced) | [`group`](Self::group) defines a subset to call, such as the members with a role |
+/// | call one member | [`client`](Self::client) | [`client_at`](Self::client_at), if you know only its address |
+/// | call several members | [`fan_out`](Self::fan_out) | [`select`](Self::select) picks enough members for a consistency level |
+/// | find the owners of a key | [`owners`](Self::owners) | [`owners_across_data_centers`](Self::owners_across_data_centers) spreads the copies |
+/// | announce a role | [`set_metadata_entry`](Self::set_metadata_entry) | [`set_metadata`](Self::set_metadata) replaces all entries that are not pinned |
+/// | add a store or leases | [`add_extension`](Self::add_extension), then [`ready`](Self::ready) | [`condition`](Self::condition) makes readiness wait for your own work |
+/// | run a background task | [`spawn`](Self::spawn) | [`work_guard`](Self::work_guard) makes a leave wait for it |
+/// | monitor the node | [`readiness`](Self::readiness), [`stats`](Self::stats) | [`counter`](Self::counter) and [`gauge`](Self::gauge) add your own metrics |
+/// | stop the node | [`leave`](Self::leave) | [`shutdown`](Self::shutdown) ends it without a leave, and [`abort`](Self::abort) imitates a crash |
+///
+/// # Lifetime
+///
 /// Dropping the last clone ends the node at once: its sockets close, its tasks end, and the other
 /// members have to detect that. Call [`Node::leave`] first to leave gracefully. Clients, clocks and
 /// watches do not keep the node alive. The node also ends when its async runtime does.
@@ -46,63 +78,8 @@ pub struct Node {
     handle: Arc<Handle>,
 }
 
+/// # Services and calls
 impl Node {
-    /// Returns a builder for a node with `id` (a number or a name) that listens on `listen`. UDP
-    /// and TCP share that port, and port 0 lets the system choose. Finish with
-    /// [`Builder::start_on`]. An adapter crate's `Node` has a `builder` that finishes with
-    /// `start()`.
-    pub fn builder(id: impl Into<Identity>, listen: SocketAddr) -> Builder<OnRuntime> {
-        Builder::new(id, listen)
-    }
-
-    /// Returns the node whose handler or task calls this, wherever
-    /// [`NodeRuntime::try_current`] finds a runtime. Returns `None` elsewhere, on a guest, and once
-    /// the node has ended. The result keeps the node alive, so do not store it in a service.
-    pub fn current() -> Option<Self> {
-        let scope = Scope::current().filter(|scope| !scope.life.is_closed())?;
-        scope.handle().map(Self::from_handle)
-    }
-
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { handle: shared.bind() }
-    }
-
-    pub(crate) fn from_handle(handle: Arc<Handle>) -> Self {
-        Self { handle }
-    }
-
-    pub(super) fn shared(&self) -> &Arc<Shared> {
-        &self.handle.shared
-    }
-
-    /// Returns the id of this node.
-    pub fn id(&self) -> NodeId {
-        self.shared().node.id
-    }
-
-    /// Returns the epoch: the start time that identifies this run (one process lifetime of the node
-    /// id). It changes once if the cluster knows a later epoch for the same id.
-    pub fn epoch(&self) -> Epoch {
-        self.shared().node.epoch()
-    }
-
-    /// Returns the address that the node's sockets are bound to, with the actual port.
-    pub fn local_addr(&self) -> SocketAddr {
-        self.shared().node.bound
-    }
-
-    /// Returns the address that the node advertises to others.
-    pub fn advertised_addr(&self) -> SocketAddr {
-        self.shared().node.addr()
-    }
-
-    /// Returns a handle that does not keep the node alive.
-    pub fn downgrade(&self) -> WeakNode {
-        WeakNode::new(self.shared())
-    }
-
-    // ---- services and calls ----
-
     /// Starts serving `service`. To keep using it yourself, pass an `Arc` of it.
     ///
     /// # Errors
@@ -180,7 +157,10 @@ impl Node {
     fn target(&self, peer: NodeId) -> Target {
         Target::new(self.handle.shared_here(), peer, self.shared().next_caller())
     }
+}
 
+/// # Choosing members
+impl Node {
     /// Picks the members needed for the consistency `level`, using the node's selector.
     ///
     /// # Errors
@@ -227,8 +207,55 @@ impl Node {
     pub fn has_selector(&self) -> bool {
         self.shared().has_selector.load(Ordering::Relaxed)
     }
+}
 
-    // ---- time, tasks, extensions ----
+/// # Handles, identity and keys
+impl Node {
+    /// Returns the node whose handler or task calls this, wherever
+    /// [`NodeRuntime::try_current`] finds a runtime. Returns `None` elsewhere, on a guest, and once
+    /// the node has ended. The result keeps the node alive, so do not store it in a service.
+    pub fn current() -> Option<Self> {
+        let scope = Scope::current().filter(|scope| !scope.life.is_closed())?;
+        scope.handle().map(Self::from_handle)
+    }
+
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self { handle: shared.bind() }
+    }
+
+    pub(crate) fn from_handle(handle: Arc<Handle>) -> Self {
+        Self { handle }
+    }
+
+    pub(super) fn shared(&self) -> &Arc<Shared> {
+        &self.handle.shared
+    }
+
+    /// Returns the id of this node.
+    pub fn id(&self) -> NodeId {
+        self.shared().node.id
+    }
+
+    /// Returns the epoch: the start time that identifies this run (one process lifetime of the node
+    /// id). It changes once if the cluster knows a later epoch for the same id.
+    pub fn epoch(&self) -> Epoch {
+        self.shared().node.epoch()
+    }
+
+    /// Returns the address that the node's sockets are bound to, with the actual port.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.shared().node.bound
+    }
+
+    /// Returns the address that the node advertises to others.
+    pub fn advertised_addr(&self) -> SocketAddr {
+        self.shared().node.addr()
+    }
+
+    /// Returns a handle that does not keep the node alive.
+    pub fn downgrade(&self) -> WeakNode {
+        WeakNode::new(self.shared())
+    }
 
     /// Returns a handle to the node's keys, or `None` if the node has no secret and encrypts
     /// nothing.
@@ -237,7 +264,10 @@ impl Node {
         let keys = self.shared().node.security.as_deref()?;
         Some(Security { node: self, keys })
     }
+}
 
+/// # Time, tasks and extensions
+impl Node {
     /// Returns the node's causal clock.
     pub fn clock(&self) -> Clock {
         Clock::new(self.shared().node.clone())
@@ -284,7 +314,10 @@ impl Node {
         self.shared().node.life.quick_results.extend().await;
         self.runtime().scope(async move { extension.init(self).await }).await
     }
+}
 
+/// # Metrics
+impl Node {
     /// Adds a counter to the node's [metrics](Node::stats), or returns the one that has this name.
     /// The name ends with `_total`, and `help` is one sentence for people.
     ///
@@ -353,9 +386,10 @@ impl Node {
             ..counters.read(&membership, shared.links.len(), methods, security)
         }
     }
+}
 
-    // ---- the end ----
-
+/// # Ending without a leave
+impl Node {
     /// Ends the node, and waits until its sockets are closed and all of its tasks have ended. That
     /// includes connections, handlers, and tasks from [`Node::spawn`], also those of extensions.
     /// Unless the node has left, the other members have to detect its end. Open calls and running

@@ -6,6 +6,7 @@ use chinwag_core::rpc::Distrust;
 use crate::node::handle::Node;
 use crate::stats::health::Health;
 
+/// # Health
 impl Node {
     /// Returns whether the node is live and ready, and if not, why. It is cheap, and sends nothing.
     /// [`Node::readiness`] also says whether the extensions can serve.

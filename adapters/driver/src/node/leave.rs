@@ -12,6 +12,7 @@ use crate::node::drain;
 use crate::node::handle::Node;
 use crate::serve::context::Context;
 
+/// # Leaving
 impl Node {
     /// Returns whether a leave has begun, by [`Node::leave`] or by an eviction. While
     /// [guards](Node::leave_guard) delay its announcement, the node still takes calls.

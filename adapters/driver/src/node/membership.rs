@@ -24,6 +24,7 @@ use crate::base::watch::{Members, WaitError, Watch};
 use crate::node::handle::Node;
 use crate::node::start::is_own_address;
 
+/// # Members
 impl Node {
     /// Returns the latest member list (the view), without taking a lock. It also has the dead and
     /// departed members that the node still remembers.
@@ -77,7 +78,10 @@ impl Node {
             .await?;
         }
     }
+}
 
+/// # Seeds
+impl Node {
     /// Waits until a live member has one of the addresses of `seed`, and returns the member list.
     /// `seed` must be one of [`Node::seeds`]. A seed that resolves to this node itself counts as
     /// found. To wait for a number of members, use [`Node::wait_for`].
@@ -146,7 +150,10 @@ impl Node {
         shared.node.inbox.post_new_seeds();
         before.is_some()
     }
+}
 
+/// # Metadata and the advertised address
+impl Node {
     /// Replaces this node's metadata, except for [pinned entries](Node::pin_metadata_entry), and
     /// gossips the change to the other members.
     ///
@@ -224,7 +231,10 @@ impl Node {
             Ok(())
         })
     }
+}
 
+/// # Eviction and small payloads
+impl Node {
     /// Evicts the member `id` from the cluster. Every member declares its current run (one process
     /// lifetime of the id) dead and closes its connections, even if it still answers. That run
     /// cannot rejoin while the members remember it (`tombstone_lifetime`), but a restarted process

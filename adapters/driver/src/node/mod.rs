@@ -1,26 +1,33 @@
 //! The node's public handle, builder, background task, clock and extensions.
 
+// rustdoc lists the methods of `Node` in the order of these modules. The blank lines keep rustfmt
+// from sorting them.
 pub(crate) mod builder;
+
+pub(crate) mod membership;
+
+pub(crate) mod handle;
+pub(crate) mod leave;
+pub(crate) mod readiness;
+
+mod health;
+
+mod find;
+
 pub(crate) mod clock;
 pub(crate) mod connections;
 mod dial;
 mod drain;
 pub(crate) mod extension;
 mod failure;
-mod find;
 pub(crate) mod follower;
 pub(crate) mod guest;
-pub(crate) mod handle;
-mod health;
 pub(crate) mod identity;
-pub(crate) mod leave;
 mod leaver_view;
 mod member_file;
-pub(crate) mod membership;
 pub(crate) mod node_or_guest;
 pub mod on;
 mod own_address;
-pub(crate) mod readiness;
 #[cfg(feature = "metrics")]
 mod record;
 mod report;

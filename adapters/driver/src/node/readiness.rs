@@ -57,6 +57,7 @@ pub struct NotReady {
 
 debug_as_display!(NotReady);
 
+/// # Readiness
 impl Node {
     /// Returns whether the node and all its extensions can serve, and if not, why. It is cheap, and
     /// sends nothing.

@@ -8,6 +8,7 @@ use crate::stats::facade::Facade;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
+/// # Exporting metrics
 impl Node {
     /// Reports the node's [statistics](Node::stats) to the program's `metrics` recorder, now and
     /// then at intervals of `every` (at least 100 ms), until the node ends. The names are those of

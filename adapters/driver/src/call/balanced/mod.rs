@@ -38,6 +38,35 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// A client that spreads calls to the service `S` over the members; see
 /// [`Node::balanced`](crate::Node::balanced). Clones share one retry budget.
 ///
+/// Usually, wrap it in the client that [`#[service]`](crate::service) generates, and keep that:
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use chinwag_tokio::{Node, Status, service};
+///
+/// struct Shop;
+///
+/// #[service(name = "shop")]
+/// impl Shop {
+///     #[method(name = "price", idempotent)] // retried even if its member dies during the call
+///     async fn price(&self, count: u32) -> u32 { 7 * count }
+/// }
+///
+/// async fn print_prices(node: &Node) -> Result<(), Status> {
+///     let shop = ShopClient(node.balanced().timeout(Duration::from_secs(2)));
+///     for count in 1..=3 {
+///         println!("{}", *shop.price(count).await?); // each call chooses a member
+///     }
+///     Ok(())
+/// }
+/// ```
+///
+/// It calls only other members, unless you set [`including_local`](Self::including_local).
+/// [`among`](Self::among) restricts it to a group.
+///
+/// # Unreachable members
+///
 /// A member whose last dial failed, or took longer than [`BALANCED_DIAL_WAIT`], is skipped until a
 /// dial succeeds. Skipping does not count as an attempt, and the dial is repeated in the
 /// background. Such a member is called only if no other member is left.
