@@ -1,4 +1,4 @@
-//! Three processes of `queue` lose disks, and are recovered as `docs/service.md` describes.
+//! Three processes of `queue` lose disks, and are recovered as `examples/queue/README.md` says.
 
 use std::fs;
 use std::io::{self, Write as _};
