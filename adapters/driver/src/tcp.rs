@@ -4,14 +4,17 @@
 #[cfg(target_os = "linux")]
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 
-/// Makes TCP retransmit at least once a second, so that `stream` moves again soon after a
-/// partition. Otherwise the wait doubles with each loss, up to two minutes. An adapter calls this
-/// for each stream that it accepts or dials.
+/// Limits the two ways in which the kernel delays the messages of `stream`. An adapter calls this
+/// for each stream that it accepts or dials. It does nothing on other systems than Linux.
 ///
-/// It needs Linux 6.15, and does nothing on older kernels and other systems.
+/// The kernel holds only 128 KiB that it has not sent yet. A small message cannot overtake those
+/// bytes, and would otherwise wait behind megabytes of bulk data.
 ///
-/// The kernel ends the connection if its data is unacknowledged, or the peer's window is full, for
-/// 15 minutes. It also does so if a peer with a full window is unreachable for about 15 s.
+/// From Linux 6.15, TCP also retransmits at least once a second, so that `stream` moves again soon
+/// after a partition. Otherwise the wait doubles with each loss, up to two minutes.
+///
+/// Such a kernel ends the connection if its data is unacknowledged, or the peer's window is full,
+/// for 15 minutes. It also does so if a peer with a full window is unreachable for about 15 s.
 ///
 /// The limit also shortens the life of a closed socket that still has unsent data. If the reader
 /// then pauses for about 3 s, it gets a reset in place of the rest. So keep the stream open until
@@ -25,14 +28,18 @@ pub fn limit_tcp_backoff(stream: &impl AsFd) {
     /// The default time after which Linux closes a connection with unacknowledged data. It is set
     /// explicitly, because Linux would otherwise derive 15 s from `BACKOFF_MAX_MS`.
     const UNACKNOWLEDGED_MAX_MS: libc::c_int = 15 * 60 * 1_000;
+    /// The unsent bytes from which the socket takes no more. They last 10 ms at 100 Mbit/s. Bytes
+    /// that are sent and unacknowledged do not count, so a far peer gets the same rate.
+    const UNSENT_LEN_MAX: libc::c_int = 128 * 1024;
 
+    set_option(stream.as_fd(), libc::TCP_NOTSENT_LOWAT, UNSENT_LEN_MAX);
     if set_option(stream.as_fd(), TCP_RTO_MAX_MS, BACKOFF_MAX_MS) {
         // The result is ignored: every kernel with `TCP_RTO_MAX_MS` also has `TCP_USER_TIMEOUT`.
         set_option(stream.as_fd(), libc::TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_MS);
     }
 }
 
-/// Limits TCP's wait between retransmissions on Linux. It does nothing on this system.
+/// Limits TCP's backoff and its unsent bytes on Linux. It does nothing on this system.
 #[cfg(not(target_os = "linux"))]
 pub fn limit_tcp_backoff<S>(_stream: &S) {}
 
@@ -44,4 +51,23 @@ fn set_option(socket: BorrowedFd<'_>, name: libc::c_int, value: libc::c_int) -> 
     // SAFETY: The borrow keeps the descriptor open. The kernel only reads `LEN` bytes at `pointer`,
     // which are those of `value`, and does not keep the pointer.
     unsafe { libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, name, pointer, LEN) == 0 }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::io::Write as _;
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn the_kernel_takes_little_that_it_cannot_send() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        socket2::SockRef::from(&listener).set_recv_buffer_size(16 * 1024).expect("it is small");
+        let mut stream = TcpStream::connect(listener.local_addr().expect("bound")).expect("open");
+        limit_tcp_backoff(&stream);
+        stream.set_nonblocking(true).expect("a socket");
+        let taken: usize = std::iter::from_fn(|| stream.write(&[0; 4096]).ok()).sum();
+        assert!((1..300_000).contains(&taken), "{taken}");
+    }
 }

@@ -27,7 +27,8 @@
 //!   may fail again.
 //! * **No delay.** Streams have `TCP_NODELAY` on, those accepted as well as those dialled. (One
 //!   side without it meets delayed acknowledgements: 44 ms a call.) Pass each of them to
-//!   [`limit_tcp_backoff`] too, or open streams recover slowly from a partition.
+//!   [`limit_tcp_backoff`] too, or open streams recover slowly from a partition, and small calls
+//!   wait behind large ones.
 //! * **Tasks.** A spawned task runs until it returns. If it panics, it ends alone. Tasks may run in
 //!   parallel. A runtime that ends drops its tasks, and those that are spawned later: that is how
 //!   its nodes learn of it. Its timers do not panic then. They keep working, or they expire early
