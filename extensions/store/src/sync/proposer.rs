@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use super::evidence::RequestId;
-use super::roll_call::RollCall;
+use super::greetings::Greetings;
 use super::shared::{Shared, UPKEEP_EVERY};
 use super::{acceptor, peers};
 use crate::replica::Failure;
@@ -50,7 +50,7 @@ pub(crate) struct Proposer {
     request: RequestId,
     /// The time at which the replica began its delay before creating a first roster.
     founds_since: Option<Instant>,
-    roll_call: RollCall,
+    greetings: Greetings,
 }
 
 impl Proposer {
@@ -64,7 +64,7 @@ impl Proposer {
             ballot: 0,
             failures: 0,
             founds_since: None,
-            roll_call: RollCall::default(),
+            greetings: Greetings::default(),
         }
     }
 
@@ -102,7 +102,7 @@ impl Proposer {
             return Ok(idle);
         }
         if replica.state().is_seated() {
-            self.roll_call = RollCall::default();
+            self.greetings = Greetings::default();
         }
         let drawn = Origin::drawn(self.rng.next_u64());
         let (under, proposal, may_found) = replica.census(|census| {
@@ -131,7 +131,7 @@ impl Proposer {
         if is_joining && !shared.readiness.could_vote_without(&BTreeSet::new())? {
             return Ok(idle);
         }
-        let must_wait = is_joining && !self.roll_call.allows_seat(&shared).await?;
+        let must_wait = is_joining && !self.greetings.allows_seat(&shared).await?;
         let chosen = if must_wait { None } else { self.propose(removes, next).await? };
         match chosen {
             Some(chosen) => replica.adopt(&chosen).await?,

@@ -1,4 +1,4 @@
-//! [`RollCall`]: before a joining replica asks for a seat, it finds out which voters of its data
+//! [`Greetings`]: before a joining replica asks for a seat, it finds out which voters of its data
 //! centre answer (PROTOCOL.md §6.8.5).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,12 +13,12 @@ use super::shared::Shared;
 use crate::replica::Failure;
 
 #[derive(Default)]
-pub(super) struct RollCall {
+pub(super) struct Greetings {
     /// The time of the first greeting that each voter has not answered.
     silent_since: BTreeMap<NodeId, Instant>,
 }
 
-impl RollCall {
+impl Greetings {
     /// Greets the local voters, and returns whether the replica may propose its own addition.
     ///
     /// A seat raises the quorum, so the voters that answer must be enough to let the replica vote.
