@@ -8,6 +8,8 @@ use std::{fmt, io};
 use redb::StorageBackend;
 use redb::backends::FileBackend;
 
+use crate::name::Name;
+
 /// A file to open, and the way to run its checkpoints.
 #[derive(Debug)]
 pub struct Medium {
@@ -15,6 +17,7 @@ pub struct Medium {
     /// A second opening of the file, on which each write syncs its own bytes and no others. With
     /// it, a record does not wait for the pages of a checkpoint.
     pub(crate) synchronous: Option<FileBackend>,
+    pub(crate) name: Option<Name>,
     pub(crate) has_threads: bool,
     pub(crate) scope: CheckpointScope,
 }
@@ -36,7 +39,7 @@ impl Medium {
     pub fn file(path: &Path) -> Result<Self, redb::Error> {
         let file = File::options().read(true).write(true).open(path)?;
         let synchronous = open_synchronous(path, &file)?.map(FileBackend::new).transpose()?;
-        Ok(Self { synchronous, ..Self::threaded(FileBackend::new(file)?) })
+        Ok(Self { synchronous, name: Name::of(path), ..Self::threaded(FileBackend::new(file)?) })
     }
 
     /// Each checkpoint of `file` runs on a thread, while commits go on.
@@ -56,7 +59,7 @@ impl Medium {
         scope: impl Fn(&mut dyn FnMut()) + Send + Sync + 'static,
     ) -> Self {
         let scope = CheckpointScope(Box::new(scope));
-        Self { file: Box::new(file), synchronous: None, has_threads: false, scope }
+        Self { file: Box::new(file), synchronous: None, name: None, has_threads: false, scope }
     }
 }
 
@@ -98,6 +101,10 @@ impl Device {
         self.failure.get().map_or(Ok(()), |error| Err(copy(error)))
     }
 
+    pub(crate) fn fail(&self, error: &io::Error) {
+        self.failure.get_or_init(|| copy(error));
+    }
+
     pub(crate) fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         self.attempt(|| self.medium.file.read(offset, out))
     }
@@ -120,11 +127,26 @@ impl Device {
 
     fn attempt<T>(&self, operation: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         self.check()?;
-        operation().inspect_err(|error| _ = self.failure.set(copy(error)))
+        operation().inspect_err(|error| self.fail(error))
+    }
+
+    /// Like `attempt`, but does not repeat a lack of space, which harms no earlier write.
+    fn attempt_growth(&self, operation: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.check()?;
+        operation().inspect_err(|error| {
+            if !is_lack_of_space(error) {
+                self.fail(error);
+            }
+        })
     }
 }
 
-fn copy(error: &io::Error) -> io::Error {
+pub(crate) fn is_lack_of_space(error: &io::Error) -> bool {
+    use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+    matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
+}
+
+pub(crate) fn copy(error: &io::Error) -> io::Error {
     match error.raw_os_error() {
         Some(code) => io::Error::from_raw_os_error(code),
         None => io::Error::new(error.kind(), error.to_string()),
@@ -175,7 +197,8 @@ impl StorageBackend for DatabasePart {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.device.attempt(|| self.device.medium.file.set_len(self.start.saturating_add(len)))
+        let len = self.start.saturating_add(len);
+        self.device.attempt_growth(|| self.device.medium.file.set_len(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -183,7 +206,8 @@ impl StorageBackend for DatabasePart {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.device.write(self.start.saturating_add(offset), data)
+        let offset = self.start.saturating_add(offset);
+        self.device.attempt_growth(|| self.device.medium.file.write(offset, data))
     }
 
     forward_locks!(device.medium.file);

@@ -1,14 +1,18 @@
-//! [`Held`]: keeps redb from changing a file until the file is known to be usable.
+//! [`Held`]: keeps redb from changing a file until the file is known to be usable, and after its
+//! disk has filled.
 //!
 //! redb writes to a file while it checks or recovers it. Opening the file read-only first does not
 //! work: redb then refuses a file that was not closed cleanly, and may panic on a damaged one.
+//!
+//! After one failed write, redb fails its reads too. So it is not told of a full disk: its further
+//! changes stay in memory, and the file is left as if the process had been killed at that write.
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use redb::StorageBackend;
 
-use crate::device::forward_locks;
+use crate::device::{copy, forward_locks, is_lack_of_space};
 
 /// A redb backend that buffers all changes in memory until [`Held::release`], so that a file that
 /// is refused stays unmodified. Reads see the buffered changes.
@@ -18,6 +22,8 @@ pub(crate) struct Held {
     /// The buffered changes, oldest first. `None` after `release`, when changes go straight to the
     /// file.
     changes: Arc<RwLock<Option<Vec<Change>>>>,
+    /// The error with which the disk has filled. `None` if redb gets such errors.
+    lack_of_space: Option<Arc<OnceLock<io::Error>>>,
 }
 
 #[derive(Debug)]
@@ -29,7 +35,25 @@ enum Change {
 
 impl Held {
     pub(crate) fn new(below: impl StorageBackend) -> Self {
-        Self { below: Arc::new(below), changes: Arc::new(RwLock::new(Some(Vec::new()))) }
+        let changes = Arc::new(RwLock::new(Some(Vec::new())));
+        Self { below: Arc::new(below), changes, lack_of_space: None }
+    }
+
+    /// Like [`Held::new`], but buffers again from the first change that lacks space. A commit of
+    /// redb is then durable only if [`Held::check_space`] succeeds after it.
+    pub(crate) fn hiding_a_full_disk(below: impl StorageBackend) -> Self {
+        Self { lack_of_space: Some(Arc::default()), ..Self::new(below) }
+    }
+
+    pub(crate) fn check_space(&self) -> io::Result<()> {
+        let error = self.lack_of_space.as_deref().and_then(OnceLock::get);
+        error.map_or(Ok(()), |error| Err(copy(error)))
+    }
+
+    /// Returns whether a write of redb's header is buffered. Each commit ends with one.
+    pub(crate) fn holds_header(&self) -> bool {
+        let is_header = |change: &Change| matches!(change, Change::Write { offset: 0, .. });
+        self.changes().iter().flatten().any(is_header)
     }
 
     /// Applies the buffered writes, resizes and syncs to the file in order, and stops buffering.
@@ -58,6 +82,26 @@ impl Held {
         }
         let mut changes = self.changes.write().unwrap_or_else(PoisonError::into_inner);
         changes.as_mut().map(|changes| changes.push(change())).is_some()
+    }
+
+    /// Buffers `change` if necessary, and otherwise makes it by calling `apply`.
+    fn hold_or_apply(
+        &self,
+        change: impl Fn() -> Change,
+        apply: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
+        if self.hold(&change) {
+            return Ok(());
+        }
+        match (apply(), &self.lack_of_space) {
+            (Err(error), Some(lack_of_space)) if is_lack_of_space(&error) => {
+                lack_of_space.get_or_init(|| error);
+                let mut changes = self.changes.write().unwrap_or_else(PoisonError::into_inner);
+                changes.get_or_insert_default().push(change());
+                Ok(())
+            }
+            (result, _) => result,
+        }
     }
 }
 
@@ -109,7 +153,7 @@ impl StorageBackend for Held {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        if self.hold(|| Change::SetLen(len)) { Ok(()) } else { self.below.set_len(len) }
+        self.hold_or_apply(|| Change::SetLen(len), || self.below.set_len(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -117,8 +161,8 @@ impl StorageBackend for Held {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let is_held = self.hold(|| Change::Write { offset, data: data.to_vec() });
-        if is_held { Ok(()) } else { self.below.write(offset, data) }
+        let change = || Change::Write { offset, data: data.to_vec() };
+        self.hold_or_apply(change, || self.below.write(offset, data))
     }
 
     forward_locks!(below);

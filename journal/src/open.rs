@@ -1,12 +1,14 @@
 //! Creates and opens files, with a journal or without.
 
 use std::io;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use redb::{Database, Error, StorageBackend};
 
 use crate::device::{DatabasePart, Device};
 use crate::format::PAGE_LEN;
+use crate::header_last::HeaderLast;
 use crate::held::Held;
 use crate::recovery::Recovery;
 use crate::state::{self, State};
@@ -74,9 +76,13 @@ impl<C: Changes> Journal<C> {
         if head.is_none() {
             medium.synchronous = None;
         }
+        let name = medium.name.take();
         let device = Device::new(medium);
         let start = head.map_or(0, Head::database_offset);
-        let held = Held::new(DatabasePart { device: device.clone(), start });
+        let part = DatabasePart { device: device.clone(), start };
+        let is_compacting = Arc::new(AtomicBool::new(false));
+        let part = HeaderLast::new(part, is_compacting.clone());
+        let held = if head.is_some() { Held::hiding_a_full_disk(part) } else { Held::new(part) };
         // Without the check, damage would show later as a wrong result or a panic.
         let database = Database::builder()
             .set_cache_size(cache_len)
@@ -86,7 +92,7 @@ impl<C: Changes> Journal<C> {
         check(&database).map_err(OpenError::Refused)?;
         let Some(head) = head else {
             held.release()?;
-            return Ok(Self::plain(database));
+            return Ok(Self { name, ..Self::plain(database) });
         };
 
         let mut recovery = Recovery::read(&device, head, state::next(&database)?)?;
@@ -95,10 +101,11 @@ impl<C: Changes> Journal<C> {
         held.release()?;
         recovery.repair(&device)?;
         let (full, current, cursor) = recovery.finish();
-        let state = Arc::new(State::new(database, full, current));
+        let state = Arc::new(State::new(database, Some(held), full, current));
         let writer = Writer::new(head, cursor, device.clone(), state.clone());
         writer.seal()?;
-        Ok(Self { halves: Some(Halves { writer: Mutex::new(writer), device }), state })
+        let halves = Halves { writer: Mutex::new(writer), device, is_compacting };
+        Ok(Self { halves: Some(halves), state, name })
     }
 }
 

@@ -1,15 +1,17 @@
 //! [`State`]: redb, and the changes in memory that it lacks.
 
 use std::mem::take;
+use std::ops::Range;
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
 use redb::{
-    Database, Error, ReadTransaction, ReadableDatabase as _, TableDefinition, TableError,
-    WriteTransaction,
+    Database, Error, ReadTransaction, ReadableDatabase as _, StorageBackend as _, TableDefinition,
+    TableError, WriteTransaction,
 };
 
 use crate::Changes;
+use crate::held::Held;
 
 /// The number of the first commit that redb lacks.
 const NEXT: TableDefinition<'static, (), u64> = TableDefinition::new("chinwag-journal");
@@ -17,7 +19,10 @@ const NEXT: TableDefinition<'static, (), u64> = TableDefinition::new("chinwag-jo
 /// The data that readers, the writer and the checkpoint share.
 pub(crate) struct State<C> {
     memory: RwLock<Memory<C>>,
-    database: Database,
+    /// Only a compaction locks this for writing.
+    database: RwLock<Database>,
+    /// redb's backend, if the file has a journal.
+    held: Option<Held>,
 }
 
 #[derive(Default)]
@@ -26,7 +31,7 @@ struct Memory<C> {
     current: C,
     full: Option<Arc<FullHalf<C>>>,
     /// redb as readers see it during [`State::save_all`]. They would otherwise lay the changes in
-    /// memory over a later commit.
+    /// memory over a later commit. It stays if that commit lacks space.
     pinned: Option<Arc<ReadTransaction>>,
 }
 
@@ -38,9 +43,14 @@ pub(crate) struct FullHalf<C> {
 }
 
 impl<C: Changes> State<C> {
-    pub(crate) fn new(database: Database, full: Option<FullHalf<C>>, current: C) -> Self {
+    pub(crate) fn new(
+        database: Database,
+        held: Option<Held>,
+        full: Option<FullHalf<C>>,
+        current: C,
+    ) -> Self {
         let memory = Memory { current, full: full.map(Arc::new), pinned: None };
-        Self { memory: RwLock::new(memory), database }
+        Self { memory: RwLock::new(memory), database: RwLock::new(database), held }
     }
 
     pub(crate) fn read(&self, mut visit: impl FnMut(&C)) -> Result<Arc<ReadTransaction>, Error> {
@@ -51,7 +61,7 @@ impl<C: Changes> State<C> {
         }
         match &memory.pinned {
             Some(reads) => Ok(reads.clone()),
-            None => Ok(Arc::new(self.database.begin_read()?)),
+            None => Ok(Arc::new(self.database.read()?.begin_read()?)),
         }
     }
 
@@ -67,18 +77,48 @@ impl<C: Changes> State<C> {
         Ok(())
     }
 
-    pub(crate) fn has_full_half(&self) -> Result<bool, Error> {
-        Ok(self.memory.read()?.full.is_some())
+    pub(crate) fn full_half(&self) -> Result<Option<Arc<FullHalf<C>>>, Error> {
+        Ok(self.memory.read()?.full.clone())
     }
 
-    /// Saves the full half in redb, if there is one. At most one checkpoint may run at a time.
-    pub(crate) fn checkpoint(&self) -> Result<(), Error> {
-        let Some(full) = self.memory.read()?.full.clone() else { return Ok(()) };
+    /// Saves the next `parts` of the full half in one transaction, and releases the half with its
+    /// last part. At most one checkpoint may run at a time.
+    pub(crate) fn checkpoint(&self, full: &FullHalf<C>, parts: Range<usize>) -> Result<(), Error> {
+        let is_last = parts.end == full.changes.parts();
+        let save = |writes: &WriteTransaction| full.changes.save_parts(parts, writes);
+        if is_last { self.release(full, save) } else { self.transact(save) }
+    }
+
+    /// Frees the full half for new records. `write` must save those of its changes that redb lacks.
+    pub(crate) fn release(
+        &self,
+        full: &FullHalf<C>,
+        write: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         self.transact(|writes| {
-            full.changes.save(writes)?;
+            write(writes)?;
             set_next(writes, full.next)
         })?;
         self.memory.write()?.full = None;
+        Ok(())
+    }
+
+    /// Saves the groups that `regroup` makes of all changes, with one transaction for each part.
+    pub(crate) fn save_regrouped(
+        &self,
+        regroup: impl FnOnce(&[&C]) -> Vec<C>,
+    ) -> Result<(), Error> {
+        let memory = self.memory.read()?;
+        let groups = match &memory.full {
+            Some(full) => regroup(&[&full.changes, &memory.current]),
+            None => regroup(&[&memory.current]),
+        };
+        drop(memory);
+        for group in groups {
+            for part in 0..group.parts() {
+                self.transact(|writes| group.save_parts(part..part + 1, writes))?;
+            }
+        }
         Ok(())
     }
 
@@ -89,7 +129,7 @@ impl<C: Changes> State<C> {
         next: u64,
         write: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        self.memory.write()?.pinned = Some(Arc::new(self.database.begin_read()?));
+        self.memory.write()?.pinned = Some(Arc::new(self.database.read()?.begin_read()?));
         let saved = self.transact(|writes| {
             let memory = self.memory.read()?;
             if let Some(full) = &memory.full {
@@ -102,6 +142,7 @@ impl<C: Changes> State<C> {
         let mut memory = self.memory.write()?;
         match saved {
             Ok(()) => *memory = Memory::default(),
+            Err(_) if self.check_space().is_err() => {}
             Err(_) => memory.pinned = None,
         }
         saved
@@ -111,12 +152,36 @@ impl<C: Changes> State<C> {
         &self,
         write: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut writes = self.database.begin_write()?;
+        let mut writes = self.database.read()?.begin_write()?;
+        self.check_space()?;
         // With one phase, redb silently drops a damaged last commit. After a failed sync it could
         // also adopt a commit that is only in the page cache.
         writes.set_two_phase_commit(true);
         write(&writes)?;
-        Ok(writes.commit()?)
+        writes.commit()?;
+        self.check_space()
+    }
+
+    /// Returns the bytes of redb's part of a file with a journal, or else 0.
+    pub(crate) fn database_len(&self) -> Result<u64, Error> {
+        Ok(self.held.as_ref().map_or(Ok(0), Held::len)?)
+    }
+
+    /// No transaction may be running.
+    pub(crate) fn compact(&self) -> Result<(), Error> {
+        self.check_space()?;
+        self.database.write()?.compact()?;
+        Ok(())
+    }
+
+    /// Fails if redb has ever lacked space. Its later changes are only in memory.
+    pub(crate) fn check_space(&self) -> Result<(), Error> {
+        Ok(self.held.as_ref().map_or(Ok(()), Held::check_space)?)
+    }
+
+    /// Returns whether the space ran out before the last transaction took effect in the file.
+    pub(crate) fn lacks_last_transaction(&self) -> bool {
+        self.held.as_ref().is_some_and(Held::holds_header)
     }
 }
 

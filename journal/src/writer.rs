@@ -1,12 +1,12 @@
 //! [`Writer`]: appends records, and starts checkpoints.
 
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
 use redb::{Error, WriteTransaction};
 
 use crate::Changes;
+use crate::checkpoint::Checkpoint;
 use crate::device::Device;
 use crate::format::{HEADER_LEN, Half, Head, SEAL_OFFSET, record_len};
 use crate::state::State;
@@ -20,10 +20,18 @@ pub(crate) struct Cursor {
     pub(crate) number: u64,
 }
 
+/// The share of a half that records may fill before the other half has had its checkpoint.
+#[derive(Clone, Copy)]
+pub(crate) enum Room {
+    Whole,
+    ThreeQuarters,
+}
+
 pub(crate) struct Writer<C> {
     head: Head,
     cursor: Cursor,
     checkpoint: Option<Checkpoint>,
+    has_failed: bool,
     device: Arc<Device>,
     state: Arc<State<C>>,
 }
@@ -35,7 +43,7 @@ impl<C: Changes> Writer<C> {
         device: Arc<Device>,
         state: Arc<State<C>>,
     ) -> Self {
-        Self { head, cursor, checkpoint: None, device, state }
+        Self { head, cursor, checkpoint: None, has_failed: false, device, state }
     }
 
     /// Returns whether `body` is short enough for a record. Longer ones would need a checkpoint so
@@ -44,9 +52,23 @@ impl<C: Changes> Writer<C> {
         record_len(body) <= self.head.half_len() / 4
     }
 
-    pub(crate) fn append(&mut self, body: Bytes) -> Result<(), Error> {
+    /// Runs `commit`, unless an earlier one has failed for lack of space. Other errors of the disk
+    /// are repeated by the device.
+    pub(crate) fn attempt(
+        &mut self,
+        commit: impl FnOnce(&mut Self) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        if self.has_failed {
+            self.state.check_space()?;
+        }
+        commit(self).inspect_err(|_| self.has_failed = true)
+    }
+
+    pub(crate) fn append(&mut self, body: Bytes, room: Room) -> Result<(), Error> {
         let record = self.head.encode(self.cursor.number, &body);
-        if self.cursor.used + record.len() > self.head.half_len() {
+        let used = self.cursor.used + record.len();
+        self.wait_for_checkpoint(used, room)?;
+        if used > self.head.half_len() {
             self.switch_halves()?;
         }
         let offset = self.head.offset(self.cursor.half) + self.cursor.used as u64;
@@ -57,9 +79,9 @@ impl<C: Changes> Writer<C> {
         self.state.add(body)?;
         if self.device.medium.has_threads
             && self.checkpoint.is_none()
-            && self.state.has_full_half()?
+            && let Some(full) = self.state.full_half()?
         {
-            self.checkpoint = Some(Checkpoint::start(self.state.clone()));
+            self.checkpoint = Some(Checkpoint::start(self.state.clone(), full));
         }
         Ok(())
     }
@@ -71,9 +93,38 @@ impl<C: Changes> Writer<C> {
     ) -> Result<(), Error> {
         self.join_checkpoint()?;
         let number = self.cursor.number + 1;
-        self.state.save_all(number, write)?;
+        self.state.check_space()?;
+        let saved = self.state.save_all(number, write);
+        if let Err(Error::Io(error)) = &saved
+            && !self.state.lacks_last_transaction()
+        {
+            // Reads must fail, because they could miss a commit that the next opening finds.
+            self.device.fail(error);
+        }
+        saved?;
         self.cursor = Cursor { half: Half::First, used: 0, number };
         self.seal()
+    }
+
+    /// See [`Journal::empty`](crate::Journal::empty).
+    pub(crate) fn empty(&mut self, regroup: impl FnOnce(&[&C]) -> Vec<C>) -> Result<(), Error> {
+        self.join_checkpoint()?;
+        // If the disk is full, this leaves a whole half for further records.
+        if self.cursor.used > 0 && self.state.full_half()?.is_none() {
+            self.switch_halves()?;
+        }
+        if self.state.full_half()?.is_none() {
+            return Ok(());
+        }
+        self.state.save_regrouped(regroup)?;
+        // The halves are released in turn, because a replay can only begin at the start of one.
+        while let Some(full) = self.state.full_half()? {
+            self.state.release(&full, |_| Ok(()))?;
+            if self.cursor.used > 0 {
+                self.switch_halves()?;
+            }
+        }
+        Ok(())
     }
 
     /// Notes in the file that all commits so far were synced.
@@ -82,40 +133,42 @@ impl<C: Changes> Writer<C> {
         Ok(self.device.write(SEAL_OFFSET, &seal[..HEADER_LEN])?)
     }
 
-    fn switch_halves(&mut self) -> Result<(), Error> {
+    /// Waits until records may fill `used` bytes of the current half.
+    fn wait_for_checkpoint(&mut self, used: usize, room: Room) -> Result<(), Error> {
+        let room = match room {
+            Room::Whole => self.head.half_len(),
+            Room::ThreeQuarters => self.head.half_len() / 4 * 3,
+        };
+        if used > room {
+            return self.finish_checkpoint();
+        }
+        if let Some(checkpoint) = &mut self.checkpoint {
+            checkpoint.keep_pace(used, room);
+        }
+        Ok(())
+    }
+
+    fn finish_checkpoint(&mut self) -> Result<(), Error> {
         self.join_checkpoint()?;
-        // This has nothing to do if a thread has succeeded.
+        // No half is full if a thread has succeeded.
+        let Some(full) = self.state.full_half()? else { return Ok(()) };
         let mut saved = Ok(());
-        (self.device.medium.scope.0)(&mut || saved = self.state.checkpoint());
-        saved?;
+        let mut save = || saved = self.state.checkpoint(&full, 0..full.changes.parts());
+        (self.device.medium.scope.0)(&mut save);
+        saved
+    }
+
+    fn switch_halves(&mut self) -> Result<(), Error> {
         self.state.end_half(self.cursor.number)?;
         self.cursor.half = self.cursor.half.other();
         self.cursor.used = 0;
         Ok(())
     }
 
-    fn join_checkpoint(&mut self) -> Result<(), Error> {
-        drop(self.checkpoint.take());
+    pub(crate) fn join_checkpoint(&mut self) -> Result<(), Error> {
+        if let Some(checkpoint) = self.checkpoint.take() {
+            checkpoint.finish();
+        }
         Ok(self.device.check()?)
-    }
-}
-
-/// The thread of a checkpoint. Dropping it waits for the thread.
-///
-/// Its result is not needed. The device repeats an error of the disk. After any other failure, or
-/// if no thread can start, the half stays full and the writer runs the checkpoint itself.
-struct Checkpoint(Option<JoinHandle<Result<(), Error>>>);
-
-impl Checkpoint {
-    /// Uses no pool, because writers that wait for their checkpoints could take all its threads.
-    fn start(state: Arc<State<impl Changes>>) -> Self {
-        let thread = thread::Builder::new().name("chinwag-journal".to_owned());
-        Self(thread.spawn(move || state.checkpoint()).ok())
-    }
-}
-
-impl Drop for Checkpoint {
-    fn drop(&mut self) {
-        drop(self.0.take().map(JoinHandle::join));
     }
 }

@@ -19,8 +19,8 @@ fn a_few_seeds_lose_no_commit() {
 #[ignore = "slow"]
 fn no_acknowledged_commit_is_lost_and_the_file_always_opens() {
     let hits = search(seeds(), Medium::inline);
-    // Each fault has hit each phase, except that a full disk never hinders opening.
-    assert_eq!(hits.len(), 8, "{hits:?}");
+    // Each fault has hit each phase, except that a full disk hinders only creating and committing.
+    assert_eq!(hits.len(), 12, "{hits:?}");
 }
 
 /// These runs use real threads, so they are not deterministic.
@@ -28,6 +28,30 @@ fn no_acknowledged_commit_is_lost_and_the_file_always_opens() {
 #[ignore = "slow"]
 fn the_same_holds_with_concurrent_checkpoints() {
     search(seeds(), Medium::threaded);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_compaction_loses_nothing_to_a_failed_sync_a_start_and_a_power_cut() {
+    let open = |disk: &Disk| map::open(Medium::inline(disk.clone()));
+    for good in 0.. {
+        let disk = Disk::new(good.into());
+        map::create(disk.clone(), Some(Head::SIMULATED)).expect("created");
+        let mut journal = open(&disk).expect("it opens");
+        for number in 1..6 {
+            journal.commit(Map::commit(number, 10_000).body()).expect("committed");
+        }
+        let model = Map::read(&journal).expect("read");
+        disk.fail(Fault::FailedSync, good);
+        if journal.compact_if(|_, _| Ok(true)).is_ok() {
+            return assert!(good > 10, "nothing was moved");
+        }
+        drop(journal);
+        drop(open(&disk).expect("it opens"));
+        disk.cut_power();
+        let journal = open(&disk).expect("data is lost");
+        assert!(Map::read(&journal).expect("read") == model, "data is lost");
+    }
 }
 
 /// Returns 40 seeds, or as many as `JOURNAL_SEEDS` says.
@@ -40,6 +64,8 @@ fn seeds() -> Range<u64> {
 enum Phase {
     Creating,
     Opening,
+    Emptying,
+    Compacting,
     Committing,
 }
 
@@ -77,9 +103,13 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
+    fn has_journal(&self) -> bool {
+        self.seed % 8 != 7
+    }
+
     /// As in the store and the Raft log, a file is kept only if its creation has succeeded.
     fn create(&mut self) {
-        let head = (self.seed % 8 != 7).then_some(Head::SIMULATED);
+        let head = self.has_journal().then_some(Head::SIMULATED);
         loop {
             let fault = self.plan_fault(40);
             if map::create(self.disk.clone(), head).is_ok() {
@@ -99,6 +129,9 @@ impl Run<'_> {
                 self.hits.insert((Phase::Committing, fault));
                 let later = journal.commit(Map::commit(0, 0).body());
                 assert!(later.is_err(), "seed {}: a commit follows a failure", self.seed);
+                if fault == Fault::Full && self.has_journal() {
+                    self.check_full_disk(&journal);
+                }
             }
             if self.rng.bool() {
                 self.disk.fail(Fault::Stop, 0);
@@ -108,7 +141,7 @@ impl Run<'_> {
     }
 
     fn open(&mut self, medium: Medium, fault: Fault) -> Option<Journal<Map>> {
-        let journal = match map::open(medium) {
+        let mut journal = match map::open(medium) {
             Ok(journal) => journal,
             Err(OpenError::Database(Error::Io(_))) if fault != Fault::Full => {
                 self.hits.insert((Phase::Opening, fault));
@@ -123,12 +156,33 @@ impl Run<'_> {
             self.model.apply(&commit);
         }
         assert!(found == self.model, "seed {}: data is lost or changed", self.seed);
+        if self.rng.u8(..3) == 0 && journal.empty(Map::combine).is_err() {
+            self.hits.insert((Phase::Emptying, fault));
+            return None;
+        }
+        if self.rng.u8(..4) == 0 && journal.compact_if(|_, _| Ok(true)).is_err() {
+            self.hits.insert((Phase::Compacting, fault));
+            return None;
+        }
         Some(journal)
+    }
+
+    /// Checks that reads go on, and that the commit which lacked space never takes effect.
+    fn check_full_disk(&mut self, journal: &Journal<Map>) {
+        let found = Map::read(journal);
+        let found =
+            found.unwrap_or_else(|error| panic!("seed {}: a read fails: {error}", self.seed));
+        assert!(found == self.model, "seed {}: a read is wrong", self.seed);
+        self.in_doubt = None;
     }
 
     fn commit(&mut self, journal: &Journal<Map>) -> Result<(), Error> {
         let commit = Map::any_commit(self.rng.u64(1..));
-        journal.commit(commit.body()).inspect_err(|_| self.in_doubt = Some(commit.clone()))?;
+        let committed = match self.rng.bool() {
+            true => journal.commit(commit.body()),
+            false => journal.commit_leaving_reserve(commit.body()),
+        };
+        committed.inspect_err(|_| self.in_doubt = Some(commit.clone()))?;
         self.model.apply(&commit);
         if self.rng.u8(..8) == 0 {
             assert!(Map::read(journal)? == self.model, "seed {}: a read is wrong", self.seed);

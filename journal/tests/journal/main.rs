@@ -1,5 +1,6 @@
 //! Tests of the journal on its own, through a small key-value map.
 
+mod checkpoints;
 mod crashes;
 mod damage;
 mod disk;

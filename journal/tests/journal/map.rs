@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 use chinwag_journal::{Changes, Head, Journal, Medium, OpenError, field};
@@ -10,6 +11,7 @@ use redb::{Error, ReadableTable, StorageBackend, TableDefinition, WriteTransacti
 
 const TABLE: TableDefinition<'_, u8, &[u8]> = TableDefinition::new("map");
 const CACHE_LEN: usize = 64 << 10;
+const PART_KEYS: usize = 3;
 
 /// One commit, or the result of several.
 #[derive(Clone, Default, PartialEq)]
@@ -24,8 +26,17 @@ impl Changes for Map {
     }
 
     fn save(&self, writes: &WriteTransaction) -> Result<(), Error> {
+        self.save_parts(0..self.parts(), writes)
+    }
+
+    fn parts(&self) -> usize {
+        self.0.len().div_ceil(PART_KEYS).max(1)
+    }
+
+    fn save_parts(&self, parts: Range<usize>, writes: &WriteTransaction) -> Result<(), Error> {
         let mut table = writes.open_table(TABLE)?;
-        for (key, value) in &self.0 {
+        for (key, value) in self.0.iter().take(parts.end * PART_KEYS).skip(parts.start * PART_KEYS)
+        {
             table.insert(key, &value[..])?;
         }
         Ok(())
@@ -59,6 +70,11 @@ impl Map {
 
     pub(crate) fn apply(&mut self, commit: &Self) {
         self.0.extend(commit.0.clone());
+    }
+
+    /// Combines `changes` into one group, for [`Journal::empty`].
+    pub(crate) fn combine(changes: &[&Self]) -> Vec<Self> {
+        vec![Self(changes.iter().flat_map(|it| it.0.clone()).collect())]
     }
 
     pub(crate) fn body(&self) -> Bytes {

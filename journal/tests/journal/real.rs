@@ -119,10 +119,29 @@ fn a_file_is_locked_until_it_is_dropped_even_in_a_checkpoint() {
     let journal = open(&path);
     let second = map::open(Medium::file(&path).expect("it exists"));
     assert!(matches!(second, Err(OpenError::Database(redb::Error::DatabaseAlreadyOpen))));
-    // The last commit is the first in the second half.
-    for number in 1..=17 {
-        journal.commit(Map::commit(number, 0).body()).expect("committed");
+    // The last commit is the first in the second half. The checkpoint has one part.
+    for _ in 1..=17 {
+        journal.commit(Map::commit(1, 0).body()).expect("committed");
     }
     drop(journal);
     assert!(!has_full_half(&open(&path)));
+}
+
+#[test]
+#[cfg(unix)]
+fn a_file_that_is_deleted_or_replaced_gives_one_warning() {
+    for is_replaced in [false, true] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("file");
+        create(&path);
+        let journal = open(&path);
+        assert_eq!(journal.take_warning(), None);
+        std::fs::remove_file(&path).expect("removed");
+        if is_replaced {
+            create(&path);
+        }
+        let warning = journal.take_warning().expect("it is noticed");
+        assert!(warning.contains(path.to_str().expect("text")), "{warning}");
+        assert_eq!(journal.take_warning(), None);
+    }
 }

@@ -1,0 +1,51 @@
+//! [`Name`]: notices that an open file was deleted, moved or replaced.
+//!
+//! Unix lets writes to such a file succeed, but the next start does not find them. The file's link
+//! count would show only a deletion, and reading it would take a third descriptor for each file.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The path of an open file, and the inode to which it led at first.
+#[derive(Debug)]
+pub(crate) struct Name {
+    path: PathBuf,
+    inode: u64,
+    is_reported: AtomicBool,
+}
+
+impl Name {
+    /// Returns `None` if the system does not identify the file at `path`.
+    pub(crate) fn of(path: &Path) -> Option<Self> {
+        let path = std::path::absolute(path).ok()?;
+        Some(Self { inode: inode(&path).ok()?, path, is_reported: AtomicBool::new(false) })
+    }
+
+    /// See [`Journal::take_warning`](crate::Journal::take_warning).
+    pub(crate) fn take_warning(&self) -> Option<String> {
+        let is_lost = match inode(&self.path) {
+            Ok(inode) => inode != self.inode,
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        let was_reported = self.is_reported.swap(is_lost, Ordering::Relaxed);
+        if !is_lost || was_reported {
+            return None;
+        }
+        Some(format!(
+            "the file {} was deleted, moved or replaced while it is open: the next start will not \
+             find this replica's data",
+            self.path.display()
+        ))
+    }
+}
+
+#[cfg(unix)]
+fn inode(path: &Path) -> io::Result<u64> {
+    Ok(std::os::unix::fs::MetadataExt::ino(&path.metadata()?))
+}
+
+#[cfg(not(unix))]
+fn inode(_: &Path) -> io::Result<u64> {
+    Err(io::ErrorKind::Unsupported.into())
+}
