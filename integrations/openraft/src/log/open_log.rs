@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use chinwag::Bytes;
-use tokio::sync::{Notify, RwLock, oneshot};
+use tokio::sync::{Notify, OwnedMutexGuard, RwLock, oneshot};
 
 use super::error::{LogError, LogFault};
 use super::executor::Executor;
@@ -23,6 +23,8 @@ const QUEUED_LEN_MAX: usize = 16 << 20;
 const SMALL_LEN_MAX: usize = 32 << 10;
 /// The bytes up to which it takes at most three times as long, because it may bypass the journal.
 const MEDIUM_LEN_MAX: usize = 1 << 20;
+/// The longest pause between two parts of a snapshot. Otherwise one stall would count twice.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A callback that runs when a change is on the disk, or has failed.
 type Done = Box<dyn FnOnce(Result<(), LogError>) + Send>;
@@ -35,10 +37,10 @@ pub(super) struct OpenLog {
     state: Mutex<State>,
     /// Notified when entries were queued.
     has_grown: Notify,
-    /// Shared by the reads that hold the database, for which [`OpenLog::close`] must wait.
+    /// Shared by the jobs that hold the database, for which [`OpenLog::close`] must wait.
     borrowers: Arc<RwLock<()>>,
     /// The [`StoredSnapshot::end`] of the saved snapshot. It is locked while another one is saved.
-    snapshot_end: tokio::sync::Mutex<Option<u64>>,
+    snapshot_end: Arc<tokio::sync::Mutex<Option<u64>>>,
 }
 
 struct State {
@@ -94,7 +96,7 @@ impl OpenLog {
             state: Mutex::new(state),
             has_grown: Notify::new(),
             borrowers: Arc::default(),
-            snapshot_end: reader.snapshot_end()?.into(),
+            snapshot_end: Arc::new(reader.snapshot_end()?.into()),
         })
     }
 
@@ -183,15 +185,63 @@ impl OpenLog {
         self: &Arc<Self>,
         snapshot: StoredSnapshot,
     ) -> Result<bool, LogError> {
-        let mut saved_end = self.snapshot_end.lock().await;
+        let mut saved_end = self.snapshot_end.clone().lock_owned().await;
         if *saved_end >= Some(snapshot.end) {
             return Ok(false);
         }
-        for part in snapshot.parts() {
+        let mut parts = Vec::from_iter(snapshot.parts());
+        let has_journal = self.state().database.as_ref().is_ok_and(|it| it.has_journal());
+        if has_journal && parts.len() > 1 {
+            // A cancelled call may have queued its last part, which needs the spare table unchanged.
+            self.flush(None).await?;
+            for part in parts.drain(..parts.len() - 1) {
+                saved_end = self.sharing_the_disk(self.write_aside(part, saved_end)).await?;
+            }
+        }
+        for part in parts {
             self.write(part).await?;
         }
         *saved_end = Some(snapshot.end);
         Ok(true)
+    }
+
+    /// Awaits `work`. If the queue has used the disk meanwhile, leaves the disk to it for as long
+    /// again.
+    async fn sharing_the_disk<T>(&self, work: impl Future<Output = T>) -> T {
+        let Some(runtime) = chinwag::NodeRuntime::try_current() else { return work.await };
+        let began = runtime.now().mono;
+        let (earlier, _) = self.transactions();
+        let output = work.await;
+        let (begun, is_running) = self.transactions();
+        if is_running || begun > earlier {
+            runtime.sleep(runtime.now().mono.since(began).min(PAUSE_MAX)).await;
+        }
+        output
+    }
+
+    /// Saves a part of a snapshot without holding up the queue. The job keeps the lock `saved_end`,
+    /// so that no other snapshot begins before it ends, even if this call is cancelled.
+    async fn write_aside(
+        &self,
+        part: Change,
+        saved_end: OwnedMutexGuard<Option<u64>>,
+    ) -> Result<OwnedMutexGuard<Option<u64>>, LogError> {
+        let borrowed = self.borrowers.clone().read_owned().await;
+        let database = self.state().database.clone().map_err(|fault| self.error(fault))?;
+        let write = move || {
+            let written = tables::commit_aside(&database, part);
+            drop(database);
+            drop(borrowed);
+            written.map(|()| saved_end)
+        };
+        match self.executor.run(write).await {
+            Ok(saved_end) => Ok(saved_end),
+            Err(fault) => {
+                let database = self.fail(&fault);
+                self.executor.run(move || drop(database)).await;
+                Err(self.error(fault))
+            }
+        }
     }
 
     pub(super) fn set_committed(&self, committed: Bytes) {

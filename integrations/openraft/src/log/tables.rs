@@ -168,12 +168,20 @@ fn check_format(database: &redb::Database) -> Result<(), LogFault> {
 
 /// Makes all changes durable in one transaction.
 pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), LogFault> {
+    if let Some(warning) = database.take_warning() {
+        tracing::warn!(target: "chinwag::raft", "{warning}");
+    }
     let body = recent::encode(changes)?;
     if changes.iter().any(|change| matches!(change, Change::SnapshotPart(_))) {
         Ok(database.commit_with(body, |writes| write_parts(writes, changes))?)
     } else {
         Ok(database.commit(body)?)
     }
+}
+
+/// Saves a part of a snapshot, which must not be its last, while other commits go on.
+pub(super) fn commit_aside(database: &Database, part: Change) -> Result<(), LogFault> {
+    Ok(database.commit_aside(|writes| write_parts(writes, &[part]))?)
 }
 
 fn write_parts(writes: &WriteTransaction, changes: &[Change]) -> Result<(), redb::Error> {

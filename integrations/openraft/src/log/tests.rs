@@ -137,3 +137,39 @@ fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     };
     model.check(&file::open(&path, None).expect("it opens"), 0..u64::MAX);
 }
+
+#[test]
+#[cfg(feature = "sim")]
+#[ignore = "slow"]
+fn writes_beside_a_large_snapshot_take_under_three_times_as_long() {
+    use chinwag_sim::fault::DiskFault;
+    use chinwag_sim::{check, millis};
+
+    check(0..1, |world| async move {
+        let nodes = world.cluster(1, |_: &chinwag::Node| Ok::<(), String>(())).await;
+        let log = RedbLog::open_simulated(&world.disk(0), "log").expect("it opens");
+        world.now_goes_wrong().disk(0, DiskFault::Slow(millis(8)));
+        world.run_for(millis(1)).await;
+        let data = Bytes::from(b"eleven long".repeat(1 << 20));
+        let snapshot = StoredSnapshot { end: 1, meta: Bytes::new(), data: data.clone() };
+        let mut count = 0;
+        let writes = async {
+            loop {
+                log.save_mark(Mark::Floor, count).await?;
+                count += 1;
+            }
+        };
+        let began = world.now();
+        let both = futures_lite::future::or(log.save_snapshot(snapshot), writes);
+        assert!(nodes[0].runtime().scope(both).await.expect("saved"));
+        let mean = (world.now() - began) / count;
+        // Usually a write takes three operations: its record, a sync and the seal.
+        assert!(mean < 3 * millis(24), "{mean:?}");
+
+        world.now_goes_wrong().power_off(0);
+        world.start(0).await;
+        let log = RedbLog::open_simulated(&world.disk(0), "log").expect("it opens");
+        assert!(log.snapshot().await.expect("read").expect("it is saved").data == data);
+        assert!(log.mark::<u32>(Mark::Floor).expect("read") >= Some(count - 1));
+    });
+}
