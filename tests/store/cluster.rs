@@ -12,6 +12,9 @@ use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Store, StoreEx
 
 use crate::switched::{DiskState, Switch};
 
+/// A read cache for three small documents, so that runs have hits, misses and evictions.
+pub(crate) const TINY_CACHE_LEN: usize = 700;
+
 /// Each node's stored data, which survives restarts.
 #[derive(Clone, Default)]
 pub(crate) struct Disks {
@@ -267,6 +270,7 @@ pub(crate) fn quick(extension: StoreExtension) -> StoreExtension {
         .exchange_interval(secs(1))
         .purge_interval(secs(1))
         .purge_after(secs(2))
+        .read_cache_len(TINY_CACHE_LEN)
 }
 
 /// Returns all documents in `storage`, including tombstones.

@@ -16,7 +16,7 @@ use chinwag_store::{
 use futures_lite::future::block_on;
 use futures_util::future::join_all;
 
-use super::cluster::{Disk, Disks, contents, id};
+use super::cluster::{Disk, Disks, TINY_CACHE_LEN, contents, id};
 use super::switched::Switched;
 
 /// The size and settings of a deployment.
@@ -148,7 +148,8 @@ impl Deployment {
                 disk.called_back = None;
                 disk.rosters = Some(rosters.clone());
                 let disk = Switched { below: disk, switch: disks.switch(node.id()) };
-                (shape.configure)(StoreExtension::new(disk).may_found(may_found))
+                let extension = StoreExtension::new(disk).read_cache_len(TINY_CACHE_LEN);
+                (shape.configure)(extension.may_found(may_found))
             };
             let own = node.clone();
             let stores = stores.clone();

@@ -1,12 +1,14 @@
 //! Tests of the store in the simulator: fixed scenarios, and random faults with an oracle.
 
 mod backup;
+mod caching;
 mod catch_up;
 mod cluster;
 mod datacake;
 mod departures;
 mod deployment;
 mod distance;
+mod full_disk;
 mod golden;
 mod grouping;
 mod growing;

@@ -122,6 +122,17 @@ impl StoreExtension {
         self
     }
 
+    /// Sets the bytes of memory for documents that were read, so that reading them again does not
+    /// use the storage. Default 32 MiB; 0 turns the cache off.
+    ///
+    /// A document takes about 200 bytes more than its key and value. A storage that never waits,
+    /// such as [`MemoryStorage`](crate::MemoryStorage), has no cache.
+    #[must_use]
+    pub fn read_cache_len(mut self, len: usize) -> Self {
+        self.config.read_cache_len = len;
+        self
+    }
+
     /// Logs a warning for each setting that is zero, and so probably a mistake.
     fn warn_of_zeros(&self, node: &Node) {
         let config = &self.config;

@@ -16,6 +16,7 @@ pub(crate) struct Config {
     /// The minimum number of replicas that `Quorum` and `All` assume, this one included.
     pub(crate) replicas_min: usize,
     pub(crate) may_found: bool,
+    pub(crate) read_cache_len: usize,
 }
 
 impl Config {
@@ -37,6 +38,7 @@ impl Default for Config {
             replicas: None,
             replicas_min: 1,
             may_found: true,
+            read_cache_len: 32 << 20,
         }
     }
 }

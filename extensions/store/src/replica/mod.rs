@@ -2,6 +2,7 @@
 //! documents.
 
 mod arriving;
+mod cache;
 pub(crate) mod condition;
 pub(crate) mod error;
 mod gate;
@@ -51,6 +52,7 @@ use crate::roster::state::State;
 use crate::storage::any::{AnyStorage, Closed, Opened, StorageError};
 
 use arriving::Arriving;
+use cache::ReadCache;
 use gate::Gate;
 use queue::WriteQueue;
 use watchers::Watchers;
@@ -82,6 +84,8 @@ pub(crate) struct Replica {
     /// Set once the log has warned that the entry `store` does not fit into the node's metadata.
     is_entry_reported: Logged,
     shelves: Mutex<BTreeMap<String, Shelf>>,
+    /// No other lock is taken while this one is held.
+    cache: Mutex<ReadCache>,
     /// The lock that orders writes and purges. Storing documents holds it for reading, and purging
     /// holds it for writing. So an incoming message is either stored before a purge, or checked for
     /// staleness after it.
@@ -171,6 +175,7 @@ impl Replica {
             is_clock_reported: Logged::default(),
             is_entry_reported: Logged::default(),
             shelves: Mutex::default(),
+            cache: Mutex::new(ReadCache::new(config.read_cache_len)),
             gate: tokio::sync::RwLock::new(Gate::new(first)),
             purges: AtomicU64::new(first),
             room: Arc::new(tokio::sync::Semaphore::new(TAKEN_LEN_MAX)),
@@ -243,6 +248,7 @@ impl Replica {
         // The storage's `Drop` is user code, so it runs after the lock is released.
         let storage = lock(&self.storage).take();
         drop(storage);
+        *lock(&self.cache) = ReadCache::new(0);
         self.stir();
         self.watchers.wake_all();
     }
@@ -485,7 +491,9 @@ impl Replica {
             if !self.has_failed.swap(true, Ordering::Relaxed) {
                 tracing::warn!(target: "chinwag::store", %local, "{error}");
             }
-        } else if self.has_failed.load(Ordering::Relaxed) {
+        } else if self.has_failed.load(Ordering::Relaxed)
+            && !self.storage_failure().is_some_and(|failure| failure.is_refusal())
+        {
             self.has_failed.store(false, Ordering::Relaxed);
             tracing::info!(target: "chinwag::store", %local, "the storage works again");
         }

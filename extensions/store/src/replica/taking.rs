@@ -288,7 +288,7 @@ impl Replica {
         let storage = self.storage()?;
         let merged = storage.merge(keyspace.to_owned(), documents.to_vec());
         if let Err(error) = self.counted(self.tracked(merged).await) {
-            self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
+            self.note_failed_write(keyspace, &error);
             return Err(error);
         }
         self.watched(keyspace, |shelf, watching| {
@@ -377,7 +377,7 @@ impl Replica {
         let storage = self.storage()?;
         let purged = storage.purge(keyspace.to_owned(), entries.clone());
         if let Err(error) = self.counted(self.tracked(purged).await) {
-            self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
+            self.note_failed_write(keyspace, &error);
             return Err(error);
         }
         Ok(self.watched(keyspace, |shelf, watching| {
@@ -400,6 +400,14 @@ impl Replica {
             if !self.is_doubtful(keyspace) {
                 return Ok(gate);
             }
+        }
+    }
+
+    /// Marks the index for rebuilding, unless the write surely had no effect. Otherwise a replica
+    /// with a full disk would read all its keys again for each write of a peer.
+    fn note_failed_write(&self, keyspace: &str, error: &StorageError) {
+        if !error.is_refusal() {
+            self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
         }
     }
 

@@ -23,6 +23,15 @@ impl StorageError {
     pub(crate) fn new(error: impl std::error::Error + Send + Sync + 'static) -> Self {
         Self(Arc::new(error))
     }
+
+    /// Returns whether the storage has refused the call untried, and will until it is reopened.
+    pub(crate) fn is_refusal(&self) -> bool {
+        #[cfg(feature = "redb")]
+        if let Some(super::redb::RedbError::Failed) = self.0.downcast_ref() {
+            return true;
+        }
+        false
+    }
 }
 
 impl fmt::Debug for StorageError {

@@ -13,6 +13,7 @@
 
 mod error;
 mod layout;
+mod lease;
 mod reads;
 mod recent;
 #[cfg(feature = "sim")]
@@ -22,7 +23,7 @@ mod writer;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fmt, fs, io};
 
 use async_channel::{Receiver, Sender};
@@ -39,7 +40,8 @@ use crate::model::key::Key;
 use crate::storage::Storage;
 
 pub use error::RedbError;
-use recent::Database;
+use lease::Lease;
+use recent::{Database, Recent};
 use writer::{Job, Write};
 
 /// The default size of redb's page cache, in bytes; [`RedbStorage::open_with`] sets another. It
@@ -62,9 +64,10 @@ const READS_MAX: usize = 256;
 /// the disk honours syncs. Writes that arrive while the disk is busy share the next transaction, so
 /// a hundred writers pay for one commit. Only one storage can have the file open at a time.
 ///
-/// After a disk error, such as a full disk, every call fails until the storage is reopened, because
-/// only reopening shows which writes the disk has kept. [`Store::close`](crate::Store::close) says
-/// how to do that while the node keeps running.
+/// After a disk error every call fails until the storage is reopened, because only reopening shows
+/// which writes the disk has kept. [`Store::close`](crate::Store::close) says how to do that while
+/// the node keeps running. If the disk is merely full, the documents of a file with a journal stay
+/// readable. [`load_mark`](Storage::load_mark) fails then too, so it shows when to reopen.
 ///
 /// Opening reads and checks the whole file, so damage is an error then and not a wrong result
 /// later. That includes the last commit, unless a crash came just after it and took the journal's
@@ -87,32 +90,6 @@ pub struct RedbStorage {
     /// waits on it.
     closed: Receiver<Infallible>,
     path: PathBuf,
-}
-
-/// A shared handle that keeps the database file open. The storage, its writer thread and each
-/// running read hold one.
-#[derive(Clone)]
-struct Lease {
-    // Declared before `_open`, so that the file is closed before `RedbStorage::closed` signals it.
-    database: Arc<Database>,
-    _open: Sender<Infallible>,
-    has_failed: Arc<AtomicBool>,
-}
-
-impl Lease {
-    /// Runs `work` on the database, or returns `RedbError::Failed` if any earlier call had a disk
-    /// error. redb alone would still serve reads from its cache, which may lack a commit that the
-    /// disk has kept.
-    fn run<T>(&self, work: impl FnOnce(&Database) -> Result<T, RedbError>) -> Result<T, RedbError> {
-        if self.has_failed.load(Ordering::Acquire) {
-            return Err(RedbError::Failed);
-        }
-        work(&self.database).inspect_err(|error| {
-            if matches!(error, RedbError::Io(_) | RedbError::Failed) {
-                self.has_failed.store(true, Ordering::Release);
-            }
-        })
-    }
 }
 
 impl RedbStorage {
@@ -163,10 +140,13 @@ impl RedbStorage {
     }
 
     fn without_threads(medium: Medium, cache_len: usize, path: PathBuf) -> Result<Self, RedbError> {
-        let database =
+        let mut database =
             Database::open(medium, cache_len, layout::prepare).map_err(RedbError::at_open)?;
+        // A checkpoint does not record its progress, so writes would wait while it is repeated.
+        database.empty(Recent::removals_first)?;
+        database.compact_if(layout::is_nearly_empty)?;
         let (open, closed) = async_channel::bounded(1);
-        let lease = Lease { database: Arc::new(database), _open: open, has_failed: Arc::default() };
+        let lease = Lease::new(database, open);
         Ok(Self {
             jobs: None,
             #[cfg(feature = "sim")]
@@ -188,7 +168,7 @@ impl RedbStorage {
         let Some(jobs) = &self.jobs else {
             let lease = self.lease.as_ref().expect("taken by `drop` alone");
             let commit =
-                || lease.run(|database| writer::commit(database, &[Job { write, answers }]));
+                || lease.write(|database| writer::commit(database, &[Job { write, answers }]));
             #[cfg(feature = "sim")]
             if let Some(disk) = &self.disk {
                 return disk.unblock(commit).await;
@@ -209,7 +189,7 @@ impl RedbStorage {
             let _permit = permit;
             // The read transaction must end before the lease is dropped, because dropping the last
             // lease signals that the file is closed.
-            let read = lease.run(read);
+            let read = lease.read(read);
             drop(lease);
             read
         };
@@ -255,6 +235,7 @@ impl Storage for RedbStorage {
     }
 
     async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, RedbError> {
+        self.lease.as_ref().expect("taken by `drop` alone").check()?;
         let name = name.to_owned();
         self.read(move |database| reads::mark(database, &name)).await
     }

@@ -75,14 +75,13 @@ impl Keyspace {
         }
     }
 
-    /// Reads `keys` from the local storage, for at most `timeout`.
+    /// Reads `keys` from the local replica, for at most `timeout`.
     pub(super) async fn read_local(
         &self,
         keys: Vec<Key>,
         timeout: Duration,
     ) -> Result<Vec<Option<Document>>, StorageError> {
-        let replica = &self.shared.replica;
-        replica.read_within(timeout, replica.get(&self.name, keys)).await
+        self.shared.replica.get_cached(&self.name, keys, timeout).await
     }
 
     /// Makes one attempt to read `keys` from the replicas that `plan` selects, by the deadline

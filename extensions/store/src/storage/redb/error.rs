@@ -34,7 +34,8 @@ pub enum RedbError {
     /// A disk operation failed, for example because the disk is full or gone. Only reopening the
     /// storage shows whether a failed write reached the file.
     Io(Arc<io::Error>),
-    /// An earlier call had a disk error. All calls fail until the storage is reopened.
+    /// An earlier call had a disk error. This one had no effect, and fails until the storage is
+    /// reopened.
     Failed,
     /// The writer thread has ended, so the storage cannot write.
     Stopped,

@@ -7,8 +7,8 @@ use std::ops::Bound;
 
 use chinwag::{Bytes, NodeId, Timestamp};
 use redb::{
-    Database, ReadOnlyTable, ReadTransaction, ReadableDatabase as _, Table, TableDefinition,
-    TableHandle as _, WriteTransaction,
+    Database, ReadOnlyTable, ReadTransaction, ReadableDatabase as _, ReadableTable as _, Table,
+    TableDefinition, TableHandle as _, WriteTransaction,
 };
 
 use super::error::RedbError;
@@ -32,6 +32,9 @@ const MARKS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("marks
 
 const FORMAT_ENTRY: &str = "format";
 
+/// The size of the smallest database that is worth compacting.
+const COMPACTED_LEN_MIN: u64 = 2 << 20;
+
 /// Creates the store's tables in an empty database, or checks the format version of an existing
 /// one. Fails if the version differs or the tables belong to another program.
 pub(super) fn prepare(database: &Database) -> Result<(), RedbError> {
@@ -52,6 +55,31 @@ pub(super) fn prepare(database: &Database) -> Result<(), RedbError> {
     writes.open_table(HEAD)?.insert(FORMAT_ENTRY, FORMAT)?;
     drop(Tables::open(&writes)?);
     Ok(writes.commit()?)
+}
+
+/// Returns whether the documents take under a sixteenth of a database of `len` bytes. redb's own
+/// slack can explain an eighth. This reads no more documents than that.
+pub(super) fn is_nearly_empty(reads: &ReadTransaction, len: u64) -> Result<bool, redb::Error> {
+    if len < COMPACTED_LEN_MIN {
+        return Ok(false);
+    }
+    let place_len = |(keyspace, key): (&str, &[u8])| keyspace.len() + key.len();
+    let values = reads.open_table(VALUES)?;
+    let value_lens = values
+        .iter()?
+        .map(|row| row.map(|(place, value)| place_len(place.value()) + value.value().len()));
+    let versions = reads.open_table(VERSIONS)?;
+    let version_lens = versions
+        .iter()?
+        .map(|row| row.map(|(place, _)| place_len(place.value()) + size_of::<StoredVersion>()));
+    let mut total = 0;
+    for row_len in value_lens.chain(version_lens) {
+        total += row_len? as u64;
+        if total >= len / 16 {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// A read-only snapshot of the documents in redb, from one read transaction.

@@ -12,6 +12,7 @@
 //! | 4 | name, value | sets a mark |
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
 use chinwag::{NodeId, Timestamp};
@@ -27,6 +28,10 @@ const TOMBSTONE: u8 = 2;
 const REMOVAL: u8 = 3;
 const MARK: u8 = 4;
 
+/// The keys in one part of a checkpoint. In a large store each rewrites two pages, so a part takes
+/// 4 MiB, and a third of a second on a disk of 3,000 operations a second.
+const PART_KEYS: usize = 512;
+
 /// The open file of a store.
 pub(super) type Database = Journal<Recent>;
 
@@ -36,6 +41,34 @@ pub(super) struct Recent {
     /// The changed keys of each keyspace. A key that was removed has `None`.
     pub(super) keyspaces: BTreeMap<String, BTreeMap<Key, Option<Document>>>,
     pub(super) marks: BTreeMap<String, Bytes>,
+}
+
+impl Recent {
+    /// Combines `changes`, which are oldest first. Returns the deletes and purges, and then the
+    /// rest, because on a full disk the former make room for the latter.
+    pub(super) fn removals_first(changes: &[&Self]) -> Vec<Self> {
+        let mut latest = BTreeMap::new();
+        let mut removals = Self::default();
+        let mut rest = Self::default();
+        for recent in changes {
+            latest.extend(recent.documents());
+            rest.marks.extend(recent.marks.clone());
+        }
+        for ((keyspace, key), document) in latest {
+            let is_removal = document.is_none_or(Document::is_tombstone);
+            let group = if is_removal { &mut removals } else { &mut rest };
+            let documents = group.keyspaces.entry(keyspace.to_owned()).or_default();
+            documents.insert(key.clone(), document.cloned());
+        }
+        if removals.keyspaces.is_empty() { vec![rest] } else { vec![removals, rest] }
+    }
+
+    /// Returns the changed keys in the order of redb's tables, so that neighbours share pages.
+    fn documents(&self) -> impl Iterator<Item = ((&str, &Key), Option<&Document>)> {
+        self.keyspaces.iter().flat_map(|(keyspace, documents)| {
+            documents.iter().map(|(key, document)| ((keyspace.as_str(), key), document.as_ref()))
+        })
+    }
 }
 
 impl Changes for Recent {
@@ -62,13 +95,24 @@ impl Changes for Recent {
     }
 
     fn save(&self, writes: &WriteTransaction) -> Result<(), Error> {
+        self.save_parts(0..self.parts(), writes)
+    }
+
+    fn parts(&self) -> usize {
+        let keys: usize = self.keyspaces.values().map(BTreeMap::len).sum();
+        keys.div_ceil(PART_KEYS).max(1)
+    }
+
+    fn save_parts(&self, parts: Range<usize>, writes: &WriteTransaction) -> Result<(), Error> {
         let mut tables = Tables::open(writes)?;
-        for (keyspace, documents) in &self.keyspaces {
-            for (key, document) in documents {
-                tables.set(keyspace, key, document.as_ref())?;
-            }
+        let documents = self.documents().take(parts.end * PART_KEYS).skip(parts.start * PART_KEYS);
+        for ((keyspace, key), document) in documents {
+            tables.set(keyspace, key, document)?;
         }
-        self.marks.iter().try_for_each(|(name, mark)| tables.set_mark(name, mark))
+        if parts.end == self.parts() {
+            self.marks.iter().try_for_each(|(name, mark)| tables.set_mark(name, mark))?;
+        }
+        Ok(())
     }
 }
 

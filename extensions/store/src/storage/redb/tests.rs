@@ -1,5 +1,8 @@
 //! `RedbStorage` under the storage suite, with invalid files, and on disks that fail at any point.
 
+mod limited_disk;
+mod limits;
+
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Mutex;
@@ -301,8 +304,10 @@ fn a_full_disk_is_an_error_and_all_that_was_acknowledged_is_there_afterwards() {
     let after =
         block_on(storage.merge("k", vec![(Key::from(0), document(2, b""))])).expect_err("still");
     assert!(matches!(after, RedbError::Failed), "{after:?}");
-    let cached = block_on(storage.get("k", &[Key::from(0)])).expect_err("reads, too");
-    assert!(matches!(cached, RedbError::Failed), "{cached:?}");
+    let entries = block_on(storage.scan("k", None, 1_000)).expect("documents stay readable");
+    assert_eq!(entries.len() as u64, acknowledged);
+    let mark = block_on(storage.load_mark("any")).expect_err("programs reopen after this error");
+    assert!(matches!(mark, RedbError::Failed), "{mark:?}");
     drop(storage);
 
     disk.heal();

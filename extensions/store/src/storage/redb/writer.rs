@@ -7,8 +7,9 @@ use async_channel::{Receiver, Sender};
 use chinwag::Bytes;
 
 use super::error::RedbError;
+use super::lease::Lease;
+use super::reads;
 use super::recent::{self, Database};
-use super::{Lease, reads};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::limits::DOCUMENT_LEN_MIN;
@@ -42,6 +43,16 @@ impl Write {
             Self::Purge { entries, .. } => entries.len() * DOCUMENT_LEN_MIN,
             Self::Mark { mark, .. } => mark.len(),
         }
+    }
+
+    /// Returns whether this write may use the journal's last room on a full disk.
+    fn is_urgent(&self, database: &Database) -> Result<bool, RedbError> {
+        Ok(match self {
+            Self::Merge { documents, .. } => documents.iter().all(|(_, it)| it.is_tombstone()),
+            Self::Purge { .. } => true,
+            // A replica saves an unchanged mark to find out whether its disk works again.
+            Self::Mark { name, mark } => reads::mark(database, name)?.as_ref() != Some(mark),
+        })
     }
 
     /// Returns the keys that this write may change, each with its keyspace.
@@ -101,11 +112,12 @@ pub(super) fn start(lease: Lease, jobs_max: usize) -> Result<Sender<Job>, RedbEr
 fn run(lease: &Lease, jobs: &Receiver<Job>) {
     while let Ok(first) = jobs.recv_blocking() {
         let group = gather(first, jobs);
-        let done = lease.run(|database| commit(database, &group));
+        let done = lease.write(|database| commit(database, &group));
         for job in group {
             // Sending fails if the caller has stopped waiting. The write's outcome stands anyway.
             let _ = job.answers.try_send(done.clone());
         }
+        lease.warn_if_deleted();
     }
 }
 
@@ -132,6 +144,13 @@ pub(super) fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError
     if group.is_empty() {
         return Ok(());
     }
+    if let Err(lack_of_space) = database.check_space() {
+        for job in group {
+            if !job.write.is_urgent(database)? {
+                return Err(lack_of_space.into());
+            }
+        }
+    }
     let places = Vec::from_iter(group.iter().flat_map(|job| job.write.places()));
     let stored = reads::versions(database, &places)?;
     let mut versions = places.into_iter().zip(stored).collect();
@@ -139,5 +158,10 @@ pub(super) fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError
     for job in group {
         job.write.encode(&mut versions, &mut body)?;
     }
-    Ok(database.commit(body.into())?)
+    // A replica cannot start without saving a mark, so documents must leave room for that.
+    if versions.is_empty() {
+        Ok(database.commit(body.into())?)
+    } else {
+        Ok(database.commit_leaving_reserve(body.into())?)
+    }
 }

@@ -1,0 +1,198 @@
+//! Files with a journal and without, on full and throttled disks. `TEST_FULL_SIZE=1` runs these
+//! tests with the sizes of `docs/benchmarks.md`, and `--nocapture` shows their figures.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use chinwag::protocol::rng::Rng;
+use chinwag_journal::Head;
+use futures_lite::future::block_on;
+
+use super::limited_disk::LimitedDisk;
+use super::{all, document};
+use crate::model::document::Document;
+use crate::model::key::Key;
+use crate::storage::Storage;
+use crate::storage::redb::{HALF_LEN, RedbError, RedbStorage};
+
+const WRITERS: usize = 64;
+const BATCH: usize = 256;
+
+/// Returns the factor by which the numbers of keys, the journal and the disk are reduced.
+fn reduction() -> u32 {
+    if std::env::var_os("TEST_FULL_SIZE").is_some() { 1 } else { 8 }
+}
+
+fn head() -> Option<Head> {
+    Some(Head::random(HALF_LEN / reduction()))
+}
+
+fn formats() -> [(&'static str, LimitedDisk); 2] {
+    [("no journal", LimitedDisk::new(None)), ("journal", LimitedDisk::new(head()))]
+}
+
+fn key(number: u64) -> Key {
+    Key::new(format!("key:{number:012}")).expect("a key")
+}
+
+fn value(stamp: u64) -> Document {
+    document(stamp, &[7; 100])
+}
+
+fn tombstone() -> Document {
+    Document { value: None, ..document(9, &[]) }
+}
+
+/// Stores `document` under each of the numbers, in batches.
+fn write(
+    storage: &RedbStorage,
+    numbers: impl Iterator<Item = u64>,
+    document: &Document,
+) -> Result<(), RedbError> {
+    let documents = Vec::from_iter(numbers.map(|number| (key(number), document.clone())));
+    documents.chunks(BATCH).try_for_each(|group| block_on(storage.merge("k", group.to_vec())))
+}
+
+/// Stores `document` under the numbers until a write fails. Returns the first one that is left.
+fn write_until_full(storage: &RedbStorage, numbers: Range<u64>, document: &Document) -> u64 {
+    let fails = |first: &u64| write(storage, (*first..).take(BATCH), document).is_err();
+    numbers.step_by(BATCH).find(fails).expect("the disk fills")
+}
+
+/// Opens the file and saves a new mark, as the start of a replica does.
+fn start(disk: &LimitedDisk, term: u8) -> RedbStorage {
+    let storage = disk.open();
+    block_on(storage.save_mark("term", vec![term; 300].into())).expect("the replica starts");
+    storage
+}
+
+#[track_caller]
+fn assert_holds(storage: &RedbStorage, numbers: Range<u64>, document: &Document) {
+    let found = block_on(storage.get("k", &Vec::from_iter(numbers.map(key)))).expect("read");
+    assert!(found.iter().all(|found| found.as_ref() == Some(document)), "a write is lost");
+}
+
+/// Fills the disk with keys, and returns their number.
+fn fill(disk: &LimitedDisk) -> u64 {
+    disk.state().capacity = Some((64 << 20) / reduction() as usize);
+    write_until_full(&start(disk, 0), 0..u64::MAX, &value(1))
+}
+
+fn free_a_tenth(disk: &LimitedDisk) {
+    let used = disk.used();
+    disk.state().capacity = Some(used + used / 10);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_full_disk_is_read_after_a_start_and_takes_deletes_once_a_tenth_is_free() {
+    for (_, disk) in formats() {
+        let count = fill(&disk);
+        for term in 1..3 {
+            assert_holds(&start(&disk, term), 0..count, &value(1));
+        }
+        free_a_tenth(&disk);
+        let storage = start(&disk, 3);
+        write(&storage, 0..count, &tombstone()).expect("deleted");
+        write(&storage, count..count + count / 4, &value(1)).expect("there is room again");
+        assert_holds(&storage, 0..count, &tombstone());
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_full_disk_is_read_while_writes_arrive_and_both_halves_fill() {
+    let disk = LimitedDisk::new(head());
+    let count = fill(&disk);
+    // These keys do not exist, so their tombstones free nothing.
+    let mut next = count;
+    for term in 1..5 {
+        let storage = start(&disk, term);
+        next = write_until_full(&storage, next..u64::MAX, &tombstone());
+        write(&storage, 0..1, &value(2)).expect_err("the disk is full");
+        assert_holds(&storage, 0..count, &value(1));
+    }
+    disk.state().capacity = None;
+    let storage = start(&disk, 5);
+    assert_holds(&storage, 0..count, &value(1));
+    assert_holds(&storage, count..next, &tombstone());
+    write(&storage, 0..1, &value(2)).expect("there is room again");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_file_grows_little_by_overwrites_and_shrinks_after_a_purge() {
+    let count = 300_000 / u64::from(reduction());
+    for (format, disk) in formats() {
+        let storage = start(&disk, 0);
+        write(&storage, 0..count, &value(1)).expect("written");
+        let filled = disk.used();
+        // The factor is a prime, so this scatters the keys without repeating one.
+        let scattered = (0..count).map(|number| number * 104_729 % count);
+        let third = (0..count / 3).zip(scattered).map(|(_, number)| number);
+        write(&storage, third, &value(2)).expect("written");
+        let overwritten = disk.used();
+        write(&storage, 0..count, &tombstone()).expect("deleted");
+        let entries = Vec::from_iter((0..count).map(|number| (key(number), tombstone().version)));
+        for batch in entries.chunks(1_024) {
+            block_on(storage.purge("k", batch)).expect("purged");
+        }
+        drop(storage);
+        let _storage = start(&disk, 1);
+        let purged = disk.used();
+        println!("{format}: {filled} bytes, {overwritten} overwritten, {purged} purged");
+        // The parts of a checkpoint are not reduced, so they weigh more in a small file.
+        assert!(overwritten < filled + (filled / 2).max(5 << 20), "{format}: it grows");
+        assert!(purged < filled / 2, "{format}: it does not shrink");
+    }
+}
+
+/// Only the run at full size takes real time. The assertion counts pages.
+#[test]
+#[ignore = "slow"]
+fn no_sync_is_long_on_a_throttled_disk_even_after_a_kill() {
+    let count = 1_000_000 / u64::from(reduction());
+    for (format, mut disk) in formats() {
+        write(&disk.open(), 0..count, &value(1)).expect("written");
+        if reduction() == 1 {
+            disk.state().operation_time = Duration::from_secs(1) / 3_000;
+        }
+        // With a journal, each run ends in its third checkpoint.
+        let puts = if format == "journal" { 90_000 } else { 5_000 } / reduction() as usize;
+        for (stamp, run) in [(2, "first run"), (3, "after a kill")] {
+            let (storage, opening) = block_on(timed(async { disk.open() }));
+            disk.state().largest_sync = 0;
+            let (slowest, time) = block_on(timed(put_at_random(&storage, count, puts, stamp)));
+            disk = disk.after_kill();
+            let rate = puts as f64 / time.as_secs_f64();
+            let pages = disk.state().largest_sync;
+            println!(
+                "{format}, {run}: opens in {opening:.1?}, {rate:.0} puts a second, the slowest \
+                 takes {slowest:.0?}, the largest sync has {pages} pages"
+            );
+            assert!(pages < 1_500, "{format}, {run}: a sync has {pages} pages");
+        }
+    }
+}
+
+/// Lets the writers overwrite `puts` of `count` keys. Returns the time of the slowest put.
+async fn put_at_random(storage: &RedbStorage, count: u64, puts: usize, stamp: u64) -> Duration {
+    let writer = async |number: u64| {
+        let mut rng = Rng::new(stamp << 32 | number);
+        let mut slowest = Duration::ZERO;
+        for _ in 0..puts / WRITERS {
+            let put = storage.merge("k", vec![(key(rng.below_u64(count)), value(stamp))]);
+            let (result, time) = timed(put).await;
+            result.expect("written");
+            slowest = slowest.max(time);
+        }
+        slowest
+    };
+    all((0..).take(WRITERS).map(writer).collect()).await.into_iter().max().unwrap_or_default()
+}
+
+#[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "it is only printed")]
+async fn timed<T>(work: impl Future<Output = T>) -> (T, Duration) {
+    let began = std::time::Instant::now();
+    (work.await, began.elapsed())
+}

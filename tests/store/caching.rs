@@ -1,0 +1,86 @@
+//! The read cache (PROTOCOL.md §6.1.8). A read of a [`Disk`] takes time, and a hit takes none.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use chinwag::{Consistency, Node};
+use chinwag_sim::{World, check, secs};
+use chinwag_store::{Keyspace, MemoryStorage};
+use chinwag_tests::failing::{DiskFault, Failing};
+
+use crate::cluster::{Disk, Stores, TINY_CACHE_LEN, quick};
+
+fn disk(node: &Node) -> Disk {
+    Disk::new(MemoryStorage::new(), node)
+}
+
+fn keyspace(stores: &Stores, host: usize, name: &str) -> Keyspace {
+    stores.at(host).expect("it runs").keyspace(name).expect("a name")
+}
+
+/// Checks the local value of `key`, and returns whether it came from the cache.
+async fn hits(world: &World, keyspace: &Keyspace, key: u64, expected: Option<&str>) -> bool {
+    let began = world.now();
+    let found = keyspace.get(key, Consistency::None).await.expect("read");
+    assert_eq!(found.as_deref(), expected.map(str::as_bytes), "a read is outdated");
+    world.now() == began
+}
+
+#[test]
+fn a_repeated_read_needs_no_disk_and_sees_every_write() {
+    check(0..1, |world| async move {
+        let stores = Stores::start(&world, 2, disk, quick).await;
+        let own = keyspace(&stores, 0, "k");
+        for (writer, value) in [(0, "a"), (0, "b"), (1, "c")] {
+            keyspace(&stores, writer, "k").put(1, value, Consistency::All).await.expect("written");
+            assert!(!hits(&world, &own, 1, Some(value)).await);
+            assert!(hits(&world, &own, 1, Some(value)).await);
+        }
+        assert!(!hits(&world, &keyspace(&stores, 0, "other"), 1, None).await);
+        let batch = own.get_many([2, 1], Consistency::None).await.expect("read");
+        assert_eq!(batch, [None, Some("c".into())]);
+
+        own.delete(1, Consistency::All).await.expect("deleted");
+        world.run_for(secs(10)).await;
+        assert_eq!(stores.at(0).expect("it runs").stats().purged, 1);
+        assert!(!hits(&world, &own, 1, None).await);
+    });
+}
+
+#[test]
+fn the_cache_keeps_to_its_size() {
+    check(0..1, |world| async move {
+        let own = keyspace(&Stores::start(&world, 1, disk, quick).await, 0, "k");
+        let long = "x".repeat(TINY_CACHE_LEN);
+        own.put_many((0..20).map(|key| (key, "a")), Consistency::None).await.expect("written");
+        own.put(20, long.clone(), Consistency::None).await.expect("written");
+        let mut count = 0;
+        for key in (0..20).chain((0..20).rev()) {
+            count += u32::from(hits(&world, &own, key, Some("a")).await);
+            assert!(!hits(&world, &own, 20, Some(&long)).await);
+        }
+        assert!((1..=3).contains(&count), "{count} hits");
+    });
+}
+
+#[test]
+fn a_write_that_fails_but_takes_effect_is_read() {
+    check(0..1, |world| async move {
+        let is_failing = Arc::new(AtomicBool::new(false));
+        let flag = is_failing.clone();
+        let open = move |node: &Node| {
+            let flag = flag.clone();
+            let fault = Box::new(move || flag.load(Relaxed).then_some(DiskFault::After));
+            Failing { below: disk(node), fault }
+        };
+        let own = keyspace(&Stores::start(&world, 1, open, |it| it).await, 0, "k");
+        own.put(1, "a", Consistency::None).await.expect("written");
+        assert!(!hits(&world, &own, 1, Some("a")).await);
+        is_failing.store(true, Relaxed);
+        own.put(1, "b", Consistency::None).await.expect_err("the disk fails");
+        own.get(1, Consistency::None).await.expect_err("the cache does not hide that");
+        is_failing.store(false, Relaxed);
+        world.run_for(secs(2)).await;
+        assert!(!hits(&world, &own, 1, Some("b")).await);
+    });
+}
