@@ -7,7 +7,7 @@
 use std::error::Error;
 
 use chinwag_benches::args::Common;
-use chinwag_benches::store::{Plan, bootstrap, processes, run, watches};
+use chinwag_benches::store::{Plan, bootstrap, filling, processes, run, watches};
 use clap::Parser;
 
 #[derive(Parser)]
@@ -16,7 +16,8 @@ struct Args {
     /// Rounds of all cells [default: 5; --quick: 1]
     #[arg(long)]
     rounds: Option<usize>,
-    /// The numbers of keys of bootstrap and `durable` [default: 100000,1000000; --quick: 10000]
+    /// The numbers of keys of bootstrap, `durable` and `filling`
+    /// [default: 100000,1000000; --quick: 10000]
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..))]
     keys: Option<Vec<u64>>,
     /// Runs only this measurement
@@ -32,6 +33,8 @@ enum Part {
     Single,
     /// The same on disk for longer, with and without a journal; not run by default
     Durable,
+    /// The cost of a key when one file is filled; not run by default
+    Filling,
 }
 
 fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
@@ -45,6 +48,7 @@ fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     common.report(match only {
         Some(Part::Single) => vec![processes::run(&plan)?],
         Some(Part::Durable) => processes::durable::run(&plan, &keys)?,
+        Some(Part::Filling) => filling::run(&keys)?,
         None => {
             vec![processes::run(&plan)?, run(&plan)?, watches::run(&plan)?, bootstrap::run(&keys)?]
         }

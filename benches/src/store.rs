@@ -9,6 +9,7 @@ pub mod bootstrap;
 mod contenders;
 #[cfg(feature = "peers")]
 mod datacake;
+pub mod filling;
 pub mod processes;
 pub mod watches;
 

@@ -2,6 +2,7 @@
 
 mod chinwag;
 pub mod durable;
+mod keys;
 mod valkey;
 
 use std::process::Child;
@@ -13,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 pub use self::chinwag::serve_if_replica;
+use self::keys::{Chooser, Keys};
 use super::{Fault, Plan};
 use crate::table::{Better, Role, Table};
 
@@ -24,7 +26,8 @@ const ABOUT: &str = "Three processes on loopback hold 100,000 keys of 16 bytes a
     replica, at `Quorum`. Valkey's run in a fourth process, with a connection each and no \
     pipelining. Its reads ask only the primary, and its writes `WAIT` for one of two replicas; \
     durable ones also use `appendfsync always` and `WAITAOF`. Contended puts go to ten keys, which \
-    the second replica keeps writing too.";
+    the second replica keeps writing too. First gets read keys that were never read, and repeated \
+    gets read those keys again.";
 const NO_VALKEY: &str = "Valkey was not measured: there is no `valkey-server` on `PATH`.";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,18 +38,21 @@ enum Medium {
     OldFile,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
     Put,
-    Get,
+    FirstGet,
+    RepeatedGet,
 }
 
 /// The heading of each column, its operation and its number of tasks.
-const COLUMNS: [(&str, Operation, usize); 4] = [
+const COLUMNS: [(&str, Operation, usize); 6] = [
     ("puts, 64 tasks", Operation::Put, TASKS_MAX),
     ("puts, one task", Operation::Put, 1),
-    ("gets, 64 tasks", Operation::Get, TASKS_MAX),
-    ("gets, one task", Operation::Get, 1),
+    ("first gets, 64 tasks", Operation::FirstGet, TASKS_MAX),
+    ("repeated gets, 64 tasks", Operation::RepeatedGet, TASKS_MAX),
+    ("first gets, one task", Operation::FirstGet, 1),
+    ("repeated gets, one task", Operation::RepeatedGet, 1),
 ];
 const CONTENDED_KEYS: u64 = 10;
 
@@ -106,8 +112,10 @@ async fn measure(plan: &Plan) -> Result<Table, Fault> {
             )),
             None => None,
         };
+        let mut chooser = Chooser::new(keys, plan.rounds);
         // The contenders alternate, so that a slowdown of the host affects both.
         for (column, operation, tasks) in COLUMNS.repeat(plan.rounds) {
+            let keys = &chooser.choose(operation);
             table
                 .cell(role, &name, column)
                 .push(load(ours.clients(tasks), operation, keys, time).await?.rate);
@@ -117,9 +125,9 @@ async fn measure(plan: &Plan) -> Result<Table, Fault> {
             }
         }
         ours.contend()?;
+        let contended = Keys::all(CONTENDED_KEYS);
         for _ in 0..plan.rounds {
-            let rate =
-                load(ours.clients(TASKS_MAX), Operation::Put, CONTENDED_KEYS, time).await?.rate;
+            let rate = load(ours.clients(TASKS_MAX), Operation::Put, &contended, time).await?.rate;
             table.cell(role, &name, "contended puts").push(rate);
         }
         ours.stop().await;
@@ -134,28 +142,33 @@ struct Load {
     slowest: Duration,
 }
 
-/// Runs a task for each client for `time`.
+/// Runs a task for each client for `time`, or for first gets until each key was read.
 async fn load(
     clients: Vec<impl Client>,
     operation: Operation,
-    keys: u64,
+    keys: &Keys,
     time: Duration,
 ) -> Result<Load, Fault> {
     /// Each task has new keys. Otherwise reads would find theirs among the latest writes.
     static SEED: AtomicU64 = AtomicU64::new(0);
     let begun = Instant::now();
     let mut tasks = JoinSet::<Result<_, Fault>>::new();
-    for mut client in clients {
-        let mut rng = Rng::new(SEED.fetch_add(1, Ordering::Relaxed));
+    let task_count = clients.len();
+    for (index, mut client) in clients.into_iter().enumerate() {
+        let rng = Rng::new(SEED.fetch_add(1, Ordering::Relaxed));
+        let keys = keys.of_task(operation, index, task_count, rng);
         tasks.spawn(async move {
             let mut count = 0_u64;
             let mut slowest = Duration::ZERO;
             let mut elapsed = begun.elapsed();
-            while count == 0 || elapsed < time {
-                client.run(operation, &key(rng.below_u64(keys))).await?;
+            for key in keys {
+                client.run(operation, &key).await?;
                 let before = std::mem::replace(&mut elapsed, begun.elapsed());
                 slowest = slowest.max(elapsed - before);
                 count += 1;
+                if elapsed >= time && operation != Operation::FirstGet {
+                    break;
+                }
             }
             Ok((count, slowest))
         });

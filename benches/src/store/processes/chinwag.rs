@@ -14,6 +14,7 @@ use chinwag_tokio::{Config, Node};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
+use super::keys::Keys;
 use super::{CONTENDED_KEYS, Client, Medium, Operation, Process, TASKS_MAX, VALUE, key, load};
 use crate::store::{Fault, LOOK_EVERY, PATIENCE};
 
@@ -75,7 +76,9 @@ impl Client for Keyspace {
     async fn run(&mut self, operation: Operation, key: &str) -> Result<(), Fault> {
         let is_right = match operation {
             Operation::Put => self.put(key, VALUE.to_vec(), Quorum).await?.replicas.len() >= 2,
-            Operation::Get => self.get(key, Quorum).await?.is_some_and(|it| it == VALUE[..]),
+            Operation::FirstGet | Operation::RepeatedGet => {
+                self.get(key, Quorum).await?.is_some_and(|it| it == VALUE[..])
+            }
         };
         if is_right { Ok(()) } else { Err(format!("a wrong result for {key}").into()) }
     }
@@ -94,7 +97,8 @@ pub fn serve_if_replica() -> Result<(), Fault> {
     let (_node, store) = runtime.block_on(open(id, args.next(), args.next().map(PathBuf::from)))?;
     for _ in io::stdin().lines().map_while(Result::ok) {
         let clients = vec![store.keyspace("bench")?; TASKS_MAX];
-        runtime.spawn(load(clients, Operation::Put, CONTENDED_KEYS, Duration::MAX));
+        let keys = Keys::all(CONTENDED_KEYS);
+        runtime.spawn(async move { load(clients, Operation::Put, &keys, Duration::MAX).await });
     }
     std::process::exit(0)
 }

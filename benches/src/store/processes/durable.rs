@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::keys::Chooser;
 use super::{COLUMNS, Load, Medium, Operation, TASKS_MAX, chinwag, load, valkey};
 use crate::store::{Fault, Plan};
 use crate::table::{Better, Role, Table};
@@ -38,7 +39,9 @@ async fn measure(plan: &Plan, keys: u64) -> Result<[Table; 2], Fault> {
         None => None,
     };
     let unit = Duration::from_millis(if plan.is_quick { 50 } else { 1_000 });
+    let mut chooser = Chooser::new(keys, plan.rounds);
     for (column, operation, tasks) in COLUMNS.repeat(plan.rounds) {
+        let keys = &chooser.choose(operation);
         let is_put = matches!(operation, Operation::Put);
         let time = if is_put && tasks == TASKS_MAX { 6 * unit } else { unit };
         let mut note = |role, name, load: Load| {

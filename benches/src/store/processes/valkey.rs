@@ -122,7 +122,9 @@ impl Client for Connection {
         let value = str::from_utf8(&VALUE)?;
         let (set, wait, copies) = (&["SET", key, value], &["WAIT", "1", WAIT_MAX], &[":1", ":2"]);
         match (operation, self.medium) {
-            (Operation::Get, _) => self.ask(&[&["GET", key]], &[&["$100"], &[value]]).await,
+            (Operation::FirstGet | Operation::RepeatedGet, _) => {
+                self.ask(&[&["GET", key]], &[&["$100"], &[value]]).await
+            }
             (Operation::Put, Medium::Memory) => self.ask(&[set, wait], &[&["+OK"], copies]).await,
             // Without `WAIT` before it, `WAITAOF` stalls for up to a second.
             (Operation::Put, _) => {
