@@ -82,7 +82,8 @@ impl<C: Changes> Journal<C> {
         self.commit_within(body, Room::Whole)
     }
 
-    /// Like [`Journal::commit`], but leaves a quarter of a half to that method if the disk is full.
+    /// Like [`Journal::commit`], but never uses the journal's reserve. That is the last quarter of
+    /// the current half, for as long as the other half awaits its checkpoint.
     ///
     /// # Errors
     /// As [`Journal::commit`].
@@ -135,8 +136,8 @@ impl<C: Changes> Journal<C> {
         self.state.transact(write)
     }
 
-    /// Saves all records in redb, as far as the disk has space. `regroup` gets their changes, oldest
-    /// first. It returns groups with the same combined effect, which are saved in their order.
+    /// Saves all records in redb, as far as the disk has space. `regroup` gets their changes,
+    /// oldest first. It returns groups with the same combined effect, which are saved in order.
     ///
     /// # Errors
     /// The disk has failed, and is not merely full.

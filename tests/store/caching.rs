@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use chinwag::{Consistency, Node};
-use chinwag_sim::{World, check, secs};
+use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Keyspace, MemoryStorage};
 use chinwag_tests::failing::{DiskFault, Failing};
 
@@ -82,5 +82,26 @@ fn a_write_that_fails_but_takes_effect_is_read() {
         is_failing.store(false, Relaxed);
         world.run_for(secs(2)).await;
         assert!(!hits(&world, &own, 1, Some("b")).await);
+    });
+}
+
+/// The storage can show such a write to a scan before the index has it.
+#[test]
+fn a_key_that_is_being_written_is_read_from_the_disk() {
+    check(0..1, |world| async move {
+        let slow = |node: &Node| {
+            let disk = disk(node);
+            disk.stalls.store(100, Relaxed);
+            disk
+        };
+        let own = keyspace(&Stores::start(&world, 1, slow, quick).await, 0, "k");
+        own.put(1, "a", Consistency::None).await.expect("written");
+        assert!(!hits(&world, &own, 1, Some("a")).await);
+        let read = async {
+            world.run_for(millis(50)).await;
+            assert!(!hits(&world, &own, 1, Some("a")).await);
+        };
+        let put = own.put(1, "a", Consistency::None);
+        futures_util::future::join(put, read).await.0.expect("written");
     });
 }

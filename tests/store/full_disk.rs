@@ -59,7 +59,7 @@ fn a_replica_on_a_full_disk_is_read_while_its_peers_write() {
             assert!(found.iter().all(|value| value.as_deref() == Some(VALUE)));
         }
         assert_eq!(world.node(0).expect("it runs").health(), Health::Failed);
-        let warnings = log.take("the storage failed");
-        assert!((1..5).contains(&warnings.len()), "{warnings:?}");
+        let warnings = log.take("the storage ");
+        assert_eq!(warnings.len(), 2, "one for each start, and no recovery: {warnings:?}");
     });
 }

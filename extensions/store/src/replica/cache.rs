@@ -47,6 +47,10 @@ impl Replica {
         if self.storage_failure().is_some() {
             return None;
         }
+        // A scan may already have shown the result of a write that the index lacks.
+        if keys.iter().any(|key| self.changing.may_have(key)) {
+            return None;
+        }
         let cache = lock(&self.cache);
         let found = keys.iter().map(|key| cache.get(keyspace, key).cloned());
         let documents: Vec<Document> = found.collect::<Option<_>>()?;

@@ -3,6 +3,7 @@
 
 mod arriving;
 mod cache;
+mod changing;
 pub(crate) mod condition;
 pub(crate) mod error;
 mod gate;
@@ -53,6 +54,7 @@ use crate::storage::any::{AnyStorage, Closed, Opened, StorageError};
 
 use arriving::Arriving;
 use cache::ReadCache;
+use changing::Changing;
 use gate::Gate;
 use queue::WriteQueue;
 use watchers::Watchers;
@@ -86,6 +88,7 @@ pub(crate) struct Replica {
     shelves: Mutex<BTreeMap<String, Shelf>>,
     /// No other lock is taken while this one is held.
     cache: Mutex<ReadCache>,
+    changing: Changing,
     /// The lock that orders writes and purges. Storing documents holds it for reading, and purging
     /// holds it for writing. So an incoming message is either stored before a purge, or checked for
     /// staleness after it.
@@ -176,6 +179,7 @@ impl Replica {
             is_entry_reported: Logged::default(),
             shelves: Mutex::default(),
             cache: Mutex::new(ReadCache::new(config.read_cache_len)),
+            changing: Changing::new(),
             gate: tokio::sync::RwLock::new(Gate::new(first)),
             purges: AtomicU64::new(first),
             room: Arc::new(tokio::sync::Semaphore::new(TAKEN_LEN_MAX)),
@@ -492,7 +496,7 @@ impl Replica {
                 tracing::warn!(target: "chinwag::store", %local, "{error}");
             }
         } else if self.has_failed.load(Ordering::Relaxed)
-            && !self.storage_failure().is_some_and(|failure| failure.is_refusal())
+            && !self.storage_failure().is_some_and(|failure| failure.needs_reopening())
         {
             self.has_failed.store(false, Ordering::Relaxed);
             tracing::info!(target: "chinwag::store", %local, "the storage works again");

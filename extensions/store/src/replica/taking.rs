@@ -286,6 +286,7 @@ impl Replica {
     ) -> Result<(), StorageError> {
         // `close` waits until this handle is dropped.
         let storage = self.storage()?;
+        let _change = self.changing.begin(documents);
         let merged = storage.merge(keyspace.to_owned(), documents.to_vec());
         if let Err(error) = self.counted(self.tracked(merged).await) {
             self.note_failed_write(keyspace, &error);
@@ -375,6 +376,7 @@ impl Replica {
             return Ok(0);
         }
         let storage = self.storage()?;
+        let _change = self.changing.begin(&entries);
         let purged = storage.purge(keyspace.to_owned(), entries.clone());
         if let Err(error) = self.counted(self.tracked(purged).await) {
             self.note_failed_write(keyspace, &error);

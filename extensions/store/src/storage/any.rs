@@ -24,7 +24,16 @@ impl StorageError {
         Self(Arc::new(error))
     }
 
-    /// Returns whether the storage has refused the call untried, and will until it is reopened.
+    /// Returns whether writes fail until the storage is reopened, even if reads succeed.
+    pub(crate) fn needs_reopening(&self) -> bool {
+        #[cfg(feature = "redb")]
+        if let Some(super::redb::RedbError::Io(_)) = self.0.downcast_ref() {
+            return true;
+        }
+        self.is_refusal()
+    }
+
+    /// Returns whether the storage has refused the call without trying it.
     pub(crate) fn is_refusal(&self) -> bool {
         #[cfg(feature = "redb")]
         if let Some(super::redb::RedbError::Failed) = self.0.downcast_ref() {

@@ -145,6 +145,13 @@ impl RedbStorage {
         // A checkpoint does not record its progress, so writes would wait while it is repeated.
         database.empty(Recent::removals_first)?;
         database.compact_if(layout::is_nearly_empty)?;
+        if database.is_merely_full() {
+            tracing::warn!(
+                target: "chinwag::store",
+                file = %path.display(),
+                "the disk is full: puts fail until you free space, and then open the file again",
+            );
+        }
         let (open, closed) = async_channel::bounded(1);
         let lease = Lease::new(database, open);
         Ok(Self {

@@ -23,7 +23,7 @@ const QUEUED_LEN_MAX: usize = 16 << 20;
 const SMALL_LEN_MAX: usize = 32 << 10;
 /// The bytes up to which it takes at most three times as long, because it may bypass the journal.
 const MEDIUM_LEN_MAX: usize = 1 << 20;
-/// The longest pause between two parts of a snapshot. Otherwise one stall would count twice.
+/// The longest pause between two parts of a snapshot, even if the disk has hung for longer.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A callback that runs when a change is on the disk, or has failed.
@@ -192,7 +192,7 @@ impl OpenLog {
         let mut parts = Vec::from_iter(snapshot.parts());
         let has_journal = self.state().database.as_ref().is_ok_and(|it| it.has_journal());
         if has_journal && parts.len() > 1 {
-            // A cancelled call may have queued its last part, which needs the spare table unchanged.
+            // A cancelled call may have queued its last part, which still needs the spare table.
             self.flush(None).await?;
             for part in parts.drain(..parts.len() - 1) {
                 saved_end = self.sharing_the_disk(self.write_aside(part, saved_end)).await?;

@@ -171,6 +171,8 @@ pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), LogF
     if let Some(warning) = database.take_warning() {
         tracing::warn!(target: "chinwag::raft", "{warning}");
     }
+    // Otherwise a failed checkpoint would show only when the journal has no room left.
+    database.check_space()?;
     let body = recent::encode(changes)?;
     if changes.iter().any(|change| matches!(change, Change::SnapshotPart(_))) {
         Ok(database.commit_with(body, |writes| write_parts(writes, changes))?)

@@ -43,7 +43,7 @@ impl Lease {
         read(&self.database).inspect_err(|error| self.note(error))
     }
 
-    /// Runs `write`, unless the disk has failed. Returns `RedbError::Failed` only if it has not run.
+    /// Runs `write`, unless the disk has failed. `RedbError::Failed` means that it has not run.
     pub(super) fn write(
         &self,
         write: impl FnOnce(&Database) -> Result<(), RedbError>,

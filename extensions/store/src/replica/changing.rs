@@ -1,0 +1,45 @@
+//! [`Changing`]: the keys in which the storage may be ahead of the index.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use crate::model::key::Key;
+use crate::model::range::hash_of;
+
+const COUNTERS: u16 = 4_096;
+
+/// The numbers of running writes, by the hashes of their keys.
+pub(super) struct Changing(Vec<AtomicU32>);
+
+/// A guard that counts the keys of one write.
+pub(super) struct Change<'a>(Vec<&'a AtomicU32>);
+
+impl Changing {
+    pub(super) fn new() -> Self {
+        Self((0..COUNTERS).map(|_| AtomicU32::new(0)).collect())
+    }
+
+    pub(super) fn begin<T>(&self, entries: &[(Key, T)]) -> Change<'_> {
+        let counters = Vec::from_iter(entries.iter().map(|(key, _)| self.counter(key)));
+        for counter in &counters {
+            counter.fetch_add(1, Ordering::SeqCst);
+        }
+        Change(counters)
+    }
+
+    /// Returns whether a write of `key` is running, or of another key with the same counter.
+    pub(super) fn may_have(&self, key: &Key) -> bool {
+        self.counter(key).load(Ordering::SeqCst) > 0
+    }
+
+    fn counter(&self, key: &Key) -> &AtomicU32 {
+        &self.0[usize::try_from(hash_of(key) % u64::from(COUNTERS)).expect("it is small")]
+    }
+}
+
+impl Drop for Change<'_> {
+    fn drop(&mut self) {
+        for counter in &self.0 {
+            counter.fetch_sub(1, Ordering::SeqCst);
+        }
+    }
+}
