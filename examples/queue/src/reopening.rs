@@ -16,7 +16,7 @@ type Result<T> = std::result::Result<T, RedbError>;
 
 /// A storage that recovers from a full or failing disk, while the store's handles stay valid.
 ///
-/// After one error of the disk, a [`RedbStorage`] fails every call. The store keeps trying its
+/// After one error of the disk, a [`RedbStorage`] fails every write. The store keeps trying its
 /// storage, so it becomes ready again once [`Reopening::keep_open`] has opened the file anew.
 #[derive(Clone)]
 pub struct Reopening(Arc<Mutex<Result<Arc<RedbStorage>>>>);
