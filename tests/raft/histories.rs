@@ -8,10 +8,9 @@ mod mistakes;
 
 use std::collections::BTreeSet;
 
-use chinwag_openraft::{BackupError, Replicated, Settings};
+use chinwag_openraft::{BackupError, Once, Replicated, Settings};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::log::Log;
-use raft_kv::once::Once;
 
 use self::fleet::{Fleet, HOSTS, Handle, either};
 use crate::group::{FILE, VOTERS, host, id};

@@ -6,8 +6,11 @@ use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chinwag_openraft::StateMachine;
+use chinwag_sim::disk::Disk;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+use crate::machine::Map;
 
 /// The command of one version of the program. Each write has an id of its own.
 pub(crate) trait Version:
@@ -54,19 +57,31 @@ impl Version for New {
 pub(crate) struct Ledger<V> {
     ids: Vec<u64>,
     host: u32,
-    oracle: Oracle,
+    oracle: Option<Oracle>,
+    disk: Option<Disk>,
     version: PhantomData<V>,
 }
 
 impl<V> Ledger<V> {
     pub(crate) fn new(host: u32, oracle: &Oracle) -> Self {
         oracle.facts().applied.remove(&host);
-        Self { ids: Vec::new(), host, oracle: oracle.clone(), version: PhantomData }
+        Self { host, oracle: Some(oracle.clone()), ..Self::unchecked() }
+    }
+
+    /// Returns a ledger without an oracle.
+    pub(crate) fn unchecked() -> Self {
+        Self { ids: Vec::new(), host: 0, oracle: None, disk: None, version: PhantomData }
+    }
+
+    /// Returns a ledger without an oracle, which makes 50 disk operations for each command.
+    pub(crate) fn working_on(disk: Disk) -> Self {
+        Self { disk: Some(disk), ..Self::unchecked() }
     }
 }
 
 impl<V: Version> StateMachine for Ledger<V> {
-    const NAME: &'static str = "ledger";
+    /// With one name, `Map` and `Once<Ledger>` stand for a program without and with the wrapper.
+    const NAME: &'static str = Map::NAME;
     type Command = V;
     type Output = usize;
     type Query = ();
@@ -76,12 +91,17 @@ impl<V: Version> StateMachine for Ledger<V> {
     fn apply(&mut self, command: V) -> usize {
         let (id, flag) = command.fields();
         self.ids.push(id);
-        let mut facts = self.oracle.facts();
-        if let Some(flag) = flag {
-            let first = *facts.flags.entry(id).or_insert(flag);
-            assert_eq!(flag, first, "host {} has lost a field of command {id}", self.host);
+        if let Some(disk) = &self.disk {
+            (0..50).for_each(|_| _ = disk.exists(""));
         }
-        facts.check(self.host, &self.ids);
+        if let Some(oracle) = &self.oracle {
+            let mut facts = oracle.facts();
+            if let Some(flag) = flag {
+                let first = *facts.flags.entry(id).or_insert(flag);
+                assert_eq!(flag, first, "host {} has lost a field of command {id}", self.host);
+            }
+            facts.check(self.host, &self.ids);
+        }
         self.ids.len() - 1
     }
 
@@ -94,7 +114,9 @@ impl<V: Version> StateMachine for Ledger<V> {
     }
 
     fn restore(&mut self, ids: Vec<u64>) {
-        self.oracle.facts().check(self.host, &ids);
+        if let Some(oracle) = &self.oracle {
+            oracle.facts().check(self.host, &ids);
+        }
         self.ids = ids;
     }
 }

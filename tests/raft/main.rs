@@ -23,6 +23,7 @@ mod recovery;
 mod rivals;
 mod rollout;
 mod runtime;
+mod sessions;
 mod shards;
 mod transfers;
 mod upstream;

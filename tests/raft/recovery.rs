@@ -5,10 +5,9 @@ use std::fs;
 use chinwag::Node;
 use chinwag_openraft::{BackupError, LogFault, RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::{check, millis, secs};
-use raft_kv::once::Once;
+use raft_kv::Kv;
 
 use crate::group::{FILE, Group, VOTERS};
-use crate::ledger::{Ledger, New, Oracle};
 use crate::machine::{Map, put};
 
 /// The leader has saved a write that it could not commit, and then its followers lose their files.
@@ -92,8 +91,7 @@ async fn a_source_or_a_target_that_cannot_be_used_is_refused_by_name() {
         let error = recover(source, "new").await.expect_err("a bad source").to_string();
         assert!(error.contains(why) && error.contains("keep it"), "{error}");
     }
-    let ledger = Once::new(Ledger::<New>::new(0, &Oracle::default()));
-    let foreign = Replicated::recover(path("backup"), path("new"), 1, ledger).await;
+    let foreign = Replicated::recover(path("backup"), path("new"), 1, Kv::default()).await;
     assert!(matches!(foreign, Err(BackupError::OtherName(name)) if name == "map"));
     assert_eq!(folder.path().read_dir().expect("listed").count(), 5, "a failure has left a file");
 

@@ -1,15 +1,13 @@
-//! Replicas that run different programs, and clients that repeat their writes.
+//! Replicas that run different programs.
 
 use std::collections::BTreeSet;
 
 use chinwag::{CallInfo, Code, Interceptor, Role, Status};
-use chinwag_openraft::{Settings, StateMachine};
-use chinwag_sim::{check, millis, secs};
-use raft_kv::once::{Numbered, Once};
-use raft_kv::{Command, Kv};
+use chinwag_openraft::Settings;
+use chinwag_sim::{check, secs};
 
-use crate::group::{Group, VOTERS, host};
-use crate::histories::fleet::{Fleet, Handle, either};
+use crate::group::{Group, VOTERS};
+use crate::histories::fleet::Fleet;
 use crate::machine::put;
 
 #[test]
@@ -52,39 +50,4 @@ fn a_follower_without_the_verbatim_methods_gets_small_and_large_entries() {
             group.on(leader).write(put("a", &"x".repeat(len))).await.expect("two of three");
         }
     });
-}
-
-/// The leader's answer never reaches the client, so the session sends the command again.
-#[test]
-#[ignore = "slow"]
-fn a_repeated_write_is_applied_once_and_returns_its_first_output() {
-    check(0..1, |world| async move {
-        let mut fleet = Fleet::start(&world, Settings::default(), BTreeSet::new()).await;
-        let leader = host(fleet.settle(&VOTERS.into()).await.leader);
-        let client = fleet.on(3).expect("it runs");
-        fleet.write(client.clone()).await.expect("written");
-        world.now_goes_wrong().lasting(secs(4)).one_way([leader], [3]);
-        world.run_for(millis(1)).await;
-        fleet.write(client.clone()).await.expect("repeated");
-
-        let stats = world.node(leader).expect("it runs").stats();
-        assert!(stats.method(Role::Inbound, "ledger", "write").expect("called").calls > 2);
-        assert_eq!(fleet.oracle.facts().acknowledged[&2], 1);
-        assert_eq!(either!(client, group => group.read(()).await).expect("read"), [1, 2]);
-    });
-}
-
-#[test]
-fn a_late_copy_of_an_earlier_command_is_ignored_also_after_a_snapshot() {
-    let write = |sequence, value: &str| {
-        let command = Command { key: "a".into(), value: Some(value.into()) };
-        Numbered { client: 7, sequence, command }
-    };
-    let (mut state, mut restored) = (Once::new(Kv::default()), Once::new(Kv::default()));
-    state.apply(write(1, "first"));
-    state.apply(write(2, "second"));
-    restored.restore(state.snapshot());
-    assert_eq!(restored.apply(write(2, "second")), Some(Some("first".into())));
-    assert_eq!(restored.apply(write(1, "first")), None);
-    assert_eq!(restored.query("a".into()).as_deref(), Some("second"));
 }

@@ -1,8 +1,6 @@
 //! A linearizable key/value service on `chinwag-openraft` (`docs/raft.md`): its state machine.
 #![forbid(unsafe_code)]
 
-pub mod once;
-
 use std::collections::BTreeMap;
 
 use chinwag_openraft::StateMachine;

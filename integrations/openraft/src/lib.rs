@@ -47,7 +47,8 @@ pub use crate::log::{LogError, LogFault, RedbLog};
 use crate::member::Member;
 #[cfg(feature = "redb")]
 pub use crate::replicated::{
-    BackupError, Recovered, ReplicaError, Replicated, Report, Settings, StateMachine, bridge,
+    BackupError, Once, Recovered, ReplicaError, Replicated, Report, Sessions, Settings,
+    StateMachine, bridge,
 };
 pub use crate::runtime::OnNode;
 pub use crate::transfer::{Chunks, SnapshotData};

@@ -5,16 +5,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use chinwag::{Node, Status};
-use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Report, Settings};
+use chinwag_openraft::{Once, RedbLog, ReplicaError, Replicated, Report, Sessions, Settings};
 use chinwag_sim::{Handles, World, millis, secs};
-use raft_kv::once::{Numbered, Once, Session};
 
 use crate::group::{FILE, VOTERS, host, load_slowly};
 use crate::ledger::{Ledger, New, Old, Oracle, Version};
 
 pub(crate) const HOSTS: u32 = 4;
 
-pub(crate) type Group<V> = Replicated<Once<Ledger<V>>>;
+pub(crate) type Group<V> = Sessions<Ledger<V>>;
 
 /// The handle of a process, which runs one of the two versions.
 #[derive(Clone)]
@@ -98,8 +97,8 @@ impl Fleet {
         self.next_id += 1;
         let (id, oracle) = (self.next_id, self.oracle.clone());
         async move {
-            let repeats = !oracle.facts().may_have_split;
-            let position = either!(handle, group => write(group, id, repeats).await)?;
+            let position =
+                either!(handle, group => group.timeout(secs(3)).write(Version::new(id)).await)?;
             oracle.facts().acknowledged.insert(id, position);
             Ok(())
         }
@@ -166,15 +165,5 @@ async fn run<V: Version>(
             end => panic!("the replica on host {host} has ended: {end}"),
         }
     });
-    Ok(group)
-}
-
-/// Writes the command `id`, with retries if `repeats` is set. While two groups may exist, a retry
-/// could reach the other group, which the oracle would report as mixed histories.
-async fn write<V: Version>(group: Group<V>, id: u64, repeats: bool) -> Result<usize, Status> {
-    let (group, command) = (group.timeout(secs(3)), V::new(id));
-    if repeats {
-        return Session::new(group, id).write(command).await;
-    }
-    Ok(group.write(Numbered { client: id, sequence: 1, command }).await?.expect("its first copy"))
+    Ok(Sessions::new(group))
 }

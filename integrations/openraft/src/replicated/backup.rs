@@ -15,8 +15,9 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use super::bridge::stored;
 use super::catch_up::applied;
 use super::machine::StateMachine;
+use super::owner::Owner;
 use super::peers::Peers;
-use super::recovery::{BackupError, last_of, owner};
+use super::recovery::{BackupError, last_of};
 use super::service::{MemberOf, Replica};
 use super::wire::{Ids, Position, Standing};
 use super::{Replicated, TARGET};
@@ -108,7 +109,7 @@ async fn write<S: StateMachine>(
     let data = copy.encode().await?;
     let marks = vec![
         (Mark::Backup, encode(&true)?),
-        (Mark::Owner, owner(replica.shared.name, member.node.runtime().id())?),
+        (Mark::Owner, encode(&Owner::new::<S>(replica.shared.name, member.node.runtime().id()))?),
         (Mark::Purged, encode(&last)?),
     ];
     let snapshot = stored::<S>(&copy.meta, data)?;

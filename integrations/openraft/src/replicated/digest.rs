@@ -6,6 +6,9 @@
 
 /// The byte that ends an item of indefinite length (RFC 8949 §3.2.1).
 const BREAK: u8 = 0xff;
+/// The encoded key under which [`Once`](crate::Once) saves outputs. Correct replicas can differ in
+/// them, so they do not count.
+const OUTPUTS_KEY: &[u8] = b"\x6fchinwag.outputs";
 
 /// Returns the hash of the first CBOR item in `bytes`, or `None` if that is malformed. It recurses
 /// once for each level of nesting, so pass only bytes that the codec has decoded.
@@ -31,11 +34,18 @@ fn item(rest: &mut &[u8]) -> Option<u64> {
             text.chunks(8).fold(len, |hash, chunk| mix(hash, word(chunk)))
         }
         (2..=4, count) => sum(rest, count, item)?,
-        (5, count) => sum(rest, count, |rest| Some(mix(item(rest)?, item(rest)?)))?,
+        (5, count) => sum(rest, count, map_entry)?,
         (6, Some(tag)) => mix(tag, item(rest)?),
         _ => return None,
     };
     Some(mix(major.into(), content))
+}
+
+/// Removes a key and its value from the front of `rest`, and returns their hash.
+fn map_entry(rest: &mut &[u8]) -> Option<u64> {
+    let is_ignored = rest.starts_with(OUTPUTS_KEY);
+    let hash = mix(item(rest)?, item(rest)?);
+    Some(if is_ignored { 0 } else { hash })
 }
 
 /// Removes `count` elements from `rest`, or all up to a [`BREAK`], and adds their hashes up.

@@ -5,6 +5,8 @@ use std::{fmt, io};
 
 use chinwag::AddServiceError;
 
+use super::owner::other_kind;
+
 /// Why a replica did not start, or has stopped.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
@@ -46,6 +48,14 @@ pub enum ReplicaError {
     OtherGroup {
         /// The id of the other group's leader.
         leader: u64,
+    },
+    /// The file was written with [`Once`](crate::Once) and the state lacks it, or the reverse. The
+    /// file has kept its contents.
+    #[error("{}", other_kind(*needs_once))]
+    #[non_exhaustive]
+    OtherKind {
+        /// Whether the file was written with `Once`.
+        needs_once: bool,
     },
 }
 

@@ -27,6 +27,7 @@ use super::metrics::GroupMetrics;
 use super::monitor::Monitor;
 use super::non_voters::{ask_silent_leader, drop_gone_learners};
 use super::operator::Operator;
+use super::owner::{Owner, is_other_kind};
 use super::peers::{Origin, Peers};
 use super::preferred_leader::yield_to_preferred;
 use super::quorum_loss::pause_heartbeats;
@@ -249,8 +250,14 @@ impl<S: StateMachine> Life<S> {
             return Err(ReplicaError::Invalid(why.into()));
         }
         let name = self.replica.shared.name;
-        let own = (name.to_string(), self.node.runtime().id().get());
-        match self.log.mark::<(String, u64)>(Mark::Owner)? {
+        let own = Owner::new::<S>(name, self.node.runtime().id());
+        match self.log.mark::<Owner>(Mark::Owner)? {
+            Some(owner) if owner.group() != own.group() || owner.node() != own.node() => {
+                Err(ReplicaError::OtherOwner { group: owner.group().into(), node: owner.node() })
+            }
+            _ if is_other_kind::<S>(&self.log)? => {
+                Err(ReplicaError::OtherKind { needs_once: !S::IS_IN_ONCE })
+            }
             // The log was written under `crate::start`, which saves no owner and has no shards.
             None if name.shard.is_some()
                 && self.log.mark::<VoteOf<Types<S>>>(Mark::Vote)?.is_some() =>
@@ -258,8 +265,7 @@ impl<S: StateMachine> Life<S> {
                 Err(ReplicaError::Invalid("its file is of a group without a number".into()))
             }
             None => Ok(self.log.save_mark(Mark::Owner, own).await?),
-            Some(owner) if owner == own => Ok(()),
-            Some((group, node)) => Err(ReplicaError::OtherOwner { group, node }),
+            Some(_) => Ok(()),
         }
     }
 

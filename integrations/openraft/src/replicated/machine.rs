@@ -31,6 +31,10 @@ pub trait StateMachine: Send + Sync + 'static {
     /// [shards](crate::Settings::shard). A node can be in several groups.
     const NAME: &'static str;
 
+    /// Whether this is [`Once`](crate::Once), whose files are of another kind.
+    #[doc(hidden)]
+    const IS_IN_ONCE: bool = false;
+
     /// A change of the state.
     type Command: Serialize + DeserializeOwned + Send + Sync + 'static;
     /// The result of a command. Make it a `Result` for commands that the state can reject.

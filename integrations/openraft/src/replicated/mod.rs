@@ -12,6 +12,7 @@
 //!   catch_up: how far behind the state is    monitor: readiness, metrics and log
 //!   founders: keeps a handle out of the wrong group    non_voters: learners and removed replicas
 //!   backup, recovery: a state into a file, and a file into a new group
+//!   once: sessions, in which a write can be repeated    owner: the replica that may use a file
 //! ```
 
 mod admission;
@@ -37,7 +38,9 @@ mod metrics;
 mod monitor;
 mod name;
 mod non_voters;
+mod once;
 mod operator;
+mod owner;
 mod peers;
 mod preferred_leader;
 mod quorum_loss;
@@ -66,6 +69,7 @@ use self::founders::Founders;
 use self::life::{Life, Signals};
 pub use self::machine::StateMachine;
 use self::metrics::{GroupMetrics, Metrics};
+pub use self::once::{Once, Sessions};
 use self::operator::Operator;
 use self::peers::{Origin, Peers};
 pub use self::recovery::{BackupError, Recovered};
@@ -244,6 +248,8 @@ impl<S: StateMachine> Replicated<S> {
     /// If [`Status::may_have_run`] is false, the command is never applied, and you can write it
     /// again. Otherwise it may have been applied, or may be later. The same holds if you drop the
     /// future. A write for which a busy leader has found no time fails as `Overloaded`.
+    ///
+    /// The loss of a leader fails the writes that are under way. [`Sessions`] repeats them safely.
     pub async fn write(&self, command: S::Command) -> Result<S::Output, Status> {
         self.router.ask::<Write<S>, _>(&Cbor::new(command), self.timeout).await
     }

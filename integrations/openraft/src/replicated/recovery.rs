@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
 
-use chinwag::{Bytes, NodeId};
+use chinwag::NodeId;
 use openraft::storage::RaftStateMachine;
 use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
 use openraft::{LogIdOptionExt, Membership, RaftLogReader, StoredMembership};
@@ -16,6 +16,7 @@ use super::bridge::{Machine, Types, stored};
 use super::identity::recovery_term;
 use super::machine::StateMachine;
 use super::name::GroupName;
+use super::owner::{Owner, is_other_kind, other_kind};
 use super::wire::{Ballot, Ids, LogId, Position};
 use crate::log::{Files, Mark, encode};
 use crate::{LogError, LogFault, RedbLog};
@@ -108,6 +109,14 @@ pub enum BackupError {
     /// The backup has waited ten minutes for the node's earlier backups.
     #[error("another backup of this node is still being written or sent; try again later")]
     Busy,
+    /// The file was written with [`Once`](crate::Once) and the state lacks it, or the reverse. The
+    /// file has kept its contents.
+    #[error("{}", other_kind(*needs_once))]
+    #[non_exhaustive]
+    OtherKind {
+        /// Whether the file was written with `Once`.
+        needs_once: bool,
+    },
 }
 
 /// Prints the same text as `Display`, because `main` prints a returned error with `Debug`.
@@ -190,10 +199,14 @@ async fn recover<S: StateMachine>(
     random: u64,
 ) -> Result<Recovered, BackupError> {
     let log = files.load(from).await.map_err(source_error)?;
-    let name = match log.mark::<(String, u64)>(Mark::Owner)? {
-        Some((name, _)) => GroupName::parse::<S>(&name).ok_or(BackupError::OtherName(name))?,
+    let name = match log.mark::<Owner>(Mark::Owner)? {
+        Some(owner) => GroupName::parse::<S>(owner.group())
+            .ok_or_else(|| BackupError::OtherName(owner.group().into()))?,
         None => GroupName::of::<S>(None),
     };
+    if is_other_kind::<S>(&log)? {
+        return Err(BackupError::OtherKind { needs_once: !S::IS_IN_ONCE });
+    }
     let mut copy = replay(state, log.clone()).await?.copy();
     let last = last_of::<S>(&copy.meta)?;
     let data = copy.encode().await?;
@@ -207,7 +220,7 @@ async fn recover<S: StateMachine>(
     let last_membership = StoredMembership::new(Some(end), voters);
     let meta = SnapshotMetaOf::<Types<S>> { last_log_id: Some(end), last_membership };
     let marks = vec![
-        (Mark::Owner, owner(name, node)?),
+        (Mark::Owner, encode(&Owner::new::<S>(name, node))?),
         (Mark::Vote, encode(&VoteOf::<Types<S>>::new(term, node.get()))?),
         (Mark::Purged, encode(&end)?),
         (Mark::Group, encode(&Some(term))?),
@@ -259,9 +272,4 @@ pub(super) fn last_of<S: StateMachine>(
     meta: &SnapshotMetaOf<Types<S>>,
 ) -> Result<LogId, BackupError> {
     meta.last_log_id.filter(|last| last.index > 0).ok_or(BackupError::Empty)
-}
-
-/// Returns the value of [`Mark::Owner`].
-pub(super) fn owner(name: GroupName, node: NodeId) -> io::Result<Bytes> {
-    encode(&(name.to_string(), node.get()))
 }

@@ -15,6 +15,7 @@ use super::gate::{Capacity, Gate, Load, Wait};
 use super::lock;
 use super::machine::StateMachine;
 use super::name::GroupName;
+use super::once::Slots;
 use super::peers::{Peers, ended};
 use super::service::Replica;
 use super::wire::{Ids, OVERLOADED, Outcome, uses_state};
@@ -57,6 +58,8 @@ pub(super) struct Router<S: StateMachine> {
     finder: Arc<Finder<S>>,
     /// The queue for reads and writes, if the group is a shard.
     gate: Option<Arc<Gate>>,
+    /// The free slots of the handle's sessions, if the group runs [`Once`](crate::Once).
+    pub(super) slots: Slots,
 }
 
 /// Room for [`SHARD_REQUESTS_MAX`] requests.
@@ -72,7 +75,8 @@ impl<S: StateMachine> Router<S> {
     pub(super) fn new(peers: Peers<S>, named: Ids, local: Weak<Replica<S>>) -> Self {
         let gate = peers.shard.map(|_| Gate::new(peers.runtime.clone(), Arc::new(ShardRequests)));
         let peers = Arc::new(peers);
-        Self { finder: Arc::new(Finder::new(peers.clone(), named, local)), peers, gate }
+        let finder = Arc::new(Finder::new(peers.clone(), named, local));
+        Self { peers, finder, gate, slots: Slots::default() }
     }
 
     pub(super) fn name(&self) -> GroupName {
@@ -96,13 +100,28 @@ impl<S: StateMachine> Router<S> {
         T: Serialize + DeserializeOwned + Send + Sync + 'static,
         Replica<S>: Handler<K>,
     {
-        let began = self.now();
+        self.ask_since::<K, T>(request, self.now(), timeout).await
+    }
+
+    /// [`Router::ask`] as one step of an operation whose `timeout` runs from `began`.
+    pub(super) async fn ask_since<K, T>(
+        &self,
+        request: &K::Request,
+        began: Instant,
+        timeout: Duration,
+    ) -> Result<T, Status>
+    where
+        K: Method<Reply = Cbor<Outcome<T>>>,
+        T: Serialize + DeserializeOwned + Send + Sync + 'static,
+        Replica<S>: Handler<K>,
+    {
         let mut refusals = Reasons::new();
         let deadline = began + timeout;
         let mut may_have_run = false;
         let permit = match &self.gate {
             Some(gate) if uses_state::<K, S>() => {
-                Some(gate.enter(0, timeout).await.ok_or_else(|| self.no_permit(timeout))?)
+                let remaining = deadline.since(self.now());
+                Some(gate.enter(0, remaining).await.ok_or_else(|| self.no_permit(timeout))?)
             }
             _ => None,
         };
@@ -199,7 +218,7 @@ impl<S: StateMachine> Router<S> {
 }
 
 /// Returns whether a failure is temporary or specific to one node, so that a retry may succeed.
-fn is_passing(code: Code) -> bool {
+pub(super) fn is_passing(code: Code) -> bool {
     use Code::*;
     matches!(
         code,

@@ -1,0 +1,158 @@
+//! [`Once`]: applies a repeated command only once, with the client sessions of Ongaro's
+//! dissertation, "Consensus: Bridging Theory and Practice", §6.3.
+//!
+//! ```text
+//!   handle: repeats a write ~~~> Once --> table: is the command new? --> your StateMachine
+//!      |                           +----> outputs: the answers to repeated commands
+//!   slots: those without a write
+//! ```
+//!
+//! A *session* has several *slots*. Each slot carries one write at a time, and gives its writes
+//! rising *sequence* numbers. With a session for each write, a burst would wait twice in the
+//! leader's queue, and could push its own sessions out of the table.
+//!
+//! Logs and snapshots hold the types of this module. Neither their encodings nor the rules of the
+//! table may change, because replicas of different releases must decide alike.
+
+mod handle;
+mod outputs;
+mod slots;
+mod table;
+
+use std::num::NonZeroU32;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::handle::Sessions;
+use self::outputs::{Outputs, SavedOutput};
+pub(super) use self::slots::Slots;
+use self::table::{SavedTable, SessionId, Table, Verdict, WriteId};
+use super::machine::StateMachine;
+
+/// The default of [`Once::outputs_len_max`]. It is the default limit of a message.
+const OUTPUTS_LEN_DEFAULT: usize = 16 << 20;
+
+/// The state machine `S`, with a table of sessions by which it recognises a repeated write:
+/// feature `redb`. Start the replicas with it, and write through [`Sessions`].
+///
+/// A group has this wrapper for its whole life, or never. [`start`](crate::Replicated::start) and
+/// [`recover`](crate::Replicated::recover) refuse a file of the other kind.
+pub struct Once<S> {
+    state: S,
+    table: Table,
+    outputs: Outputs,
+}
+
+impl<S> Once<S> {
+    /// Wraps the state before the first command.
+    pub fn new(state: S) -> Self {
+        Self { state, table: Table::default(), outputs: Outputs::new(OUTPUTS_LEN_DEFAULT) }
+    }
+
+    /// Sets the bytes of encoded outputs that this replica saves to answer repeated writes. The
+    /// default is 16 MiB. Replicas may differ in it.
+    ///
+    /// Beyond it, the oldest outputs are dropped. A repeated write without a saved output is not
+    /// applied again, and fails as "may have run".
+    #[must_use]
+    pub fn outputs_len_max(self, len_max: usize) -> Self {
+        Self { outputs: Outputs::new(len_max), ..self }
+    }
+}
+
+impl<S: StateMachine> Once<S> {
+    fn write(&mut self, id: WriteId, command: S::Command) -> SessionReply<S::Output> {
+        match self.table.record(id) {
+            Verdict::New { tick, previous } => {
+                let output = self.state.apply(command);
+                self.outputs.remove(previous);
+                self.outputs.save(tick, &output);
+                SessionReply::Output(output)
+            }
+            Verdict::Repeated { tick } => {
+                self.outputs.get(tick).map_or(SessionReply::NoOutput, SessionReply::Output)
+            }
+            Verdict::Late => SessionReply::NoOutput,
+            Verdict::UnknownSession => SessionReply::UnknownSession,
+        }
+    }
+}
+
+impl<S: StateMachine> StateMachine for Once<S> {
+    const NAME: &'static str = S::NAME;
+    const IS_IN_ONCE: bool = true;
+    type Command = SessionCommand<S::Command>;
+    type Output = SessionReply<S::Output>;
+    type Query = S::Query;
+    type Answer = S::Answer;
+    type Snapshot = SessionSnapshot<S::Snapshot>;
+
+    fn apply(&mut self, command: Self::Command) -> Self::Output {
+        match command {
+            SessionCommand::OpenSession { random, sessions_max } => {
+                let id = self.table.open(random);
+                while let Some(forgotten) = self.table.forget_beyond(sessions_max) {
+                    forgotten.ticks().for_each(|tick| self.outputs.remove(tick));
+                }
+                SessionReply::Opened(id)
+            }
+            SessionCommand::InSession(id, command) => self.write(id, command),
+        }
+    }
+
+    fn query(&self, query: S::Query) -> S::Answer {
+        self.state.query(query)
+    }
+
+    fn snapshot(&self) -> Self::Snapshot {
+        SessionSnapshot {
+            state: self.state.snapshot(),
+            table: self.table.snapshot(),
+            outputs: self.outputs.snapshot(),
+        }
+    }
+
+    fn restore(&mut self, snapshot: Self::Snapshot) {
+        self.state.restore(snapshot.state);
+        self.table = Table::from(snapshot.table);
+        self.outputs.restore(snapshot.outputs);
+    }
+}
+
+/// A command of [`Once`]. Only [`Sessions`] makes one.
+#[derive(Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SessionCommand<C> {
+    /// Opens a session, and forgets others until the table has at most `sessions_max`.
+    #[non_exhaustive]
+    OpenSession { random: u64, sessions_max: NonZeroU32 },
+    /// One attempt of a write.
+    #[non_exhaustive]
+    InSession(WriteId, C),
+}
+
+/// The output of a [`SessionCommand`].
+#[derive(Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SessionReply<O> {
+    Opened(SessionId),
+    /// The write was applied, by this attempt or an earlier one.
+    Output(O),
+    /// This attempt was not applied. The output of an earlier one is not saved.
+    NoOutput,
+    /// This attempt was not applied, and no later one in its session will be.
+    UnknownSession,
+}
+
+/// A snapshot of [`Once`].
+///
+/// It adds no byte strings and no maps with numbers as keys. For these, the codec would decode the
+/// whole snapshot once more, to check that they survive.
+#[derive(Serialize, Deserialize)]
+pub struct SessionSnapshot<T> {
+    state: T,
+    table: SavedTable,
+    /// Replicas do not compare the value under this name: see `digest`.
+    #[serde(rename = "chinwag.outputs")]
+    outputs: Vec<SavedOutput>,
+}

@@ -1,0 +1,215 @@
+//! [`Sessions`]: the handle that opens sessions, and repeats writes in them.
+
+use std::fmt;
+use std::num::NonZeroU32;
+use std::ops::Deref;
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+use chinwag::{Cbor, Code, NodeRuntime, Status};
+
+use super::slots::SharedSession;
+use super::table::SessionId;
+use super::{Once, SessionCommand, SessionReply};
+use crate::replicated::finder::pause_after;
+use crate::replicated::peers::ended;
+use crate::replicated::router::is_passing;
+use crate::replicated::wire::Write;
+use crate::service::owned;
+use crate::{Replicated, StateMachine};
+
+/// The default of [`Sessions::sessions_max`].
+const SESSIONS_DEFAULT: NonZeroU32 = NonZeroU32::new(4_096).expect("it is not zero");
+
+const FORGOTTEN: &str = "the write's result is unknown, because the group has forgotten its \
+                         session; unless the group was recovered, raise `sessions_max`";
+const NO_OUTPUT: &str = "the write was applied, but its output is no longer saved or does not \
+                         decode; if outputs are large, raise `outputs_len_max`";
+
+/// A handle whose writes survive the loss of a leader, and are applied only once: feature `redb`.
+///
+/// It wraps any [`Replicated`] of a group that runs [`Once`], and dereferences to it for all other
+/// methods, such as [`read`](Replicated::read). It opens sessions by itself: in each shard, one for
+/// every 64 concurrent writes. Clones share them, so keep the handle and clone it.
+///
+/// ```
+/// use chinwag::{Node, Status};
+/// use chinwag_openraft::{Replicated, Sessions, StateMachine};
+///
+/// async fn run<S: StateMachine>(node: &Node, command: S::Command) -> Result<S::Output, Status> {
+///     let client = Sessions::<S>::new(Replicated::client(node, [1, 2, 3]));
+///     client.write(command).await
+/// }
+/// ```
+pub struct Sessions<S: StateMachine> {
+    group: Replicated<Once<S>>,
+    sessions_max: NonZeroU32,
+}
+
+impl<S: StateMachine> Sessions<S> {
+    /// Wraps the handle of a replica, a client or a guest, and keeps its shard and its timeout.
+    pub fn new(group: Replicated<Once<S>>) -> Self {
+        Self { group, sessions_max: SESSIONS_DEFAULT }
+    }
+
+    /// Returns a handle for this shard, as [`Replicated::shard`] does.
+    #[must_use]
+    pub fn shard(&self, shard: u64) -> Self {
+        Self { group: self.group.shard(shard), ..*self }
+    }
+
+    /// Returns a handle whose operations give up after `timeout`, which covers all attempts of a
+    /// write. The default is 10 s.
+    #[must_use]
+    pub fn timeout(&self, timeout: Duration) -> Self {
+        Self { group: self.group.timeout(timeout), ..*self }
+    }
+
+    /// Returns a handle that lets the group keep this many sessions. The default is 4,096.
+    ///
+    /// Use the same on all handles. Whenever a handle opens a session, the group forgets the least
+    /// recently written ones beyond that handle's limit. The limit travels in the log, so that all
+    /// replicas forget the same sessions.
+    #[must_use]
+    pub fn sessions_max(&self, sessions_max: NonZeroU32) -> Self {
+        Self { group: self.group.clone(), sessions_max }
+    }
+
+    /// Applies `command` once, and returns its output. While the result is unknown, as after the
+    /// loss of a leader, it repeats the write until the [timeout](Self::timeout).
+    ///
+    /// # Errors
+    /// As [`Replicated::write`], and also if the group has forgotten the session or the output of a
+    /// repeated write. If [`Status::may_have_run`] is true, or if you drop the future, the command
+    /// is applied at most once, perhaps later. Another call is another write.
+    pub async fn write(&self, mut command: S::Command) -> Result<S::Output, Status> {
+        let began = self.runtime().now().mono;
+        let slot = self.group.router.slots.take();
+        let mut forgotten = None;
+        loop {
+            let session = self.session_id(slot.session(), forgotten, began).await?;
+            let request = Cbor::new(SessionCommand::InSession(slot.write_id(session), command));
+            match self.repeat(&request, began).await? {
+                SessionReply::Output(output) => return Ok(output),
+                SessionReply::NoOutput => return Err(unknown(NO_OUTPUT)),
+                SessionReply::UnknownSession => forgotten = Some(session),
+                SessionReply::Opened(_) => return Err(wrong_reply()),
+            }
+            command = match owned(request) {
+                SessionCommand::InSession(_, command) => command,
+                SessionCommand::OpenSession { .. } => unreachable!("the request is a write"),
+            };
+        }
+    }
+
+    /// Returns the id of `session`. Opens it first, if it has no id or only the `forgotten` one.
+    async fn session_id(
+        &self,
+        session: &SharedSession,
+        forgotten: Option<SessionId>,
+        began: Instant,
+    ) -> Result<SessionId, Status> {
+        let locked = self.runtime().timeout_at(began + self.group.timeout, session.lock()).await;
+        let mut current = locked.map_err(|_| self.no_session())?;
+        if *current == forgotten {
+            *current = None;
+        }
+        match *current {
+            Some(id) => Ok(id),
+            None => Ok(*current.insert(self.open(began).await?)),
+        }
+    }
+
+    /// Opens a session. A repetition can leave an unused one, which the table forgets in its turn.
+    async fn open(&self, began: Instant) -> Result<SessionId, Status> {
+        let random = self.runtime().seed();
+        let request = SessionCommand::OpenSession { random, sessions_max: self.sessions_max };
+        let mut failure = match self.repeat(&Cbor::new(request), began).await {
+            Ok(SessionReply::Opened(id)) => return Ok(id),
+            Ok(_) => wrong_reply(),
+            Err(status) => status,
+        };
+        if failure.code == Code::SchemaMismatch {
+            failure.message.insert_str(0, "the group seems to run without `Once`: ");
+        }
+        // Even if a session was opened, the caller's command was not sent in it.
+        Err(Status::never_ran(failure.code, failure.message))
+    }
+
+    /// Sends `request` until it is answered. Returns [`SessionReply::UnknownSession`] only if no
+    /// attempt may have run. The router reports each such attempt, as [`Write`] is not idempotent.
+    ///
+    /// Each attempt gets all the remaining time, so a leader that is only slow gets no copies.
+    async fn repeat(
+        &self,
+        request: &Cbor<SessionCommand<S::Command>>,
+        began: Instant,
+    ) -> Result<SessionReply<S::Output>, Status> {
+        let Replicated { router, timeout, .. } = &self.group;
+        let mut may_have_run = false;
+        loop {
+            let failure = match router
+                .ask_since::<Write<Once<S>>, _>(request, began, *timeout)
+                .await
+            {
+                Ok(SessionReply::UnknownSession) if may_have_run => return Err(unknown(FORGOTTEN)),
+                Ok(reply) => return Ok(reply),
+                Err(status) if status.may_have_run() && is_passing(status.code) => status,
+                // An attempt that never ran says nothing about the earlier ones.
+                Err(status) if may_have_run => return Err(status.having_run()),
+                Err(status) => return Err(status),
+            };
+            may_have_run = true;
+            let elapsed = self.runtime().now().mono.since(began);
+            let pause = pause_after(elapsed);
+            if elapsed + pause >= *timeout {
+                return Err(failure);
+            }
+            self.runtime().sleep(pause).await;
+        }
+    }
+
+    /// Returns the error of a write that has waited in vain while another one opens its session.
+    fn no_session(&self) -> Status {
+        if self.runtime().has_ended() {
+            return ended();
+        }
+        let name = self.group.router.name();
+        let timeout = self.group.timeout;
+        let why =
+            format!("{name:?} is slow or has no leader: no session was opened in {timeout:?}");
+        Status::never_ran(Code::Unavailable, why)
+    }
+
+    fn runtime(&self) -> &NodeRuntime {
+        &self.group.router.peers.runtime
+    }
+}
+
+fn unknown(why: &str) -> Status {
+    Status::new(Code::Unavailable, why).having_run()
+}
+
+fn wrong_reply() -> Status {
+    Status::new(Code::Internal, "the leader's reply does not fit the command of the session")
+}
+
+impl<S: StateMachine> Deref for Sessions<S> {
+    type Target = Replicated<Once<S>>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.group
+    }
+}
+
+impl<S: StateMachine> Clone for Sessions<S> {
+    fn clone(&self) -> Self {
+        Self { group: self.group.clone(), ..*self }
+    }
+}
+
+impl<S: StateMachine> fmt::Debug for Sessions<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Sessions").field(&self.group.router.name()).finish()
+    }
+}

@@ -1,0 +1,63 @@
+//! [`Slots`]: gives each write of a handle a slot that no other write uses at that time.
+
+use std::sync::{Arc, Mutex};
+
+use super::table::{SessionId, WriteId};
+use crate::replicated::lock;
+
+/// The number of slots in a session. With the number of sessions, it bounds the table's size.
+const SLOTS_PER_SESSION: u8 = 64;
+
+/// The id of a session, once it is open. The write that opens the session holds the lock meanwhile.
+pub(super) type SharedSession = tokio::sync::Mutex<Option<SessionId>>;
+
+/// The free slots of one handle for one group. The most recently used is taken first, because the
+/// group is the least likely to have forgotten its session.
+#[derive(Default)]
+pub(in crate::replicated) struct Slots(Mutex<Vec<Slot>>);
+
+#[derive(Clone)]
+struct Slot {
+    session: Arc<SharedSession>,
+    number: u8,
+    /// The sequence number of the latest write.
+    sequence: u64,
+}
+
+impl Slots {
+    /// Takes a slot for a new write. If none is free, adds those of a session that is not open yet.
+    pub(super) fn take(&self) -> SlotGuard<'_> {
+        let mut free = lock(&self.0);
+        if free.is_empty() {
+            let session = Arc::<SharedSession>::default();
+            let slot = |number| Slot { session: session.clone(), number, sequence: 0 };
+            free.extend((0..SLOTS_PER_SESSION).rev().map(slot));
+        }
+        let mut slot = free.pop().expect("slots were just added");
+        // A write uses its number up even if it is cancelled, since a copy of it can still arrive.
+        slot.sequence += 1;
+        SlotGuard { slots: self, slot }
+    }
+}
+
+/// The slot of one write. Dropping it frees the slot.
+pub(super) struct SlotGuard<'a> {
+    slots: &'a Slots,
+    slot: Slot,
+}
+
+impl SlotGuard<'_> {
+    pub(super) fn session(&self) -> &SharedSession {
+        &self.slot.session
+    }
+
+    pub(super) fn write_id(&self, session: SessionId) -> WriteId {
+        WriteId(session, self.slot.number, self.slot.sequence)
+    }
+}
+
+impl Drop for SlotGuard<'_> {
+    fn drop(&mut self) {
+        lock(&self.slots.0).push(self.slot.clone());
+    }
+}

@@ -1,0 +1,57 @@
+//! [`Owner`]: the replica that a file belongs to, and whether its group runs [`Once`](crate::Once).
+
+use std::io;
+
+use chinwag::NodeId;
+use openraft::type_config::alias::VoteOf;
+use serde::{Deserialize, Serialize};
+
+use super::bridge::Types;
+use super::machine::StateMachine;
+use super::name::GroupName;
+use crate::RedbLog;
+use crate::log::Mark;
+
+/// The end of the saved name of a group that runs `Once`. Release 0.1.7 refuses a file of another
+/// name, but would ignore a further mark.
+const ONCE_SUFFIX: &str = " in Once (v1)";
+
+/// The value of [`Mark::Owner`]: the saved name of the group, and the id of the node.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Owner(String, u64);
+
+impl Owner {
+    pub(super) fn new<S: StateMachine>(name: GroupName, node: NodeId) -> Self {
+        let suffix = if S::IS_IN_ONCE { ONCE_SUFFIX } else { "" };
+        Self(format!("{name}{suffix}"), node.get())
+    }
+
+    /// Returns the name of the group, as [`GroupName`] writes it.
+    pub(super) fn group(&self) -> &str {
+        self.0.strip_suffix(ONCE_SUFFIX).unwrap_or(&self.0)
+    }
+
+    pub(super) fn node(&self) -> u64 {
+        self.1
+    }
+}
+
+/// Returns whether `log` was written with `Once` and `S` lacks it, or the reverse.
+pub(super) fn is_other_kind<S: StateMachine>(log: &RedbLog) -> io::Result<bool> {
+    Ok(match log.mark::<Owner>(Mark::Owner)? {
+        Some(Owner(name, _)) => name.ends_with(ONCE_SUFFIX) != S::IS_IN_ONCE,
+        // A log with a vote and no owner was written under `crate::start`, which has no sessions.
+        None => S::IS_IN_ONCE && log.mark::<VoteOf<Types<S>>>(Mark::Vote)?.is_some(),
+    })
+}
+
+/// Returns the message of the error for such a log.
+pub(super) fn other_kind(needs_once: bool) -> &'static str {
+    if needs_once {
+        "the file was written with `chinwag_openraft::Once`, which a group cannot drop; the file \
+         is unchanged; pass the state as `Once::new(state)`"
+    } else {
+        "the file was written without `chinwag_openraft::Once`, which a group cannot gain; the \
+         file is unchanged; pass the state as before"
+    }
+}
