@@ -69,9 +69,10 @@ impl Group {
         self.on(CLIENT).read(()).await.expect("read")
     }
 
-    /// Returns the number of commands that the [`CLIENT`] has sent, if the group is no shard.
+    /// Returns the number of commands that the [`CLIENT`] has sent.
     fn commands_sent(&self) -> u64 {
         let stats = self.world.node(CLIENT).expect("it runs").stats();
-        stats.method(Role::Outbound, "map", "write").expect("called").calls
+        let writes = |service| stats.method(Role::Outbound, service, "write");
+        writes("map").or(writes("map shards")).expect("called").calls
     }
 }

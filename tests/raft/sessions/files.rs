@@ -92,7 +92,7 @@ fn a_file_of_bare_openraft_is_refused_and_kept() {
 #[test]
 fn a_file_with_the_wrapper_is_refused_and_kept() {
     check(0..1, |world| async move {
-        let voter = Voter::new(&world, Settings::default().shard(5)).await;
+        let voter = Voter::new(&world, Settings::default()).await;
         let counter = Counter::new(voter.start("log", wrapped()).await.expect("starts"));
         add(&counter, 1).await.expect("written");
         counter.backup("backup").await.expect("taken");
@@ -107,7 +107,17 @@ fn a_file_with_the_wrapper_is_refused_and_kept() {
             assert_eq!(counter.read(()).await.expect("read"), [1]);
             counter.stop().await;
         }
+    });
+}
 
+/// Files hold these bytes. Never change them.
+#[test]
+fn the_owner_of_a_file_keeps_its_golden_bytes() {
+    check(0..1, |world| async move {
+        let voter = Voter::new(&world, Settings::default().shard(5)).await;
+        let replica = voter.start("log", wrapped()).await.expect("starts");
+        replica.report().await.expect("it leads");
+        replica.backup("backup").await.expect("taken");
         let golden_owner = b"\x82\x78\x18map shard 5 in Once (v1)\x01";
         let backup = voter.disk.read("backup").expect("read");
         assert!(backup.windows(golden_owner.len()).any(|bytes| bytes == golden_owner));
@@ -118,8 +128,8 @@ fn a_file_with_the_wrapper_is_refused_and_kept() {
 #[test]
 fn a_recovered_group_issues_no_id_again() {
     check(0..1, |world| async move {
-        let voter = Voter::new(&world, Settings::default()).await;
-        let client = || Counter::new(Replicated::client(&voter.node, [1]));
+        let voter = Voter::new(&world, Settings::default().shard(5)).await;
+        let client = || Counter::new(Replicated::client(&voter.node, [1])).shard(5);
         let replica = voter.start("log", wrapped()).await.expect("starts");
         let in_backup = client();
         add(&in_backup, 1).await.expect("written");

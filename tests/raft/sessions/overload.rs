@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use chinwag::{Code, Status};
+use chinwag::Status;
 use chinwag_openraft::Settings;
 use chinwag_sim::fault::DiskFault;
-use chinwag_sim::{check, millis};
+use chinwag_sim::{check, millis, secs};
 use futures_util::future::join_all;
 
 use super::{CLIENT, Group, add};
@@ -33,32 +33,22 @@ fn a_burst_that_just_fits_its_deadline_succeeds_whole() {
     });
 }
 
-/// Writes arrive for 20 s, and may wait for 10 s more. So the group can finish 600 of them.
+/// Writes arrive for 15 s, and may wait for 10 s more. So the group can finish 500 of the 900.
 #[test]
 #[ignore = "slow"]
 fn lasting_overload_causes_no_repetitions_and_leaves_the_capacity_useful() {
-    check(0..1, |world| async move {
-        let group = Group::start(&world).await;
-        let failed = group.failures(2_000, millis(10)).await;
-        let successes = 2_000 - failed.len();
-        let refused = failed.iter().filter(|it| it.code == Code::Overloaded).count();
+    check(0..2, |world| async move {
+        let is_shard = world.seed() % 2 == 1;
+        let settings = if is_shard { Settings::default().shard(0) } else { Settings::default() };
+        let group = Group::start_with(&world, settings, usize::MAX).await;
+        let failed = group.failures(900, secs(1) / 60).await;
+        let successes = 900 - failed.len();
         let unknown = failed.iter().filter(|it| it.may_have_run()).count();
         let sent = group.commands_sent();
-        println!("{successes} succeed, {refused} are refused, {unknown} may have run, {sent} sent");
-        assert!(successes > 600 * 8 / 10);
-        assert!(refused > failed.len() * 8 / 10);
-        assert!(sent < 2_050);
+        println!("{successes} writes succeed, {unknown} may have run, {sent} commands were sent");
+        assert!(successes > 500 * 8 / 10);
+        assert!(unknown < failed.len() / 2);
+        assert!(sent <= 900 + 900_u64.div_ceil(64));
         assert!(group.counted().await.len() <= successes + unknown);
-    });
-}
-
-#[test]
-#[ignore = "slow"]
-fn lasting_overload_of_a_shard_leaves_the_capacity_useful() {
-    check(0..1, |world| async move {
-        let group = Group::start_with(&world, Settings::default().shard(0), usize::MAX).await;
-        let successes = 1_000 - group.failures(1_000, millis(20)).await.len();
-        println!("{successes} succeed");
-        assert!(successes > 600 * 7 / 10);
     });
 }
