@@ -141,7 +141,7 @@ fn all_attempts_share_one_timeout_and_an_unopened_session_has_run_nothing() {
             (error.may_have_run(), (world.now() - began).as_secs_f64().round())
         };
         let ends = join_all([&client, &unopened, &hasty].map(fail)).await;
-        assert_eq!(ends, [(true, 10.0), (false, 10.0), (false, 1.0)]);
+        assert_eq!(ends, [(true, 10.0), (false, 10.0), (false, 1.0)], "their ends");
     });
 }
 

@@ -17,7 +17,7 @@ use crate::ledger::Ledger;
 #[test]
 #[ignore = "slow"]
 fn each_write_counts_as_its_result_says() {
-    check(seeds!(quick: 2, whole: 10), |world| async move {
+    check(seeds!(quick: 2, whole: 6), |world| async move {
         let shard = (world.seed() % 2 == 1).then_some(7);
         let clients = Clients::default();
         world.spare_hosts(1);

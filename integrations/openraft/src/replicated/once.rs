@@ -36,7 +36,8 @@ const OUTPUTS_LEN_DEFAULT: usize = 16 << 20;
 /// feature `redb`. Start the replicas with it, and write through [`Sessions`].
 ///
 /// A group has this wrapper for its whole life, or never. [`start`](crate::Replicated::start) and
-/// [`recover`](crate::Replicated::recover) refuse a file of the other kind.
+/// [`recover`](crate::Replicated::recover) refuse a file of the other kind. They see only the
+/// outermost type, so put wrappers of your own inside this one.
 pub struct Once<S> {
     state: S,
     table: Table,
@@ -50,7 +51,7 @@ impl<S> Once<S> {
     }
 
     /// Sets the bytes of encoded outputs that this replica saves to answer repeated writes. The
-    /// default is 16 MiB. Replicas may differ in it.
+    /// default is 16 MiB. Replicas may differ in it. In a snapshot, outputs take up to twice that.
     ///
     /// Beyond it, the oldest outputs are dropped. A repeated write without a saved output is not
     /// applied again, and fails as "may have run".

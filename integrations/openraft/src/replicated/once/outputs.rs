@@ -30,7 +30,8 @@ impl Outputs {
     /// Saves `output`, unless it does not encode or exceeds the bound by itself.
     pub(super) fn save<O: Serialize + DeserializeOwned>(&mut self, tick: Tick, output: &O) {
         if let Ok(bytes) = encode(output) {
-            self.insert(tick, bytes);
+            // The encoder's buffer has spare capacity, which the bound would not count.
+            self.insert(tick, Bytes::copy_from_slice(&bytes));
         }
     }
 
@@ -82,6 +83,7 @@ impl TryFrom<(Tick, String)> for SavedOutput {
     type Error = TryFromCharError;
 
     fn try_from((tick, text): (Tick, String)) -> Result<Self, Self::Error> {
-        Ok(Self(tick, text.chars().map(u8::try_from).collect::<Result<_, _>>()?))
+        let bytes: Box<[u8]> = text.chars().map(u8::try_from).collect::<Result<_, _>>()?;
+        Ok(Self(tick, bytes.into()))
     }
 }
