@@ -1,17 +1,20 @@
-//! Sessions on a healthy group whose `apply` manages 20 writes a second.
+//! Sessions on a healthy group with too slow an `apply`, or too small a table.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use chinwag::Status;
 use chinwag_openraft::Settings;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
+use futures_lite::future::zip;
 use futures_util::future::join_all;
 
 use super::{CLIENT, Group, add};
 
 impl Group {
     /// Begins `count` writes, `interval` apart, on a handle without sessions. Returns the errors.
+    /// `apply` manages 20 writes a second.
     async fn failures(&self, count: u32, interval: Duration) -> Vec<Status> {
         (0..3).for_each(|host| self.world.now_goes_wrong().disk(host, DiskFault::Slow(millis(1))));
         let client = self.on(CLIENT);
@@ -50,5 +53,40 @@ fn lasting_overload_causes_no_repetitions_and_leaves_the_capacity_useful() {
         assert!(unknown < failed.len() / 2);
         assert!(sent <= 900 + 900_u64.div_ceil(64));
         assert!(group.counted().await.len() <= successes + unknown);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn sessions_that_push_each_other_out_of_the_table_take_turns() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world).await;
+        world.now_goes_wrong().delay(millis(20), millis(1));
+        let write = async |id| {
+            world.run_for(millis(id * 20)).await;
+            add(&group.new_client(CLIENT).sessions_max(NonZeroU32::MIN), id).await
+        };
+        for result in join_all((0..8).map(write)).await {
+            result.expect("it gets a turn");
+        }
+    });
+}
+
+/// Rivals open a session within each round trip of the client.
+#[test]
+#[ignore = "slow"]
+fn a_write_that_never_gets_a_turn_names_the_limit() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world).await;
+        world.now_goes_wrong().delay(millis(20), millis(1));
+        let rival = async |id| {
+            world.run_for(millis(id * 50)).await;
+            let client = group.new_client(group.leader).sessions_max(NonZeroU32::MIN);
+            let _may_fail = add(&client.timeout(millis(50)), id).await;
+        };
+        let client = group.on(CLIENT).timeout(secs(1));
+        let (result, _) = zip(add(&client, 100), join_all((0..20).map(rival))).await;
+        let error = result.expect_err("each of its sessions is forgotten");
+        assert!(error.message.contains("forgets new sessions"), "{error}");
     });
 }

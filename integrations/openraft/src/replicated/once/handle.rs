@@ -23,6 +23,8 @@ const SESSIONS_DEFAULT: NonZeroU32 = NonZeroU32::new(4_096).expect("it is not ze
 
 const FORGOTTEN: &str = "the write's result is unknown, because the group has forgotten its \
                          session; unless the group was recovered, raise `sessions_max`";
+const TABLE_TOO_SMALL: &str =
+    "the group forgets new sessions before they write; share handles or raise `sessions_max`: ";
 const NO_OUTPUT: &str = "the write was applied, but its output is no longer saved or does not \
                          decode; if outputs are large, raise `outputs_len_max`";
 
@@ -82,17 +84,31 @@ impl<S: StateMachine> Sessions<S> {
     /// As [`Replicated::write`], and also if the group has forgotten the session or the output of a
     /// repeated write. If [`Status::may_have_run`] is true, or if you drop the future, the command
     /// is applied at most once, perhaps later. Another call is another write.
-    pub async fn write(&self, mut command: S::Command) -> Result<S::Output, Status> {
+    pub async fn write(&self, command: S::Command) -> Result<S::Output, Status> {
+        let mut forgotten = Forgotten::default();
+        self.write_in_any_session(command, &mut forgotten).await.map_err(|mut status| {
+            if forgotten.is_table_too_small() {
+                status.message.insert_str(0, TABLE_TOO_SMALL);
+            }
+            status
+        })
+    }
+
+    /// Writes `command`, in a new session each time that it has certainly not run in the last one.
+    async fn write_in_any_session(
+        &self,
+        mut command: S::Command,
+        forgotten: &mut Forgotten,
+    ) -> Result<S::Output, Status> {
         let began = self.runtime().now().mono;
         let slot = self.group.router.slots.take();
-        let mut forgotten = None;
         loop {
             let session = self.session_id(slot.session(), forgotten, began).await?;
             let request = Cbor::new(SessionCommand::InSession(slot.write_id(session), command));
             match self.repeat(&request, began).await? {
                 SessionReply::Output(output) => return Ok(output),
                 SessionReply::NoOutput => return Err(unknown(NO_OUTPUT)),
-                SessionReply::UnknownSession => forgotten = Some(session),
+                SessionReply::UnknownSession => forgotten.0.push(session),
                 SessionReply::Opened(_) => return Err(wrong_reply()),
             }
             command = match owned(request) {
@@ -102,22 +118,33 @@ impl<S: StateMachine> Sessions<S> {
         }
     }
 
-    /// Returns the id of `session`. Opens it first, if it has no id or only the `forgotten` one.
+    /// Returns the id of `session`. Opens it first, if it has no id or only a `forgotten` one.
     async fn session_id(
         &self,
         session: &SharedSession,
-        forgotten: Option<SessionId>,
+        forgotten: &Forgotten,
         began: Instant,
     ) -> Result<SessionId, Status> {
         let locked = self.runtime().timeout_at(began + self.group.timeout, session.lock()).await;
         let mut current = locked.map_err(|_| self.no_session())?;
-        if *current == forgotten {
-            *current = None;
+        current.take_if(|id| forgotten.0.contains(id));
+        if let Some(id) = *current {
+            return Ok(id);
         }
-        match *current {
-            Some(id) => Ok(id),
-            None => Ok(*current.insert(self.open(began).await?)),
+        if forgotten.is_table_too_small() {
+            self.back_off(began).await;
         }
+        Ok(*current.insert(self.open(began).await?))
+    }
+
+    /// Sleeps for a random time that grows with the wait so far. Without it, new sessions could
+    /// keep pushing each other out of the table before their first writes.
+    async fn back_off(&self, began: Instant) {
+        let runtime = self.runtime();
+        let elapsed = runtime.now().mono.since(began);
+        let pause_max = elapsed.min(self.group.timeout.saturating_sub(elapsed) / 2);
+        let percent = runtime.rng().below(100);
+        runtime.sleep(pause_max / 100 * percent).await;
     }
 
     /// Opens a session. A repetition can leave an unused one, which the table forgets in its turn.
@@ -183,6 +210,17 @@ impl<S: StateMachine> Sessions<S> {
 
     fn runtime(&self) -> &NodeRuntime {
         &self.group.router.peers.runtime
+    }
+}
+
+/// The sessions in which the group has refused one write, because it did not know them.
+#[derive(Default)]
+struct Forgotten(Vec<SessionId>);
+
+impl Forgotten {
+    /// The first session may just have been idle, but a second one was opened during this write.
+    fn is_table_too_small(&self) -> bool {
+        self.0.len() > 1
     }
 }
 
