@@ -5,7 +5,7 @@
 pub struct FaultCounts {
     /// The number of datagrams lost at random, including those lost in bursts.
     pub lost: u64,
-    /// The number of datagrams lost in bursts.
+    /// The number of datagrams and stream segments lost in bursts.
     pub burst: u64,
     /// The number of datagrams that arrived twice.
     pub duplicated: u64,
@@ -48,7 +48,7 @@ impl FaultCounts {
     /// [`FAMILIES`](crate::fault::FAMILIES) or `ODD_FAMILIES`.
     pub fn by_family(&self) -> [(&'static str, u64); 19] {
         [
-            ("loss", self.lost - self.burst + self.retransmitted),
+            ("loss", self.lost + self.retransmitted - self.burst),
             ("burst", self.burst),
             ("delay", self.delayed),
             ("duplicate", self.duplicated),
