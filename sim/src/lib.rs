@@ -71,7 +71,9 @@ pub use {
 };
 
 pub use check::{
-    Handles, World, check, check_bytes, check_bytes_isolated, millis, secs, step, step_back,
+    Handles, Process, Supervisor, World, check, check_bytes, check_bytes_isolated, millis, secs,
+    step, step_back,
 };
 /// The `chinwag` library, re-exported so that a test needs only this one dependency.
 pub use chinwag;
+pub use fault::{Chaos, FaultKind};

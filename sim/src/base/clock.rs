@@ -73,7 +73,11 @@ impl HostClock {
 
     /// Steps the wall clock forward by `millis` milliseconds, or back if `millis` is negative.
     pub fn step(&mut self, millis: i64) {
-        self.wall_offset = self.wall_offset.saturating_add(millis.saturating_mul(1_000_000));
+        self.step_nanos(millis.saturating_mul(1_000_000));
+    }
+
+    pub(crate) fn step_nanos(&mut self, nanos: i64) {
+        self.wall_offset = self.wall_offset.saturating_add(nanos);
     }
 
     /// Stops the monotonic clock at the true time `at`, in nanoseconds, as when the host is

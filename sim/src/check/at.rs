@@ -110,6 +110,9 @@ impl At {
 
     /// Makes `node` leave the cluster gracefully, and ends its process. It restarts after the time
     /// given to `lasting`, as in a rolling restart, and otherwise stays away.
+    ///
+    /// With [`World::processes`], it only asks the program to
+    /// [terminate](super::Process::terminated).
     pub fn leave(self, node: u32) {
         self.fault(Fault::Leave(node));
     }

@@ -2,22 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use chinwag::{Epoch, Node, WeakNode};
 
-use super::world::{World, millis, secs};
+use super::world::World;
 use crate::base::pool::lock;
 use crate::node::Hook;
 
-/// The longest wait for a program to return.
-const STARTS_WITHIN: Duration = secs(300);
-
 /// The value that the current process of each host has returned from its start; see
-/// [`World::programs`] and [`World::cluster_of`]. A value is dropped when its process ends, which
-/// frees its resources for the next process. Clones are cheap, and share the values.
+/// [`World::processes`], [`World::programs`] and [`World::cluster_of`]. A value is dropped when its
+/// process ends, which frees its resources for the next one. Clones share the values.
 pub struct Handles<T> {
-    world: World,
+    pub(super) world: World,
     by_host: Arc<Mutex<BTreeMap<u32, Entry<T>>>>,
 }
 
@@ -74,10 +70,13 @@ impl<T> Handles<T> {
         drop(old);
     }
 
-    /// Stores the value that the program on `host` has returned from its start. Dropping the
-    /// returned guard drops the value.
-    pub(super) fn put_until_dropped(&self, host: u32, value: T) -> ValueGuard<T> {
-        lock(&self.by_host).insert(host, Entry { process: None, value: Some(value) });
+    /// Stores the value of the program on `host`, until its [guard](Handles::guard) is dropped.
+    pub(super) fn put_of_program(&self, host: u32, value: T) {
+        let old = lock(&self.by_host).insert(host, Entry { process: None, value: Some(value) });
+        drop(old);
+    }
+
+    pub(super) fn guard(&self, host: u32) -> ValueGuard<T> {
         ValueGuard { handles: self.clone(), host }
     }
 
@@ -95,7 +94,8 @@ impl<T> Handles<T> {
     /// returned. The process needs no node.
     ///
     /// # Panics
-    /// If there is no such host. The test fails after a wait of five minutes.
+    /// If there is no such host, or it is lost. The test fails after a wait of five minutes, unless
+    /// a fault explains it as for [`World::programs`].
     pub async fn start(&self, host: u32) {
         self.world.start_process(host, false).await;
         self.wait_for(host).await;
@@ -111,19 +111,8 @@ impl<T> Handles<T> {
     }
 
     /// Waits until the process on `host` has returned its value.
-    pub(super) async fn wait_for(&self, host: u32) {
-        let began = self.world.now();
-        while self.with_value(host, |_| Some(())).is_none() {
-            let waited = self.world.now() - began;
-            if waited >= STARTS_WITHIN {
-                let reason = format!(
-                    "the start of host {host} has not returned after {STARTS_WITHIN:?}; a program \
-                     must spawn its loops"
-                );
-                self.world.orders(|orders| orders.stuck = Some(reason));
-            }
-            self.world.run_for(millis(1) + waited / 32).await;
-        }
+    async fn wait_for(&self, host: u32) {
+        self.world.wait_for_start(host, || self.with_value(host, |_| Some(())).is_some()).await;
     }
 
     /// Calls `act` on the value of `host`, if the current process has returned one.

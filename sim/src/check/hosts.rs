@@ -15,7 +15,8 @@ use crate::network::Regions;
 
 impl World {
     /// Adds `count` hosts beyond those of the cluster's nodes. They have the next indices, and run
-    /// no process until [`World::start`].
+    /// no process until [`World::start`], or until they replace a
+    /// [lost host](crate::FaultKind::LostHost).
     ///
     /// # Panics
     /// After [`World::cluster`].

@@ -21,26 +21,30 @@
 //! `SIM_HASHES=FILE` appends the trace hash of each seed to a file.
 //!
 //! A token is `SEED[.FAULTS[.calm-KINDS]]`. `FAULTS` is `none`, `all`, or the numbers of the faults
-//! that shrinking has kept. A story's faults are numbered in order, and a swarm's from 1000. In
+//! that shrinking has kept. A story's faults are numbered in order, and random ones from 1000. In
 //! `0-3h2w1`, fault 3 is halved twice and has its weaker form 1. `KINDS` are the sources of
 //! randomness that are off: `network`, `tasks`, `splits`, `nodes` and `story`. If the story's own
 //! faults lose packets, the token ends in `.v2`. Without that, it gives the losses of 0.1.4.
 
 mod at;
 mod attacker;
+mod chaos;
 mod handles;
 mod hosts;
 mod outcome;
+mod processes;
 mod programs;
 mod report;
 mod seeds;
 mod shrink;
+mod starts;
 mod story;
 mod token;
 mod world;
 
-pub use crate::node::{Captured, Moment};
+pub use crate::node::{Captured, Moment, Supervisor};
 pub use at::{At, ClockChange, step, step_back};
 pub use handles::Handles;
+pub use processes::Process;
 pub use seeds::{check, check_bytes, check_bytes_isolated};
 pub use world::{Calm, World, millis, secs};

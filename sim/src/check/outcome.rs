@@ -6,7 +6,7 @@ use std::fmt;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::Record;
 use crate::checker::Violation;
-use crate::fault::{Concern, Fault, Scheduled};
+use crate::fault::{Concern, Fault, FaultKind, Scheduled};
 
 /// The number of the first fault that a swarm (random plan) draws. The faults that the test
 /// schedules itself count from 0, so their numbers are the same for every seed.
@@ -82,6 +82,8 @@ pub(super) struct StoryOutcome {
     pub(super) ended_at: u64,
     /// The warnings about parts of the test that have no effect.
     pub(super) warnings: Vec<(Concern, String)>,
+    /// The number of faults that have begun, for each kind that a chaos has allowed.
+    pub(super) begun: BTreeMap<FaultKind, u64>,
 }
 
 impl StoryOutcome {

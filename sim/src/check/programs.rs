@@ -18,7 +18,7 @@ impl World {
     ///
     /// In a program and its tasks, `Node::builder(..).start()` and `Guest::builder(..).connect()`
     /// of any adapter run on the simulated host. So the program chooses its node's id, settings and
-    /// seeds, and the oracles check that node. The [guide](crate::guide) has an example.
+    /// seeds, and the oracles check that node. To test its exit too, use [`World::processes`].
     ///
     /// - Listen on `0.0.0.0`, and find other hosts by a [name](World::name). Host 3 is also called
     ///   `node3`, which `Identity::of_host` returns.
@@ -38,7 +38,8 @@ impl World {
     ///
     /// # Panics
     /// If the world already has a cluster. The test fails if a program ever returns an error, or if
-    /// this call waits five minutes for one.
+    /// this call waits five minutes for one, not counting the time of random faults. If a fault
+    /// without an end keeps a host from starting, the call returns without that host's value.
     pub async fn programs<T, E, F>(
         &self,
         count: usize,
@@ -55,21 +56,18 @@ impl World {
             let starting = program(host);
             let handles = own_handles.clone();
             Box::pin(async move {
+                let value = starting.await.map_err(|error| format!("{error:#}"))?;
+                handles.put_of_program(host, value);
                 // The end of the process drops this task, and with it the value.
-                let _guard = match starting.await {
-                    Ok(value) => handles.put_until_dropped(host, value),
-                    Err(error) => return format!("{error:#}"),
-                };
+                let _guard = handles.guard(host);
                 pending().await
             })
         });
         let returned = handles.clone();
         let has_returned = Arc::new(move |host| returned.has(host));
-        let startup = Startup::Program { program: process, has_returned };
+        let startup = Startup::Program { program: process, has_returned, supervisor: None };
         self.create_hosts(ClusterOrder { count, config: Config::lan(), startup }).await;
-        for host in (0..).take(count) {
-            handles.wait_for(host).await;
-        }
+        self.wait_for_first_starts(count, |host| handles.has(host)).await;
         handles
     }
 

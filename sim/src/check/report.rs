@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::Write as _;
+use std::ops::Range;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::chaos::Coverage;
 use super::outcome::{Failed, StoryOutcome};
 use super::seeds::variable;
 use super::story::RunInput;
@@ -82,6 +84,13 @@ impl Test {
         }
     }
 
+    /// Prints the faults under which `seeds` have passed, if the story has asked for chaos.
+    pub(super) fn report_coverage(&self, seeds: &Range<u64>, coverage: &Coverage) {
+        if !coverage.is_empty() {
+            say(&format!("{}: the seeds {seeds:?} pass under these faults\n{coverage}", self.name));
+        }
+    }
+
     /// Prints that `seed` has failed, before the reruns and the shrinking, which may take long. It
     /// bypasses the harness's output capture, which would delay the lines until the test ends.
     pub(super) fn announce(&self, seed: u64, failed: &Failed) {
@@ -124,7 +133,8 @@ impl Test {
             } else {
                 format!("{:?}", Duration::from_nanos(timed.until))
             };
-            writeln!(text, "  it needs: {at:?} to {until}: {fault}").expect(TAKES_ALL);
+            let kind = fault.of_chaos.map(|it| format!(" ({:?})", it.kind)).unwrap_or_default();
+            writeln!(text, "  it needs: {at:?} to {until}: {fault}{kind}").expect(TAKES_ALL);
         }
         let chance: Vec<&str> = Chance::ALL
             .iter()

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tracing::subscriber::{NoSubscriber, with_default};
 
+use super::chaos::Coverage;
 use super::outcome::{Failed, StoryOutcome};
 use super::report::{Test, say};
 use super::shrink::shrink;
@@ -198,6 +199,7 @@ fn first_failing(
     story: &BoxedStory<'_>,
 ) -> Option<(u64, Failed)> {
     let failing = Mutex::new(Vec::new());
+    let coverage = Mutex::new(Coverage::default());
     let done = AtomicU64::new(0);
     let progress = Progress::new(seeds.end.saturating_sub(seeds.start));
     pool::for_each(seeds.clone(), jobs, |seed| {
@@ -205,6 +207,7 @@ fn first_failing(
         let outcome = run();
         test.log_hash(seed, outcome.hash);
         test.warn(seed, &outcome);
+        lock(&coverage).add(&outcome.begun);
         let failed = outcome.failed.or_else(|| {
             let mut hash = outcome.hash;
             let mut again = twice.holds(seed - seeds.start).then(run)?;
@@ -224,6 +227,9 @@ fn first_failing(
         ControlFlow::Break(())
     });
     progress.end();
+    if lock(&failing).is_empty() {
+        test.report_coverage(seeds, &lock(&coverage));
+    }
     lock(&failing).drain(..).min_by_key(|(seed, _)| *seed)
 }
 

@@ -1,5 +1,7 @@
 //! Runs one story (a user's async test function) under one seed.
 
+mod chaos;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::Write;
@@ -11,6 +13,7 @@ use chinwag::protocol::time::Instant;
 
 use super::hosts::no_host;
 use super::outcome::{Failed, SWARM_FIRST, StoryOutcome};
+use super::starts::STARTS_WITHIN;
 use super::token::{Token, Without};
 use super::world::{ClusterOrder, Look, World};
 use crate::base::choices::{Choices, Seeded};
@@ -18,9 +21,9 @@ use crate::base::clock::nanos;
 use crate::base::panics::{Panic, caught, inherit_quietness, take_last, take_tokio_misuse};
 use crate::base::pool::isolated;
 use crate::base::system::{self, overrides};
-use crate::checker::{Check, Violation};
+use crate::checker::{Check, Violation, ensure};
 use crate::fault::swarm;
-use crate::fault::{Fault, Mistake, Plan, Scheduled, Timed};
+use crate::fault::{Concern, Fault, Mistake, Plan, Scheduled};
 use crate::node::bridge::{BLOCKS_MAX, EventLoop, TokioFailure, enter_ended_runtime};
 use crate::node::{Cluster, Setup, Unended};
 
@@ -118,10 +121,12 @@ fn run_in_new_world<F: Future<Output = ()>>(
         return failed_before(Violation { oracle: "test", detail: detail.into() }, None);
     };
     let mut story_run = StoryRun::new(input, &world, order, choices);
+    let started = story_run.schedule_first_starts();
     if let Some(tokio) = tokio {
         story_run.cluster.engine.use_tokio(tokio);
     }
-    let ended = story_run.run_to_its_end(story.as_mut());
+    let ended = started.and_then(|()| story_run.run_to_its_end(story.as_mut()));
+    let ended = ended.map_err(|violation| story_run.with_unknown_names(violation));
     let place = story_run.place.take();
     let at = story_run.cluster.engine.now();
     let failed = ended.err().map(|violation| Failed { violation, place, at });
@@ -168,6 +173,10 @@ struct StoryRun<'a> {
     /// the replay token omits use up a number too.
     asked: [usize; 2],
     faults: BTreeMap<usize, Scheduled>,
+    /// The number of the story's calls of `World::chaos` that have been drawn.
+    chaos_calls: u32,
+    /// The faults of chaos that are not scheduled yet. Their times count from 0.
+    held_faults: Vec<Scheduled>,
     /// The file, line and column of the panic that ended the run, if any.
     place: Option<String>,
 }
@@ -196,9 +205,6 @@ impl<'a> StoryRun<'a> {
         cluster.engine.with(|state| state.network.regions = regions);
         cluster.spare_hosts = spare_hosts;
         cluster.oracles.views.allow_users();
-        for host in (0..cluster.hosts()).take(count) {
-            cluster.start_at(u64::from(host) * START_EVERY, host);
-        }
         world.is_made(Arc::clone(cluster.engine.inner()));
         Self {
             input,
@@ -206,8 +212,27 @@ impl<'a> StoryRun<'a> {
             cluster,
             asked: [0, SWARM_FIRST],
             faults: BTreeMap::new(),
+            chaos_calls: 0,
+            held_faults: Vec::new(),
             place: None,
         }
+    }
+
+    fn schedule_first_starts(&mut self) -> Check {
+        self.draw_chaos(true)?;
+        let count = self.cluster.setup.nodes - self.cluster.spare_hosts;
+        for host in (0..).take(count).filter(|host| !self.cluster.starts_late(*host)) {
+            self.cluster.start_at(u64::from(host) * START_EVERY, host);
+        }
+        Ok(())
+    }
+
+    /// Adds the DNS names that do not exist to `violation`. A misspelt one may be its cause.
+    fn with_unknown_names(&self, mut violation: Violation) -> Violation {
+        if let Some(names) = self.cluster.engine.inner().state().describe_unknown_names() {
+            violation.detail += &format!("\n  note: {names}");
+        }
+        violation
     }
 
     fn run_to_its_end(
@@ -296,6 +321,7 @@ impl<'a> StoryRun<'a> {
         until: u64,
     ) -> Result<bool, Violation> {
         if self.cluster.engine.poll_story(story).is_some() {
+            self.cluster.check_starts()?;
             return self.cluster.engine.check_outside().map(|()| true);
         }
         self.cluster.take_steps();
@@ -320,8 +346,8 @@ impl<'a> StoryRun<'a> {
     /// Carries out the requests that the test has queued in `Orders`: faults, starts, shutdowns and
     /// convergence checks.
     fn obey(&mut self) -> Check {
-        if let Some(reason) = self.world.orders(|orders| orders.stuck.take()) {
-            return Err(self.stuck(&reason));
+        if let Some(host) = self.world.orders(|orders| orders.stuck_start.take()) {
+            return Err(self.stuck(&self.cluster.describe_stuck_start(host, STARTS_WITHIN)));
         }
         let (faults, swarm, is_calm, looks, shut_down) = self.world.orders(|orders| {
             self.cluster.on_crash.append(&mut orders.on_crash);
@@ -353,6 +379,9 @@ impl<'a> StoryRun<'a> {
             self.add(fault, false);
         }
         for (host, restarts) in self.world.orders(|orders| std::mem::take(&mut orders.starts)) {
+            ensure(!self.cluster.is_lost(host), "test", || {
+                format!("the story starts a host that `FaultKind::LostHost` has destroyed: {host}")
+            })?;
             self.cluster.start_now(host, restarts);
             self.cluster.has_new_nodes = true;
             self.show_nodes();
@@ -363,19 +392,30 @@ impl<'a> StoryRun<'a> {
             let draw = if is_odd { swarm::odd } else { swarm::plan };
             let plan =
                 self.cluster.engine.with(|state| draw(&mut *state.choices, nodes, nanos(span)));
-            // The plan's times count from 0, so shift them to start now.
-            let later = |at: u64| if at == u64::MAX { at } else { at.saturating_add(now) };
-            for Timed { at, until, fault } in plan.faults {
+            for timed in plan.faults {
+                let fault = &timed.fault;
                 // Skip `Ipv6`, which must be set before the simulation starts. Skip `Twin`, which
                 // would share the state that users keep per node id, such as a disk.
                 if !fault.is_operation() && !matches!(fault, Fault::Ipv6(_) | Fault::Twin { .. }) {
-                    self.add(Timed { at: later(at), until: later(until), fault }.into(), true);
+                    self.add(Scheduled::from(timed).delayed_by(now), true);
                 }
             }
         }
+        let earlier_calls = self.chaos_calls;
+        self.draw_chaos(false)?;
+        if is_calm && self.chaos_calls > earlier_calls {
+            let warning = "a chaos never begins, because `calm` ends it first: await \
+                           `World::run_for` between them";
+            self.world.orders(|it| it.warnings.push((Concern::CalmedChaos, warning.into())));
+        }
         if is_calm {
+            self.held_faults.clear();
             self.warn_of_future_faults(Mistake::AfterTheCalm);
             self.cluster.end_faults();
+        }
+        for host in self.world.orders(|orders| std::mem::take(&mut orders.awaited_starts)) {
+            let obstacle = self.cluster.obstacle(host);
+            self.world.orders(|orders| orders.obstacles.insert(host, obstacle));
         }
         if !looks.is_empty() {
             let look = self.cluster.unconverged().map_or(Look::Converged, Look::Wrong);
@@ -462,6 +502,7 @@ impl<'a> StoryRun<'a> {
             lanes: self.cluster.lanes(),
             ended_at: self.cluster.engine.now(),
             warnings,
+            begun: std::mem::take(&mut self.cluster.chaos.begun),
         }
     }
 }

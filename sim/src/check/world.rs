@@ -17,12 +17,12 @@ use crate::base::choices::{Odds, Site};
 use crate::base::panics::raise;
 use crate::base::pool::lock;
 use crate::base::trace::record::RecordKind;
-use crate::fault::{Concern, Mistake, Scheduled};
+use crate::fault::{Chaos, Concern, Mistake, Scheduled};
 use crate::network::Regions;
-use crate::node::{Boot, Configure, Hook, Inner, Startup, Virtual, VirtualTimer};
+use crate::node::{Boot, Configure, Hook, Inner, Obstacle, Startup, Virtual, VirtualTimer};
 
 /// The interval at which a waiting test checks whether the cluster has started or converged.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// The longest time that a node may take to shut down, whatever it was doing.
 const ENDS_WITHIN: Duration = secs(2);
 /// The value of `Key::who` for the test's own random choices, which belong to no host.
@@ -43,6 +43,20 @@ pub const fn millis(count: u64) -> Duration {
 ///
 /// Nodes are named by their index from 0; node 0 has the id 1, unless its program chooses another.
 /// Virtual time advances only while the test awaits something in the world.
+///
+/// A story starts its hosts with one of these calls. **The usual one is [`World::processes`].**
+///
+/// | call | use it for |
+/// |---|---|
+/// | [`processes`](World::processes) | a whole program: its start, its shutdown and its restarts |
+/// | [`programs`](World::programs) | only a program's start-up code |
+/// | [`cluster`](World::cluster) | services, on nodes that the world builds |
+/// | [`cluster_of`](World::cluster_of) | the same with an async start, as extensions need |
+/// | [`cluster_with`](World::cluster_with) | `cluster` with other settings |
+/// | [`cluster_of_with`](World::cluster_of_with) | `cluster_of` with other settings |
+///
+/// Where a method must come before or after `cluster`, any of them is meant. [`World::chaos`] adds
+/// random faults, and [`World::at`] a chosen one.
 #[derive(Clone)]
 pub struct World {
     pub(super) shared: Arc<Shared>,
@@ -61,6 +75,9 @@ pub(super) struct Orders {
     pub(super) faults: Vec<Scheduled>,
     /// The duration of a requested swarm (random fault plan), and whether it draws the rare faults.
     pub(super) swarm: Option<(Duration, bool)>,
+    pub(super) chaos: Vec<Chaos>,
+    /// Whether the test waits for the nodes that the world builds. Chaos waits meanwhile.
+    pub(super) is_forming: bool,
     /// Whether the test has asked to end all faults.
     pub(super) calm: bool,
     /// The tasks that wait for a check of convergence.
@@ -72,8 +89,11 @@ pub(super) struct Orders {
     pub(super) warnings: Vec<(Concern, String)>,
     /// The DNS names that the test has defined before the hosts exist.
     pub(super) names: BTreeMap<String, Vec<u32>>,
-    /// The reason for which the test has given up waiting. The run then fails.
-    pub(super) stuck: Option<String>,
+    /// The host for whose start the test has given up waiting. The run then fails.
+    pub(super) stuck_start: Option<u32>,
+    /// The hosts whose entries in `obstacles` the test wants updated.
+    pub(super) awaited_starts: Vec<u32>,
+    pub(super) obstacles: BTreeMap<u32, Option<Obstacle>>,
     /// The hosts whose nodes the test has asked to shut down.
     pub(super) shut_down: Vec<u32>,
     /// The node that currently runs on each host, by host index.
@@ -282,11 +302,8 @@ impl World {
         let startup = Startup::Node { configure: Arc::new(configure), boot: Arc::new(spawn) };
         let order = ClusterOrder { count, config, startup };
         let nodes = self.start_cluster(order).await;
-        let until = self.now() + secs(60);
-        while let Some(host) = (0..).take(count).find(|&host| !handles.has(host)) {
-            assert!(self.now() < until, "`boot` is not done on node {host} after a minute");
-            self.run_for(LOOK_EVERY).await;
-        }
+        self.wait_for_boots(count, |host| handles.has(host)).await;
+        self.orders(|orders| orders.is_forming = false);
         (nodes, handles)
     }
 
@@ -305,7 +322,9 @@ impl World {
         let boot: Boot = Arc::new(move |node, _| boot(node).map_err(|error| error.to_string()));
         let configure: Configure = Arc::new(configure);
         let startup = Startup::Node { configure, boot };
-        self.start_cluster(ClusterOrder { count, config, startup }).await
+        let nodes = self.start_cluster(ClusterOrder { count, config, startup }).await;
+        self.orders(|orders| orders.is_forming = false);
+        nodes
     }
 
     pub(super) async fn create_hosts(&self, order: ClusterOrder) {
@@ -324,6 +343,7 @@ impl World {
 
     async fn start_cluster(&self, order: ClusterOrder) -> Vec<Node> {
         let count = order.count;
+        self.orders(|orders| orders.is_forming = true);
         self.create_hosts(order).await;
         while self.orders(|orders| orders.nodes.len()) < count {
             self.run_for(LOOK_EVERY).await;
@@ -405,20 +425,40 @@ impl World {
         self.at(self.now())
     }
 
-    /// Injects random faults, drawn from the seed, from now on for `time` (at least four seconds).
-    /// They come from all families except the rare ones of `odd_swarm`. No node leaves.
+    /// Injects a few random faults within `time` from now (at least four seconds). **New stories
+    /// use [`World::chaos`]**, which finds more. This method keeps the faults of saved seeds.
+    ///
+    /// They come from all families except the rare ones of `odd_swarm`. No node leaves, and no disk
+    /// fails. Each call of a run draws the same faults, and their number does not grow with `time`.
+    /// A second swarm before the next await replaces the first, with a warning.
     pub fn swarm(&self, time: Duration) {
-        self.orders(|orders| orders.swarm = Some((time, false)));
+        self.order_swarm(time, false);
     }
 
     /// Injects random faults like [`World::swarm`], but rare ones: of DNS, addresses, connections
     /// and identity, mixed with crashes.
     pub fn odd_swarm(&self, time: Duration) {
-        self.orders(|orders| orders.swarm = Some((time, true)));
+        self.order_swarm(time, true);
     }
 
-    /// Ends every fault now, and restarts the hosts that a swarm has crashed. A host stays down if
-    /// the test itself has crashed it without [`At::lasting`], or if its node has left.
+    fn order_swarm(&self, time: Duration, is_odd: bool) {
+        self.orders(|orders| {
+            if orders.swarm.replace((time, is_odd)).is_some() {
+                let warning = "a swarm never begins, because a second one replaces it: await \
+                               `World::run_for` between them, or use `World::chaos`";
+                orders.warnings.push((Concern::ReplacedSwarm, warning.into()));
+            }
+        });
+    }
+
+    /// Ends the faults now, and restarts the hosts that random faults have stopped. These effects
+    /// remain:
+    ///
+    /// - A host stays down if the test itself has crashed it without [`At::lasting`], or has made
+    ///   its node leave. A lost host stays lost, and its replacement starts.
+    /// - Lost data stays lost, and a half-open connection stays silent.
+    /// - **Clocks stay apart** after [`At::clock`] and after a swarm, by hours at worst. Only their
+    ///   drift stops. The clocks that [`World::chaos`] has changed are set right.
     ///
     /// It takes effect when the test next awaits, so it also ends faults that are added until then.
     pub fn calm(&self) -> Calm {

@@ -47,6 +47,12 @@ impl Oracles {
         self.story.record(|| format!("{:>12.6} {}", seconds(now), line()));
     }
 
+    /// Adds a line about an `event` of `node` to the run's log. It names members by their hosts.
+    pub(crate) fn note_event(&mut self, now: u64, node: u32, event: &Event) {
+        let host = self.subject(event).map(|(host, _)| host);
+        self.note(now, || format!("node {node} {}", describe(event, host)));
+    }
+
     /// Records that the node's own process (not an impostor) has started, with an empty view.
     pub(crate) fn started(&mut self, node: u32) {
         if self.are_on {
@@ -102,5 +108,26 @@ impl Oracles {
             format!("all had agreed, no fault is left, and node {node} emits {event:?}")
         })?;
         self.deaths.event(now, node, event, (subject, member.epoch.get()), self.views.forges())
+    }
+}
+
+/// Returns a phrase for `event`, such as `suspects node 1`. `host` runs the event's member.
+fn describe(event: &Event, host: Option<u32>) -> String {
+    let name = |member: &Member| match host {
+        Some(host) => format!("node {host}"),
+        None => format!("the member {member}"),
+    };
+    match event {
+        Event::Joined(member) => format!("sees {} join", name(member)),
+        Event::Suspected(member) => format!("suspects {}", name(member)),
+        Event::Recovered(member) => format!("no longer suspects {}", name(member)),
+        Event::Updated(member) => format!("sees an update of {}", name(member)),
+        Event::Left(member) => format!("sees {} leave", name(member)),
+        Event::Died(member) => match &member.death {
+            Some(death) => format!("declares {} dead: {}", name(member), death.cause),
+            None => format!("declares {} dead", name(member)),
+        },
+        Event::Forgotten(id) => format!("forgets the member with the id {id}"),
+        other => format!("reports {other:?}"),
     }
 }

@@ -1,10 +1,9 @@
-//! Faults of one host that only a test can request. No swarm (random plan) draws them, so they do
-//! not change the plan of any seed.
+//! Faults of one host that a story requests, or its chaos draws. Swarms and plans have none.
 
 use std::fmt;
 use std::time::Duration;
 
-use super::{Fault, Timed};
+use super::{Action, Fault, OfChaos, Timed};
 
 /// A way in which a host dies, or a part of it fails. [`At`](crate::check::At) has a method for
 /// each. A host that has died starts again at the end of the fault.
@@ -73,6 +72,7 @@ pub(crate) struct Scheduled {
     /// the oracles see instead.
     pub(crate) timed: Timed,
     pub(crate) of_host: Option<HostFault>,
+    pub(crate) of_chaos: Option<OfChaos>,
 }
 
 impl Scheduled {
@@ -84,20 +84,45 @@ impl Scheduled {
             HostFault::LosesPacketsOver(_) => Fault::IoBlock(node),
             _ => Fault::Crash { node, moves: false, keeps_clock: false },
         };
-        Self { timed: Timed { at, until, fault }, of_host: Some(of_host) }
+        Self { timed: Timed { at, until, fault }, of_host: Some(of_host), of_chaos: None }
+    }
+
+    pub(crate) fn action(&self) -> Action {
+        self.of_chaos.map_or(Action::Plain, |it| it.action)
+    }
+
+    /// Returns the same fault, `time` nanoseconds later.
+    pub(crate) fn delayed_by(mut self, time: u64) -> Self {
+        self.timed.at = self.timed.at.saturating_add(time);
+        self.timed.until = self.timed.until.saturating_add(time);
+        if let Some(OfChaos { action: Action::RestartInTurn { before }, .. }) = &mut self.of_chaos {
+            *before += time;
+        }
+        self
     }
 }
 
 impl From<Timed> for Scheduled {
     fn from(timed: Timed) -> Self {
-        Self { timed, of_host: None }
+        Self { timed, of_host: None, of_chaos: None }
     }
 }
 
 impl fmt::Display for Scheduled {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.of_host, self.timed.fault.node()) {
-            (Some(of_host), Some(node)) => write!(f, "node {node} {of_host}"),
+        let Some(node) = self.timed.fault.node() else { return self.timed.fault.fmt(f) };
+        match (self.action(), self.of_host) {
+            (Action::LateStart, _) => write!(f, "node {node} starts late"),
+            (Action::RestartInTurn { .. }, _) => {
+                write!(f, "node {node} leaves in a rolling restart")
+            }
+            (Action::CutInWrite { .. }, _) => {
+                write!(f, "node {node} loses power in one of its next writes")
+            }
+            (Action::Loss { spare }, _) => {
+                write!(f, "node {node} is lost, and then replaced by node {spare}")
+            }
+            (_, Some(of_host)) => write!(f, "node {node} {of_host}"),
             _ => self.timed.fault.fmt(f),
         }
     }

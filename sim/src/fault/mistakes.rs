@@ -11,6 +11,12 @@ pub(crate) enum Concern {
     Fault(Mistake),
     /// A host has lost power after it has used the real disk.
     RealDisk,
+    /// A swarm was replaced by another before it began.
+    ReplacedSwarm,
+    /// `calm` has ended a chaos before it began.
+    CalmedChaos,
+    /// A process was killed after its grace period, although no fault hindered it.
+    GracePeriod,
     /// The method of a program's builder that has no effect.
     IgnoredSetting(&'static str),
 }

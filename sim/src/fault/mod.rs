@@ -1,6 +1,7 @@
 //! Faults as data. A plan is a list of timed faults, and shrinking drops or weakens its entries.
 //! Plans are written and read as JSON (`sim/REFERENCE.md`).
 
+mod chaos;
 pub(crate) mod conditions;
 mod host;
 mod mistakes;
@@ -20,6 +21,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::trace::record::RecordKind;
 
+pub(crate) use chaos::{Action, OfChaos};
+pub use chaos::{Chaos, FaultKind};
 pub(crate) use host::Scheduled;
 pub use host::{DiskFault, HostFault};
 pub(crate) use mistakes::{Concern, Mistake};

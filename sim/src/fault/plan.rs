@@ -6,6 +6,11 @@ use super::{Fault, MILD_PAUSE_MAX, Plan, Quality, Timed};
 use crate::base::clock::nanos;
 
 impl Timed {
+    /// Returns whether the fault corrupts datagrams: see [`Plan::forges`].
+    pub(crate) fn forges(&self) -> bool {
+        self.fault.family() == "corrupt"
+    }
+
     const fn is_endless(&self) -> bool {
         self.until == u64::MAX
     }
@@ -28,7 +33,7 @@ impl Plan {
     /// claims, so the rules of identity do not hold (§4.9).
     #[doc(hidden)]
     pub fn forges(&self) -> bool {
-        self.faults.iter().any(|timed| timed.fault.family() == "corrupt")
+        self.faults.iter().any(Timed::forges)
     }
 
     /// Returns whether no fault of the plan can explain the death of a running member. A mild plan

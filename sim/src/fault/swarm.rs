@@ -1,6 +1,7 @@
 //! The swarm: a fault plan drawn from a seed. It has a random subset of the fault families, each
 //! with a random intensity.
 
+pub(crate) mod chaos;
 mod odd;
 
 #[expect(deprecated, reason = "programs may name it")]
@@ -48,6 +49,8 @@ struct Draw<'a> {
     choices: &'a mut dyn Choices,
     nodes: usize,
     span: u64,
+    /// The number of the story's call that draws. Only chaos counts its calls.
+    call: u32,
     family: u32,
     nth: u32,
     /// The nodes that the plan removes for ever, by a leave or an endless fault.
@@ -59,7 +62,7 @@ impl<'a> Draw<'a> {
     /// Starts an empty plan. The fault families that it draws are numbered from `family + 1`.
     fn new(choices: &'a mut dyn Choices, nodes: usize, span: u64, family: u32) -> Self {
         let span = span.max(4 * SECOND);
-        Self { choices, nodes, span, family, nth: 0, gone: Vec::new(), faults: Vec::new() }
+        Self { choices, nodes, span, call: 0, family, nth: 0, gone: Vec::new(), faults: Vec::new() }
     }
 
     /// Advances to the next fault family, and draws its number of faults: from 1 to `most` with a
@@ -74,7 +77,7 @@ impl<'a> Draw<'a> {
     /// Draws a number uniformly from `least..=most`.
     fn number(&mut self, least: u64, most: u64) -> u64 {
         self.nth += 1;
-        let key = Key { site: Site::Plan, who: self.family, whom: 0, nth: self.nth };
+        let key = Key { site: Site::Plan, who: self.family, whom: self.call, nth: self.nth };
         // A small range is drawn exactly, and a large one on a grid of 2^20 steps.
         let grid = (most - least).min(1 << 20);
         let step = self.choices.choose(key, Odds::up_to(u32::try_from(grid).unwrap_or(1 << 20)));

@@ -3,10 +3,13 @@
 
 #[cfg(feature = "lab")]
 mod calm;
+mod chaos;
 mod hosts;
 mod impostors;
 mod observe;
+mod obstacles;
 mod programs;
+mod supervision;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +21,9 @@ use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
 use chinwag::runtime::BoxFuture;
 use chinwag::{Builder, Config, Node, NodeId, OnRuntime, StartError, Timestamp, Watch};
 
+use self::chaos::ChaosState;
+pub(crate) use self::obstacles::Obstacle;
+use self::supervision::Supervised;
 #[cfg(feature = "lab")]
 use super::clear::Clear;
 use super::engine::{Engine, EngineStep};
@@ -25,6 +31,7 @@ use super::engine::{Engine, EngineStep};
 use super::ledger::Ledger;
 use super::names::host_name;
 use super::state::Step;
+use super::supervisor::Supervisor;
 use crate::base::choices::{Choices, Site};
 use crate::base::clock::nanos;
 use crate::base::pool::lock;
@@ -51,8 +58,9 @@ pub(crate) type Configure =
 /// A callback for an event of a process, such as a crash. It gets the host's index.
 pub(crate) type Hook = Arc<dyn Fn(u32) + Send + Sync>;
 
-/// The code of a process, given the host's index. Its future ends only with the error of a start.
-pub(crate) type Program = Arc<dyn Fn(u32) -> BoxFuture<String> + Send + Sync>;
+/// The code of a process, given the host's index. Without a supervisor, its future ends only with
+/// the error of a start.
+pub(crate) type Program = Arc<dyn Fn(u32) -> BoxFuture<Result<(), String>> + Send + Sync>;
 
 /// The way in which a process starts.
 #[derive(Clone)]
@@ -63,6 +71,8 @@ pub(crate) enum Startup {
         program: Program,
         /// Tells whether the running program of a host has completed its start.
         has_returned: Arc<dyn Fn(u32) -> bool + Send + Sync>,
+        /// The process manager, if the program is the whole life of its process.
+        supervisor: Option<Supervisor>,
     },
 }
 
@@ -122,6 +132,9 @@ struct Operated {
     floor: Timestamp,
     /// The numbers of the user commands (leave, metadata, broadcast) queued during a pause.
     commands: Vec<usize>,
+    supervised: Supervised,
+    /// Whether the host is gone for good, so that no process starts on it again.
+    is_lost: bool,
 }
 
 /// The result of a task that the cluster has spawned on a host.
@@ -132,7 +145,7 @@ enum Post {
     /// The node has left, as ordered by the fault with this number.
     Left(usize),
     ShutDown,
-    ProgramFailed(String),
+    ProgramEnded(Result<(), String>),
 }
 
 /// A simulated cluster: the engine, one node per host, the fault plan and the oracles.
@@ -158,8 +171,13 @@ pub(crate) struct Cluster {
     host_faults: BTreeMap<usize, HostFault>,
     /// The numbers of the power cuts that are waiting for a disk write to trigger them.
     crashes_due: BTreeSet<usize>,
-    /// The numbers of the faults that a test's swarm (random fault generator) has picked.
+    /// The numbers of the faults that a test's swarm or chaos has picked at random.
     drawn: BTreeSet<usize>,
+    pub(crate) chaos: ChaosState,
+    /// The true time at which a fault last ended, in nanoseconds. Leaves do not count.
+    fault_ended_at: u64,
+    /// The true time of the last `calm`, unless the story has stopped a process since then.
+    calm_at: Option<u64>,
     pub(crate) on_crash: Vec<Hook>,
     /// The number of hosts, counted from the last, that start only on command.
     pub(crate) spare_hosts: usize,
@@ -193,6 +211,9 @@ impl Cluster {
             host_faults: BTreeMap::new(),
             crashes_due: BTreeSet::new(),
             drawn: BTreeSet::new(),
+            chaos: ChaosState::default(),
+            fault_ended_at: 0,
+            calm_at: None,
             on_crash: Vec::new(),
             spare_hosts: 0,
             cluster_name: None,
@@ -229,10 +250,12 @@ impl Cluster {
                 state.schedule(timed.until, Step::End(number));
             }
         });
+        if timed.forges() {
+            self.oracles.views.set_forges(true);
+            #[cfg(feature = "lab")]
+            self.ledger.set_forges(true);
+        }
         self.plan.faults.push(timed);
-        self.oracles.views.set_forges(self.plan.forges());
-        #[cfg(feature = "lab")]
-        self.ledger.set_forges(self.plan.forges());
         self.has_begun.push(false);
         self.is_over.push(false);
     }
@@ -266,12 +289,16 @@ impl Cluster {
             Step::End(number) => (3, number as u64),
             Step::Flap(number) => (4, number as u64),
             Step::Crash(number) => (9, number as u64),
+            Step::Supervise(host) => (10, u64::from(host)),
         };
         self.engine.with(|state| state.hash.add(state.now, what << 32, number));
         match step {
             Step::Start(host) => self.start(host),
             Step::Begin(number) => self.begin(number),
+            // The fault was postponed, and has another step for its end.
+            Step::End(number) if self.engine.now() < self.plan.faults[number].until => {}
             Step::End(number) => self.end(number),
+            Step::Supervise(host) => self.supervise(host),
             Step::Flap(number) => self.flap(number),
             Step::Crash(number) => self.crash_if_due(number),
         }
@@ -317,7 +344,11 @@ impl Cluster {
     // ---- processes ----
 
     /// Starts a process on `host`, unless the host is absent or has one whose node has not ended.
+    /// A supervised process is not replaced either, because it may work on after its node.
     fn start(&mut self, host: u32) {
+        if self.is_lost(host) || (self.supervisor().is_some() && self.has_process(host)) {
+            return;
+        }
         let site = &mut self.sites[host as usize];
         if site.process.is_some() || site.is_starting || self.setup.absent.contains(&host) {
             return;
@@ -329,12 +360,14 @@ impl Cluster {
         site.started_in = Some(process);
         site.exits = false;
         site.left_node = None;
+        site.supervised.restart_at = None;
         site.crashed_without_node_by = None;
         self.engine.start(host);
         #[cfg(feature = "lab")]
         self.ledger.leaves(host, None);
         let floor = if site.keeps_clock { site.persisted } else { Timestamp::default() };
         self.record(|| format!("node {host} starts"));
+        self.arm_power_cut(host);
         if let Startup::Program { program, .. } = &self.setup.startup {
             return self.start_program(host, program.clone());
         }
@@ -398,6 +431,7 @@ impl Cluster {
         if !self.has_process(host) {
             if !site.is_starting && site.impostor.is_none() {
                 self.crash_without_node(host, number, chosen == Some(false));
+                self.keep_down(host, number);
             }
             return;
         }
@@ -405,13 +439,27 @@ impl Cluster {
             self.engine.with(|state| state.choose(Site::PowerCut, host, 0, POWER_CUT) == 0)
         });
         self.on_crash.iter().for_each(|hook| self.engine.enter(Some(host), || hook(host)));
+        let down_until_end_of = self.outlasting_leave(host, number).unwrap_or(number);
         self.kill(host, sends_reset);
         let site = &mut self.sites[host as usize];
-        site.crashed_by = Some(number);
+        site.crashed_by = Some(down_until_end_of);
         site.is_starting = false;
         site.commands.clear();
         site.floor = site.process.take().map(|process| process.last_stamp).unwrap_or_default();
         self.stopped(host, Truth::Down(self.engine.now()), "crash");
+    }
+
+    /// Keeps `host`, which is already down, from restarting before the end of fault `number`. It
+    /// overrides only the supervisor and chaos, whose restarts a story cannot foresee.
+    fn keep_down(&mut self, host: u32, number: usize) {
+        let site = &mut self.sites[host as usize];
+        let ends_later = site.crashed_by.is_some_and(|earlier| {
+            self.chaos.faults.contains_key(&earlier)
+                && self.plan.faults[earlier].until < self.plan.faults[number].until
+        });
+        if site.supervised.restart_at.take().is_some() || ends_later {
+            self.restart_after(host, number);
+        }
     }
 
     /// Crashes a host on which no node runs. It can still lose its tokio tasks, or its power.
@@ -428,6 +476,7 @@ impl Cluster {
 
     /// Ends all tasks and sockets of `host`, and logs the data that its disk has lost.
     fn kill(&mut self, host: u32, sends_reset: bool) {
+        self.sites[host as usize].supervised.termination = None;
         self.engine.kill(host, sends_reset);
         if !sends_reset {
             self.warn_of_real_disk(host);
@@ -445,7 +494,7 @@ impl Cluster {
     // ---- the plan ----
 
     fn begin(&mut self, number: usize) {
-        if self.is_over[number] || self.has_begun[number] {
+        if self.is_over[number] || self.has_begun[number] || !self.admit(number) {
             return;
         }
         #[cfg(feature = "lab")]
@@ -461,7 +510,7 @@ impl Cluster {
             self.begin_host_fault(number, host, of_host);
             return;
         }
-        self.record(|| format!("begins: {fault:?}"));
+        self.record(|| format!("begins: {}", describe(&fault)));
         self.oracles.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
         let is_up = fault.node().is_some_and(|host| self.has_process(host));
         self.engine.with(|state| {
@@ -482,6 +531,8 @@ impl Cluster {
                 self.crash(node, number);
                 self.put_in(node, &fault);
             }
+            // A grace period also runs out during a pause.
+            Fault::Leave(_) if self.supervisor().is_some() => self.command(number),
             Fault::Leave(node) | Fault::Metadata(node) | Fault::Broadcast(node) => {
                 if self.engine.with(|state| state.host_state(node).conditions.is_paused()) {
                     self.sites[node as usize].commands.push(number);
@@ -515,15 +566,22 @@ impl Cluster {
             return;
         }
         let fault = self.plan.faults[number].fault.clone();
+        if !fault.is_operation() {
+            self.fault_ended_at = self.engine.now();
+        }
+        self.end_action(number);
         self.crash_if_due(number);
-        if let (Some(host), Some(&of_host)) = (fault.node(), self.host_faults.get(&number)) {
-            self.record(|| format!("ends: node {host} {of_host}"));
+        if let Some(host) = fault.node()
+            && self.host_faults.contains_key(&number)
+        {
+            let scheduled = self.scheduled(number);
+            self.record(|| format!("ends: {scheduled}"));
             self.engine.with(|state| {
                 state.end_disk_fault(host, number);
                 state.network.end(number);
             });
         } else {
-            self.record(|| format!("ends: {fault:?}"));
+            self.record(|| format!("ends: {}", describe(&fault)));
             self.engine.end_fault(number, &fault);
         }
         #[cfg(feature = "lab")]
@@ -547,18 +605,19 @@ impl Cluster {
         }
     }
 
-    /// Ends all active faults, and cancels those that have not begun. Operator actions are not
+    /// Ends all active faults, and cancels those that have not begun. A story's own leaves are not
     /// ended. Permanent clock offsets stay, as do permanent crashes that no swarm has picked.
     pub(crate) fn end_faults(&mut self) {
+        self.calm_at = Some(self.engine.now());
         for number in 0..self.plan.faults.len() {
             let Timed { until, ref fault, .. } = self.plan.faults[number];
             let crashes = fault.comes_back().is_some() && fault.puts_in().is_none();
-            let stays =
-                (crashes && !self.drawn.contains(&number)) || matches!(fault, Fault::Offset { .. });
+            let is_drawn = self.drawn.contains(&number);
+            let stays = (crashes && !is_drawn) || matches!(fault, Fault::Offset { .. });
             let is_for_ever = until == u64::MAX && stays;
             if !self.has_begun[number] {
                 self.is_over[number] = true;
-            } else if !is_for_ever && !fault.is_operation() {
+            } else if !is_for_ever && (is_drawn || !fault.is_operation()) {
                 self.end(number);
             }
         }
@@ -586,10 +645,35 @@ impl Cluster {
     /// Describes how the views of the healthy nodes differ from the real membership. Returns `None`
     /// if they match.
     pub(crate) fn unconverged(&self) -> Option<String> {
-        if let Some(host) = self.find_starting_program() {
-            return Some(format!("the program on host {host} has not returned from its start"));
+        if let Some(reason) = (0..self.hosts()).find_map(|host| self.describe_start(host)) {
+            return Some(reason);
+        }
+        if let Some(host) = self.chaos.restarted_last
+            && (self.is_ending(host) || self.is_node_starting(host))
+        {
+            return Some(format!("node {host} has not completed its restart"));
         }
         let reason = self.oracles.unconverged(self.engine.now(), &self.well_views())?;
-        Some(self.describe_twins().unwrap_or(reason))
+        let reason = self.describe_twins().unwrap_or(reason);
+        Some(reason + &self.describe_lone_node().unwrap_or_default())
     }
+
+    /// Returns whether the process of `host` was told to end, and has not ended yet.
+    fn is_ending(&self, host: u32) -> bool {
+        let site = &self.sites[host as usize];
+        let is_leave = |number: &usize| self.plan.faults[*number].fault == Fault::Leave(host);
+        site.supervised.termination.is_some()
+            || site.process.as_ref().is_some_and(|process| process.is_ending)
+            || site.commands.iter().any(is_leave)
+    }
+
+    /// Returns whether the cluster is building a node for `host`.
+    fn is_node_starting(&self, host: u32) -> bool {
+        !self.runs_programs() && self.sites[host as usize].is_starting
+    }
+}
+
+/// Returns `fault` as the log shows it. The text of a network fault does not name its family.
+fn describe(fault: &Fault) -> String {
+    if fault.is_between_nodes() { format!("{} {fault}", fault.family()) } else { fault.to_string() }
 }

@@ -132,7 +132,7 @@ impl State {
 
     /// Returns whether a real process would still be stuck in a disk operation: the disk is slow,
     /// or the power is off. The task's stream writes must wait meanwhile.
-    pub(super) fn is_in_disk(&mut self, host: u32) -> bool {
+    pub(crate) fn is_in_disk(&mut self, host: u32) -> bool {
         self.has_lost_power(host) || self.now < self.host_state(host).disk.blocks_until
     }
 
@@ -140,6 +140,24 @@ impl State {
     pub(super) fn light_fuse(&mut self, host: u32, crash: usize) {
         let writes = self.choose(Site::Disk, host, 0, Odds::up_to(FUSE_MAX));
         self.host_state(host).disk.fuse = Fuse::Lit { crash, writes };
+    }
+
+    /// Arms a power cut like [`State::light_fuse`], unless one is armed. It favours the first few
+    /// writes, so that it also hits a program that seldom writes.
+    pub(super) fn arm_early_power_cut(&mut self, host: u32, crash: usize) {
+        if self.host_state(host).disk.fuse == Fuse::None {
+            let halvings = self.choose(Site::Disk, host, 0, Odds::up_to(3));
+            let writes = self.choose(Site::Disk, host, 0, Odds::up_to(FUSE_MAX >> halvings));
+            self.host_state(host).disk.fuse = Fuse::Lit { crash, writes };
+        }
+    }
+
+    /// Takes back the power cut of fault `number`, if it still waits for its write.
+    pub(super) fn disarm_power_cut(&mut self, host: u32, number: usize) {
+        let fuse = &mut self.host_state(host).disk.fuse;
+        if matches!(*fuse, Fuse::Lit { crash, .. } if crash == number) {
+            *fuse = Fuse::None;
+        }
     }
 
     pub(super) fn begin_disk_fault(&mut self, host: u32, number: usize, fault: DiskFault) {

@@ -9,6 +9,8 @@
 //!   tasks       wakers, and the order in which tasks run
 //!   runtime     the Runtime of one simulated process
 //!   program     the hook through which a program starts its own node
+//!   supervisor  the settings of the process manager
+//!   signals     the request to terminate
 //!   waiting     the tasks in the report of a stuck story
 //!   bridge      a tokio runtime for each process
 //!   clear       the time since which no fault disturbs calls
@@ -65,7 +67,9 @@ mod moment;
 mod names;
 mod program;
 mod runtime;
+mod signals;
 mod state;
+mod supervisor;
 mod tasks;
 mod tcp;
 mod udp;
@@ -75,7 +79,7 @@ pub(crate) mod workload;
 
 #[cfg(feature = "lab")]
 pub use at_node_level::{run, run_with};
-pub(crate) use cluster::{Boot, Cluster, Configure, Hook, Program, Setup, Startup};
+pub(crate) use cluster::{Boot, Cluster, Configure, Hook, Obstacle, Program, Setup, Startup};
 pub(crate) use disks::Access;
 pub use engine::Engine;
 pub(crate) use engine::Inner;
@@ -85,6 +89,7 @@ pub use moment::Moment;
 pub(crate) use runtime::{Virtual, VirtualTimer};
 #[cfg(feature = "tokio")]
 pub(crate) use runtime::{VirtualListener, VirtualStream};
+pub use supervisor::Supervisor;
 pub(crate) use tasks::Unended;
 pub use udp::Captured;
 

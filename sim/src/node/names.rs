@@ -1,5 +1,6 @@
 //! Simulated DNS: host names and their look-up.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use super::state::State;
@@ -17,9 +18,32 @@ impl State {
         self.names.insert(name.to_owned(), ip);
     }
 
-    /// Begins a name look-up on `host`. Returns whether it fails, and the fault that alters its
-    /// answer, if any.
-    pub(super) fn begin_lookup(&mut self, host: u32) -> (bool, Option<Answers>) {
+    /// Makes all names of the host `from` resolve to the host `to`.
+    pub(super) fn move_names(&mut self, from: u32, to: u32) {
+        self.aliases.entry(host_name(from)).or_insert_with(|| vec![from]);
+        for hosts in self.aliases.values_mut().filter(|hosts| hosts.contains(&from)) {
+            hosts.retain(|host| *host != to);
+            hosts.iter_mut().filter(|host| **host == from).for_each(|host| *host = to);
+        }
+    }
+
+    /// Describes the names that hosts have looked up and that do not exist, if there are any.
+    pub(crate) fn describe_unknown_names(&self) -> Option<String> {
+        let exists = |name: &str| self.aliases.contains_key(name) || self.names.contains_key(name);
+        let looked_up = self.host_states.iter().flat_map(|host| &host.looked_up);
+        let unknown = looked_up.filter(|it| !it.rsplit_once(':').is_some_and(|it| exists(it.0)));
+        let unknown = Vec::from_iter(BTreeSet::from_iter(unknown));
+        if unknown.is_empty() {
+            return None;
+        }
+        let known = Vec::from_iter(self.aliases.keys());
+        Some(format!("look-ups of {unknown:?} find no host; `World::name` has defined {known:?}"))
+    }
+
+    /// Begins a look-up of `name` on `host`. Returns whether it fails, and the fault that alters
+    /// its answer, if any.
+    pub(super) fn begin_lookup(&mut self, host: u32, name: &str) -> (bool, Option<Answers>) {
+        self.host_state(host).looked_up.insert(name.to_owned());
         self.network.look_up(&mut self.host_states[host as usize].conditions)
     }
 

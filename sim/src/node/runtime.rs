@@ -186,7 +186,7 @@ impl Runtime for Virtual {
             if let Ok(addr) = name.parse() {
                 return Ok(vec![addr]);
             }
-            let (fails, answers) = world.state().begin_lookup(host);
+            let (fails, answers) = world.state().begin_lookup(host, &name);
             let takes = match answers {
                 _ if fails => LOOKUP_FAILS_AFTER,
                 Some(Answers::Never) => return std::future::pending().await,

@@ -1,7 +1,7 @@
 //! The state of a node-level simulation: hosts, sockets, timers and the event queue. It is one
 //! value behind one lock, and decides what happens next.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use chinwag::runtime::BoxFuture;
 
 use super::disks::HostDisk;
 use super::moment::Moment;
+use super::signals::Signals;
 use super::tasks::{PICKED_FROM_MAX, Running, Tasks, Wakeups, Woken};
 use super::tcp::{Conn, Listening};
 use super::udp::{Datagram, Udp};
@@ -77,6 +78,8 @@ pub(crate) enum Step {
     Crash(usize),
     /// The fault with this number ends.
     End(usize),
+    /// The supervisor restarts or kills the process of this host, if that is still due.
+    Supervise(u32),
 }
 
 /// A host's index and a port number on that host.
@@ -88,6 +91,13 @@ pub(crate) struct HostState {
     pub(crate) clock: HostClock,
     /// The number of the host's current process. It starts at 0 and rises with each kill.
     pub(crate) process: u32,
+    /// The number of the last process that has called `Process::ready`.
+    pub(crate) last_ready_process: Option<u32>,
+    pub(super) signals: Signals,
+    /// The original host in whose place this spare one runs.
+    pub(crate) replaces: Option<u32>,
+    /// The names that the host has looked up, each as `host:port`.
+    pub(super) looked_up: BTreeSet<String>,
     pub(crate) is_up: bool,
     pub(crate) is_off: bool,
     /// Whether a test uses the host's runtime, so that tasks and sockets may not be the node's.
@@ -494,6 +504,7 @@ impl State {
     pub(crate) fn kill(&mut self, host: u32, sends_reset: bool) {
         let host_state = self.host_state(host);
         host_state.process += 1;
+        host_state.signals = Signals::default();
         host_state.is_shared = false;
         host_state.is_up = false;
         host_state.is_off = !sends_reset;

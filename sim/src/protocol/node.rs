@@ -311,7 +311,7 @@ impl World {
 
     fn observe_event(&mut self, node: u32, event: &Event) -> Check {
         let (at, about) = (self.now, self.oracles.subject(event));
-        self.oracles.note(at, || format!("node {node}: {event:?}"));
+        self.oracles.note_event(at, node, event);
         self.tally.count(event);
         match event.member() {
             Some(member) => self.hash.add_view(at, node, member),

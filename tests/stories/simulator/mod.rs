@@ -1,6 +1,9 @@
 //! The simulator itself: its reports, faults, searches and oracles.
 
+mod chaos;
 mod check;
+#[cfg(tokio_unstable)]
+mod cron;
 mod endings;
 mod frames;
 mod hosts;
@@ -10,7 +13,9 @@ mod network;
 mod node;
 mod protocol;
 mod register;
+mod starts;
 mod suite;
+mod supervised;
 mod swarms;
 #[cfg(tokio_unstable)]
 mod with_tokio;

@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use crate::base::trace::record::RecordKind;
-use crate::fault::{Concern, DiskFault, HostFault, Scheduled};
+use crate::fault::{Action, Concern, DiskFault, HostFault, Scheduled};
 use crate::network::SEEDS;
 use crate::node::state::Step;
 
@@ -10,10 +10,25 @@ use crate::node::state::Step;
 const WAITS_FOR_WRITE: u64 = 1_000_000_000;
 
 impl Cluster {
-    /// Calls [`Cluster::add_fault`], and also records the host fault if `Scheduled` has one.
-    pub(crate) fn schedule(&mut self, Scheduled { timed, of_host }: Scheduled) {
-        self.host_faults.extend(of_host.map(|fault| (self.plan.faults.len(), fault)));
+    /// Calls [`Cluster::add_fault`], and also records the other parts of `Scheduled`.
+    pub(crate) fn schedule(&mut self, Scheduled { timed, of_host, of_chaos }: Scheduled) {
+        let number = self.plan.faults.len();
+        self.host_faults.extend(of_host.map(|fault| (number, fault)));
+        self.chaos.faults.extend(of_chaos.map(|mark| (number, mark)));
         self.add_fault(timed);
+        // The caller is about to schedule the first starts, and must leave out this host.
+        if self.action_of(number) == Action::LateStart {
+            self.begin(number);
+        }
+    }
+
+    /// Returns the fault that was scheduled with this `number`.
+    pub(super) fn scheduled(&self, number: usize) -> Scheduled {
+        Scheduled {
+            timed: self.plan.faults[number].clone(),
+            of_host: self.host_faults.get(&number).copied(),
+            of_chaos: self.chaos.faults.get(&number).copied(),
+        }
     }
 
     /// Calls [`Cluster::schedule`] for a fault that a test names itself. TCP segments are lost with
@@ -27,13 +42,20 @@ impl Cluster {
     /// cannot know which hosts the swarm has crashed for ever, so the recovery phase restarts them.
     pub(crate) fn schedule_drawn(&mut self, scheduled: Scheduled) {
         self.drawn.insert(self.plan.faults.len());
-        self.schedule(scheduled);
+        if scheduled.of_chaos.is_some() {
+            self.schedule_with_exact_loss(scheduled);
+        } else {
+            self.schedule(scheduled);
+        }
     }
 
     /// Starts a process on `host` unless one runs there, and ends the fault that kept it down. If
     /// `restarts` is set, a running process is killed first.
     pub(crate) fn start_now(&mut self, host: u32, restarts: bool) {
-        if !restarts && self.stop_if_left(host) {
+        if let Some(termination) = self.sites[host as usize].supervised.termination {
+            self.end(termination.fault);
+        }
+        if !restarts && self.supervisor().is_none() && self.stop_if_left(host) {
             self.kill(host, true);
         }
         if restarts && (self.has_process(host) || self.engine.uses_tokio()) {
@@ -77,7 +99,7 @@ impl Cluster {
 
     /// Begins fault `number`, which is `fault` of `host`.
     pub(super) fn begin_host_fault(&mut self, number: usize, host: u32, fault: HostFault) {
-        let text = format!("node {host} {fault}");
+        let text = self.scheduled(number).to_string();
         self.record(|| format!("begins: {text}"));
         let timed = &self.plan.faults[number];
         // A slow disk is the only disk fault that excuses declaring the node dead.
@@ -85,7 +107,6 @@ impl Cluster {
         if !matches!(fault, HostFault::Disk(fault) if !is_slow(fault)) {
             self.oracles.deaths.fault(timed, false);
         }
-        let is_up = self.has_process(host);
         let family = match fault {
             HostFault::Disk(_) => "disk",
             HostFault::LosesPacketsOver(_) => "mtu",
@@ -93,6 +114,18 @@ impl Cluster {
         };
         self.engine.with(|state| state.network.count_fault(family));
         self.trace(host, || RecordKind::begin(number, family, (vec![host], Vec::new()), text));
+        match self.action_of(number) {
+            Action::LateStart => self.sites[host as usize].crashed_by = Some(number),
+            Action::Loss { .. } => self.lose(host, number),
+            Action::CutInWrite { .. } => {
+                self.crashes_due.insert(number);
+                self.arm_power_cut(host);
+            }
+            _ => self.apply_host_fault(number, host, fault),
+        }
+    }
+
+    fn apply_host_fault(&mut self, number: usize, host: u32, fault: HostFault) {
         match fault {
             HostFault::Disk(fault) => {
                 self.engine.with(|state| state.begin_disk_fault(host, number, fault));
@@ -100,7 +133,7 @@ impl Cluster {
             HostFault::LosesPacketsOver(len) => {
                 self.engine.with(|state| state.network.limit_packets(number, host, len));
             }
-            HostFault::PowerOffInWrite if is_up => {
+            HostFault::PowerOffInWrite if self.has_process(host) => {
                 self.crashes_due.insert(number);
                 self.engine.with(|state| {
                     state.light_fuse(host, number);
@@ -116,6 +149,8 @@ impl Cluster {
         if self.crashes_due.remove(&number)
             && let Some(host) = self.plan.faults[number].fault.node()
         {
+            self.record(|| format!("node {host} loses power"));
+            self.limit_downtime(number);
             self.crash(host, number);
         }
     }

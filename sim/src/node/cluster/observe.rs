@@ -97,7 +97,10 @@ impl Cluster {
                     self.sites[host as usize].exits = true;
                     self.restart_after(host, number);
                 }
-                Post::ProgramFailed(error) => self.take_program_failure(host, &error)?,
+                Post::ProgramEnded(result) if self.supervisor().is_some() => {
+                    self.take_exit(host, &result)?;
+                }
+                Post::ProgramEnded(result) => self.take_start_result(host, result)?,
                 Post::ShutDown => {
                     self.stopped(host, Truth::Down(self.engine.now()), "shut down");
                     self.sites[host as usize].exits = true;
@@ -157,6 +160,9 @@ impl Cluster {
         // User code can also make the node leave, without a `Leave` fault.
         if !process.has_left && process.node.is_leaving() {
             process.has_left = true;
+            if let Some(termination) = &mut self.sites[host as usize].supervised.termination {
+                termination.owes_leave = false;
+            }
             #[cfg(feature = "lab")]
             self.ledger.leaves(host, Some(self.engine.now()));
         }
@@ -210,8 +216,8 @@ impl Cluster {
     }
 
     fn hear(&mut self, host: u32, process: &mut Process, event: &Event) -> Check {
-        self.record(|| format!("node {host}: {event:?}"));
         let now = self.engine.now();
+        self.oracles.note_event(now, host, event);
         let about = self.oracles.subject(event);
         self.engine.with(|state| {
             state.tally.count(event);

@@ -1,11 +1,13 @@
 //! Processes whose program starts its own node, or none.
 
+use std::time::Duration;
+
 use chinwag::__private::simulated::StartedMember;
 use chinwag::NodeId;
 
 use super::{Cluster, Post, Program, Startup};
 use crate::base::trace::record::RecordKind;
-use crate::checker::{Check, ensure};
+use crate::checker::{Check, Violation, ensure};
 
 impl Cluster {
     pub(crate) fn runs_programs(&self) -> bool {
@@ -17,17 +19,36 @@ impl Cluster {
         self.node(host).is_some() || (self.runs_programs() && self.is_started_process(host))
     }
 
-    /// Returns a host whose program runs, and has not completed its start.
-    pub(super) fn find_starting_program(&self) -> Option<u32> {
-        let Startup::Program { has_returned, .. } = &self.setup.startup else { return None };
-        let runs = |host| self.is_started_process(host) && !self.sites[host as usize].exits;
-        (0..self.hosts()).find(|&host| runs(host) && !has_returned(host))
+    /// Returns whether the program of `host` runs, and has not completed its start.
+    pub(super) fn is_program_starting(&self, host: u32) -> bool {
+        let Startup::Program { has_returned, .. } = &self.setup.startup else { return false };
+        self.is_started_process(host) && !self.sites[host as usize].exits && !has_returned(host)
+    }
+
+    /// Describes why the start of the program on `host` is not complete, if it is not.
+    pub(super) fn describe_start(&self, host: u32) -> Option<String> {
+        if self.supervisor().is_some() {
+            return self.describe_unready(host);
+        }
+        let text = || format!("the program on host {host} has not returned from its start");
+        self.is_program_starting(host).then(text)
+    }
+
+    /// Describes the failure of a story that has `waited` in vain for the start of `host`.
+    pub(crate) fn describe_stuck_start(&self, host: u32, waited: Duration) -> String {
+        match self.describe_unready(host) {
+            Some(reason) if self.supervisor().is_some() => format!("after {waited:?}, {reason}"),
+            _ => format!(
+                "the start of host {host} has not returned after {waited:?}; a program must spawn \
+                 its loops"
+            ),
+        }
     }
 
     pub(super) fn start_program(&self, host: u32, program: Program) {
         // Do not report the program's own tasks and sockets as leaks of its node.
         self.engine.with(|state| state.host_state(host).is_shared = true);
-        self.spawn(host, async move { Post::ProgramFailed(program(host).await) });
+        self.spawn(host, async move { Post::ProgramEnded(program(host).await) });
     }
 
     /// Ends the program on `host`, which has no node that could leave or shut down first. Returns
@@ -42,11 +63,22 @@ impl Cluster {
         was_running
     }
 
-    /// Fails with the `error` of a program, unless the test has ended its node during the start.
-    pub(super) fn take_program_failure(&self, host: u32, error: &str) -> Check {
+    /// Fails with the error of a program, unless the test has ended its node during the start.
+    pub(super) fn take_start_result(&self, host: u32, result: Result<(), String>) -> Check {
         let site = &self.sites[host as usize];
-        let is_ending = site.exits || site.process.as_ref().is_some_and(|it| it.is_ending);
-        ensure(is_ending, "start", || format!("the program on host {host} fails: {error}"))
+        if site.exits || site.process.as_ref().is_some_and(|it| it.is_ending) {
+            return Ok(());
+        }
+        result.map_err(|error| self.program_failure(host, &error))
+    }
+
+    pub(super) fn program_failure(&self, host: u32, error: &str) -> Violation {
+        let mut detail = format!("the program on host {host} fails: {error}");
+        if self.has_begun.contains(&true) {
+            detail += "\n  If it may exit during a fault, run it with `World::processes` and \
+                       `Supervisor::restarting_after`.";
+        }
+        Violation { oracle: "start", detail }
     }
 
     /// Registers with the oracles the nodes that the program on `host` started in its last poll.
@@ -89,6 +121,7 @@ impl Cluster {
         self.sites[host as usize].member_name = Some(name);
         self.record_start(host, &node);
         self.adopt(host, node, watch);
+        self.limit_skew(drift_max);
         Ok(())
     }
 
@@ -99,6 +132,18 @@ impl Cluster {
             let other = self.other_host_with(id, host).filter(|other| self.is_well(*other))?;
             Some(format!("nodes {host} and {other} both have the id {id}"))
         })
+    }
+
+    /// Returns a clause with the port and the look-ups of a program's node that knows no other
+    /// member, if there is one. They show a mistake in its seeds.
+    pub(super) fn describe_lone_node(&self) -> Option<String> {
+        if !self.runs_programs() {
+            return None;
+        }
+        let (host, node) = self.well_views().into_iter().find(|it| it.1.members().live() == 1)?;
+        let port = node.local_addr().port();
+        let names = self.engine.with(|it| Vec::from_iter(it.host_state(host).looked_up.clone()));
+        Some(format!("; node {host} listens on port {port}, and has looked up {names:?}"))
     }
 
     fn other_host_with(&self, id: NodeId, host: u32) -> Option<u32> {

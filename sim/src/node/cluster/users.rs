@@ -15,6 +15,15 @@ impl Cluster {
     pub(super) fn command(&mut self, number: usize) {
         let fault = self.plan.faults[number].fault.clone();
         let Some(host) = fault.node() else { return };
+        if let Fault::Leave(_) = fault {
+            self.calm_at = None;
+            if !self.has_process(host) {
+                return self.keep_down(host, number);
+            }
+            if let Some(supervisor) = self.supervisor() {
+                return self.terminate(host, number, supervisor);
+            }
+        }
         let Some(process) = &mut self.sites[host as usize].process else {
             if matches!(fault, Fault::Leave(_)) && self.end_program(host) {
                 self.restart_after(host, number);
@@ -64,6 +73,10 @@ impl Cluster {
     /// Begins to shut down the node on `host`. The check for leaked tasks and sockets follows
     /// later.
     pub(crate) fn shut_down(&mut self, host: u32) -> Check {
+        self.calm_at = None;
+        let site = &mut self.sites[host as usize];
+        site.supervised.restart_at = None;
+        site.crashed_by.take_if(|number| self.chaos.faults.contains_key(number));
         let Some(process) = &mut self.sites[host as usize].process else {
             return self.shut_down_without_node(host);
         };

@@ -1,0 +1,64 @@
+//! Turns a story's calls of `World::chaos` into numbered faults.
+
+use super::StoryRun;
+use crate::check::hosts::no_host;
+use crate::check::outcome::SWARM_FIRST;
+use crate::checker::{Check, Violation, ensure};
+use crate::fault::{Action, Chaos, FaultKind, Scheduled, swarm};
+
+impl StoryRun<'_> {
+    /// Draws the faults of the chaos that the story has asked for since the last call.
+    /// `may_order_starts` is true until the first starts are scheduled.
+    pub(super) fn draw_chaos(&mut self, mut may_order_starts: bool) -> Check {
+        for mut chaos in self.world.orders(|orders| std::mem::take(&mut orders.chaos)) {
+            for kind in &chaos.kinds {
+                self.cluster.chaos.begun.entry(*kind).or_default();
+            }
+            if !may_order_starts {
+                chaos.kinds.remove(&FaultKind::StartOrder);
+            }
+            may_order_starts &= !chaos.kinds.contains(&FaultKind::StartOrder);
+            // Each call begins at a round number, so that its faults keep their numbers if
+            // shrinking changes how many an earlier call draws.
+            self.asked[1] = self.asked[1].next_multiple_of(SWARM_FIRST);
+            for fault in self.draw_plan(&chaos)? {
+                if fault.action() == Action::LateStart {
+                    self.add(fault, true);
+                } else {
+                    self.held_faults.push(fault);
+                }
+            }
+            self.release_faults();
+        }
+        self.release_faults();
+        Ok(())
+    }
+
+    fn draw_plan(&mut self, chaos: &Chaos) -> Result<Vec<Scheduled>, Violation> {
+        let hosts = self.cluster.hosts_for(chaos);
+        for &host in &chaos.exempt {
+            ensure((host as usize) < hosts.count, "test", || {
+                format!("`Chaos::exempt`: {}", no_host(host, hosts.count))
+            })?;
+        }
+        ensure(!hosts.targets.is_empty(), "test", || "`Chaos::exempt` leaves no host".into())?;
+        let loses_hosts = chaos.kinds.contains(&FaultKind::LostHost);
+        ensure(!loses_hosts || self.cluster.spare_hosts > 0, "test", || {
+            "`FaultKind::LostHost` needs replacements: call `World::spare_hosts`".into()
+        })?;
+        let call = self.chaos_calls;
+        self.chaos_calls += 1;
+        Ok(self.cluster.engine.with(|it| swarm::chaos::plan(&mut *it.choices, chaos, &hosts, call)))
+    }
+
+    /// Schedules the drawn faults from now on, unless the story waits for a cluster to form.
+    fn release_faults(&mut self) {
+        if self.held_faults.is_empty() || self.world.orders(|orders| orders.is_forming) {
+            return;
+        }
+        let now = self.cluster.engine.now();
+        for fault in std::mem::take(&mut self.held_faults) {
+            self.add(fault.delayed_by(now), true);
+        }
+    }
+}

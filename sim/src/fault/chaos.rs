@@ -1,0 +1,172 @@
+//! [`Chaos`]: the choice of random faults that a story makes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The longest time of one [`Chaos`], because all its faults are drawn at once.
+const TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// Random faults for [`World::chaos`](crate::World::chaos): their time, kinds and hosts.
+///
+/// ```
+/// use chinwag_sim::{Chaos, FaultKind, secs};
+///
+/// let everyday = Chaos::lasting(secs(60));
+/// let harsher = everyday.clone().with([FaultKind::LostHost]);
+/// let milder = everyday.without([FaultKind::FailingDisk]).exempt([0]);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use = "pass it to `World::chaos`"]
+pub struct Chaos {
+    pub(crate) time: Duration,
+    pub(crate) kinds: BTreeSet<FaultKind>,
+    pub(crate) exempt: BTreeSet<u32>,
+}
+
+impl Chaos {
+    /// Returns faults that keep coming for `time`, on all hosts. They are of all kinds except
+    /// [`FaultKind::ClockJump`] and [`FaultKind::LostHost`].
+    ///
+    /// # Panics
+    /// If `time` is less than a second, or more than a day.
+    #[track_caller]
+    pub fn lasting(time: Duration) -> Self {
+        assert!(
+            (Duration::from_secs(1)..=TIME_MAX).contains(&time),
+            "`Chaos::lasting` takes a time from a second to a day, and not {time:?}"
+        );
+        let all = Self { time, kinds: FaultKind::all().collect(), exempt: BTreeSet::new() };
+        all.without([FaultKind::ClockJump, FaultKind::LostHost])
+    }
+
+    /// Adds `kinds` to those from which the seed picks.
+    pub fn with(mut self, kinds: impl IntoIterator<Item = FaultKind>) -> Self {
+        self.kinds.extend(kinds);
+        self
+    }
+
+    /// Leaves out `kinds`. To keep only a few, write `without(FaultKind::all()).with([..])`.
+    pub fn without(mut self, kinds: impl IntoIterator<Item = FaultKind>) -> Self {
+        for kind in kinds {
+            self.kinds.remove(&kind);
+        }
+        self
+    }
+
+    /// Keeps faults away from `hosts`, and from the links between them. Another host can still be
+    /// cut off from them. An exempt spare host replaces no lost one.
+    pub fn exempt(mut self, hosts: impl IntoIterator<Item = u32>) -> Self {
+        self.exempt.extend(hosts);
+        self
+    }
+}
+
+/// A kind of fault that a [`Chaos`] can draw.
+// The position of a kind is part of the keys of its random choices, so new kinds go last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum FaultKind {
+    /// The hosts first start in a random order, up to 20 s apart. It is drawn only if the chaos
+    /// comes before the call that starts them.
+    StartOrder,
+    /// Links lose packets, singly or in bursts.
+    PacketLoss,
+    /// Links have more latency, or little bandwidth.
+    SlowLink,
+    /// Datagrams arrive twice, out of order, cut short, or not at all.
+    BadDatagrams,
+    /// Connections are reset, stall, or cannot be opened. Or they become half-open, and then stay
+    /// silent even after the fault.
+    BadConnections,
+    /// Hosts are cut off from each other: both ways, one way, or on and off.
+    Partition,
+    /// A host's DNS look-ups fail, or are slow.
+    BadLookups,
+    /// A process stalls, or only its network I/O does.
+    Pause,
+    /// One host is paused or cut off for 20 s to 5 minutes, so that the others give up on it.
+    LongSilence,
+    /// A process dies as by `kill -9`, and restarts later.
+    Kill,
+    /// A host loses power, and restarts later.
+    PowerOff,
+    /// A host loses power in one of its next writes or syncs, even if another process makes it.
+    /// Nothing happens if that operation does not come within a minute.
+    PowerOffInWrite,
+    /// Several hosts, or all, are killed or lose power together. They return in a random order.
+    MassCrash,
+    /// The hosts [leave](crate::check::At::leave) and restart in a random order. Each waits until
+    /// the program and the node of the one before it are ready again.
+    RollingRestart,
+    /// A disk is full.
+    FullDisk,
+    /// A disk fails all operations, or its syncs.
+    FailingDisk,
+    /// A disk is slow, or hangs.
+    SlowDisk,
+    /// A clock steps by up to 200 ms, and drifts. If a program sets a lower `drift_max`, the clocks
+    /// stay within that.
+    ClockSkew,
+    /// Opt-in: a wall clock is wrong by half a second to an hour, and so by more than the default
+    /// `drift_max`. Timestamps that it has issued stay wrong after the fault.
+    ClockJump,
+    /// Opt-in: a host is lost for good, with its disk. Later a
+    /// [spare host](crate::World::spare_hosts) starts in its place, and its DNS names move there.
+    /// So the number of spare hosts limits the losses.
+    LostHost,
+}
+
+impl FaultKind {
+    /// Returns every kind, also those that are opt-in.
+    pub fn all() -> impl Iterator<Item = Self> {
+        [
+            Self::StartOrder,
+            Self::PacketLoss,
+            Self::SlowLink,
+            Self::BadDatagrams,
+            Self::BadConnections,
+            Self::Partition,
+            Self::BadLookups,
+            Self::Pause,
+            Self::LongSilence,
+            Self::Kill,
+            Self::PowerOff,
+            Self::PowerOffInWrite,
+            Self::MassCrash,
+            Self::RollingRestart,
+            Self::FullDisk,
+            Self::FailingDisk,
+            Self::SlowDisk,
+            Self::ClockSkew,
+            Self::ClockJump,
+            Self::LostHost,
+        ]
+        .into_iter()
+    }
+}
+
+/// The mark of a fault that a [`Chaos`] has drawn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct OfChaos {
+    pub(crate) kind: FaultKind,
+    pub(crate) action: Action,
+}
+
+/// The way in which a fault of a [`Chaos`] differs from the same fault in a story. Times are
+/// nanoseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// It does not differ.
+    Plain,
+    /// A crash that stands for the time before the host's first start.
+    LateStart,
+    /// A change of a clock that is undone at its end.
+    WrongClock,
+    /// A leave that waits for the previous one's restart. It is dropped if it cannot begin `before`
+    /// that time.
+    RestartInTurn { before: u64 },
+    /// A power cut that happens only in a write, and then lasts for at most `down_for`.
+    CutInWrite { down_for: u64 },
+    /// A power cut from which the host never returns. At its end, `spare` replaces the host.
+    Loss { spare: u32 },
+}

@@ -1,0 +1,241 @@
+//! Draws the faults of a [`Chaos`]. Times are nanoseconds from its beginning.
+//!
+//! A draw enables a random subset of the kinds, because one kind can hide the bugs of another: a
+//! restart also repairs a stale table. Each enabled kind then comes at least once, and keeps
+//! coming at a rate that the draw picks.
+
+mod hosts;
+mod network;
+
+use super::{Draw, MILLI, SECOND};
+use crate::base::choices::{Choices, Key, Odds, Site};
+use crate::base::clock::nanos;
+use crate::fault::{Action, Chaos, Fault, FaultKind, HostFault, Nodes, OfChaos, Scheduled, Timed};
+
+/// The family number of the choices that concern all kinds. Those of the kinds follow it.
+const FAMILY_FIRST: u32 = 200;
+/// The probabilities that a kind is enabled, in millionths. Each draw uses one of them.
+const SHARES: [u32; 3] = [300_000, 500_000, 700_000];
+
+/// The hosts of the world at the time of a draw.
+pub(crate) struct Hosts {
+    /// The number of all hosts.
+    pub(crate) count: usize,
+    /// The hosts that may get faults. There is at least one.
+    pub(crate) targets: Nodes,
+    /// The hosts that may replace lost ones.
+    pub(crate) spares: Nodes,
+}
+
+/// Draws the faults of the story's chaos number `call`, which counts from 0.
+pub(crate) fn plan(
+    choices: &mut dyn Choices,
+    chaos: &Chaos,
+    hosts: &Hosts,
+    call: u32,
+) -> Vec<Scheduled> {
+    let draw = Draw { call, ..Draw::new(choices, hosts.count, 0, FAMILY_FIRST) };
+    let mut planner = Planner {
+        draw,
+        hosts,
+        span: nanos(chaos.time),
+        kind: FaultKind::StartOrder,
+        replacements: Vec::new(),
+        faults: Vec::new(),
+    };
+    let kinds = planner.enabled_kinds(chaos);
+    // Faults of any kind come about every 1 to 6 s.
+    let mean_gap = planner.draw.scale(SECOND, 6 * SECOND) * kinds.len() as u64;
+    // Losses are drawn first, so that later faults can hit the replacements.
+    let (losses, others): (Vec<_>, Vec<_>) =
+        kinds.into_iter().partition(|kind| *kind == FaultKind::LostHost);
+    for kind in losses.into_iter().chain(others) {
+        planner.add_kind(kind, mean_gap);
+    }
+    planner.faults
+}
+
+/// The time at which a fault begins, and the host that it mainly concerns.
+#[derive(Clone, Copy)]
+struct Spot {
+    at: u64,
+    host: u32,
+}
+
+/// A spare host that runs in place of a lost one from the time `at`.
+struct Replacement {
+    at: u64,
+    lost: u32,
+    spare: u32,
+}
+
+struct Planner<'a> {
+    draw: Draw<'a>,
+    hosts: &'a Hosts,
+    span: u64,
+    /// The kind that is being drawn.
+    kind: FaultKind,
+    /// The planned replacements, earliest first.
+    replacements: Vec<Replacement>,
+    faults: Vec<Scheduled>,
+}
+
+impl Planner<'_> {
+    fn enabled_kinds(&mut self, chaos: &Chaos) -> Vec<FaultKind> {
+        let share = self.pick(&SHARES);
+        let mut enabled = Vec::new();
+        for &kind in &chaos.kinds {
+            // The order of the starts hides no other bug.
+            let share = if kind == FaultKind::StartOrder { 900_000 } else { share };
+            if self.choose(family_of(kind), Odds::chance(share)) > 0 {
+                enabled.push(kind);
+            }
+        }
+        let recurs = |kind: &&FaultKind| **kind != FaultKind::StartOrder;
+        if !enabled.iter().any(|kind| recurs(&kind)) {
+            let allowed = Vec::from_iter(chaos.kinds.iter().filter(recurs).copied());
+            let most = u32::try_from(allowed.len()).unwrap_or(0);
+            // Only a fuzzer's input can answer 0 here, which must mean no fault.
+            let answer = self.choose(FAMILY_FIRST, Odds { per_million: 1_000_000, most });
+            enabled.extend(answer.checked_sub(1).map(|index| allowed[index as usize]));
+        }
+        enabled
+    }
+
+    fn choose(&mut self, family: u32, odds: Odds) -> u32 {
+        let key = Key { site: Site::Family, who: family, whom: self.draw.call, nth: 0 };
+        self.draw.choices.choose(key, odds)
+    }
+
+    /// Adds the faults of `kind`, which come about every `mean_gap`.
+    fn add_kind(&mut self, kind: FaultKind, mean_gap: u64) {
+        self.kind = kind;
+        self.draw.family = family_of(kind);
+        self.draw.nth = 0;
+        let gap_max = match kind {
+            FaultKind::LostHost => self.span / self.hosts.spares.len().max(1) as u64,
+            // One of these stops most hosts.
+            FaultKind::MassCrash | FaultKind::RollingRestart => 4 * mean_gap,
+            // These find a bug only on the right host, at the right moment.
+            FaultKind::Partition | FaultKind::Pause | FaultKind::PowerOffInWrite => mean_gap,
+            _ => 2 * mean_gap,
+        };
+        let mut edges = self.edges();
+        edges.sort_by_key(|edge| edge.at);
+        let mut earliest = 0;
+        let mut latest = gap_max.min(self.span * 8 / 10);
+        loop {
+            let first = edges.partition_point(|edge| edge.at < earliest);
+            let end = edges.partition_point(|edge| edge.at <= latest);
+            let spot = self.spot(earliest, latest, &edges[first..end]);
+            if spot.at >= self.span {
+                return;
+            }
+            earliest = self.add_event(spot) + MILLI;
+            latest = earliest + gap_max;
+        }
+    }
+
+    /// Returns the beginnings and ends of the faults of single hosts so far.
+    fn edges(&self) -> Vec<Spot> {
+        let mut edges = Vec::new();
+        for Scheduled { timed, .. } in &self.faults {
+            if let Some(host) = timed.fault.node() {
+                edges.extend([timed.at, timed.until].map(|at| Spot { at, host }));
+            }
+        }
+        edges
+    }
+
+    /// Draws the time and host of a fault. One in three closely follows one of `edges`, because
+    /// many bugs need a second fault during a failover or a recovery.
+    fn spot(&mut self, earliest: u64, latest: u64, edges: &[Spot]) -> Spot {
+        let mut at = latest - self.draw.number(0, latest - earliest);
+        if self.draw.one_in(3) && !edges.is_empty() {
+            let edge = self.pick(edges);
+            at = latest.min(edge.at + self.draw.scale(MILLI / 4, 2 * SECOND));
+            if self.draw.one_in(2) && self.targets(at).contains(&edge.host) {
+                return Spot { at, host: edge.host };
+            }
+        }
+        Spot { at, host: self.pick(&self.targets(at)) }
+    }
+
+    /// Adds one occurrence of the current kind, and returns the earliest time for the next.
+    fn add_event(&mut self, spot: Spot) -> u64 {
+        match self.kind {
+            FaultKind::StartOrder => return self.start_order(),
+            FaultKind::LongSilence => return self.long_silence(spot),
+            FaultKind::RollingRestart => return self.rolling_restart(spot.at),
+            FaultKind::LostHost => return self.lost_host(spot),
+            FaultKind::PacketLoss => self.packet_loss(spot),
+            FaultKind::SlowLink => self.slow_link(spot),
+            FaultKind::BadDatagrams => self.bad_datagrams(spot),
+            FaultKind::BadConnections => self.bad_connections(spot),
+            FaultKind::Partition => self.partition(spot),
+            FaultKind::BadLookups => self.bad_lookups(spot),
+            FaultKind::Pause => self.pause(spot),
+            FaultKind::Kill => self.crash(spot, HostFault::Kill),
+            FaultKind::PowerOff => self.crash(spot, HostFault::PowerOff),
+            FaultKind::PowerOffInWrite => self.power_off_in_write(spot),
+            FaultKind::MassCrash => self.mass_crash(spot.at),
+            FaultKind::FullDisk => self.full_disk(spot),
+            FaultKind::FailingDisk => self.failing_disk(spot),
+            FaultKind::SlowDisk => self.slow_disk(spot),
+            FaultKind::ClockSkew => self.wrong_clock(spot, 10, 200),
+            FaultKind::ClockJump => self.wrong_clock(spot, 510, 3_600_000),
+        }
+        spot.at
+    }
+
+    /// Returns the hosts that may get a fault at the time `at`.
+    fn targets(&self, at: u64) -> Nodes {
+        let mut targets = self.hosts.targets.clone();
+        for replacement in self.replacements.iter().take_while(|it| it.at <= at) {
+            targets.retain(|host| *host != replacement.lost);
+            targets.push(replacement.spare);
+        }
+        targets
+    }
+
+    fn shuffled_targets(&mut self, at: u64) -> Nodes {
+        let mut targets = self.targets(at);
+        for last in 1..targets.len() {
+            targets.swap(self.index(last + 1), last);
+        }
+        targets
+    }
+
+    /// Draws a number in `0..count`.
+    fn index(&mut self, count: usize) -> usize {
+        usize::try_from(self.draw.number(0, count as u64 - 1)).unwrap_or(0)
+    }
+
+    fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.index(items.len())]
+    }
+
+    /// Draws the usual duration of a fault, on both sides of common timeouts.
+    fn duration(&mut self) -> u64 {
+        self.draw.scale(250 * MILLI, 30 * SECOND)
+    }
+
+    /// Adds `fault` for a usual duration.
+    fn add(&mut self, at: u64, fault: Fault) {
+        let until = at + self.duration();
+        self.push(Timed { at, until, fault }.into(), Action::Plain);
+    }
+
+    /// Adds the part of `fault` that lies within the time of the chaos.
+    fn push(&mut self, mut fault: Scheduled, action: Action) {
+        fault.timed.until = fault.timed.until.min(self.span);
+        fault.of_chaos = Some(OfChaos { kind: self.kind, action });
+        if fault.timed.at < self.span {
+            self.faults.push(fault);
+        }
+    }
+}
+
+const fn family_of(kind: FaultKind) -> u32 {
+    FAMILY_FIRST + 1 + kind as u32
+}

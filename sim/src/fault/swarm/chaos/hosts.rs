@@ -1,0 +1,132 @@
+//! The faults of a chaos that concern processes, disks and clocks. A method that returns a time
+//! returns the earliest one for the next fault of its kind.
+
+use std::time::Duration;
+
+use super::{MILLI, Planner, Replacement, SECOND, Spot};
+use crate::fault::{Action, DiskFault, Fault, HostFault, Nodes, Scheduled, Timed};
+
+/// The time for which a power cut waits for its write.
+const WAITS_FOR_WRITE: u64 = 60 * SECOND;
+
+impl Planner<'_> {
+    pub(super) fn start_order(&mut self) -> u64 {
+        let spread = self.pick(&[2 * MILLI, 100 * MILLI, 2 * SECOND, 8 * SECOND, 20 * SECOND]);
+        for host in self.hosts.targets.clone() {
+            let until = self.draw.number(1, spread.min(self.span / 2));
+            self.push(Scheduled::of_host(0, until, host, HostFault::Kill), Action::LateStart);
+        }
+        self.span
+    }
+
+    pub(super) fn pause(&mut self, Spot { at, host }: Spot) {
+        let fault = match self.index(5) {
+            0..3 => Fault::FullPause(host),
+            3 => Fault::IoBlock(host),
+            _ => Fault::SlowReader { node: host, every: self.draw.time(10 * MILLI, SECOND) },
+        };
+        self.add(at, fault);
+    }
+
+    pub(super) fn long_silence(&mut self, Spot { at, host }: Spot) -> u64 {
+        let until = at + self.draw.scale(20 * SECOND, 300 * SECOND);
+        let from = vec![host];
+        let to = self.draw.others(&from);
+        let fault = if self.draw.one_in(2) || to.is_empty() {
+            Fault::FullPause(host)
+        } else {
+            Fault::Cut { from, to, one_way: false }
+        };
+        self.push(Timed { at, until, fault }.into(), Action::Plain);
+        until
+    }
+
+    pub(super) fn crash(&mut self, Spot { at, host }: Spot, how: HostFault) {
+        let until = at + self.downtime();
+        self.push(Scheduled::of_host(at, until, host, how), Action::Plain);
+    }
+
+    pub(super) fn power_off_in_write(&mut self, spot: Spot) {
+        let until = spot.at + WAITS_FOR_WRITE;
+        for host in self.disks(spot) {
+            let cut = Scheduled::of_host(spot.at, until, host, HostFault::PowerOffInWrite);
+            let down_for = self.draw.scale(50 * MILLI, 6 * SECOND);
+            self.push(cut, Action::CutInWrite { down_for });
+        }
+    }
+
+    pub(super) fn mass_crash(&mut self, at: u64) {
+        let mut hosts = self.shuffled_targets(at);
+        if self.draw.one_in(2) && hosts.len() > 2 {
+            hosts.truncate(2 + self.index(hosts.len() - 2));
+        }
+        let how = self.pick(&[HostFault::Kill, HostFault::PowerOff, HostFault::PowerOff]);
+        for host in hosts {
+            self.crash(Spot { at, host }, how);
+        }
+    }
+
+    pub(super) fn rolling_restart(&mut self, mut at: u64) -> u64 {
+        let downtime = self.draw.scale(20 * MILLI, 5 * SECOND);
+        let pause = self.draw.scale(100 * MILLI, 5 * SECOND);
+        for host in self.shuffled_targets(at) {
+            let leave = Timed { at, until: at + downtime, fault: Fault::Leave(host) };
+            self.push(leave.into(), Action::RestartInTurn { before: self.span });
+            at += downtime + pause;
+        }
+        at
+    }
+
+    pub(super) fn lost_host(&mut self, Spot { at, host }: Spot) -> u64 {
+        let Some(&spare) = self.hosts.spares.get(self.replacements.len()) else { return self.span };
+        let until = at + self.duration();
+        self.push(Scheduled::of_host(at, until, host, HostFault::PowerOff), Action::Loss { spare });
+        self.replacements.push(Replacement { at: until, lost: host, spare });
+        until
+    }
+
+    pub(super) fn full_disk(&mut self, spot: Spot) {
+        self.spoil_disk(spot, DiskFault::Full);
+    }
+
+    pub(super) fn failing_disk(&mut self, spot: Spot) {
+        let fault = self.pick(&[DiskFault::Failing, DiskFault::FailingSyncs]);
+        self.spoil_disk(spot, fault);
+    }
+
+    pub(super) fn slow_disk(&mut self, spot: Spot) {
+        let fault = match self.index(4) {
+            // Queued operations outlast this fault, so each is short.
+            0 => DiskFault::Slow(self.draw.time(MILLI, 15 * MILLI)),
+            1 => DiskFault::SlowSyncs(self.draw.time(50 * MILLI, 5 * SECOND)),
+            _ => DiskFault::SlowSyncs(Duration::MAX),
+        };
+        self.spoil_disk(spot, fault);
+    }
+
+    /// Steps a clock by `ms_min` to `ms_max` in either direction. Its drift adds at most 6 ms.
+    pub(super) fn wrong_clock(&mut self, Spot { at, host }: Spot, ms_min: u64, ms_max: u64) {
+        let step_ms = i64::from(self.draw.parts(ms_min, ms_max)) * self.pick(&[1, -1]);
+        let fault = Fault::Clock { node: host, step_ms, drift_ppm: self.draw.signed(100) };
+        let until = at + self.draw.scale(2 * SECOND, 60 * SECOND);
+        self.push(Timed { at, until, fault }.into(), Action::WrongClock);
+    }
+
+    fn spoil_disk(&mut self, spot: Spot, fault: DiskFault) {
+        for host in self.disks(spot) {
+            let until = spot.at + self.duration();
+            let spoiled = Scheduled::of_host(spot.at, until, host, HostFault::Disk(fault));
+            self.push(spoiled, Action::Plain);
+        }
+    }
+
+    /// Draws the hosts for a fault of disks. Often they are all, because only one host may write.
+    fn disks(&mut self, spot: Spot) -> Nodes {
+        if self.draw.one_in(2) { self.targets(spot.at) } else { vec![spot.host] }
+    }
+
+    /// Draws the time for which a crashed host is down. Some return before any peer has noticed.
+    fn downtime(&mut self) -> u64 {
+        if self.draw.one_in(4) { self.draw.scale(MILLI, 250 * MILLI) } else { self.duration() }
+    }
+}

@@ -1,0 +1,199 @@
+//! The work of a [`Supervisor`]: it asks processes to terminate, kills them after their grace
+//! period, and restarts those that end. Times are nanoseconds of true time.
+
+use super::{Cluster, Startup};
+use crate::base::clock::nanos;
+use crate::base::trace::record::RecordKind;
+use crate::checker::deaths::Truth;
+use crate::checker::{Check, Violation, ensure};
+use crate::fault::Concern;
+use crate::node::state::Step;
+use crate::node::supervisor::Supervisor;
+
+/// The time after `calm` for which a failed start is put down to the faults before it.
+const FAILED_STARTS_EXCUSED_FOR: u64 = 10_000_000_000;
+
+/// The supervisor's record of one host.
+#[derive(Default)]
+pub(super) struct Supervised {
+    /// The request to terminate that the running process has got.
+    pub(super) termination: Option<Termination>,
+    /// The time at which the next process starts, if the last one has ended by itself.
+    pub(super) restart_at: Option<u64>,
+    /// The last end of the program that nobody had asked for.
+    last_exit: Option<Exit>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Termination {
+    /// The number of the fault at whose end the host restarts.
+    pub(super) fault: usize,
+    asked_at: u64,
+    /// Whether the program was ready when it was asked, and its node has not begun to leave.
+    pub(super) owes_leave: bool,
+}
+
+struct Exit {
+    at: u64,
+    /// The number of the process.
+    process: u32,
+    /// A phrase such as `exits with the error: no database`.
+    text: String,
+}
+
+impl Cluster {
+    pub(super) fn supervisor(&self) -> Option<Supervisor> {
+        match self.setup.startup {
+            Startup::Program { supervisor, .. } => supervisor,
+            Startup::Node { .. } => None,
+        }
+    }
+
+    /// Asks the running process of `host` to terminate, for the leave with this `number`.
+    pub(super) fn terminate(&mut self, host: u32, number: usize, supervisor: Supervisor) {
+        let fault = self.outlasting_leave(host, number).unwrap_or(number);
+        if let Some(earlier) = &mut self.sites[host as usize].supervised.termination {
+            earlier.fault = fault;
+            return;
+        }
+        let asked_at = self.engine.now();
+        let is_member = self.node(host).is_some_and(|node| !node.is_leaving());
+        let owes_leave = supervisor.requires_leave && is_member && !self.is_program_starting(host);
+        let termination = Termination { fault, asked_at, owes_leave };
+        self.sites[host as usize].supervised.termination = Some(termination);
+        let kill_at = asked_at.saturating_add(nanos(supervisor.grace_period));
+        self.engine.with(|state| {
+            state.ask_to_terminate(host);
+            state.schedule(kill_at, Step::Supervise(host));
+        });
+    }
+
+    /// Returns the leave for which `host` is terminating, if it ends after the fault `number`.
+    pub(super) fn outlasting_leave(&self, host: u32, number: usize) -> Option<usize> {
+        let leave = self.sites[host as usize].supervised.termination?.fault;
+        let ends_later = self.plan.faults[leave].until > self.plan.faults[number].until;
+        (ends_later && !self.is_over[leave]).then_some(leave)
+    }
+
+    /// Restarts or kills the process of `host`, if that is due.
+    pub(super) fn supervise(&mut self, host: u32) {
+        let Some(Supervisor { grace_period, .. }) = self.supervisor() else { return };
+        let now = self.engine.now();
+        let supervised = &self.sites[host as usize].supervised;
+        if supervised.restart_at.is_some_and(|at| at <= now) {
+            return self.start(host);
+        }
+        let Some(Termination { fault, asked_at, .. }) = supervised.termination else { return };
+        if now - asked_at < nanos(grace_period) {
+            return;
+        }
+        let text = format!("is killed, because it has not terminated within {grace_period:?}");
+        if self.is_faultless_since(asked_at) {
+            let warning = format!("the program on host {host} {text}: see `Process::terminated`");
+            self.engine.with(|state| state.warnings.insert(Concern::GracePeriod, warning));
+        }
+        self.on_crash.iter().for_each(|hook| self.engine.enter(Some(host), || hook(host)));
+        self.end_process(host, &text);
+        self.restart_after(host, fault);
+    }
+
+    /// Ends the process of `host`, whose program has returned `result`, and plans its restart.
+    pub(super) fn take_exit(&mut self, host: u32, result: &Result<(), String>) -> Check {
+        self.observe_node(host)?;
+        let process = self.process_number(host);
+        let site = &self.sites[host as usize];
+        let termination = site.supervised.termination;
+        let is_shut_down = site.exits || site.process.as_ref().is_some_and(|it| it.is_ending);
+        let text = match result {
+            Ok(()) => "exits".to_owned(),
+            Err(error) => format!("exits with the error: {error}"),
+        };
+        self.end_process(host, &text);
+        if is_shut_down {
+            return Ok(());
+        }
+        if let Some(Termination { fault, owes_leave, .. }) = termination {
+            ensure(!owes_leave || result.is_err(), "leave", || {
+                format!(
+                    "the program on host {host} has terminated without `node.leave()`, so its \
+                     peers take it for crashed. If it should, use \
+                     `Supervisor::allow_exit_without_leave`"
+                )
+            })?;
+            self.restart_after(host, fault);
+            return Ok(());
+        }
+        let Some(delay) = self.supervisor().and_then(|it| it.restart_delay) else {
+            return result.as_ref().copied().map_err(|error| self.program_failure(host, error));
+        };
+        let at = self.engine.now();
+        let restart_at = at.saturating_add(nanos(delay));
+        let supervised = &mut self.sites[host as usize].supervised;
+        supervised.last_exit = Some(Exit { at, process, text });
+        supervised.restart_at = Some(restart_at);
+        self.engine.with(|state| state.schedule(restart_at, Step::Supervise(host)));
+        Ok(())
+    }
+
+    /// Ends the process of `host` with its node, and logs the phrase `how`.
+    fn end_process(&mut self, host: u32, how: &str) {
+        self.record(|| format!("node {host} {how}"));
+        self.trace(host, || RecordKind::Note { text: format!("it {how}") });
+        self.stop_if_left(host);
+        self.kill(host, true);
+        self.sites[host as usize].is_starting = false;
+        if self.node(host).is_some() {
+            self.stopped(host, Truth::Down(self.engine.now()), "shut down");
+        }
+    }
+
+    /// Describes why the program of `host` is not ready, unless it is ready or not meant to run.
+    pub(super) fn describe_unready(&self, host: u32) -> Option<String> {
+        let supervised = &self.sites[host as usize].supervised;
+        let state = if supervised.termination.is_some() {
+            "has not terminated yet".to_owned()
+        } else if let Some(exit) = self.failed_start(host) {
+            format!("cannot start: it {}", exit.text)
+        } else if supervised.restart_at.is_some() {
+            format!("waits for its restart: it {}", supervised.last_exit.as_ref()?.text)
+        } else if self.is_program_starting(host) {
+            "has not called `Process::ready`".to_owned()
+        } else {
+            return None;
+        };
+        Some(format!("the program on host {host} {state}"))
+    }
+
+    /// Returns the last exit on `host`, if it ended a start, and the supervisor is still trying.
+    fn failed_start(&self, host: u32) -> Option<&Exit> {
+        let supervised = &self.sites[host as usize].supervised;
+        let exit = supervised.last_exit.as_ref()?;
+        let ready_in = self.engine.with(|state| state.host_state(host).last_ready_process);
+        let is_trying = supervised.restart_at.is_some() || self.is_program_starting(host);
+        (is_trying && ready_in < Some(exit.process)).then_some(exit)
+    }
+
+    /// Fails if a program still cannot start well after `calm`. It is for the end of a story, which
+    /// may not have waited for convergence.
+    pub(crate) fn check_starts(&self) -> Check {
+        let Some(calm_at) = self.calm_at else { return Ok(()) };
+        if !self.is_faultless_since(calm_at) {
+            return Ok(());
+        }
+        for host in 0..self.hosts() {
+            if let Some(Exit { at, text, .. }) = self.failed_start(host)
+                && *at >= calm_at + FAILED_STARTS_EXCUSED_FOR
+            {
+                let detail =
+                    format!("the program on host {host} cannot start after `calm`: it {text}");
+                return Err(Violation { oracle: "start", detail });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether no fault has been active after `time`. Leaves do not count.
+    fn is_faultless_since(&self, time: u64) -> bool {
+        self.fault_ended_at <= time && self.active_faults().all(|(_, it)| it.fault.is_operation())
+    }
+}

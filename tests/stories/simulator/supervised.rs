@@ -1,0 +1,159 @@
+//! The whole life of a program: its termination, its grace period and its restarts.
+
+use std::future::pending;
+use std::time::Duration;
+
+use chinwag_sim::check::At;
+use chinwag_sim::fault::DiskFault;
+use chinwag_sim::{Handles, Process, Supervisor, World, check, millis, secs};
+use chinwag_tests::reports::{assert_says, is_replay, replay, report};
+use chinwag_tokio::{Identity, Node};
+
+pub(super) type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+pub(super) async fn start_node() -> Result<Node> {
+    let builder = Node::builder(Identity::of_host()?, "0.0.0.0:7000".parse()?);
+    Ok(builder.cluster("shop").seeds(["node0:7000", "node1:7000"]).start().await?)
+}
+
+/// Runs `main` on one host.
+async fn one<F: Future<Output = Result<()>> + Send + 'static>(
+    world: &World,
+    supervisor: Supervisor,
+    main: fn(World, Process<Duration>) -> F,
+) -> Handles<Duration> {
+    let own = world.clone();
+    world.processes(1, supervisor, move |process| main(own.clone(), process)).await
+}
+
+async fn flushes_after_its_leave(world: World, process: Process<Duration>) -> Result<()> {
+    let node = start_node().await?;
+    process.ready(world.now());
+    process.terminated().await;
+    node.leave().await?;
+    node.shutdown().await;
+    world.run_for(secs(5)).await;
+    process.terminated().await;
+    Ok(process.disk().create("flushed")?.sync_all()?)
+}
+
+async fn needs_its_disk(world: World, process: Process<Duration>) -> Result<()> {
+    if process.disk().exists("poison")? {
+        return Err("bad settings".into());
+    }
+    process.ready(world.now());
+    loop {
+        world.run_for(secs(1)).await;
+        process.disk().write("state", "new")?;
+    }
+}
+
+#[test]
+fn a_flush_after_the_leave_completes_before_the_restart() {
+    check(0..3, |world| async move {
+        let hosts = one(&world, Supervisor::default(), flushes_after_its_leave).await;
+        world.at(secs(1)).lasting(secs(1)).leave(0);
+        world.run_for(secs(3)).await;
+        match world.seed() {
+            1 => hosts.start(0).await,
+            2 => world.at(secs(4)).lasting(secs(5)).disk(0, DiskFault::SlowSyncs(Duration::MAX)),
+            _ => {}
+        }
+        world.run_for(secs(10)).await;
+        assert!(world.disk(0).exists("flushed").unwrap());
+        let restarted_at = if world.seed() == 2 { 9 } else { 6 };
+        assert_eq!(hosts.get(0).expect("it is back").as_secs(), restarted_at);
+    });
+}
+
+#[test]
+fn a_slow_shutdown_is_killed_with_a_warning() {
+    if !is_replay() {
+        return assert_says(&replay("0"), &["has not terminated within 2s", "did not fail"]);
+    }
+    check(0..1, |world| async move {
+        let supervisor = Supervisor::default().grace_period(secs(2));
+        let hosts = one(&world, supervisor, flushes_after_its_leave).await;
+        world.at(secs(1)).lasting(secs(1)).leave(0);
+        world.run_for(secs(2)).await;
+        world.calm().converges_within(secs(10)).await;
+        assert!(!world.disk(0).exists("flushed").unwrap());
+        assert_eq!(hosts.get(0).expect("it is back").as_secs(), 3);
+    });
+}
+
+#[test]
+fn a_forgotten_leave_fails_unless_it_is_allowed() {
+    async fn main(world: World, process: Process<Duration>) -> Result<()> {
+        let node = start_node().await?;
+        process.ready(world.now());
+        process.terminated().await;
+        node.shutdown().await;
+        Ok(())
+    }
+    let story = async |world: World, supervisor| {
+        one(&world, supervisor, main).await;
+        world.now_goes_wrong().leave(0);
+        world.run_for(secs(1)).await;
+    };
+    let text = report(0..1, |world| story(world, Supervisor::default()));
+    assert_says(&text, &["leave: the program on host 0 has terminated without `node.leave()`"]);
+    check(0..1, |world| story(world, Supervisor::default().allow_exit_without_leave()));
+}
+
+#[test]
+fn a_program_that_exits_during_a_fault_needs_a_supervisor_that_restarts() {
+    let story = async |world: World, supervisor| {
+        let hosts = one(&world, supervisor, needs_its_disk).await;
+        world.now_goes_wrong().disk(0, DiskFault::Failing);
+        world.run_for(secs(20)).await;
+        world.calm().converges_within(secs(2)).await;
+        assert!(hosts.get(0).is_some());
+    };
+    check(0..1, |world| story(world, Supervisor::restarting_after(Duration::ZERO)));
+    let text = report(0..1, |world| story(world, Supervisor::default()));
+    assert_says(&text, &["the simulated disk fails", "`Supervisor::restarting_after`"]);
+}
+
+#[test]
+fn a_program_that_cannot_start_after_the_calm_fails() {
+    for seed in 0..3 {
+        let text = report(0..1, async |world: World| {
+            let hosts = one(&world, Supervisor::restarting_after(secs(1)), needs_its_disk).await;
+            world.disk(0).write("poison", "").unwrap();
+            world.now_goes_wrong().lasting(secs(1)).kill(0);
+            world.run_for(secs(2)).await;
+            match seed {
+                0 => world.calm().converges_within(secs(5)).await,
+                1 => world.calm().lasts(secs(15)).await,
+                _ => hosts.start(0).await,
+            }
+        });
+        assert_says(&text, &["host 0 cannot start", "it exits with the error: bad settings"]);
+    }
+}
+
+#[test]
+fn a_program_that_is_never_ready_fails() {
+    let text = report(0..1, async |world: World| {
+        one(&world, Supervisor::default(), |_, _| pending()).await;
+    });
+    assert_says(&text, &["host 0 has not called `Process::ready`"]);
+}
+
+#[test]
+fn the_supervisor_does_not_restart_a_host_that_the_story_has_stopped() {
+    check(0..4, |world| async move {
+        let hosts = one(&world, Supervisor::restarting_after(secs(5)), needs_its_disk).await;
+        world.now_goes_wrong().lasting(millis(1_500)).disk(0, DiskFault::Failing);
+        world.run_for(secs(2)).await;
+        match [At::kill, At::power_off, At::leave].get(usize::try_from(world.seed()).unwrap()) {
+            Some(stop) => stop(world.now_goes_wrong(), 0),
+            None => world.shut_down(0).await,
+        }
+        world.run_for(secs(20)).await;
+        assert_eq!(hosts.get(0), None);
+        hosts.start(0).await;
+        assert_eq!(hosts.get(0).expect("it runs").as_secs(), 22);
+    });
+}
