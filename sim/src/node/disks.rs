@@ -251,7 +251,7 @@ impl State {
         let Some(time) = slow.max() else { return };
         disk.idle_at = disk.idle_at.max(now).saturating_add(time);
         if disk.unblocked == 0 {
-            disk.blocks_until = disk.idle_at;
+            disk.blocks_until = disk.blocks_until.max(disk.idle_at);
             let time = disk.idle_at - now;
             self.stall(host, time);
         }

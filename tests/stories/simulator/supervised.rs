@@ -67,6 +67,24 @@ fn a_flush_after_the_leave_completes_before_the_restart() {
 }
 
 #[test]
+fn a_start_continues_after_a_disk_that_was_both_slow_and_hung() {
+    check(0..1, |world| async move {
+        async fn main(world: World, process: Process<Duration>) -> Result<()> {
+            world.run_for(secs(1)).await;
+            process.disk().sync_dir(".")?;
+            process.disk().write("file", "data")?;
+            world.run_for(secs(1)).await;
+            process.ready(world.now());
+            pending().await
+        }
+        world.at(secs(0)).lasting(secs(5)).disk(0, DiskFault::SlowSyncs(Duration::MAX));
+        world.at(secs(0)).lasting(secs(5)).disk(0, DiskFault::Slow(millis(1)));
+        let hosts = one(&world, Supervisor::default(), main).await;
+        assert_eq!(hosts.get(0), Some(secs(5)));
+    });
+}
+
+#[test]
 fn a_slow_shutdown_is_killed_with_a_warning() {
     if !is_replay() {
         return assert_says(&replay("0"), &["has not terminated within 2s", "did not fail"]);
