@@ -5,6 +5,7 @@
 mod cache;
 mod jobs;
 mod reopening;
+mod serve;
 mod start;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use futures_lite::future::{Boxed, or};
 use crate::cache::LimitCache;
 use crate::jobs::{Command, Jobs};
 pub use crate::reopening::Reopening;
+pub use crate::serve::serve;
 pub use crate::start::{Mode, NodeSettings, recover, start, start_with};
 
 /// Any error of the start.

@@ -113,15 +113,8 @@ async fn run(settings: Settings, logs: &Logs) -> Result<(), Error> {
     let (node, starting) = queue::start_with(settings, log, disk.clone(), mode).await?;
     node.spawn(disk.keep_open(limits));
     logs.count_on(&node)?;
-    let serve = async { Err(starting.await?.failed().await) };
     tokio::spawn(serve_http(listener, node.clone()));
-    let result = tokio::select! {
-        failed = serve => failed,
-        _ = terminate.recv() => Ok(()),
-    };
-    node.leave().await?;
-    node.shutdown().await;
-    result
+    queue::serve(&node, starting, terminate.recv()).await
 }
 
 async fn serve_http(listener: TcpListener, node: Node) {

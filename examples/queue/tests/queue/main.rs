@@ -4,6 +4,7 @@
 mod broken_hosts;
 #[path = "../../src/cache.rs"]
 mod cache;
+mod chaos;
 mod outages;
 #[cfg(unix)]
 mod processes;

@@ -1,0 +1,71 @@
+//! The whole life of the queue's processes under random faults, with their real shutdown.
+
+use std::future::ready;
+
+use chinwag_openraft::RedbLog;
+use chinwag_sim::{Chaos, Process, Supervisor, World, check, secs};
+use chinwag_store::RedbStorage;
+use chinwag_tests::keys;
+use chinwag_tokio::Node;
+use futures_lite::future::or;
+use futures_util::future::{FutureExt, TryFutureExt, join_all};
+use queue::{Error, NodeSettings, QueueClient, Reopening};
+
+/// Does on a simulated host what `main` does on a real one.
+async fn program(process: Process<Node>) -> Result<(), Error> {
+    let disk = process.disk();
+    let log = RedbLog::open_simulated(&disk, "jobs")?;
+    let open = move || ready(RedbStorage::open_simulated(&disk, "limits"));
+    let storage = Reopening::new(open().await?);
+    let settings = NodeSettings {
+        id: u64::from(process.host()) + 1,
+        listen: "0.0.0.0:7000".parse()?,
+        seeds: "queue:7000".into(),
+        secret: keys::secret(1),
+    };
+    let (node, starting) = queue::start(settings, log, storage.clone()).await?;
+    node.spawn(storage.keep_open_with(open));
+    let starting = starting.inspect_ok(|_| process.ready(node.clone()));
+    queue::serve(&node, starting, process.terminated()).await
+}
+
+#[test]
+#[ignore = "slow"]
+fn every_accepted_job_is_done_after_chaos() {
+    check(0..1, story);
+}
+
+async fn story(world: World) {
+    world.name("queue", 0..3);
+    world.chaos(Chaos::lasting(secs(5)));
+    let nodes = world.processes(3, Supervisor::restarting_after(secs(2)), program).await;
+    let queue_on = |host| Some(QueueClient(nodes.get(host)?.balanced()));
+    let submit = async |id: u64| {
+        let queue = queue_on(world.choose(3))?;
+        let call = async { queue.submit(id, "acme".into()).await.ok().map(|_| id) };
+        // Time out from outside, because the call's own timer stops if its host is paused.
+        or(call, world.run_for(secs(2)).map(|()| None)).await
+    };
+    // The first chaos has only disturbed the start, which takes longer than it lasts.
+    world.chaos(Chaos::lasting(secs(20)));
+    let calls = (0..18).map(|id| world.run_for(secs(id)).then(move |()| submit(id)));
+    let mut open = Vec::from_iter(join_all(calls).await.into_iter().flatten());
+    world.calm().converges_within(secs(120)).await;
+
+    // The queue must also take a new job.
+    let deadline = world.now() + secs(60);
+    while submit(100).await.is_none() {
+        assert!(world.now() < deadline, "the queue takes no job");
+        world.run_for(secs(1)).await;
+    }
+    open.push(100);
+    while !open.is_empty() {
+        assert!(world.now() < deadline, "the accepted jobs {open:?} are not done");
+        world.run_for(secs(1)).await;
+        if let Some(queue) = queue_on(0)
+            && let Ok(done) = queue.done().await
+        {
+            open.retain(|id| !done.iter().any(|it| it == id));
+        }
+    }
+}
