@@ -29,6 +29,7 @@
 mod at;
 mod attacker;
 mod chaos;
+mod coverage;
 mod handles;
 mod hosts;
 mod outcome;

@@ -7,6 +7,7 @@ use crate::base::trace::TraceHash;
 use crate::base::trace::record::Record;
 use crate::checker::Violation;
 use crate::fault::{Concern, Fault, FaultKind, Scheduled};
+use crate::node::Terminations;
 
 /// The number of the first fault that a swarm (random plan) draws. The faults that the test
 /// schedules itself count from 0, so their numbers are the same for every seed.
@@ -84,6 +85,8 @@ pub(super) struct StoryOutcome {
     pub(super) warnings: Vec<(Concern, String)>,
     /// The number of faults that have begun, for each kind that a chaos has allowed.
     pub(super) begun: BTreeMap<FaultKind, u64>,
+    /// The terminations of each host.
+    pub(super) terminations: Vec<Terminations>,
 }
 
 impl StoryOutcome {

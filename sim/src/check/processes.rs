@@ -15,9 +15,9 @@ impl World {
     /// Runs `main` on `count` hosts, as the whole life of each process. The process ends with all
     /// its tasks when `main` returns. The [guide](crate::guide) has an example.
     ///
-    /// This call waits until each host has been [ready](Process::ready) once, and returns the
-    /// values that they have passed there. If faults have begun, a host may be down again by then.
-    /// Nodes, names and limits are as for [`World::programs`].
+    /// This call waits until each host has been [ready](Process::ready) once, or has ended for
+    /// good. It returns the values that they have passed there. If faults have begun, a host may be
+    /// down again by then. Nodes, names and limits are as for [`World::programs`].
     ///
     /// [`At::leave`](super::At::leave) and a rolling restart ask the process to
     /// [terminate](Process::terminated). The `supervisor` kills it after a grace period, and may
@@ -29,7 +29,9 @@ impl World {
     /// - A ready program is asked to terminate, and returns `Ok` without a `leave` of its node.
     /// - This call waits five minutes for a host, not counting the time of random faults.
     /// - A program is not ready in the time of [`converges_within`](super::Calm::converges_within).
-    /// - The story ends while a program keeps failing to start, 10 s or more after [`World::calm`].
+    /// - The story ends while a program still fails to start, 10 s or more after [`World::calm`].
+    ///   An error in its first 2 s counts as that, even if it was ready. This is not checked if a
+    ///   fault has outlasted or followed the calm, or the story has stopped a process since.
     pub async fn processes<T, E, F>(
         &self,
         count: usize,

@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::chaos::Coverage;
+use super::coverage::Coverage;
 use super::outcome::{Failed, StoryOutcome};
 use super::seeds::variable;
 use super::story::RunInput;
@@ -86,7 +86,11 @@ impl Test {
 
     /// Prints the faults under which `seeds` have passed, if the story has asked for chaos.
     pub(super) fn report_coverage(&self, seeds: &Range<u64>, coverage: &Coverage) {
-        if !coverage.is_empty() {
+        if let Some(warning) = coverage.describe_broken_shutdown() {
+            let line = format!("chinwag-sim: warning: {}: {warning}\n", self.name);
+            _ = std::io::stderr().write_all(line.as_bytes());
+        }
+        if coverage.has_chaos() {
             say(&format!("{}: the seeds {seeds:?} pass under these faults\n{coverage}", self.name));
         }
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tracing::subscriber::{NoSubscriber, with_default};
 
-use super::chaos::Coverage;
+use super::coverage::Coverage;
 use super::outcome::{Failed, StoryOutcome};
 use super::report::{Test, say};
 use super::shrink::shrink;
@@ -207,7 +207,7 @@ fn first_failing(
         let outcome = run();
         test.log_hash(seed, outcome.hash);
         test.warn(seed, &outcome);
-        lock(&coverage).add(&outcome.begun);
+        lock(&coverage).add(&outcome);
         let failed = outcome.failed.or_else(|| {
             let mut hash = outcome.hash;
             let mut again = twice.holds(seed - seeds.start).then(run)?;

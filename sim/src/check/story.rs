@@ -177,6 +177,8 @@ struct StoryRun<'a> {
     chaos_calls: u32,
     /// The faults of chaos that are not scheduled yet. Their times count from 0.
     held_faults: Vec<Scheduled>,
+    /// The cluster's own number of each entry of `faults`.
+    numbers_in_cluster: BTreeMap<usize, usize>,
     /// The file, line and column of the panic that ended the run, if any.
     place: Option<String>,
 }
@@ -214,6 +216,7 @@ impl<'a> StoryRun<'a> {
             faults: BTreeMap::new(),
             chaos_calls: 0,
             held_faults: Vec::new(),
+            numbers_in_cluster: BTreeMap::new(),
             place: None,
         }
     }
@@ -221,7 +224,7 @@ impl<'a> StoryRun<'a> {
     fn schedule_first_starts(&mut self) -> Check {
         self.draw_chaos(true)?;
         let count = self.cluster.setup.nodes - self.cluster.spare_hosts;
-        for host in (0..).take(count).filter(|host| !self.cluster.starts_late(*host)) {
+        for host in (0..).take(count).filter(|host| !self.cluster.is_kept_down(*host)) {
             self.cluster.start_at(u64::from(host) * START_EVERY, host);
         }
         Ok(())
@@ -402,6 +405,7 @@ impl<'a> StoryRun<'a> {
             }
         }
         let earlier_calls = self.chaos_calls;
+        self.release_faults();
         self.draw_chaos(false)?;
         if is_calm && self.chaos_calls > earlier_calls {
             let warning = "a chaos never begins, because `calm` ends it first: await \
@@ -455,6 +459,7 @@ impl<'a> StoryRun<'a> {
         };
         if let Some(timed) = kept {
             self.faults.insert(number, timed.clone());
+            self.numbers_in_cluster.insert(number, self.cluster.plan.faults.len());
             match is_of_swarm {
                 true => self.cluster.schedule_drawn(timed),
                 false if self.input.token.is_v2 => self.cluster.schedule_with_exact_loss(timed),
@@ -490,6 +495,12 @@ impl<'a> StoryRun<'a> {
         if failed.is_none() {
             self.warn_of_future_faults(Mistake::AfterTheEnd);
         }
+        // A report shows the faults as they happened. Shrinking needs them as they were planned.
+        if self.input.traces {
+            for (&number, &in_cluster) in &self.numbers_in_cluster {
+                self.faults.insert(number, self.cluster.scheduled(in_cluster));
+            }
+        }
         let trace = self.cluster.engine.with(|state| std::mem::take(&mut state.trace));
         let mut warnings = self.world.orders(|orders| std::mem::take(&mut orders.warnings));
         warnings.extend(self.cluster.engine.with(|state| std::mem::take(&mut state.warnings)));
@@ -502,6 +513,7 @@ impl<'a> StoryRun<'a> {
             lanes: self.cluster.lanes(),
             ended_at: self.cluster.engine.now(),
             warnings,
+            terminations: self.cluster.terminations(),
             begun: std::mem::take(&mut self.cluster.chaos.begun),
         }
     }

@@ -457,6 +457,8 @@ impl World {
     /// - A host stays down if the test itself has crashed it without [`At::lasting`], or has made
     ///   its node leave. A lost host stays lost, and its replacement starts.
     /// - Lost data stays lost, and a half-open connection stays silent.
+    /// - A program that was asked to terminate still has to. If it does not, it is killed at the
+    ///   end of its grace period. [`Calm::converges_within`] waits for its restart.
     /// - **Clocks stay apart** after [`At::clock`] and after a swarm, by hours at worst. Only their
     ///   drift stops. The clocks that [`World::chaos`] has changed are set right.
     ///

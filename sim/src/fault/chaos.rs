@@ -85,6 +85,7 @@ pub enum FaultKind {
     /// A process stalls, or only its network I/O does.
     Pause,
     /// One host is paused or cut off for 20 s to 5 minutes, so that the others give up on it.
+    /// Like every fault, it ends with the chaos at the latest.
     LongSilence,
     /// A process dies as by `kill -9`, and restarts later.
     Kill,
@@ -105,7 +106,7 @@ pub enum FaultKind {
     /// A disk is slow, or hangs.
     SlowDisk,
     /// A clock steps by up to 200 ms, and drifts. If a program sets a lower `drift_max`, the clocks
-    /// stay within that.
+    /// stay within that. A `drift_max` that is set through `World::cluster_with` is not noticed.
     ClockSkew,
     /// Opt-in: a wall clock is wrong by half a second to an hour, and so by more than the default
     /// `drift_max`. Timestamps that it has issued stay wrong after the fault.

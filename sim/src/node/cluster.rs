@@ -24,6 +24,7 @@ use chinwag::{Builder, Config, Node, NodeId, OnRuntime, StartError, Timestamp, W
 use self::chaos::ChaosState;
 pub(crate) use self::obstacles::Obstacle;
 use self::supervision::Supervised;
+pub(crate) use self::supervision::Terminations;
 #[cfg(feature = "lab")]
 use super::clear::Clear;
 use super::engine::{Engine, EngineStep};
@@ -361,6 +362,7 @@ impl Cluster {
         site.exits = false;
         site.left_node = None;
         site.supervised.restart_at = None;
+        site.supervised.started_at = self.engine.now();
         site.crashed_without_node_by = None;
         self.engine.start(host);
         #[cfg(feature = "lab")]

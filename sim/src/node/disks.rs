@@ -137,13 +137,13 @@ impl State {
     }
 
     /// Arms a power cut: fault number `crash` happens at a random one of the next writes of `host`.
-    pub(super) fn light_fuse(&mut self, host: u32, crash: usize) {
+    pub(super) fn arm_power_cut(&mut self, host: u32, crash: usize) {
         let writes = self.choose(Site::Disk, host, 0, Odds::up_to(FUSE_MAX));
         self.host_state(host).disk.fuse = Fuse::Lit { crash, writes };
     }
 
-    /// Arms a power cut like [`State::light_fuse`], unless one is armed. It favours the first few
-    /// writes, so that it also hits a program that seldom writes.
+    /// Arms a power cut like [`State::arm_power_cut`], unless one is armed. It favours the first
+    /// few writes, so that it also hits a program that seldom writes.
     pub(super) fn arm_early_power_cut(&mut self, host: u32, crash: usize) {
         if self.host_state(host).disk.fuse == Fuse::None {
             let halvings = self.choose(Site::Disk, host, 0, Odds::up_to(3));

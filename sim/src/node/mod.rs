@@ -79,7 +79,9 @@ pub(crate) mod workload;
 
 #[cfg(feature = "lab")]
 pub use at_node_level::{run, run_with};
-pub(crate) use cluster::{Boot, Cluster, Configure, Hook, Obstacle, Program, Setup, Startup};
+pub(crate) use cluster::{
+    Boot, Cluster, Configure, Hook, Obstacle, Program, Setup, Startup, Terminations,
+};
 pub(crate) use disks::Access;
 pub use engine::Engine;
 pub(crate) use engine::Inner;

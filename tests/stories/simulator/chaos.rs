@@ -44,6 +44,55 @@ fn clock_spread(world: &World) -> Duration {
     Duration::from_nanos(clocks[2] - clocks[0])
 }
 
+/// Returns the time that the host `from` takes to look up the host `to`, and to connect to it.
+async fn time_to_connect(world: &World, from: u32, to: u32) -> Duration {
+    let began = world.now();
+    let addrs = world.runtime(from).lookup(&format!("node{to}:80")).await.expect("it is found");
+    let _listener = world.runtime(to).listen(addrs[0]).await.expect("the port is free");
+    world.runtime(from).connect(addrs[0]).await.expect("it is reached");
+    world.now() - began
+}
+
+/// Saved tokens name faults by their seed and number, so the draw must never change.
+#[test]
+fn seeds_keep_their_faults() {
+    if is_replay() {
+        return check(0..1, |world| async move {
+            world.spare_hosts(1);
+            world.chaos(Chaos::lasting(secs(120)).with(FaultKind::all()));
+            idle(&world).await;
+            panic!("list the faults");
+        });
+    }
+    let reports = String::from_iter((0..10).map(|seed| replay(&seed.to_string())));
+    let faults = String::from_iter(reports.lines().filter(|line| line.starts_with("  it needs")));
+    assert!(FaultKind::all().all(|kind| faults.contains(&format!("({kind:?})"))));
+    assert_eq!(chinwag::NodeId::from_name(&faults).get(), 8_442_363_278_666_816_555);
+}
+
+#[test]
+fn two_calls_do_not_share_a_spare_host() {
+    check(0..4, |world| async move {
+        world.spare_hosts(1);
+        world.chaos(only(5, LostHost));
+        world.chaos(only(5, LostHost));
+        world.cluster(3, nothing).await;
+        world.run_for(secs(6)).await;
+        assert_eq!((0..4).filter_map(|host| world.node(host)).count(), 3);
+    });
+}
+
+#[test]
+fn a_power_cut_fails_no_boot_that_writes() {
+    check(0..4, |world| async move {
+        let own = world.clone();
+        world.cluster(2, move |node| own.disk_of(node).write("file", "data")).await;
+        world.chaos(only(20, PowerOffInWrite));
+        world.chaos(only(20, RollingRestart));
+        assert_ne!(crashes(&world, only(20, Kill), secs(20)).await, []);
+    });
+}
+
 #[test]
 fn each_call_draws_anew_and_faults_keep_coming() {
     check(0..10, |world| async move {
@@ -105,7 +154,8 @@ fn the_calm_ends_every_kind_and_an_exempt_host_gets_none() {
         roles.sort_unstable();
         assert_eq!(roles, [0, 1, 2]);
         for (host, _) in before.iter().cycle().take(30) {
-            assert_eq!(clock_spread(&world), Duration::ZERO);
+            assert_eq!(world.runtime(*host).now().wall, world.runtime(0).now().wall);
+            assert!(time_to_connect(&world, *host, 0).await < millis(10));
             world.disk(*host).write("file", [0; 100]).expect("its disk works");
             world.run_for(secs(20)).await;
         }
@@ -213,7 +263,9 @@ fn an_empty_input_of_a_fuzzer_draws_no_fault() {
 
 #[test]
 fn a_mistaken_chaos_fails_with_the_cause() {
-    let cases: [(&str, fn() -> Chaos); 4] = [
+    type Make = fn() -> Chaos;
+    let cases: [(&str, Make); 5] = [
+        ("leaves no kind", || only(5, Kill).without([Kill])),
         ("from a second to a day", || Chaos::lasting(Duration::MAX)),
         ("there is no host 3", || only(5, Kill).exempt([3])),
         ("leaves no host", || only(5, Kill).exempt(0..3)),
@@ -233,7 +285,8 @@ fn a_passing_test_says_what_was_not_tested() {
     if !is_replay() {
         // With an empty token, the child process runs all seeds.
         let text = Vec::from_iter(replay("").split_whitespace().map(String::from)).join(" ");
-        let rows = ["StartOrder not tested: never drawn", "Kill not tested: left", "LostHost 3 3"];
+        let rows =
+            ["StartOrder not tested: never happened", "Kill not tested: left", "LostHost 3 3"];
         assert_says(&text, &rows);
         return assert_says(&text, &["a chaos never begins"]);
     }

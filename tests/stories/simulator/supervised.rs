@@ -152,6 +152,39 @@ fn a_program_that_cannot_start_after_the_calm_fails() {
 }
 
 #[test]
+fn a_program_that_fails_just_after_it_is_ready_does_not_converge() {
+    async fn main(world: World, process: Process<Duration>) -> Result<()> {
+        process.ready(world.now());
+        world.run_for(millis(500)).await;
+        Err("a torn log".into())
+    }
+    let text = report(0..1, async |world: World| {
+        one(&world, Supervisor::restarting_after(secs(1)), main).await;
+        world.run_for(secs(1)).await;
+        world.calm().converges_within(secs(20)).await;
+    });
+    assert_says(&text, &["host 0 cannot start", "a torn log"]);
+}
+
+#[test]
+fn a_shutdown_that_always_fails_gets_a_warning() {
+    async fn main(world: World, process: Process<Duration>) -> Result<()> {
+        process.ready(world.now());
+        process.terminated().await;
+        Err("no flush".into())
+    }
+    if !is_replay() {
+        // With an empty token, the child process runs all seeds.
+        return assert_says(&replay(""), &["host 0 never terminates cleanly", "3 with an error"]);
+    }
+    check(0..3, |world| async move {
+        one(&world, Supervisor::default(), main).await;
+        world.now_goes_wrong().leave(0);
+        world.run_for(secs(1)).await;
+    });
+}
+
+#[test]
 fn a_program_that_is_never_ready_fails() {
     let text = report(0..1, async |world: World| {
         one(&world, Supervisor::default(), |_, _| pending()).await;

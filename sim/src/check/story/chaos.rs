@@ -11,6 +11,7 @@ impl StoryRun<'_> {
     /// `may_order_starts` is true until the first starts are scheduled.
     pub(super) fn draw_chaos(&mut self, mut may_order_starts: bool) -> Check {
         for mut chaos in self.world.orders(|orders| std::mem::take(&mut orders.chaos)) {
+            ensure(!chaos.kinds.is_empty(), "test", || "`Chaos::without` leaves no kind".into())?;
             for kind in &chaos.kinds {
                 self.cluster.chaos.begun.entry(*kind).or_default();
             }
@@ -30,7 +31,6 @@ impl StoryRun<'_> {
             }
             self.release_faults();
         }
-        self.release_faults();
         Ok(())
     }
 
@@ -52,7 +52,7 @@ impl StoryRun<'_> {
     }
 
     /// Schedules the drawn faults from now on, unless the story waits for a cluster to form.
-    fn release_faults(&mut self) {
+    pub(super) fn release_faults(&mut self) {
         if self.held_faults.is_empty() || self.world.orders(|orders| orders.is_forming) {
             return;
         }

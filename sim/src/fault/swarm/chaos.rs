@@ -220,9 +220,14 @@ impl Planner<'_> {
         self.draw.scale(250 * MILLI, 30 * SECOND)
     }
 
-    /// Adds `fault` for a usual duration.
+    /// Adds `fault` for a usual duration. Most partitions and pauses outlast a lease or an election
+    /// timeout, because their bugs need a failover.
     fn add(&mut self, at: u64, fault: Fault) {
-        let until = at + self.duration();
+        let is_long =
+            matches!(self.kind, FaultKind::Partition | FaultKind::Pause) && self.draw.one_in(2);
+        let lasts =
+            if is_long { self.draw.scale(5 * SECOND, 18 * SECOND) } else { self.duration() };
+        let until = at + lasts;
         self.push(Timed { at, until, fault }.into(), Action::Plain);
     }
 

@@ -31,7 +31,8 @@ pub(crate) struct ChaosState {
 }
 
 impl Cluster {
-    /// Returns the hosts that `chaos` may use from now on.
+    /// Returns the hosts that `chaos` may use from now on. A spare host on which the story runs
+    /// something else, such as a guest, replaces no other.
     pub(crate) fn hosts_for(&self, chaos: &Chaos) -> Hosts {
         let count = self.sites.len();
         let mut hosts = Hosts { count, targets: Vec::new(), spares: Vec::new() };
@@ -58,8 +59,8 @@ impl Cluster {
         self.sites[host as usize].is_lost
     }
 
-    /// Returns whether a fault puts off the first start of `host`.
-    pub(crate) fn starts_late(&self, host: u32) -> bool {
+    /// Returns whether `host` starts only at the end of a fault.
+    pub(crate) fn is_kept_down(&self, host: u32) -> bool {
         self.sites[host as usize].crashed_by.is_some()
     }
 
@@ -79,6 +80,7 @@ impl Cluster {
                     return false;
                 }
                 Action::RestartInTurn { .. } => self.has_process(host) && !self.is_ending(host),
+                Action::Loss { spare } => self.is_free(spare),
                 _ => true,
             };
             if !is_possible {
@@ -87,6 +89,8 @@ impl Cluster {
             }
             match action {
                 Action::RestartInTurn { .. } => self.chaos.restarted_last = Some(host),
+                // It counts once a write has triggered it.
+                Action::CutInWrite { .. } => return true,
                 Action::WrongClock => self.prepare_wrong_clock(number, host, kind),
                 _ => {}
             }
@@ -101,9 +105,10 @@ impl Cluster {
         match self.action_of(number) {
             Action::WrongClock => self.correct_clock(number, host),
             Action::Loss { spare } => self.replace(host, spare),
-            Action::CutInWrite { .. } => {
+            Action::CutInWrite { .. } if self.crashes_due.contains(&number) => {
                 self.crashes_due.remove(&number);
                 self.engine.with(|state| state.disarm_power_cut(host, number));
+                self.arm_power_cut(host);
             }
             _ => {}
         }
@@ -137,22 +142,27 @@ impl Cluster {
 
     // ---- power cuts in writes ----
 
-    /// Arms a power cut of chaos that waits for a write of `host`, if there is one.
+    /// Arms a power cut of chaos that waits for a write of `host`, if there is one. A node that
+    /// the world builds cannot crash in its start, so its cuts are disarmed until it runs.
     pub(super) fn arm_power_cut(&self, host: u32) {
-        let waiting = self.crashes_due.iter().find(|&&number| {
-            self.chaos.faults.contains_key(&number)
-                && self.plan.faults[number].fault.node() == Some(host)
-        });
-        if let Some(&number) = waiting {
-            self.engine.with(|state| state.arm_early_power_cut(host, number));
+        let can_crash = self.runs_programs() || self.has_process(host);
+        for &number in self.crashes_due.iter().filter(|it| self.chaos.faults.contains_key(it)) {
+            let timed = &self.plan.faults[number];
+            if !can_crash {
+                self.engine.with(|state| state.disarm_power_cut(host, number));
+            } else if timed.fault.node() == Some(host) && timed.until > self.engine.now() {
+                self.engine.with(|state| state.arm_early_power_cut(host, number));
+            }
         }
     }
 
-    /// Sets the end of fault `number`, whose power cut happens now.
-    pub(super) fn limit_downtime(&mut self, number: usize) {
+    /// Counts fault `number` and sets its times, if it is a power cut of chaos. It happens now.
+    pub(super) fn record_power_cut(&mut self, number: usize) {
         let Action::CutInWrite { down_for } = self.action_of(number) else { return };
+        *self.chaos.begun.entry(FaultKind::PowerOffInWrite).or_default() += 1;
         let timed = &mut self.plan.faults[number];
-        timed.until = timed.until.min(self.engine.now() + down_for);
+        timed.at = self.engine.now();
+        timed.until = timed.until.min(timed.at + down_for);
         self.engine.with(|state| state.schedule(timed.until, Step::End(number)));
     }
 
@@ -199,6 +209,13 @@ impl Cluster {
     }
 
     // ---- lost hosts ----
+
+    /// Returns whether `spare` has never started, and is not about to replace a host.
+    fn is_free(&self, spare: u32) -> bool {
+        let takes_it = |number| self.action_of(number) == Action::Loss { spare };
+        self.sites[spare as usize].started_in.is_none()
+            && !self.active_faults().any(|(number, _)| takes_it(number))
+    }
 
     /// Cuts the power of `host` for fault `number`, and keeps it from ever starting again.
     pub(super) fn lose(&mut self, host: u32, number: usize) {

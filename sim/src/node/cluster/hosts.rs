@@ -22,8 +22,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the fault that was scheduled with this `number`.
-    pub(super) fn scheduled(&self, number: usize) -> Scheduled {
+    /// Returns the fault with this `number`. Chaos may have changed its times and strength.
+    pub(crate) fn scheduled(&self, number: usize) -> Scheduled {
         Scheduled {
             timed: self.plan.faults[number].clone(),
             of_host: self.host_faults.get(&number).copied(),
@@ -136,7 +136,7 @@ impl Cluster {
             HostFault::PowerOffInWrite if self.has_process(host) => {
                 self.crashes_due.insert(number);
                 self.engine.with(|state| {
-                    state.light_fuse(host, number);
+                    state.arm_power_cut(host, number);
                     state.schedule(state.now + WAITS_FOR_WRITE, Step::Crash(number));
                 });
             }
@@ -150,7 +150,7 @@ impl Cluster {
             && let Some(host) = self.plan.faults[number].fault.node()
         {
             self.record(|| format!("node {host} loses power"));
-            self.limit_downtime(number);
+            self.record_power_cut(number);
             self.crash(host, number);
         }
     }

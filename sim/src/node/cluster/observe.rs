@@ -116,8 +116,10 @@ impl Cluster {
         let (node, watch) =
             started.map_err(|error| failed(format!("node {host} does not start: {error}")))?;
         self.record_start(host, &node);
-        self.boot(&node, host).map_err(|error| failed(format!("node {host}: {error}")))?;
+        let advice = self.advice_on_exits();
+        self.boot(&node, host).map_err(|error| failed(format!("node {host}: {error}{advice}")))?;
         self.adopt(host, node, watch);
+        self.arm_power_cut(host);
         Ok(())
     }
 

@@ -73,12 +73,17 @@ impl Cluster {
     }
 
     pub(super) fn program_failure(&self, host: u32, error: &str) -> Violation {
-        let mut detail = format!("the program on host {host} fails: {error}");
-        if self.has_begun.contains(&true) {
-            detail += "\n  If it may exit during a fault, run it with `World::processes` and \
-                       `Supervisor::restarting_after`.";
-        }
+        let detail = format!("the program on host {host} fails: {error}{}", self.advice_on_exits());
         Violation { oracle: "start", detail }
+    }
+
+    /// Returns a line for the report of a failed start, if a fault may be its cause.
+    pub(super) fn advice_on_exits(&self) -> &'static str {
+        if !self.has_begun.contains(&true) {
+            return "";
+        }
+        "\n  If it may exit during a fault, run it with `World::processes` and \
+         `Supervisor::restarting_after`."
     }
 
     /// Registers with the oracles the nodes that the program on `host` started in its last poll.

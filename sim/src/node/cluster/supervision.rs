@@ -10,8 +10,26 @@ use crate::fault::Concern;
 use crate::node::state::Step;
 use crate::node::supervisor::Supervisor;
 
-/// The time after `calm` for which a failed start is put down to the faults before it.
+/// The time after `calm` in which a process may start and fail because of the faults before it.
 const FAILED_STARTS_EXCUSED_FOR: u64 = 10_000_000_000;
+/// The time after its start in which an error of a ready program still counts as a failed start.
+const SETTLES_WITHIN: u64 = 2_000_000_000;
+
+/// The number of processes that were asked to terminate, by the way in which they then ended.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Terminations {
+    pub(crate) clean: u64,
+    pub(crate) failed: u64,
+    pub(crate) killed: u64,
+}
+
+impl std::ops::AddAssign for Terminations {
+    fn add_assign(&mut self, other: Self) {
+        self.clean += other.clean;
+        self.failed += other.failed;
+        self.killed += other.killed;
+    }
+}
 
 /// The supervisor's record of one host.
 #[derive(Default)]
@@ -22,6 +40,9 @@ pub(super) struct Supervised {
     pub(super) restart_at: Option<u64>,
     /// The last end of the program that nobody had asked for.
     last_exit: Option<Exit>,
+    /// The time at which the last process has started.
+    pub(super) started_at: u64,
+    terminations: Terminations,
 }
 
 #[derive(Clone, Copy)]
@@ -34,7 +55,9 @@ pub(super) struct Termination {
 }
 
 struct Exit {
-    at: u64,
+    started_at: u64,
+    /// Whether the program was ready, and has still failed within [`SETTLES_WITHIN`].
+    has_failed_early: bool,
     /// The number of the process.
     process: u32,
     /// A phrase such as `exits with the error: no database`.
@@ -47,6 +70,11 @@ impl Cluster {
             Startup::Program { supervisor, .. } => supervisor,
             Startup::Node { .. } => None,
         }
+    }
+
+    /// Returns the terminations of each host so far.
+    pub(crate) fn terminations(&self) -> Vec<Terminations> {
+        self.sites.iter().map(|site| site.supervised.terminations).collect()
     }
 
     /// Asks the running process of `host` to terminate, for the leave with this `number`.
@@ -92,6 +120,7 @@ impl Cluster {
             let warning = format!("the program on host {host} {text}: see `Process::terminated`");
             self.engine.with(|state| state.warnings.insert(Concern::GracePeriod, warning));
         }
+        self.sites[host as usize].supervised.terminations.killed += 1;
         self.on_crash.iter().for_each(|hook| self.engine.enter(Some(host), || hook(host)));
         self.end_process(host, &text);
         self.restart_after(host, fault);
@@ -101,6 +130,7 @@ impl Cluster {
     pub(super) fn take_exit(&mut self, host: u32, result: &Result<(), String>) -> Check {
         self.observe_node(host)?;
         let process = self.process_number(host);
+        let was_ready = self.last_ready_process(host) == Some(process);
         let site = &self.sites[host as usize];
         let termination = site.supervised.termination;
         let is_shut_down = site.exits || site.process.as_ref().is_some_and(|it| it.is_ending);
@@ -120,6 +150,11 @@ impl Cluster {
                      `Supervisor::allow_exit_without_leave`"
                 )
             })?;
+            let terminations = &mut self.sites[host as usize].supervised.terminations;
+            match result {
+                Ok(()) => terminations.clean += 1,
+                Err(_) => terminations.failed += 1,
+            }
             self.restart_after(host, fault);
             return Ok(());
         }
@@ -129,7 +164,9 @@ impl Cluster {
         let at = self.engine.now();
         let restart_at = at.saturating_add(nanos(delay));
         let supervised = &mut self.sites[host as usize].supervised;
-        supervised.last_exit = Some(Exit { at, process, text });
+        let started_at = supervised.started_at;
+        let has_failed_early = was_ready && result.is_err() && at - started_at < SETTLES_WITHIN;
+        supervised.last_exit = Some(Exit { started_at, has_failed_early, process, text });
         supervised.restart_at = Some(restart_at);
         self.engine.with(|state| state.schedule(restart_at, Step::Supervise(host)));
         Ok(())
@@ -151,7 +188,7 @@ impl Cluster {
     pub(super) fn describe_unready(&self, host: u32) -> Option<String> {
         let supervised = &self.sites[host as usize].supervised;
         let state = if supervised.termination.is_some() {
-            "has not terminated yet".to_owned()
+            "has not exited since it was asked to: see `Process::terminated`".to_owned()
         } else if let Some(exit) = self.failed_start(host) {
             format!("cannot start: it {}", exit.text)
         } else if supervised.restart_at.is_some() {
@@ -168,9 +205,19 @@ impl Cluster {
     fn failed_start(&self, host: u32) -> Option<&Exit> {
         let supervised = &self.sites[host as usize].supervised;
         let exit = supervised.last_exit.as_ref()?;
-        let ready_in = self.engine.with(|state| state.host_state(host).last_ready_process);
-        let is_trying = supervised.restart_at.is_some() || self.is_program_starting(host);
-        (is_trying && ready_in < Some(exit.process)).then_some(exit)
+        let is_trying = if exit.has_failed_early {
+            let is_new = self.engine.now() - supervised.started_at < SETTLES_WITHIN;
+            let is_next = self.process_number(host) == exit.process + 1;
+            is_next && (supervised.restart_at.is_some() || (self.has_process(host) && is_new))
+        } else {
+            self.last_ready_process(host) < Some(exit.process)
+                && (supervised.restart_at.is_some() || self.is_program_starting(host))
+        };
+        is_trying.then_some(exit)
+    }
+
+    fn last_ready_process(&self, host: u32) -> Option<u32> {
+        self.engine.with(|state| state.host_state(host).last_ready_process)
     }
 
     /// Fails if a program still cannot start well after `calm`. It is for the end of a story, which
@@ -181,8 +228,8 @@ impl Cluster {
             return Ok(());
         }
         for host in 0..self.hosts() {
-            if let Some(Exit { at, text, .. }) = self.failed_start(host)
-                && *at >= calm_at + FAILED_STARTS_EXCUSED_FOR
+            if let Some(Exit { started_at, text, .. }) = self.failed_start(host)
+                && *started_at >= calm_at + FAILED_STARTS_EXCUSED_FOR
             {
                 let detail =
                     format!("the program on host {host} cannot start after `calm`: it {text}");

@@ -7,7 +7,7 @@ use super::{MILLI, Planner, Replacement, SECOND, Spot};
 use crate::fault::{Action, DiskFault, Fault, HostFault, Nodes, Scheduled, Timed};
 
 /// The time for which a power cut waits for its write.
-const WAITS_FOR_WRITE: u64 = 60 * SECOND;
+const ARMED_FOR: u64 = 60 * SECOND;
 
 impl Planner<'_> {
     pub(super) fn start_order(&mut self) -> u64 {
@@ -47,7 +47,7 @@ impl Planner<'_> {
     }
 
     pub(super) fn power_off_in_write(&mut self, spot: Spot) {
-        let until = spot.at + WAITS_FOR_WRITE;
+        let until = spot.at + ARMED_FOR;
         for host in self.disks(spot) {
             let cut = Scheduled::of_host(spot.at, until, host, HostFault::PowerOffInWrite);
             let down_for = self.draw.scale(50 * MILLI, 6 * SECOND);
@@ -113,8 +113,11 @@ impl Planner<'_> {
     }
 
     fn spoil_disk(&mut self, spot: Spot, fault: DiskFault) {
-        for host in self.disks(spot) {
-            let until = spot.at + self.duration();
+        let hosts = self.disks(spot);
+        // A service may do nothing while all its disks fail, which would hide other bugs.
+        let longest = if hosts.len() > 1 { 7 * SECOND } else { 30 * SECOND };
+        for host in hosts {
+            let until = spot.at + self.draw.scale(SECOND, longest);
             let spoiled = Scheduled::of_host(spot.at, until, host, HostFault::Disk(fault));
             self.push(spoiled, Action::Plain);
         }
