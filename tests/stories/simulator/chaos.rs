@@ -32,10 +32,12 @@ async fn crashes(world: &World, chaos: Chaos, time: Duration) -> Vec<(u32, Durat
     let own_crashes = crashes.clone();
     let own = world.clone();
     let began = world.now();
-    world.on_crash(move |host| own_crashes.lock().unwrap().push((host, own.now() - began)));
+    world.on_crash(move |host| {
+        own_crashes.lock().expect("no panic").push((host, own.now() - began))
+    });
     world.chaos(chaos);
     world.run_for(time).await;
-    crashes.lock().unwrap().clone()
+    crashes.lock().expect("no panic").clone()
 }
 
 fn clock_spread(world: &World) -> Duration {
