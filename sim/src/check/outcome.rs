@@ -6,7 +6,8 @@ use std::fmt;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::Record;
 use crate::checker::Violation;
-use crate::fault::{Concern, Fault, Scheduled};
+use crate::fault::{Concern, Fault, FaultKind, Scheduled};
+use crate::node::Terminations;
 
 /// The number of the first fault that a swarm (random plan) draws. The faults that the test
 /// schedules itself count from 0, so their numbers are the same for every seed.
@@ -82,6 +83,10 @@ pub(super) struct StoryOutcome {
     pub(super) ended_at: u64,
     /// The warnings about parts of the test that have no effect.
     pub(super) warnings: Vec<(Concern, String)>,
+    /// The number of faults that have begun, for each kind that a chaos has allowed.
+    pub(super) begun: BTreeMap<FaultKind, u64>,
+    /// The terminations of each host.
+    pub(super) terminations: Vec<Terminations>,
 }
 
 impl StoryOutcome {
