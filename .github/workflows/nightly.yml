@@ -66,7 +66,7 @@ jobs:
         run: >
           cargo test --locked --profile whole
           -p chinwag-tests --test raft -- --include-ignored clients_see admission:: failover::
-          acknowledged_entries histories:: shards::moves
+          acknowledged_entries histories:: shards::moves sessions::seeded
       - name: The promises of calls and messages, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999

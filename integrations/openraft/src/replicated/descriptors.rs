@@ -64,7 +64,10 @@ async fn successor<S: StateMachine>(
 ) -> Option<u64> {
     let leader = Leader::of(member)?;
     let own = member.node.runtime().id().get();
-    for id in replica.voters().into_iter().filter(|id| *id != own) {
+    let mut others = Vec::from_iter(replica.voters().into_iter().filter(|id| *id != own));
+    // The next id comes first, so that two nodes without descriptors do not just take turns.
+    others.sort_by_key(|id| id.wrapping_sub(own));
+    for id in others {
         if leader.is_ready(id, replica.shared.committed().map(Into::into)).await {
             return Some(id);
         }

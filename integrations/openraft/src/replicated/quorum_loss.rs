@@ -92,7 +92,7 @@ async fn blocks_majority<S: StateMachine>(
     if is_majority(sets, |id| !faulty.contains(id)) {
         return false;
     }
-    // A follower that this leader cannot reach may work with another leader.
+    // A live follower that this leader cannot reach may work with another leader.
     let silent = silent_voters(leader, shared.silence_max);
     faulty.retain(|id| *id != leader.id && !silent.contains(id));
     let peers = &peers;
@@ -101,5 +101,6 @@ async fn blocks_majority<S: StateMachine>(
     for unreached in join_all(faulty.clone().into_iter().map(probe)).await.into_iter().flatten() {
         faulty.remove(&unreached);
     }
-    is_majority(sets, |id| *id != leader.id && !faulty.contains(id))
+    let live = peers.live();
+    is_majority(sets, |id| *id != leader.id && live.contains(id) && !faulty.contains(id))
 }
