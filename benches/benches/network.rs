@@ -162,8 +162,9 @@ fn main() {
     let rounds = if common.test || common.quick { 1 } else { 3 };
     let time = Duration::from_millis(if common.test { 10 } else { 10_000 });
     let mut far = Table::new("network-far", "A far peer", "MB a round trip", Better::Higher).about(
-        "Each packet between two emulated hosts is delayed by 100 ms. They use CUBIC, and send \
-         buffers of up to 4 MiB, or 16 MiB where tuned. There, chinwag's window is 16 MiB too. \
+        "Each packet between two emulated hosts is delayed by 100 ms. They use CUBIC, receive \
+         buffers of up to 32 MiB, and send buffers of up to 4 MiB. Where tuned, the send buffers \
+         and chinwag's window have 16 MiB. \
          Chunks and messages have 16 kB unless the column says otherwise. The figure is from the \
          second ten seconds. tonic has its adaptive window on.",
     );

@@ -73,6 +73,7 @@ fn a_start_continues_after_a_disk_that_was_both_slow_and_hung() {
             world.run_for(secs(1)).await;
             process.disk().sync_dir(".")?;
             process.disk().write("file", "data")?;
+            // The disk blocks the process from this await on, so its timer runs meanwhile.
             world.run_for(secs(1)).await;
             process.ready(world.now());
             pending().await
