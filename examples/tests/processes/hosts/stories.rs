@@ -57,7 +57,7 @@ pub(super) async fn all_reach_all(cluster: &mut Cluster) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn what_this_host_allows() {
-    let said = match Hosts::new(2) {
+    let said = match Hosts::new(2).map(Network) {
         Ok(network) => {
             let mut cluster = network.agents().await;
             cluster.converges().await;
