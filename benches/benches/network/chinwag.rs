@@ -118,7 +118,8 @@ async fn join(ends: &Ends) -> [Node; 2] {
             rpc.stream_window_max = 16 << 20;
             rpc.stream_pool_max = 64 << 20;
         }
-        Node::builder(id, addr).config(Config::wan()).rpc(rpc).seeds([ends.far.to_string()])
+        let builder = Node::builder(id, addr).cluster("bench").seeds([ends.far.to_string()]);
+        builder.config(Config::wan()).rpc(rpc)
     };
     let far = builder(1, ends.far);
     let there = ends.on_far_host(async { far.start().await }).await.expect("it starts");

@@ -28,12 +28,15 @@ pub(crate) async fn far(ends: Ends, time: Duration) -> f64 {
     let opened = client.server_streaming(Request::new(()), path, codec).await;
     let (mut chunks, arrivals) = (opened.expect("it opens").into_inner(), Arrivals::default());
     let counted = arrivals.clone();
-    tokio::spawn(async move {
-        while let Ok(Some(_)) = chunks.message().await {
+    let reading = tokio::spawn(async move {
+        while let Some(_chunk) = chunks.message().await? {
             counted.count_one();
         }
+        Ok::<(), Status>(())
     });
-    arrivals.per_round_trip(time).await
+    let count = arrivals.per_round_trip(time).await;
+    assert!(!reading.is_finished(), "the stream has ended: {:?}", reading.await);
+    count
 }
 
 /// Returns the milliseconds of a small call beside `callers` that make large ones.
