@@ -33,7 +33,7 @@ async fn crashes(world: &World, chaos: Chaos, time: Duration) -> Vec<(u32, Durat
     let own = world.clone();
     let began = world.now();
     world.on_crash(move |host| {
-        own_crashes.lock().expect("no panic").push((host, own.now() - began))
+        own_crashes.lock().expect("no panic").push((host, own.now() - began));
     });
     world.chaos(chaos);
     world.run_for(time).await;
