@@ -1,4 +1,4 @@
-# Every change: what `.ci/run` checks, and the quick suite on macOS and Windows.
+# Every change: what `.ci/run --all` checks, and the quick suite on macOS and Windows.
 name: ci
 
 on:
@@ -16,7 +16,7 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v6
         with:
@@ -36,7 +36,7 @@ jobs:
       - name: Tools
         run: .github/tools cargo-deny
       - name: Everything that has to hold
-        run: .ci/run
+        run: .ci/run --all
 
   quick:
     strategy:

@@ -14,7 +14,7 @@ use crate::{Outcome, list, string};
 const WORKSPACES: [&str; 3] = [".", "integrations", "adapters/compio"];
 
 /// The packages that are not for users. The first release marks none as published.
-const PRIVATE: [&str; 6] = ["agent", "benches", "checks", "examples", "fuzz", "tests"];
+const PRIVATE: [&str; 7] = ["agent", "benches", "checks", "examples", "fuzz", "hosts", "tests"];
 
 /// The features that a program has turned on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
