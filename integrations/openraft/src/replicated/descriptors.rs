@@ -20,7 +20,7 @@ use crate::runtime::grid;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// The pause after a hand-over. If all nodes lack descriptors, the leadership must not circle fast.
-const PAUSE: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_secs(10);
 
 /// Whenever this replica leads, hands over if its node fails to accept connections while a live
 /// voter is silent.
