@@ -63,7 +63,8 @@ fn a_peer_that_never_reads_is_owed_its_windows_at_most() {
 fn a_peer_with_boundless_windows_is_owed_what_the_node_queues_at_most() {
     alone(async {
         let queue = Config::default().outbound_len_max;
-        let held = unread(queue + STREAMS * CHUNK_LEN / 2, Some(1 << 40)).await;
+        // If the grants arrive late, the first chunks of the streams alone fill the queue.
+        let held = unread(STREAMS * CHUNK_LEN, Some(1 << 40)).await;
         let bound = queue + 2 * (STREAMS + 1) * (CHUNK_LEN + 4 * 1_024) + MIB;
         assert!(held < bound, "{held} bytes, over {bound}");
     });
