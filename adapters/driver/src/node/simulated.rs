@@ -78,6 +78,18 @@ pub fn has_left(node: &Node) -> bool {
     node.shared().node.life.leave.has_reached(Phase::Left)
 }
 
+/// Fails in a simulated program, with an error that names the function to call `instead`.
+pub fn check_real_files_allowed(instead: &str) -> io::Result<()> {
+    if current().is_none() {
+        return Ok(());
+    }
+    let text = format!(
+        "a simulated program cannot wait for the real disk; call `{instead}` (feature `sim`) with \
+         the host's disk"
+    );
+    Err(io::Error::new(io::ErrorKind::Unsupported, text))
+}
+
 /// Returns the simulated process in which the caller runs.
 pub(super) fn current() -> Option<Arc<dyn Process>> {
     CURRENT.try_with(|current| current.borrow().clone()).ok()?

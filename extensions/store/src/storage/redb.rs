@@ -28,6 +28,7 @@ use std::{fmt, fs, io};
 
 use async_channel::{Receiver, Sender};
 use blocking::unblock;
+use chinwag::__private::simulated::check_real_files_allowed;
 use chinwag::Bytes;
 use chinwag::text::sync_folder_of;
 use chinwag_journal::{Head, Medium};
@@ -96,7 +97,8 @@ impl RedbStorage {
     /// Opens the file at `path`, and creates it if it does not exist. Its directory must exist.
     ///
     /// # Errors
-    /// See [`RedbError`]. A file that is refused is not modified.
+    /// See [`RedbError`]. A file that is refused is not modified. A simulated program always gets
+    /// an error, and must call `open_simulated`.
     pub async fn open(path: impl Into<PathBuf>) -> Result<Self, RedbError> {
         Self::open_with(path, CACHE_LEN_DEFAULT).await
     }
@@ -120,6 +122,7 @@ impl RedbStorage {
         cache_len: usize,
         head: Option<Head>,
     ) -> Result<Self, RedbError> {
+        check_real_files_allowed("RedbStorage::open_simulated")?;
         unblock(move || {
             if path.exists() {
                 // The process that created the file may have died before it synced the directory.

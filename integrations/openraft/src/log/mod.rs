@@ -29,6 +29,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::__private::simulated::check_real_files_allowed;
 use chinwag::codec::CborCodec;
 use chinwag::{Bytes, Codec};
 use chinwag_journal::Head;
@@ -74,7 +75,8 @@ impl RedbLog {
     /// that was just created.
     ///
     /// # Errors
-    /// See [`LogFault`]. The contents of a file that is refused are kept.
+    /// See [`LogFault`]. The contents of a file that is refused are kept. A simulated program
+    /// always gets an error, and must call `open_simulated`.
     pub async fn open(path: impl Into<PathBuf>) -> Result<Self, LogError> {
         Self::open_file(path.into(), Some(Head::random(HALF_LEN))).await
     }
@@ -86,6 +88,9 @@ impl RedbLog {
     }
 
     async fn open_file(path: PathBuf, head: Option<Head>) -> Result<Self, LogError> {
+        if let Err(error) = check_real_files_allowed("RedbLog::open_simulated") {
+            return Err(LogError { path, fault: error.into() });
+        }
         blocking::unblock(move || Self::new(file::open(&path, head), path, Executor::Pool)).await
     }
 
