@@ -9,6 +9,7 @@ mod layouts;
 mod links;
 mod logs;
 mod protocol;
+mod tutorial;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -131,4 +132,24 @@ fn the_example_hello_is_the_program_of_the_readme() {
     let example = read(&root().join("examples/hello.rs"));
     let program = &example[example.find("\nuse ").expect("it has imports")..];
     assert!(read(&root().join("README.md")).contains(program));
+}
+
+#[test]
+fn the_example_tickets_is_the_program_of_the_tutorial() {
+    let page = read(&root().join("docs/tutorial.md"));
+    let example = root().join("examples/tickets");
+    let files = tutorial::files(&page);
+    for (name, code) in &files {
+        assert_eq!(*code, read(&example.join(name)), "{name}");
+    }
+    let mut sources = Vec::new();
+    walk(&example.join("src"), &mut sources, &[".rs"]);
+    walk(&example.join("tests/simulation"), &mut sources, &[".rs"]);
+    assert_eq!(files.len(), sources.len(), "the page shows each of {sources:?}");
+
+    let (before_raft, _) = page.split_once("\n## 4. ").expect("it has a fourth chapter");
+    let early = tutorial::files(before_raft);
+    let memory = example.join("tests/stages/memory");
+    assert_eq!(early["src/lib.rs"], read(&memory.join("lib.rs")));
+    assert_eq!(early["tests/simulation/servers.rs"], read(&memory.join("servers.rs")));
 }

@@ -1,0 +1,32 @@
+use chinwag_openraft::RedbLog;
+use chinwag_tokio::{Event, Node, Secret, Watch};
+
+#[tokio::main]
+async fn main() -> Result<(), tickets::Error> {
+    let id: usize = std::env::args().nth(1).ok_or("give 1, 2 or 3")?.parse()?;
+    let addresses = tickets::addresses();
+    let own = id.checked_sub(1).and_then(|index| addresses.get(index)).ok_or("give 1, 2 or 3")?;
+
+    let builder = Node::builder(id as u64, own.parse()?).cluster("tickets").seeds(addresses);
+    let node = builder.secret(Secret::from_file("tickets.key")?).start().await?;
+    node.add_extension(chinwag_admin::Admin::default()).await?;
+    tokio::spawn(print_events(node.watch()));
+    let log = RedbLog::open(format!("tickets-{id}.raft")).await?;
+    tickets::serve(node, log, tokio::signal::ctrl_c()).await
+}
+
+async fn print_events(mut watch: Watch) {
+    for member in watch.members().members() {
+        println!("server {member} joined"); // before the watch began
+    }
+    while let Some(event) = watch.next().await {
+        match event {
+            Event::Joined(member) => println!("server {member} joined"),
+            Event::Suspected(member) => println!("server {member} is suspected"),
+            Event::Recovered(member) => println!("server {member} recovered"),
+            Event::Died(member) => println!("server {member} died"),
+            Event::Left(member) => println!("server {member} left"),
+            _ => {}
+        }
+    }
+}

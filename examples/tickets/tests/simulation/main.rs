@@ -1,0 +1,15 @@
+mod gapless;
+mod servers;
+mod unique;
+
+chinwag_sim::simulate_system!(); // also simulates `std::time` and randomness
+
+#[test]
+fn no_number_is_drawn_twice() {
+    chinwag_sim::check(0..5, unique::story);
+}
+
+#[test]
+fn no_number_is_skipped() {
+    chinwag_sim::check(0..5, gapless::story);
+}
