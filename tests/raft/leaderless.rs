@@ -136,6 +136,47 @@ fn a_leader_whose_link_drops_large_packets_is_replaced() {
 
 #[test]
 #[ignore = "slow"]
+fn a_leader_that_commits_only_small_entries_is_replaced_once_a_replica_is_stuck() {
+    check(0..2, |world| async move {
+        let group = Group::start(&world, 4, Settings::default()).await;
+        let [leader, one, other] = group.hosts().await;
+        let joiner = 3;
+        let stuck = if world.seed().is_multiple_of(2) { one } else { joiner };
+        let large = || put("b", &"1".repeat(4_000));
+        load(&world, &group);
+        world.now_goes_wrong().lasting(millis(500)).partition([leader], [stuck]);
+        group.on(leader).write(large()).await.expect("it has a majority");
+        world.run_for(millis(100)).await;
+        world.now_goes_wrong().lose_packets_over(leader, 1_400);
+        if stuck == joiner {
+            let handle = group.on(leader).timeout(secs(60));
+            let change = async move { _ = handle.set_voters((0..4).map(id)).await };
+            world.node(leader).expect("it runs").spawn(change);
+        }
+        world.run_for(secs(18)).await;
+        for host in [one, other, joiner] {
+            group.on(host).timeout(secs(1)).write(large()).await.expect("a new leader");
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_follower_whose_link_drops_large_packets_costs_no_election() {
+    check(0..1, |world| async move {
+        let (group, [_, one, other]) = Group::formed(&world).await;
+        let term = group.on(one).report().await.expect("a leader").term;
+        world.now_goes_wrong().lose_packets_over(other, 1_400);
+        for _ in 0..20 {
+            group.on(one).write(put("b", &"1".repeat(4_000))).await.expect("it has a majority");
+            world.run_for(secs(1)).await;
+        }
+        assert_eq!(group.on(one).report().await.expect("a leader").term, term);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_entry_that_takes_long_on_thin_links_costs_no_election() {
     check(0..1, |world| async move {
         let (group, [leader, one, other]) = Group::formed(&world).await;

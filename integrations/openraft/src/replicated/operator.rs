@@ -79,7 +79,8 @@ pub(super) fn missing_voters<S: StateMachine>(
     now: Instant,
 ) -> Ids {
     let mut missing = silent_voters(leader, shared.silence_max);
-    missing.extend(shared.stalls.followers(leader, now));
+    let stalled = shared.stalls.followers(leader, now);
+    missing.extend(leader.membership_config.voter_ids().filter(|id| stalled.contains(id)));
     missing.extend(shared.is_disk_hung(now).then_some(leader.id));
     missing
 }

@@ -1,4 +1,4 @@
-//! Finds the voters that have work and make no progress. Such a voter still answers heartbeats,
+//! Finds the replicas that have work and make no progress. Such a replica still answers heartbeats,
 //! because they are small and need no disk.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 
@@ -60,6 +60,7 @@ impl Stalls {
     }
 
     /// Returns the followers of `leader` that have lacked entries for `stall_max` without progress.
+    /// They need not be voters.
     pub(super) fn followers<S: StateMachine>(
         &self,
         leader: &RaftMetrics<Types<S>>,
@@ -78,6 +79,7 @@ impl Stalls {
         let interval = self.stall_max / LOOKS;
         let mut role = member.raft.server_metrics();
         while let Ok(elected) = role.wait_until(|it| it.state.is_leader()).await {
+            let mut links_due = peers.runtime.now().mono;
             loop {
                 let now = peers.runtime.now().mono;
                 let metrics = member.raft.metrics().borrow_watched().clone();
@@ -87,7 +89,13 @@ impl Stalls {
                         self.note_activity(id, &answer, peers.runtime.now().mono);
                     }
                 };
-                join_all(has_not_confirmed.into_iter().map(probe)).await;
+                let try_links = async {
+                    if now >= links_due && peers.sees_any(&self.followers(&metrics, now)) {
+                        links_due = now + self.stall_max;
+                        send_large_packets(peers, &metrics, interval).await;
+                    }
+                };
+                join(join_all(has_not_confirmed.into_iter().map(probe)), try_links).await;
                 grid::sleep_until(&peers.runtime, now + interval).await;
                 let current = role.borrow_watched();
                 if !current.state.is_leader() || current.vote != elected.vote {
@@ -99,12 +107,11 @@ impl Stalls {
         pending().await
     }
 
-    /// Starts the clock of each voter that has new work, or has confirmed entries. Returns the
+    /// Starts the clock of each follower that has new work, or has confirmed entries. Returns the
     /// others that lack entries.
     fn note_confirmed<S: StateMachine>(&self, leader: &RaftMetrics<Types<S>>, now: Instant) -> Ids {
-        let voters: Ids = leader.membership_config.voter_ids().collect();
         let mut lacking = behind(leader);
-        lacking.retain(|id, count| *count > 0 && *id != leader.id && voters.contains(id));
+        lacking.retain(|id, count| *count > 0 && *id != leader.id);
         let mut laggards = lock(&self.laggards);
         laggards
             .retain(|id, it| lacking.contains_key(id) && it.confirmed == confirmed(leader, *id));
@@ -131,6 +138,20 @@ impl Stalls {
         }
         laggard.activity = Some((answer.run, activity));
     }
+}
+
+/// Sends a large probe to every other voter, because a stalled follower may mean that the leader's
+/// own link drops large packets. Such a leader would otherwise stay while its entries are small.
+///
+/// The answers do not matter. A lost probe holds up the heartbeats behind it, so the voters elect
+/// another leader. A link that is merely slow suffers nothing.
+async fn send_large_packets<S: StateMachine>(
+    peers: &Peers<S>,
+    leader: &RaftMetrics<Types<S>>,
+    timeout: Duration,
+) {
+    let others = leader.membership_config.voter_ids().filter(|id| *id != leader.id);
+    join_all(others.map(|id| peers.loses_large_probe(id, timeout))).await;
 }
 
 /// Returns the last entry that the replica `id` has confirmed to `leader`.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chinwag_sim::fault::{DiskFault, Fault, Quality};
-use chinwag_sim::{millis, secs};
+use chinwag_sim::secs;
 
 use super::cluster::{Cluster, Hosts};
 
@@ -76,10 +76,7 @@ impl Failure {
             Kind::Isolated => now().partition([host], peers),
             Kind::NoTcp => degrade_links(Quality { no_streams: true, ..Quality::default() }),
             Kind::NoUdp => degrade_links(Quality { no_datagrams: true, ..Quality::default() }),
-            Kind::NoLargePackets => {
-                now().lose_packets_over(host, 600);
-                submit_burst(cluster, host);
-            }
+            Kind::NoLargePackets => now().lose_packets_over(host, 600),
             Kind::NoDescriptors => now().fault(Fault::NoDescriptors(host)),
         }
     }
@@ -90,19 +87,5 @@ impl Failure {
             Kind::CutFrom(other) | Kind::UnheardBy(other) => Some([self.host, other].into()),
             _ => None,
         }
-    }
-}
-
-/// Makes `host` send large packets. No node can notice that they are lost before the first is sent,
-/// so the time to recover counts from here.
-fn submit_burst(cluster: &Cluster, host: u32) {
-    let Some((node, queue)) = cluster.world.node(host).zip(cluster.queue(host)) else { return };
-    for id in 1..=20 {
-        let queue = queue.clone();
-        let fault_has_begun = node.sleep(millis(1));
-        node.spawn(async move {
-            fault_has_begun.await;
-            let _may_fail = queue.submit(id, "acme".into()).await;
-        });
     }
 }
