@@ -2,11 +2,12 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::{Bytes, NodeRuntime};
 use chinwag_store::{Document, Entry, Key, RedbError, RedbStorage, Storage, Version};
+use tokio::sync::{RwLock, RwLockReadGuard};
 
 /// The bounds of the wait between two checks of the file. Each opening reads the whole file.
 const WAIT_MIN: Duration = Duration::from_secs(1);
@@ -18,13 +19,14 @@ type Result<T> = std::result::Result<T, RedbError>;
 ///
 /// After one error of the disk, a [`RedbStorage`] fails every write. The store keeps trying its
 /// storage, so it becomes ready again once [`Reopening::keep_open`] has opened the file anew.
+/// Calls wait for that opening, so that the reads and exports of a full disk do not fail.
 #[derive(Clone)]
-pub struct Reopening(Arc<Mutex<Result<Arc<RedbStorage>>>>);
+pub struct Reopening(Arc<RwLock<Result<RedbStorage>>>);
 
 impl Reopening {
     /// Wraps an open file. Give one clone to the store, and spawn `keep_open` with another.
     pub fn new(storage: RedbStorage) -> Self {
-        Self(Arc::new(Mutex::new(Ok(Arc::new(storage)))))
+        Self(Arc::new(RwLock::new(Ok(storage))))
     }
 
     /// Opens the file at `path` again whenever it has failed. It never returns.
@@ -53,24 +55,21 @@ impl Reopening {
                 wait = WAIT_MIN.max(wait / 2);
                 continue;
             };
-            self.set(Err(error)); // closes the file, which releases its lock
-            let opened = open().await;
-            match &opened {
+            let mut file = self.0.write().await;
+            *file = Err(error); // closes the file, so that it can be opened
+            *file = open().await;
+            match &*file {
                 Ok(_) => tracing::info!("the store's file is open again"),
                 Err(error) => tracing::warn!(%error, "the store's file cannot be opened again"),
             }
-            self.set(opened.map(Arc::new));
             wait = WAIT_MAX.min(wait * 2);
         }
     }
 
-    fn file(&self) -> Result<Arc<RedbStorage>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn set(&self, file: Result<Arc<RedbStorage>>) {
-        let _closed_after_unlocking = self.file();
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = file;
+    async fn file(&self) -> Result<RwLockReadGuard<'_, RedbStorage>> {
+        let file = self.0.read().await;
+        file.as_ref().map_err(Clone::clone)?;
+        Ok(RwLockReadGuard::map(file, |file| file.as_ref().expect("it is open")))
     }
 }
 
@@ -78,30 +77,30 @@ impl Storage for Reopening {
     type Error = RedbError;
 
     async fn keyspaces(&self) -> Result<Vec<String>> {
-        self.file()?.keyspaces().await
+        self.file().await?.keyspaces().await
     }
 
     async fn scan(&self, keyspace: &str, after: Option<&Key>, max: usize) -> Result<Vec<Entry>> {
-        self.file()?.scan(keyspace, after, max).await
+        self.file().await?.scan(keyspace, after, max).await
     }
 
     async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>> {
-        self.file()?.get(keyspace, keys).await
+        self.file().await?.get(keyspace, keys).await
     }
 
     async fn merge(&self, keyspace: &str, documents: Vec<(Key, Document)>) -> Result<()> {
-        self.file()?.merge(keyspace, documents).await
+        self.file().await?.merge(keyspace, documents).await
     }
 
     async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<()> {
-        self.file()?.purge(keyspace, entries).await
+        self.file().await?.purge(keyspace, entries).await
     }
 
     async fn load_mark(&self, name: &str) -> Result<Option<Bytes>> {
-        self.file()?.load_mark(name).await
+        self.file().await?.load_mark(name).await
     }
 
     async fn save_mark(&self, name: &str, mark: Bytes) -> Result<()> {
-        self.file()?.save_mark(name, mark).await
+        self.file().await?.save_mark(name, mark).await
     }
 }

@@ -5,6 +5,7 @@ mod broken_hosts;
 #[path = "../../src/cache.rs"]
 mod cache;
 mod chaos;
+mod files;
 mod outages;
 #[cfg(unix)]
 mod processes;
