@@ -58,7 +58,10 @@ fn a_replica_on_a_full_disk_is_read_while_its_peers_write() {
             let found = own.get_many(0..count, Consistency::Quorum).await.expect("read");
             assert!(found.iter().all(|value| value.as_deref() == Some(VALUE)));
         }
-        assert_eq!(world.node(0).expect("it runs").health(), Health::Failed);
+        let node = world.node(0).expect("it runs");
+        assert_eq!(node.health(), Health::Failed);
+        let reason = &node.readiness().unmet[0].reason;
+        assert!(reason.contains("disk is full"), "{reason}");
         let warnings = log.take("the storage ");
         assert_eq!(warnings.len(), 2, "one for each start, and no recovery: {warnings:?}");
     });

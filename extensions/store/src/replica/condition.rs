@@ -84,7 +84,11 @@ impl Replica {
     }
 
     pub(super) fn report_failure(&self, error: &StorageError) {
-        *lock(&self.failure) = Some(error.clone());
+        // A refusal follows an error of the disk, and only that error names the cause.
+        let has_cause = self.storage_failure().is_some_and(|it| it.needs_reopening());
+        if !(has_cause && error.is_refusal()) {
+            *lock(&self.failure) = Some(error.clone());
+        }
         self.report();
     }
 
