@@ -4,10 +4,11 @@
 // from sorting them.
 pub(crate) mod builder;
 
-pub(crate) mod membership;
+mod members;
 
 pub(crate) mod handle;
 pub(crate) mod leave;
+pub(crate) mod membership;
 pub(crate) mod readiness;
 
 mod health;

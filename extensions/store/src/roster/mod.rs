@@ -1,5 +1,6 @@
 //! Decides which replicas are voters, whose answers count for a quorum (PROTOCOL.md §6.8).
-//! This layer has no clock and does no I/O.
+//! This layer has no clock and does no I/O. The overview in PROTOCOL.md defines its terms, such as
+//! *seated*, *keeper*, *intact*, *released* and *unsettled*.
 //!
 //! | type | job |
 //! |---|---|
