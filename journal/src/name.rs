@@ -42,6 +42,15 @@ impl Name {
 
 #[cfg(unix)]
 fn inode(path: &Path) -> io::Result<u64> {
+    // Once a file's times were read, Linux updates them at the next write. That would lengthen each
+    // commit, so this asks only for the inode.
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+        if let Ok(status) = statx(CWD, path, AtFlags::empty(), StatxFlags::INO) {
+            return Ok(status.stx_ino);
+        }
+    }
     Ok(std::os::unix::fs::MetadataExt::ino(&path.metadata()?))
 }
 
