@@ -158,8 +158,8 @@ impl Test {
         let seed = input.token.seed;
         let note = if may_prove_nothing {
             format!(
-                "\n  No seed nearby passes. If the test expects what its own faults do, repeat it \
-                 with all of them: `SIM_REPLAY={seed}`"
+                "\n  This simplified run lacks or weakens faults that the test schedules. If the \
+                 test relies on them, use `SIM_REPLAY={seed}`, which repeats the original run."
             )
         } else {
             String::new()

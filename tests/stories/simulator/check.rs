@@ -287,7 +287,19 @@ fn a_fault_whose_effect_the_test_expects_is_kept() {
     });
     let needed: Vec<&str> = text.lines().filter(|line| line.contains("it needs: ")).collect();
     assert!(needed.len() == 2 && needed.iter().all(|line| line.contains("crashed")), "{text}");
-    assert!(!text.contains("No seed nearby passes"), "{text}");
+    assert!(!text.contains("repeats the original run"), "{text}");
+}
+
+/// Every seed fails, so the shrinker cannot tell whether the test relies on its crash.
+#[test]
+fn a_report_offers_the_original_run_if_no_seed_passes() {
+    let text = failure(|world| async move {
+        let _nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
+        world.at(secs(1)).crash(1);
+        world.run_for(secs(2)).await;
+        panic!("always");
+    });
+    assert!(text.contains("`SIM_REPLAY=7`, which repeats the original run"), "{text}");
 }
 
 fn assert_no_reactor(text: &str) {
