@@ -152,4 +152,8 @@ fn the_example_tickets_is_the_program_of_the_tutorial() {
     let memory = example.join("tests/stages/memory");
     assert_eq!(early["src/lib.rs"], read(&memory.join("lib.rs")));
     assert_eq!(early["tests/simulation/servers.rs"], read(&memory.join("servers.rs")));
+
+    let (before_sessions, _) = page.split_once("\n## 5. ").expect("it has a fifth chapter");
+    let library = read(&example.join("tests/without_sessions/lib.rs"));
+    assert_eq!(tutorial::files(before_sessions)["src/lib.rs"], library);
 }
