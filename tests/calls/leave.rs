@@ -3,6 +3,7 @@
 use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
 use chinwag::{Context, Health, service};
 use chinwag_tests::log::Log;
+use chinwag_tests::seeds;
 
 use super::*;
 
@@ -149,7 +150,7 @@ fn a_leave_waits_quietly_for_a_peer_that_is_frozen() {
 #[test]
 #[ignore = "slow"]
 fn s5_9_5_a_leave_under_load_loses_no_call() {
-    check(0..40, |world| async move {
+    check(seeds!(quick: 8, whole: 40), |world| async move {
         let (nodes, _) = cluster(&world, 3).await;
         let until_refused = async |client: Client<Worker>| loop {
             if let Err(status) = call(client.clone(), waiting(1).padded(100)).await {

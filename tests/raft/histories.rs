@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use chinwag_openraft::{BackupError, Once, Replicated, Settings};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::log::Log;
+use chinwag_tests::seeds;
 
 use self::fleet::{Fleet, HOSTS, Handle, either};
 use crate::group::{FILE, VOTERS, host, id};
@@ -38,7 +39,7 @@ struct Story {
 #[test]
 #[ignore = "slow"]
 fn no_write_is_lost_and_no_histories_mix() {
-    check(0..200, |world| async move {
+    check(seeds!(quick: 16, whole: 200), |world| async move {
         let seed = world.seed();
         let settings = Settings::default().snapshot_every([3, 7, 5_000][(seed % 3) as usize]);
         let upgraded = (0..HOSTS).filter(|host| (seed >> host) & 1 == 1).collect();

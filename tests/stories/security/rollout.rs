@@ -9,6 +9,7 @@ use chinwag::{Builder, Certificates, Config, Event, Node, OnRuntime, SecurityMod
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::authority::Authority;
 use chinwag_tests::keys::secret;
+use chinwag_tests::seeds;
 
 use crate::echo::{Add, Echo};
 
@@ -131,7 +132,7 @@ fn assert_no_trouble(watches: &mut [Watch], plan: &Plan) {
 #[test]
 #[ignore = "slow"]
 fn s2_10_5_a_running_cluster_is_given_a_secret_and_changes_it() {
-    check(0..8, |world| async move {
+    check(seeds!(quick: 3, whole: 8), |world| async move {
         let (plan, _) = begin(&world, Start::Plain).await;
         let mut watches: Vec<Watch> = nodes(&world).iter().map(Node::watch).collect();
         let first = world.choose(NODES);
@@ -271,7 +272,7 @@ async fn are_given_certificates(world: World, before: Start, mode: SecurityMode)
 #[test]
 #[ignore = "slow"]
 fn s2_10_4_nodes_of_every_kind_meet_while_some_are_transitional() {
-    check(0..8, |world| async move {
+    check(seeds!(quick: 3, whole: 8), |world| async move {
         let (plan, _) = begin(&world, Start::Secret(SecurityMode::Transitional)).await;
         let mut watches: Vec<Watch> = nodes(&world).iter().map(Node::watch).collect();
         for start in [
