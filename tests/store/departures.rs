@@ -272,6 +272,7 @@ fn each_quorum_fails_while_a_site_is_stopped_by_leaves() {
                 keyspace.put(1, "x", level).await.expect("this site is whole");
             }
             let [kept] = store.missing()[..] else { panic!("{}", deployment.describe()) };
+            assert_eq!(store.roster()[&kept], Left, "the last voter of a site keeps its vote");
             store.forget(kept).await.expect("it has left");
             keyspace.put(1, "x", EachQuorum).await.expect("the site is abandoned");
         });

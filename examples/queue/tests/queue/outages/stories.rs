@@ -6,6 +6,7 @@ use chinwag::Code;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
 use chinwag_tests::seeds;
+use futures_lite::future::zip;
 use queue::QueueClient;
 
 use super::cluster::{Cluster, id_of, leads};
@@ -40,6 +41,15 @@ impl Cluster {
             "{waiting} jobs wait; {} failures: {late:?}",
             late.len()
         );
+    }
+
+    /// Asserts that `host` refuses a job 15 s after a fault that begins now. The call is direct,
+    /// because a balanced caller also avoids a member that takes jobs and is merely slow.
+    async fn assert_refuses_jobs(&self, host: u32) {
+        self.world.run_for(secs(15)).await;
+        let result = self.client(host).submit(0, "acme".into()).await;
+        let is_refused = result.as_ref().is_err_and(|status| !status.may_have_run());
+        assert!(is_refused, "host {host} does not refuse a job: {:?}", result.err());
     }
 
     /// Asserts that no call fails for a while, and that the jobs run.
@@ -94,7 +104,7 @@ fn calls_and_jobs_go_around_a_hung_disk() {
             let before = cluster.workers().await;
             let host = if is_leader { cluster.leader } else { cluster.follower };
             world.now_goes_wrong().lasting(secs(30)).disk(host, HANGS);
-            cluster.assert_works_around_fault().await;
+            zip(cluster.assert_works_around_fault(), cluster.assert_refuses_jobs(host)).await;
             cluster.assert_all_come_back().await;
             assert_eq!(cluster.workers().await, before);
         });
