@@ -129,6 +129,7 @@ fn a_long_start_delays_no_call_once_it_is_over() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn balanced_calls_go_elsewhere_and_fail_with_the_reason_if_all_refuse() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 4).await;

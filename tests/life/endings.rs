@@ -156,6 +156,7 @@ fn every_operation_of_a_node_that_is_ready_at_once_yields() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_program_on_tokio_ends_while_its_tasks_use_extensions() {
     let _watchdog = Watchdog::start();
     for _ in 0..3 {

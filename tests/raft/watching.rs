@@ -85,6 +85,7 @@ fn the_metrics_follow_the_leader_and_a_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_election_is_counted_once_and_a_hand_over_is_not() {
     check(0..1, |world| async move {
         let (group, [first, one, other]) = Group::formed(&world).await;

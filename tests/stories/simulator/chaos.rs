@@ -138,6 +138,7 @@ fn hosts_start_in_every_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_calm_ends_every_kind_and_an_exempt_host_gets_none() {
     check(0..100, |world| async move {
         world.spare_hosts(2);

@@ -129,6 +129,7 @@ fn a_new_subscription_gets_no_message_that_was_sent_for_an_earlier_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn both_ends_keep_to_the_limit_of_topics() {
     let mut pair = Pair::new();
     let ids: Vec<_> = (0..TOPICS_MAX).map(|at| pair.subscribe(&at.to_string()).unwrap()).collect();

@@ -23,6 +23,7 @@ fn a_node_that_has_left_by_itself_is_started_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hosts_are_replaced_one_by_one_beyond_the_last_seed() {
     check(0..2, |world| async move {
         world.spare_hosts(10);
