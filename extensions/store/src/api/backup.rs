@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use chinwag::{Code, Consistency, Status};
 use futures_lite::{AsyncRead, AsyncWrite, StreamExt as _};
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 
 use super::store::Store;
@@ -53,7 +54,7 @@ impl Store {
         drop(replica.node_for_user().await.map_err(ReadError::from)?);
         let dropped = replica.counters().dropped;
         self.check_voter(dropped)?;
-        replica.while_wanted(catch_up(self.shared.clone())).await.map_err(ReadError::from)??;
+        self.catch_up_boxed().await?;
         let (mut writer, mut count) = (Writer::begin(output).await?, 0);
         for name in self.keyspaces() {
             let keyspace = self.keyspace(&name).map_err(ReadError::from)?;
@@ -71,6 +72,11 @@ impl Store {
         self.check_voter(dropped)?;
         writer.finish().await?;
         Ok(count)
+    }
+
+    #[inline(never)]
+    fn catch_up_boxed(&self) -> BoxFuture<'_, Result<(), ReadError>> {
+        Box::pin(async { self.shared.replica.while_wanted(catch_up(self.shared.clone())).await? })
     }
 
     /// Fails unless the replica is a ready voter whose count of dropped documents is `dropped`.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::{ClusterExtension, Node};
+use futures_util::future::BoxFuture;
 
 use super::operator::Operator;
 use super::store::Store;
@@ -153,6 +154,18 @@ impl ClusterExtension for StoreExtension {
     type Error = OpenError;
 
     async fn init(self, node: &Node) -> Result<Store, OpenError> {
+        self.open_boxed(node).await
+    }
+}
+
+impl StoreExtension {
+    #[inline(never)]
+    fn open_boxed(self, node: &Node) -> BoxFuture<'_, Result<Store, OpenError>> {
+        Box::pin(self.open(node))
+    }
+
+    /// Opens the replica, and starts its services and tasks.
+    async fn open(self, node: &Node) -> Result<Store, OpenError> {
         self.warn_of_zeros(node);
         let Self { storage, config } = self;
         let replica = Arc::new(Replica::open(node, storage, config).await?);

@@ -8,11 +8,13 @@ mod writing;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chinwag::{Bytes, Consistency, Status};
+use futures_util::future::BoxFuture;
 
 use crate::model::document::Document;
-use crate::model::key::IntoKey;
+use crate::model::key::{IntoKey, Key};
 use crate::model::limits::BATCH_MAX;
 use crate::replica::error::{LimitError, ReadError, WriteError};
 use crate::sync::shared::Shared;
@@ -55,7 +57,7 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Written, WriteError> {
         let key = key.into_key().map_err(LimitError::from)?;
-        self.write_one((key, Some(value.into())), level).await
+        self.write_one_boxed((key, Some(value.into())), level).await
     }
 
     /// Writes several values. The local replica stores them atomically; on other replicas some may
@@ -70,7 +72,7 @@ impl Keyspace {
     ) -> Result<Written, WriteError> {
         let values =
             values.into_iter().map(|(key, value)| Ok((key.into_key()?, Some(value.into()))));
-        self.write(limited(values)?, level).await
+        self.write_boxed(limited(values)?, level).await
     }
 
     /// Deletes a key by writing a tombstone. Deleting an absent key is not an error, because
@@ -84,7 +86,7 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Written, WriteError> {
         let key = key.into_key().map_err(LimitError::from)?;
-        self.write_one((key, None), level).await
+        self.write_one_boxed((key, None), level).await
     }
 
     /// Deletes several keys, with the same atomicity as [`Keyspace::put_many`].
@@ -97,7 +99,7 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Written, WriteError> {
         let keys = keys.into_iter().map(|key| Ok((key.into_key()?, None)));
-        self.write(limited(keys)?, level).await
+        self.write_boxed(limited(keys)?, level).await
     }
 
     /// Returns the newest value of `key` among the replicas that `level` requires, or `None` if the
@@ -139,7 +141,35 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Vec<Option<Document>>, ReadError> {
         let keys = limited(keys.into_iter().map(|key| key.into_key().map_err(LimitError::from)))?;
-        self.read(keys, level, self.shared.config.timeout).await
+        self.read_boxed(keys, level, self.shared.config.timeout).await
+    }
+
+    #[inline(never)]
+    fn write_one_boxed(
+        &self,
+        put: (Key, Option<Bytes>),
+        level: Consistency,
+    ) -> BoxFuture<'_, Result<Written, WriteError>> {
+        Box::pin(self.write_one(put, level))
+    }
+
+    #[inline(never)]
+    fn write_boxed(
+        &self,
+        values: Vec<(Key, Option<Bytes>)>,
+        level: Consistency,
+    ) -> BoxFuture<'_, Result<Written, WriteError>> {
+        Box::pin(self.write(values, level))
+    }
+
+    #[inline(never)]
+    fn read_boxed(
+        &self,
+        keys: Vec<Key>,
+        level: Consistency,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Vec<Option<Document>>, ReadError>> {
+        Box::pin(self.read(keys, level, timeout))
     }
 }
 

@@ -1,4 +1,7 @@
 //! The highest layer: the types that users call.
+//!
+//! Each crate that awaits an `async fn` compiles its body again. So the public methods reach large
+//! bodies through `#[inline(never)]` functions that return a boxed future.
 
 pub(crate) mod backup;
 pub(crate) mod extension;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use chinwag::{Node, NodeId, Service};
+use futures_util::future::BoxFuture;
 
 use super::keyspace::{Groups, Keyspace};
 use super::operator::Operator;
@@ -113,8 +114,15 @@ impl Store {
     /// [`ForgetError`] if the replica is live or unknown, the majority ends before the removal, or
     /// the storage fails.
     pub async fn forget(&self, id: impl Into<NodeId>) -> Result<(), ForgetError> {
-        drop(self.shared.replica.node_for_user().await?);
-        self.shared.replica.while_wanted(departure::forget(self.shared.clone(), id.into())).await?
+        self.forget_boxed(id.into()).await
+    }
+
+    #[inline(never)]
+    fn forget_boxed(&self, id: NodeId) -> BoxFuture<'_, Result<(), ForgetError>> {
+        Box::pin(async move {
+            drop(self.shared.replica.node_for_user().await?);
+            self.shared.replica.while_wanted(departure::forget(self.shared.clone(), id)).await?
+        })
     }
 
     /// Removes this replica for good, and [closes](Self::close) the store. It first sends its
@@ -130,14 +138,21 @@ impl Store {
     /// [`RetireError::Last`] if there is no other replica, and [`RetireError::Closed`] if the store
     /// was closed or its node ended first.
     pub async fn retire(&self) -> Result<(), RetireError> {
-        drop(self.shared.replica.node_for_user().await?);
-        let store = self.clone();
-        let retired = self.shared.replica.while_wanted(async move {
-            let _retiring = departure::retire(&store.shared).await?;
-            store.end(End::Retired).await;
-            Ok(())
-        });
-        retired.await?
+        self.retire_boxed().await
+    }
+
+    #[inline(never)]
+    fn retire_boxed(&self) -> BoxFuture<'_, Result<(), RetireError>> {
+        Box::pin(async move {
+            drop(self.shared.replica.node_for_user().await?);
+            let store = self.clone();
+            let retired = self.shared.replica.while_wanted(async move {
+                let _retiring = departure::retire(&store.shared).await?;
+                store.end(End::Retired).await;
+                Ok(())
+            });
+            retired.await?
+        })
     }
 
     /// Waits until this replica has caught up once since it started. It then has every write

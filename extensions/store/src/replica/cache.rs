@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use chinwag::Bytes;
 use chinwag::protocol::id::fnv1a;
+use futures_util::future::BoxFuture;
 
 use super::Replica;
 use crate::model::document::Document;
@@ -28,18 +29,29 @@ impl Replica {
     ) -> Result<Vec<Option<Document>>, StorageError> {
         // A storage that never waits is as fast as the cache.
         if self.config.read_cache_len == 0 || !self.has_storage_waited() {
-            return self.read_within(timeout, self.get(keyspace, keys)).await;
+            return self.get_boxed(keyspace, keys, timeout).await;
         }
         if let Some(documents) = self.cached(keyspace, &keys) {
             return Ok(documents);
         }
-        let documents = self.read_within(timeout, self.get(keyspace, keys.clone())).await?;
+        let documents = self.get_boxed(keyspace, keys.clone(), timeout).await?;
         for (key, document) in keys.into_iter().zip(&documents) {
             if let Some(document) = document {
                 lock(&self.cache).insert(keyspace, key, document);
             }
         }
         Ok(documents)
+    }
+
+    /// Reads from the storage. The box keeps this code out of each crate that awaits a get.
+    #[inline(never)]
+    fn get_boxed<'a>(
+        &'a self,
+        keyspace: &'a str,
+        keys: Vec<Key>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Vec<Option<Document>>, StorageError>> {
+        Box::pin(self.read_within(timeout, self.get(keyspace, keys)))
     }
 
     /// Returns the documents of `keys`, if the cache has the current version of each.

@@ -52,17 +52,11 @@ impl Storage for MemoryStorage {
         after: Option<&Key>,
         max: usize,
     ) -> Result<Vec<Entry>, Infallible> {
-        let held = self.held();
-        let Some(documents) = held.keyspaces.get(keyspace) else { return Ok(Vec::new()) };
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let range = documents.range::<Key, _>((from, Bound::Unbounded));
-        Ok(range.take(max).map(|(key, document)| document.entry(key.clone())).collect())
+        Ok(self.entries(keyspace, after, max))
     }
 
     async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, Infallible> {
-        let held = self.held();
-        let documents = held.keyspaces.get(keyspace);
-        Ok(keys.iter().map(|key| documents?.get(key).cloned()).collect())
+        Ok(self.documents(keyspace, keys))
     }
 
     async fn merge(
@@ -70,8 +64,44 @@ impl Storage for MemoryStorage {
         keyspace: &str,
         documents: Vec<(Key, Document)>,
     ) -> Result<(), Infallible> {
+        self.insert_newer(keyspace, documents);
+        Ok(())
+    }
+
+    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Infallible> {
+        self.remove_exact(keyspace, entries);
+        Ok(())
+    }
+
+    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, Infallible> {
+        Ok(self.held().marks.get(name).cloned())
+    }
+
+    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
+        let _replaced = { self.held().marks.insert(name.to_owned(), mark) };
+        Ok(())
+    }
+}
+
+// Unlike the bodies of `async fn`s, these are compiled only in this crate.
+impl MemoryStorage {
+    fn entries(&self, keyspace: &str, after: Option<&Key>, max: usize) -> Vec<Entry> {
+        let held = self.held();
+        let Some(documents) = held.keyspaces.get(keyspace) else { return Vec::new() };
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let range = documents.range::<Key, _>((from, Bound::Unbounded));
+        range.take(max).map(|(key, document)| document.entry(key.clone())).collect()
+    }
+
+    fn documents(&self, keyspace: &str, keys: &[Key]) -> Vec<Option<Document>> {
+        let held = self.held();
+        let documents = held.keyspaces.get(keyspace);
+        keys.iter().map(|key| documents?.get(key).cloned()).collect()
+    }
+
+    fn insert_newer(&self, keyspace: &str, documents: Vec<(Key, Document)>) {
         if documents.is_empty() {
-            return Ok(());
+            return;
         }
         // Dropping a value can run user code (`Bytes::from_owner`), so discarded documents are
         // dropped only after the lock is released.
@@ -88,13 +118,12 @@ impl Storage for MemoryStorage {
             }
         }
         drop(held);
-        Ok(())
     }
 
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Infallible> {
+    fn remove_exact(&self, keyspace: &str, entries: &[(Key, Version)]) {
         let mut dropped = Vec::new();
         let mut held = self.held();
-        let Some(stored) = held.keyspaces.get_mut(keyspace) else { return Ok(()) };
+        let Some(stored) = held.keyspaces.get_mut(keyspace) else { return };
         for (key, version) in entries {
             if stored.get(key).is_some_and(|stored| stored.version == *version) {
                 dropped.extend(stored.remove_entry(key));
@@ -103,16 +132,6 @@ impl Storage for MemoryStorage {
         if stored.is_empty() {
             held.keyspaces.remove(keyspace);
         }
-        Ok(())
-    }
-
-    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, Infallible> {
-        Ok(self.held().marks.get(name).cloned())
-    }
-
-    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
-        let _replaced = { self.held().marks.insert(name.to_owned(), mark) };
-        Ok(())
     }
 }
 

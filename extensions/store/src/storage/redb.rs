@@ -22,12 +22,13 @@ mod writer;
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fmt, fs, io};
 
 use async_channel::{Receiver, Sender};
-use blocking::unblock;
+use blocking::{Task, unblock};
 use chinwag::__private::simulated::check_real_files_allowed;
 use chinwag::Bytes;
 use chinwag::text::sync_folder_of;
@@ -108,22 +109,23 @@ impl RedbStorage {
     /// # Errors
     /// As [`RedbStorage::open`].
     pub async fn open_with(path: impl Into<PathBuf>, cache_len: usize) -> Result<Self, RedbError> {
-        Self::open_file(path.into(), cache_len, Some(Head::random(HALF_LEN))).await
+        Self::open_file(path.into(), cache_len, Some(Head::random(HALF_LEN)))?.await
     }
 
     /// Like [`RedbStorage::open`], but a new file gets the format of release 0.1.6. For tests.
     #[doc(hidden)]
     pub async fn open_without_journal(path: impl Into<PathBuf>) -> Result<Self, RedbError> {
-        Self::open_file(path.into(), CACHE_LEN_DEFAULT, None).await
+        Self::open_file(path.into(), CACHE_LEN_DEFAULT, None)?.await
     }
 
-    async fn open_file(
+    #[inline(never)]
+    fn open_file(
         path: PathBuf,
         cache_len: usize,
         head: Option<Head>,
-    ) -> Result<Self, RedbError> {
+    ) -> Result<Task<Result<Self, RedbError>>, RedbError> {
         check_real_files_allowed("RedbStorage::open_simulated")?;
-        unblock(move || {
+        Ok(unblock(move || {
             if path.exists() {
                 // The process that created the file may have died before it synced the directory.
                 sync_folder_of(&path)?;
@@ -131,8 +133,7 @@ impl RedbStorage {
                 create(&path, head)?;
             }
             Self::start(Medium::file(&path)?, cache_len, path)
-        })
-        .await
+        }))
     }
 
     /// Opens the storage, and starts its writer thread.
@@ -211,7 +212,7 @@ impl Storage for RedbStorage {
     type Error = RedbError;
 
     async fn keyspaces(&self) -> Result<Vec<String>, RedbError> {
-        self.read(reads::keyspaces).await
+        self.keyspaces_boxed().await
     }
 
     async fn scan(
@@ -220,15 +221,11 @@ impl Storage for RedbStorage {
         after: Option<&Key>,
         max: usize,
     ) -> Result<Vec<Entry>, RedbError> {
-        let keyspace = keyspace.to_owned();
-        let after = after.cloned();
-        self.read(move |database| reads::scan(database, &keyspace, after.as_ref(), max)).await
+        self.scan_boxed(keyspace, after, max).await
     }
 
     async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, RedbError> {
-        let keyspace = keyspace.to_owned();
-        let keys = keys.to_owned();
-        self.read(move |database| reads::documents(database, &keyspace, &keys)).await
+        self.get_boxed(keyspace, keys).await
     }
 
     async fn merge(
@@ -236,22 +233,64 @@ impl Storage for RedbStorage {
         keyspace: &str,
         documents: Vec<(Key, Document)>,
     ) -> Result<(), RedbError> {
-        self.write(Write::Merge { keyspace: keyspace.to_owned(), documents }).await
+        self.write_boxed(Write::Merge { keyspace: keyspace.to_owned(), documents }).await
     }
 
     async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), RedbError> {
-        self.write(Write::Purge { keyspace: keyspace.to_owned(), entries: entries.to_owned() })
-            .await
+        self.write_boxed(Write::Purge {
+            keyspace: keyspace.to_owned(),
+            entries: entries.to_owned(),
+        })
+        .await
     }
 
     async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, RedbError> {
         self.lease.as_ref().expect("taken by `drop` alone").check()?;
-        let name = name.to_owned();
-        self.read(move |database| reads::mark(database, &name)).await
+        self.load_mark_boxed(name).await
     }
 
     async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), RedbError> {
-        self.write(Write::Mark { name: name.to_owned(), mark }).await
+        self.write_boxed(Write::Mark { name: name.to_owned(), mark }).await
+    }
+}
+
+/// A boxed read or write. Without the box, each crate that uses the storage would compile it again.
+type Operation<'a, T> = Pin<Box<dyn Future<Output = Result<T, RedbError>> + Send + Sync + 'a>>;
+
+impl RedbStorage {
+    #[inline(never)]
+    fn write_boxed(&self, write: Write) -> Operation<'_, ()> {
+        Box::pin(self.write(write))
+    }
+
+    #[inline(never)]
+    fn keyspaces_boxed(&self) -> Operation<'_, Vec<String>> {
+        Box::pin(self.read(reads::keyspaces))
+    }
+
+    #[inline(never)]
+    fn scan_boxed(
+        &self,
+        keyspace: &str,
+        after: Option<&Key>,
+        max: usize,
+    ) -> Operation<'_, Vec<Entry>> {
+        let keyspace = keyspace.to_owned();
+        let after = after.cloned();
+        Box::pin(self.read(move |database| reads::scan(database, &keyspace, after.as_ref(), max)))
+    }
+
+    #[inline(never)]
+    fn get_boxed(&self, keyspace: &str, keys: &[Key]) -> Operation<'_, Vec<Option<Document>>> {
+        let keyspace = keyspace.to_owned();
+        let keys = keys.to_owned();
+        Box::pin(self.read(move |database| reads::documents(database, &keyspace, &keys)))
+    }
+
+    #[inline(never)]
+    fn load_mark_boxed(&self, name: &str) -> Operation<'_, Option<Bytes>> {
+        let name = name.to_owned();
+        Box::pin(self.read(move |database| reads::mark(database, &name)))
     }
 }
 

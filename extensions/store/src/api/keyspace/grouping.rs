@@ -84,18 +84,35 @@ impl Keyspace {
     ) -> Result<Option<Document>, ReadError> {
         let waits = level != Consistency::None || self.shared.replica.has_storage_waited();
         let caller = waits.then(|| Caller::enter(&self.groups.gets));
-        let got = match caller.as_ref().is_some_and(|it| !it.is_alone) {
-            true => self.in_group(|it| &it.gets, key.clone(), level, Self::read_group).await?,
-            false => None,
-        };
-        let alone = |timeout| async move {
-            Ok(self.read(vec![key], level, timeout).await?.pop().flatten())
-        };
-        match got {
-            Some(Got::Found(document)) => Ok(document),
-            Some(Got::Unfinished { late, left }) => or(late.map(Ok), alone(left)).await,
-            None => alone(self.shared.config.timeout).await,
+        if caller.as_ref().is_some_and(|it| !it.is_alone) {
+            return self.read_in_group(key, level).await;
         }
+        let timeout = self.shared.config.timeout;
+        if level != Consistency::None {
+            return Ok(self.read_boxed(vec![key], level, timeout).await?.pop().flatten());
+        }
+        // A local read needs no plan, and boxes no future if the cache has the key.
+        let _node = self.shared.replica.node_for_user().await?;
+        Ok(self.read_local(vec![key], timeout).await?.pop().flatten())
+    }
+
+    #[inline(never)]
+    fn read_in_group(
+        &self,
+        key: Key,
+        level: Consistency,
+    ) -> BoxFuture<'_, Result<Option<Document>, ReadError>> {
+        Box::pin(async move {
+            let got = self.in_group(|it| &it.gets, key.clone(), level, Self::read_group).await?;
+            let alone = |timeout| async move {
+                Ok(self.read_boxed(vec![key], level, timeout).await?.pop().flatten())
+            };
+            match got {
+                Some(Got::Found(document)) => Ok(document),
+                Some(Got::Unfinished { late, left }) => or(late.map(Ok), alone(left)).await,
+                None => alone(self.shared.config.timeout).await,
+            }
+        })
     }
 
     async fn write_group(

@@ -2,6 +2,8 @@
 
 use std::ops::{Bound, RangeBounds};
 
+use futures_util::future::BoxFuture;
+
 use super::Keyspace;
 use crate::model::document::{Document, Entry};
 use crate::model::key::Key;
@@ -56,11 +58,22 @@ impl Keyspace {
         range: impl RangeBounds<Key>,
         max: usize,
     ) -> Result<Page<Key>, ReadError> {
-        let (start, end) = (range.start_bound().cloned(), range.end_bound().cloned());
-        let mut found = self.entries(start, &end, max).await?;
-        found.items.retain(|entry| !entry.is_tombstone);
-        let items = found.items.into_iter().map(|entry| entry.key).collect();
-        Ok(Page { items, next: found.next })
+        self.keys_boxed(range.start_bound().cloned(), range.end_bound().cloned(), max).await
+    }
+
+    #[inline(never)]
+    fn keys_boxed(
+        &self,
+        start: Bound<Key>,
+        end: Bound<Key>,
+        max: usize,
+    ) -> BoxFuture<'_, Result<Page<Key>, ReadError>> {
+        Box::pin(async move {
+            let mut found = self.entries(start, &end, max).await?;
+            found.items.retain(|entry| !entry.is_tombstone);
+            let items = found.items.into_iter().map(|entry| entry.key).collect();
+            Ok(Page { items, next: found.next })
+        })
     }
 
     /// Returns the local replica's documents in `range`, in key order, without deleted keys. A page
@@ -76,20 +89,31 @@ impl Keyspace {
         range: impl RangeBounds<Key>,
         max: usize,
     ) -> Result<Page<(Key, Document)>, ReadError> {
-        let (start, end) = (range.start_bound().cloned(), range.end_bound().cloned());
-        let Page { items, mut next } = self.entries(start, &end, max).await?;
-        let keys: Vec<Key> = items.into_iter().map(|entry| entry.key).collect();
-        let replica = &self.shared.replica;
-        let got = replica
-            .read_within(replica.config.timeout, replica.get_some(&self.name, &keys))
-            .await?;
-        if got.len() < keys.len() {
-            next = got.last().map(|(key, _)| key.clone());
-        }
-        let document = |(key, document): (Key, Option<Document>)| Some((key, document?));
-        let held = got.into_iter().filter_map(document);
-        let items = held.filter(|(_, document)| !document.is_tombstone()).collect();
-        Ok(Page { items, next })
+        self.scan_boxed(range.start_bound().cloned(), range.end_bound().cloned(), max).await
+    }
+
+    #[inline(never)]
+    fn scan_boxed(
+        &self,
+        start: Bound<Key>,
+        end: Bound<Key>,
+        max: usize,
+    ) -> BoxFuture<'_, Result<Page<(Key, Document)>, ReadError>> {
+        Box::pin(async move {
+            let Page { items, mut next } = self.entries(start, &end, max).await?;
+            let keys: Vec<Key> = items.into_iter().map(|entry| entry.key).collect();
+            let replica = &self.shared.replica;
+            let got = replica
+                .read_within(replica.config.timeout, replica.get_some(&self.name, &keys))
+                .await?;
+            if got.len() < keys.len() {
+                next = got.last().map(|(key, _)| key.clone());
+            }
+            let document = |(key, document): (Key, Option<Document>)| Some((key, document?));
+            let held = got.into_iter().filter_map(document);
+            let items = held.filter(|(_, document)| !document.is_tombstone()).collect();
+            Ok(Page { items, next })
+        })
     }
 
     /// Returns one page of the local entries (keys and versions) between `start` and `end`,
