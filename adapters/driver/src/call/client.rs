@@ -282,12 +282,35 @@ impl<S: Service> Client<S> {
     where
         S: StreamHandler<M>,
     {
+        self.__open_as(S::NAME, request, attachments).await
+    }
+
+    /// [`Client::call_method`] for the service with the name `service`, whatever its type.
+    #[doc(hidden)]
+    pub async fn __call_as<M: Method>(
+        &self,
+        service: &'static str,
+        request: &M::Request,
+    ) -> Result<Received<M::Reply>, Status> {
+        let mut outbound = OutboundRequest { service, ..self.packed::<M>(request)? };
+        let arrived = self.target.send(Source::own(&mut outbound, request)).await?;
+        receive::<M>(arrived.body)
+    }
+
+    /// [`Client::open_with`] for the service with the name `service`, whatever its type.
+    #[doc(hidden)]
+    pub async fn __open_as<M: Streaming>(
+        &self,
+        service: &'static str,
+        request: &M::Request,
+        attachments: &[Bytes],
+    ) -> Result<StreamCall<M>, Status> {
         self.target.admit_stream().await?;
         let outbound = self.outbound::<M>(request)?;
         let (fingerprint, attachments) = (stream_fingerprint::<M>(), attachments.to_vec().into());
         let opened = stream_call::open(
             &self.target,
-            OutboundRequest { fingerprint, attachments, ..outbound },
+            OutboundRequest { service, fingerprint, attachments, ..outbound },
         );
         if opened.is_err() {
             self.target.shared.node.quick_calls.extend().await;

@@ -102,10 +102,10 @@ pub(crate) struct Enrolment<S> {
     offer: Offer<S>,
 }
 
-/// A factory for a method's `Endpoint`. It takes the service instance, the scope in which the
-/// service must be dropped, and the method's meter.
+/// A factory for a method's `Endpoint`. It takes the service's instance and name, the scope in which
+/// the service must be dropped, and the method's meter.
 type Offer<S> = Box<
-    dyn Fn(&Arc<S>, Option<Arc<Scope>>, Arc<Meter>) -> Arc<dyn Endpoint>
+    dyn Fn(&Arc<S>, &'static str, Option<Arc<Scope>>, Arc<Meter>) -> Arc<dyn Endpoint>
         + Send
         + Sync
         + UnwindSafe
@@ -121,11 +121,11 @@ impl<S: Service> Enrolment<S> {
             fingerprint: M::FINGERPRINT,
             layouts: Layouts::in_call::<M>(),
             needs: <S as Handler<M>>::NEEDS,
-            offer: Box::new(|service, home, meter| {
+            offer: Box::new(|service, name, home, meter| {
                 let service = Resident::new(service.clone(), home);
                 let about = About {
                     shape: Shape::UNARY,
-                    service: S::NAME,
+                    service: name,
                     method: M::NAME,
                     fingerprint: call_fingerprint::<M>(),
                     is_strict: S::IS_STRICT,
@@ -148,11 +148,11 @@ impl<S: Service> Enrolment<S> {
             fingerprint: M::STREAM_FINGERPRINT,
             layouts: Layouts::in_stream::<M>(),
             needs: <S as StreamHandler<M>>::NEEDS,
-            offer: Box::new(|service, home, meter| {
+            offer: Box::new(|service, name, home, meter| {
                 let service = Resident::new(service.clone(), home);
                 let about = About {
                     shape: M::SHAPE,
-                    service: S::NAME,
+                    service: name,
                     method: M::NAME,
                     fingerprint: stream_fingerprint::<M>(),
                     is_strict: S::IS_STRICT,
@@ -167,11 +167,11 @@ impl<S: Service> Enrolment<S> {
         }
     }
 
-    /// Converts this declaration into one for `Arc<S>`, a service that its owner shares with the
-    /// node.
-    pub(crate) fn shared(self) -> Enrolment<Arc<S>> {
+    /// Converts this declaration into one for the service `T`, in which `inner` finds the `S`.
+    pub(crate) fn within<T: 'static>(self, inner: fn(&T) -> &Arc<S>) -> Enrolment<T> {
         let Self { fingerprint, layouts, needs, offer } = self;
-        let offer: Offer<Arc<S>> = Box::new(move |outer, home, meter| offer(outer, home, meter));
+        let offer: Offer<T> =
+            Box::new(move |outer, name, home, meter| offer(inner(outer), name, home, meter));
         Enrolment { fingerprint, layouts, needs, offer }
     }
 }
@@ -338,7 +338,8 @@ impl Registry {
         let meters = self.meters.of(S::NAME);
         let offer = |(name, method): (&'static str, Enrolment<S>)| {
             let needs = [S::NEEDS, method.needs].concat();
-            let mut method = (method.offer)(&service, self.home.clone(), meters.of(name).clone());
+            let mut method =
+                (method.offer)(&service, S::NAME, self.home.clone(), meters.of(name).clone());
             if let Some(limit) = limit.clone() {
                 method = Arc::new(Limited { method, limit });
             }

@@ -115,10 +115,7 @@ impl<S: Service> Service for Arc<S> {
     }
 
     fn methods(methods: &mut Methods<Self>) {
-        let mut own = Methods { table: BTreeMap::new(), fault: None };
-        S::methods(&mut own);
-        methods.table.extend(own.table.into_iter().map(|(name, method)| (name, method.shared())));
-        methods.fault = methods.fault.or(own.fault);
+        methods.__include::<S>(|shared| shared);
     }
 }
 
@@ -245,6 +242,20 @@ impl<S: Service> Methods<S> {
     {
         let fault = self.enrol(M::NAME, Enrolment::of_stream::<M>()).err();
         self.fault = self.fault.or(fault);
+        self
+    }
+
+    /// Adds all methods of the service `T` that `inner` returns, under the name of `S`. So a
+    /// library can compile its handlers once, although the name comes from a type parameter.
+    #[doc(hidden)]
+    pub fn __include<T: Service>(&mut self, inner: fn(&S) -> &Arc<T>) -> &mut Self {
+        let mut included = Methods { table: BTreeMap::new(), fault: None };
+        T::methods(&mut included);
+        self.fault = self.fault.or(included.fault);
+        for (name, method) in included.table {
+            let fault = self.enrol(name, method.within(inner)).err();
+            self.fault = self.fault.or(fault);
+        }
         self
     }
 
